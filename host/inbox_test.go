@@ -209,3 +209,25 @@ func TestCallIsAnsweredOnceByWhoeverIsFirst(t *testing.T) {
 		t.Error("a reused request is not answered")
 	}
 }
+
+// TestStopLeavesWritesAmbiguous: a write of a revisioned keyspace has no id, and is sent again if it is refused.
+func TestStopLeavesWritesAmbiguous(t *testing.T) {
+	for want, requests := range map[kv.Kind][]*kv.Request{
+		kv.Unavailable: {get(1, kv.Key("k")), {Revised: &kv.Revised{Range: &kv.Range{}}}},
+		kv.Ambiguous: {
+			{Commit: &kv.Commit{Writes: []kv.Write{{Key: kv.Key("k")}}}},
+			{Revised: &kv.Revised{Transaction: &kv.Transaction{}}},
+			{Revised: &kv.Revised{Compact: &kv.Compact{}}},
+			{Revised: &kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}}},
+		},
+	} {
+		for i, q := range requests {
+			var a countingCaller
+			l := &loop{requests: requestTable{metrics: &newMetrics().requests}}
+			l.requests.add(1<<slotBits, &kv.Submission{Request: q, Caller: &a}, nil, 0)
+			if l.endRequests(); a.err.Load().Kind != want {
+				t.Errorf("request %d: %v, want %v", i, a.err.Load(), want)
+			}
+		}
+	}
+}

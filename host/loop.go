@@ -399,12 +399,21 @@ func (l *loop) endRequests() {
 		if c == nil {
 			continue
 		}
-		err := errStopping
-		if c.submission != nil && c.submission.Request.Commit != nil && len(c.submission.Request.Commit.Writes) > 0 {
-			id := c.submission.Request.Commit.ID
-			err = kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of commit %v was known: ask another node for it", id)
-			err.ID = id
-		}
-		l.answer(c, nil, nil, err)
+		l.answer(c, nil, nil, stoppedUnder(c.submission))
 	}
+}
+
+// stoppedUnder is the answer to what is under way when the node stops; s is nil for an admin request. A write may be in the logs of
+// others by now: to say that nothing was done would have it done twice.
+func stoppedUnder(s *kv.Submission) *kv.Error {
+	switch {
+	case s == nil:
+	case s.Request.Commit != nil && len(s.Request.Commit.Writes) > 0:
+		err := kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of commit %v was known: ask another node for it", s.Request.Commit.ID)
+		err.ID = s.Request.Commit.ID
+		return err
+	case s.Request.Revised != nil && s.Request.Revised.Writes():
+		return kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of a write was known: read what became of it")
+	}
+	return errStopping
 }
