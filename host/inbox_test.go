@@ -231,3 +231,12 @@ func TestStopLeavesWritesAmbiguous(t *testing.T) {
 		}
 	}
 }
+
+func TestInboxCountsRevisionedWrites(t *testing.T) {
+	inner := &kv.Transaction{Else: []kv.Operation{{Put: &kv.RevisionPut{Key: kv.Key("k"), Value: make([]byte, 600)}}}}
+	q := &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}
+	var a countingCaller
+	if newTestInbox(10, 1000).submit(asks(2, &a, q)); a.answers.Load() != 1 {
+		t.Errorf("%d of two writes of 600 bytes were refused, with room for 1000", a.answers.Load())
+	}
+}

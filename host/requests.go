@@ -153,6 +153,9 @@ func (t *requestTable) end(r *openRequest) {
 
 // requestBytes is what a request holds on to; small ones count as nothing.
 func requestBytes(r *kv.Request) int64 {
+	if r.Revised != nil {
+		return revisedBytes(r.Revised)
+	}
 	if r.Commit == nil {
 		return 0
 	}
@@ -166,6 +169,18 @@ func requestBytes(r *kv.Request) int64 {
 func writesBytes(writes []kv.Write) (n int64) {
 	for i := range writes {
 		n += int64(len(writes[i].Key) + len(writes[i].Value))
+	}
+	return n
+}
+
+func revisedBytes(q *kv.Revised) (n int64) {
+	if q.Transaction != nil {
+		return int64(q.Transaction.WriteBytes())
+	}
+	if q.Import != nil {
+		for i := range q.Import.Changes {
+			n += int64(len(q.Import.Changes[i].Key) + len(q.Import.Changes[i].Value))
+		}
 	}
 	return n
 }

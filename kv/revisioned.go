@@ -266,3 +266,20 @@ type KeyspaceState struct {
 	Endpoints []Endpoint
 	Importing bool // an Import has begun and not ended
 }
+
+// WriteBytes is how many bytes of keys and values a transaction may write.
+func (t *Transaction) WriteBytes() (n int) {
+	for _, branch := range [...][]Operation{t.Then, t.Else} {
+		for i := range branch {
+			switch o := &branch[i]; {
+			case o.Put != nil:
+				n += len(o.Put.Key) + len(o.Put.Value)
+			case o.Delete != nil:
+				n += len(o.Delete.Key)
+			case o.Transaction != nil:
+				n += o.Transaction.WriteBytes()
+			}
+		}
+	}
+	return n
+}

@@ -56,7 +56,7 @@ func (s *sequencer) admit(id RequestID, t *kv.Transaction) {
 		l.reads.admitTransaction(id, t)
 		return
 	}
-	size := sizeOf(t)
+	size := t.WriteBytes()
 	if most := l.partition.opts.CommitBytesMax; s.admitted > 0 && s.admitted+size > most {
 		l.partition.sink.Reply(id, nil, l.overloaded("bytes of transactions that are not applied", most))
 		return
@@ -79,23 +79,6 @@ func writes(t *kv.Transaction) bool {
 		}
 	}
 	return false
-}
-
-// sizeOf is how many bytes of keys and values a transaction may write.
-func sizeOf(t *kv.Transaction) (n int) {
-	for _, branch := range [...][]kv.Operation{t.Then, t.Else} {
-		for i := range branch {
-			switch o := &branch[i]; {
-			case o.Put != nil:
-				n += len(o.Put.Key) + len(o.Put.Value)
-			case o.Delete != nil:
-				n += len(o.Delete.Key)
-			case o.Transaction != nil:
-				n += sizeOf(o.Transaction)
-			}
-		}
-	}
-	return n
 }
 
 // read takes what the engine had.
