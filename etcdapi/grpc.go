@@ -19,7 +19,8 @@ const workers = 256
 
 // grpcOptions are those of a gRPC server for etcd's clients. They ping every few seconds, also while nothing is asked.
 func grpcOptions() []grpc.ServerOption {
-	const windowBytes = 1 << 20 // fixed: a window that adapts costs a ping a read
+	const windowBytes = 1 << 20  // fixed: a window that adapts costs a ping a read
+	const writeBytes = 256 << 10 // at once: each write wakes the client. Connections share these buffers
 	return append(wire.ServerOptions(),
 		grpc.MaxRecvMsgSize(messageBytesMax),
 		grpc.MaxSendMsgSize(math.MaxInt32),
@@ -27,6 +28,7 @@ func grpcOptions() []grpc.ServerOption {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 5 * time.Second}),
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4*windowBytes),
+		grpc.WriteBufferSize(writeBytes),
 		grpc.WaitForHandlers(true),
 		grpc.NumStreamWorkers(workers),
 	)

@@ -55,7 +55,7 @@ type Server struct {
 // New makes a Server. Close ends it.
 func New(o Options) *Server {
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls()}
-	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.UnaryInterceptor(s.calls.unary), grpc.StreamInterceptor(s.calls.stream))...)
+	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.calls.stream))...)
 	if s.options.ProgressEvery == 0 {
 		s.options.ProgressEvery = ProgressEveryDefault
 	}
@@ -75,6 +75,12 @@ func New(o Options) *Server {
 	s.calls.know(s.grpc)
 	s.group.Go(func() { s.announce(ctx) })
 	return s
+}
+
+// unary stands around every call that has one answer.
+func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	answer, err := s.calls.unary(ctx, request, info, handle)
+	return inPieces(answer), err
 }
 
 // Serve serves the clients that come to a port, until Close. What speaks HTTP there is served by Protocols.

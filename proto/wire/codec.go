@@ -32,6 +32,9 @@ type Encoder interface {
 	AppendTo(b []byte) []byte
 }
 
+// Pieces is a message that is encoded already. The pieces are sent as they are, and must never change.
+type Pieces [][]byte
+
 // grpcCodec is gRPC's codec for protocol buffers, over our own pool.
 type grpcCodec struct{}
 
@@ -41,6 +44,13 @@ var _ encoding.CodecV2 = grpcCodec{}
 func (grpcCodec) Name() string { return "proto" }
 
 func (grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
+	if pieces, ok := v.(Pieces); ok {
+		out := make(mem.BufferSlice, len(pieces))
+		for i, p := range pieces {
+			out[i] = mem.SliceBuffer(p)
+		}
+		return out, nil
+	}
 	if e, ok := v.(Encoder); ok {
 		b := buffers.Get(e.EncodedLen())
 		*b = e.AppendTo((*b)[:0])
