@@ -13,7 +13,8 @@ type sentinel string
 // Error says what happened.
 func (e sentinel) Error() string { return string(e) }
 
-// What errors.Is finds. The error itself says more; kv.KindOf gives its kind.
+// What errors.Is finds. The error itself says more; kv.KindOf gives its kind. If a call ends since its deadline has passed,
+// errors.Is finds context.DeadlineExceeded as well: ask for ErrAmbiguous first.
 const (
 	ErrNotFound    = sentinel("kv: key not found")
 	ErrNoKeyspace  = sentinel("kv: no such keyspace")
@@ -29,6 +30,13 @@ const (
 	ErrNotSent     = sentinel("kv: batch not sent")
 	ErrLeaseLost   = sentinel("kv: lease lost")
 	ErrFenced      = sentinel("kv: a newer token was seen")
+
+	ErrKeyspaceExists = sentinel("kv: keyspace exists")
+	ErrInvalid        = sentinel("kv: invalid request")
+	ErrFuture         = sentinel("kv: timestamp in the future")
+	ErrDiskFull       = sentinel("kv: disk full")
+	ErrDenied         = sentinel("kv: not allowed")
+	ErrCorruption     = sentinel("kv: damaged data")
 )
 
 // Error is any error that has no type of its own.
@@ -40,25 +48,19 @@ func (e *Error) Error() string { return "kv: " + e.cause.Error() }
 // Unwrap gives the *kv.Error.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is finds the sentinel, or the context's error, that fits the kind.
+var sentinels = map[kv.Kind]error{
+	kv.NotFound: ErrNoKeyspace, kv.Exists: ErrKeyspaceExists, kv.Invalid: ErrInvalid, kv.Unavailable: ErrUnavailable, kv.NotLeader: ErrUnavailable,
+	kv.Closed: ErrClosed, kv.Timeout: context.DeadlineExceeded, kv.Canceled: context.Canceled, kv.Ambiguous: ErrAmbiguous, kv.NoLease: ErrLeaseLost,
+	kv.Future: ErrFuture, kv.DiskFull: ErrDiskFull, kv.Denied: ErrDenied, kv.Corruption: ErrCorruption,
+}
+
+// Is finds the sentinel that fits the kind, and the context's error.
 func (e *Error) Is(target error) bool {
-	switch e.cause.Kind {
-	case kv.NotFound:
-		return target == ErrNoKeyspace
-	case kv.Unavailable, kv.NotLeader:
-		return target == ErrUnavailable
-	case kv.Closed:
-		return target == ErrClosed
-	case kv.Timeout:
-		return target == context.DeadlineExceeded
-	case kv.Canceled:
-		return target == context.Canceled
-	case kv.Ambiguous:
-		return target == ErrAmbiguous
-	case kv.NoLease:
-		return target == ErrLeaseLost
-	}
-	return false
+	return target == sentinels[e.cause.Kind] || isLate(e.cause, target)
+}
+
+func isLate(cause *kv.Error, target error) bool {
+	return target == context.DeadlineExceeded && cause != nil && cause.Late
 }
 
 // ConflictError is a transaction that another one overtook; it did not happen.
@@ -103,8 +105,10 @@ func (e *AmbiguousError) Error() string {
 	return fmt.Sprintf("kv: commit %s may or may not have happened, ask for its outcome: %v", e.ID, e.Cause)
 }
 
-// Is finds ErrAmbiguous.
-func (e *AmbiguousError) Is(target error) bool { return target == ErrAmbiguous }
+// Is finds ErrAmbiguous, and context.DeadlineExceeded if the deadline has ended the wait.
+func (e *AmbiguousError) Is(target error) bool {
+	return target == ErrAmbiguous || isLate(kv.AsError(e.Cause), target)
+}
 
 // Unwrap gives the *kv.Error.
 func (e *AmbiguousError) Unwrap() error { return e.Cause }

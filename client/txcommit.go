@@ -209,6 +209,7 @@ func (a *attempt) settle(ctx context.Context, lost *kv.Error, of claim) (Timesta
 		}
 	}
 	a.client.unsettled.add(of)
+	lost.Late = lost.Late || ctx.Err() == context.DeadlineExceeded
 	return 0, lost
 }
 

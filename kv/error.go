@@ -72,6 +72,9 @@ type Error struct {
 	ID          TxID          // Ambiguous: ask for its outcome; Conflict: who was in the way, if it is known
 	Oldest      Timestamp     // TooOld: what can be read begins here
 	Closed      Timestamp     // NotLeader, of a read that any replica may answer: up to where this one could; 0 = nothing
+
+	// Late, of any Kind: the call ended since its deadline had passed. It is the caller's own, and does not cross the wire.
+	Late bool
 }
 
 func (e *Error) Error() string {

@@ -113,9 +113,9 @@ func contextError(ctx context.Context, last *kv.Error) *kv.Error {
 	case ctx.Err() == nil:
 		return errClosed()
 	case last != nil && last.Kind == kv.Timeout:
-		return kv.Errorf(kv.Unavailable, "no node could answer before the deadline: most of the nodes that hold the cluster's core are down, or electing its leader")
+		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no node could answer before the deadline: most of the nodes that hold the cluster's core are down, or electing its leader"}
 	case last != nil:
-		return kv.Errorf(kv.Unavailable, "no answer before the deadline; the newest error was: %s", last.Error())
+		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no answer before the deadline; the newest error was: " + last.Error()}
 	}
 	return kv.Errorf(kv.Timeout, "no answer before the deadline")
 }
@@ -161,7 +161,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			return nil, err
 		}
 		if maybeDone && !repeatable(q) {
-			return nil, &kv.Error{Kind: kv.Ambiguous, Message: "it may or may not have been done, look before you try again: " + err.Message}
+			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "it may or may not have been done, look before you try again: " + err.Message}
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
 			return nil, contextError(ctx, err)

@@ -204,9 +204,10 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.reads() || !c.name.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
-			why = &kv.Error{Kind: kv.Unavailable, Partition: last.Partition, Message: why.Message + "; the newest answer was: " + last.Message}
+			why = &kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, Message: why.Message + "; the newest answer was: " + last.Message}
 		case kv.DiskFull:
-			why = last
+			full := *last
+			full.Late, why = true, &full
 		}
 	}
 	return c.end(why)
@@ -226,7 +227,7 @@ func (c *Retrier) end(e *kv.Error) Action {
 	if e.Kind == kv.Invalid || e.Kind == kv.Limit {
 		return c.fail(e) // every node refuses every copy
 	}
-	ambiguous := &kv.Error{Kind: kv.Ambiguous, Partition: c.req.Partition}
+	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
 	if q := c.req.Commit; q != nil {
 		ambiguous.ID, ambiguous.Message = q.ID, "the commit may or may not have happened; its last news: "+e.Error()
 	} else {
