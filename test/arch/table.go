@@ -47,6 +47,7 @@ var floors = []struct {
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // in nobody's list: it can be taken away
+	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"client", "expiry", "host", "host/mux", "kv", "server"}, false},
 	{7, "bench", []string{"kv", "client", "bench/machine", "bench/ycsb", "sim/check"}, false},
 	{7, "bench/lab", nil, false},

@@ -1,0 +1,163 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/tuple"
+)
+
+func orDie(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// A counter that many add to at once. Add reads nothing, so nobody has to try again.
+func Example_counter() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	var visitors sync.WaitGroup
+	for range 10 {
+		visitors.Go(func() {
+			_, _, err := c.Add(ctx, []byte("visits"), 1)
+			orDie(err)
+		})
+	}
+	visitors.Wait()
+	p, err := c.Get(ctx, []byte("visits"))
+	fmt.Println(string(p.Value), err)
+	// Output: 10 <nil>
+}
+
+// A queue, first in, first out. Of two consumers that take the same item, one runs again and takes the next.
+func Example_queue() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	queue := tuple.Sub("queue")
+	push := func(item string) {
+		place, _, err := c.Add(ctx, []byte("queue-places"), 1) // a place that stays empty does no harm
+		orDie(err)
+		_, err = c.Put(ctx, queue.Pack(tuple.Tuple{place}), []byte(item))
+		orDie(err)
+	}
+	pop := func(ctx context.Context, tx *client.Tx) (string, error) {
+		for p, err := range tx.Scan(ctx, queue.Range(), client.Limit(1)) {
+			if err != nil {
+				return "", err
+			}
+			tx.Delete(p.Key) // what the item leads to can be written in the same transaction
+			return string(p.Value), nil
+		}
+		return "(empty)", nil
+	}
+	push("wash")
+	push("dry")
+	for range 3 {
+		item, _, err := client.UpdateValue(ctx, c, pop)
+		orDie(err)
+		fmt.Println(item)
+	}
+	// Output:
+	// wash
+	// dry
+	// (empty)
+}
+
+// A secondary index. It changes in the transaction that changes the record, so the two always agree.
+func Example_secondaryIndex() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	cityOf, byCity := tuple.Sub("user"), tuple.Sub("user-by-city")
+	move := func(user, city string) {
+		_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+			key := cityOf.Pack(tuple.Tuple{user})
+			if old, err := tx.Get(ctx, key); err == nil {
+				tx.Delete(byCity.Pack(tuple.Tuple{string(old.Value), user}))
+			} else if !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+			tx.Put(key, []byte(city))
+			tx.Put(byCity.Pack(tuple.Tuple{city, user}), nil)
+			return nil
+		})
+		orDie(err)
+	}
+	move("ann", "Oslo")
+	move("bob", "Oslo")
+	move("ann", "Lima")
+	for p, err := range c.Scan(ctx, byCity.Sub("Oslo").Range()) {
+		orDie(err)
+		fmt.Println(byCity.Unpack(p.Key))
+	}
+	// Output: [Oslo bob] <nil>
+}
+
+// A lock with a fencing token. An owner that goes on after it has lost the lock can write nothing behind the next one.
+func Example_fencedLock() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	write := func(lock *client.Lock, text string) error {
+		_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+			tx.Put([]byte("report"), []byte(text))
+			return tx.Fence(ctx, []byte("report-fence"), lock.Token)
+		})
+		return err
+	}
+	first, err := c.Group("report").Lock(ctx, time.Minute)
+	orDie(err)
+	orDie(first.Unlock(ctx)) // or its process stood still for more than the minute
+	second, err := c.Group("report").Lock(ctx, time.Minute)
+	orDie(err)
+	defer second.Unlock(ctx)
+	fmt.Println(write(second, "new"))
+	fmt.Println(errors.Is(write(first, "late"), client.ErrFenced))
+	// Output:
+	// <nil>
+	// true
+}
+
+// Pages of one state, for requests that share nothing but a cursor: a timestamp and the next key. It holds for the keyspace's retention.
+func Example_paging() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	for _, name := range []string{"a", "b", "c"} {
+		_, err := c.Put(ctx, []byte("item/"+name), nil)
+		orDie(err)
+	}
+	const size = 2
+	page := func(at client.Timestamp, from []byte) (keys []string, next []byte) {
+		rest := client.Range{Start: from, End: client.Prefix([]byte("item/")).End}
+		for p, err := range c.Scan(ctx, rest, client.Limit(size+1), client.WithBound(client.At(at))) {
+			if orDie(err); len(keys) == size {
+				return keys, p.Key
+			}
+			keys = append(keys, string(p.Key))
+		}
+		return keys, nil
+	}
+	now, err := c.Snapshot(ctx)
+	orDie(err)
+	at := now.Timestamp()
+	orDie(now.Close())
+	for next := []byte("item/"); next != nil; {
+		var keys []string
+		keys, next = page(at, next)
+		fmt.Println(keys)
+		_, err := c.Delete(ctx, []byte("item/c")) // the pages do not see it
+		orDie(err)
+	}
+	// Output:
+	// [item/a item/b]
+	// [item/c]
+}
