@@ -6,119 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/watching"
 )
-
-// writeTriples commits n transactions, each with one key below a, b and c, and returns what each must be told as.
-func writeTriples(ctx context.Context, t *testing.T, c *client.Client, n int) map[client.Timestamp]string {
-	commits := make(map[client.Timestamp]string)
-	for i := range n {
-		commit, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error {
-			for _, k := range []string{"a", "b", "c"} {
-				tx.Put(fmt.Appendf(nil, "%s%d", k, i%7), fmt.Append(nil, i))
-			}
-			return nil
-		})
-		if err != nil {
-			t.Error(err)
-			break
-		}
-		commits[commit.Timestamp] = fmt.Sprintf("a%d=%d b%d=%d c%d=%d ", i%7, i, i%7, i, i%7, i)
-	}
-	return commits
-}
-
-// follower is a watch that breaks off now and then, and goes on from the last place.
-type follower struct {
-	told  map[client.Timestamp]string
-	last  client.Timestamp
-	place client.ResumeToken
-}
-
-// follow goes on until a transaction has ended, and n were told in all.
-func (f *follower) follow(ctx context.Context, t *testing.T, c *client.Client, n int) {
-	for e, err := range c.Watch(ctx, client.All(), client.ResumeFrom(f.place)) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if e.Pair.Version < f.last {
-			t.Fatalf("%v after %v", e.Pair.Version, f.last)
-		}
-		f.last = e.Pair.Version
-		if e.Kind != client.Resolved {
-			f.told[f.last] += fmt.Sprintf("%s=%s ", e.Pair.Key, e.Pair.Value)
-		}
-		if e.Resume != nil {
-			f.place = e.Resume
-			if len(f.told) >= n {
-				return
-			}
-		}
-	}
-}
-
-func sameTold(t *testing.T, got, want map[client.Timestamp]string) {
-	t.Helper()
-	if len(got) != len(want) {
-		t.Errorf("%d transactions were told, not %d", len(got), len(want))
-	}
-	for at, text := range want {
-		if got[at] != text {
-			t.Errorf("at %v: %q, want %q", at, got[at], text)
-		}
-	}
-}
-
-// TestWatch is told whole transactions over several partitions, in the order of their commits, while nodes fail and leaders move, and
-// goes on from a place with another client.
-func TestWatch(t *testing.T) {
-	cluster := kvtest.NewCluster(t, 3)
-	c := cluster.Client()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for name, scheme := range map[string]client.Scheme{"range": client.ByRange([]byte("b"), []byte("c")), "hash": client.ByHash(5)} {
-		if err := c.Admin().CreateKeyspace(ctx, name, scheme); err != nil {
-			t.Fatal(err)
-		}
-		const transactions = 120
-		f := &follower{told: map[client.Timestamp]string{}}
-		f.follow(ctx, t, c.In(name), 0)
-		wrote := make(chan map[client.Timestamp]string)
-		go func() { wrote <- writeTriples(ctx, t, c.In(name), transactions) }()
-		f.follow(ctx, t, c.In(name), transactions/4)
-		if name == "range" {
-			cluster.Kill(1)
-		} else {
-			cluster.MoveLeader(name, []byte("a1"), 2)
-		}
-		f.follow(ctx, t, cluster.Client().In(name), transactions/2)
-		if name == "range" {
-			cluster.Restart(1)
-		}
-		f.follow(ctx, t, c.In(name), transactions)
-		sameTold(t, f.told, <-wrote)
-	}
-	ended := make(chan error)
-	began := make(chan struct{})
-	go func() {
-		_, err := eventsOr(ctx, c.In("hash"), "never", func() { close(began) })
-		ended <- err
-	}()
-	<-began
-	if err := c.Admin().DropKeyspace(ctx, "hash"); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-ended; kv.KindOf(err) != kv.NotFound || !strings.Contains(err.Error(), "dropped") {
-		t.Errorf("a dropped keyspace: %v", err)
-	}
-}
 
 // TestWatchThroughFaults: lost answers, refusals, elections and splits leave nothing out, and tell nothing twice.
 func TestWatchThroughFaults(t *testing.T) {
@@ -140,22 +34,22 @@ func TestWatchThroughFaults(t *testing.T) {
 			return f
 		}
 	})
-	f := &follower{told: map[client.Timestamp]string{}}
-	f.follow(t.Context(), t, c, 0)
+	f := watching.NewFollower()
+	f.Follow(t.Context(), t, c, 0)
 	const transactions = 200
 	wrote := make(chan map[client.Timestamp]string)
 	go func() {
-		first := writeTriples(t.Context(), t, c, transactions/2)
+		first := watching.WriteTriples(t.Context(), t, c, transactions/2)
 		w.do(func() { w.split(kv.MakeKey(1, []byte("b"))) })
-		for at, text := range writeTriples(t.Context(), t, c, transactions/2) {
+		for at, text := range watching.WriteTriples(t.Context(), t, c, transactions/2) {
 			first[at] = text
 		}
 		wrote <- first
 	}()
 	for n := 20; n <= transactions; n += 20 {
-		f.follow(t.Context(), t, c, n)
+		f.Follow(t.Context(), t, c, n)
 	}
-	sameTold(t, f.told, <-wrote)
+	f.Check(t, <-wrote)
 }
 
 // events are those of a watch, as text, up to one that says end.
@@ -240,47 +134,6 @@ func TestWatchEnds(t *testing.T) {
 	w.do(func() { w.first = []kv.NodeID{1, 2, 3} })
 	if _, err := events(t, c, "never"); err == nil || !strings.Contains(err.Error(), "version 8") {
 		t.Errorf("nodes of the first release: %v", err)
-	}
-}
-
-// TestManyWatchesLeaveRoom for the scans of their client: those that wait for a change ask for little, since the node has to have room for
-// the answers to all that one client asks.
-func TestManyWatchesLeaveRoom(t *testing.T) {
-	var refused atomic.Pointer[error]
-	c := kvtest.NewServer(t).Client(client.WithHooks(client.Hooks{RPC: func(_ context.Context, i client.RPCInfo) {
-		if i.Method == "scan" && kv.KindOf(i.Err) == kv.Unavailable {
-			refused.Store(&i.Err)
-		}
-	}}))
-	const watches = 150
-	begun := make(chan error, watches)
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	for range watches {
-		running.Go(func() {
-			told := 0
-			for _, err := range c.Watch(ctx, client.All()) {
-				if told++; told == 2 || err != nil && told < 2 { // by then it has waited for a change
-					begun <- err
-				}
-			}
-		})
-	}
-	for range watches {
-		if err := <-begun; err != nil {
-			t.Fatal(err)
-		}
-	}
-	refused.Store(nil)
-	for range 100 {
-		for _, err := range c.Scan(ctx, client.All()) {
-			t.Fatal(err)
-		}
-	}
-	if err := refused.Load(); err != nil {
-		t.Error(*err)
 	}
 }
 

@@ -1,0 +1,26 @@
+package arch
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestClientStandsAlone: the go.mod of a program that uses the client gets these modules. Its go.sum also gets those of the client's
+// tests, so these stay away from the engine too.
+func TestClientStandsAlone(t *testing.T) {
+	allowed := []string{"github.com/kvd-db/kvd", "github.com/cespare/xxhash", "github.com/google/btree", "google.golang.org/", "golang.org/x/"}
+	logger := []string{"github.com/hashicorp/go-hclog", "github.com/fatih/color", "github.com/mattn/go-"}
+	for flag, allowed := range map[string][]string{"-test=false": allowed, "-test": slices.Concat(allowed, logger)} {
+		out, err := exec.Command("go", "list", "-deps", flag, "-f", "{{with .Module}}{{.Path}}{{end}}", "../../client", "../../client/tuple").Output()
+		if err != nil || len(out) == 0 {
+			t.Fatalf("go list: %v", err)
+		}
+		for _, m := range slices.Compact(slices.Sorted(strings.FieldsSeq(string(out)))) {
+			if !slices.ContainsFunc(allowed, func(prefix string) bool { return strings.HasPrefix(m, prefix) }) {
+				t.Errorf("with %s the client needs %s", flag, m)
+			}
+		}
+	}
+}
