@@ -97,6 +97,9 @@ func differences(a, b *Result) []string {
 	}
 	s, t := a.Settings, b.Settings
 	diff("workload", s.Workload, t.Workload)
+	if s.Workload == WorkloadCustom {
+		diff("mix", s.Subject, t.Subject)
+	}
 	diff("mode", s.Mode, t.Mode)
 	diff("keys", s.Keys, t.Keys)
 	diff("value bytes", s.ValueBytes, t.ValueBytes)

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -37,6 +38,21 @@ func load(ctx context.Context, t Target, runID uint64, order ycsb.Order, o Optio
 		key = ycsb.AppendKey(key, uint64(n), order)
 		return key, AppendValue(value, key, Stamp{Run: runID, Writer: loadWriter, Sequence: uint64(n) + 1}, o.ValueBytes)
 	})
+}
+
+// checkLoaded looks for the last record if this run has loaded none: what was never there must not count as lost. Other errors are
+// for the run to count.
+func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) error {
+	if !r.options.SkipLoad || describe(r.target).StaleReads {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.options.OpTimeout)
+	defer cancel()
+	key := ycsb.AppendKey(nil, uint64(records-1), order)
+	if _, err := r.target.Get(ctx, key); errors.Is(err, ErrNotFound) {
+		return kv.Errorf(kv.Invalid, "the last of %d records (%s) is not there: give the --keys and the workload with which they were loaded, or leave out --skip-load", records, key)
+	}
+	return nil
 }
 
 // loadPairs writes count pairs. appendPair appends number n to an empty key and an empty value.

@@ -1,10 +1,13 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
+	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -22,6 +25,9 @@ type Options struct {
 	OpTimeout  time.Duration // of one operation with all its retries; default 10 s
 	SkipLoad   bool          // the records are there already
 	Ordered    bool          // ycsb: keys in the order of the records, so that the end of a scan is known
+	Mix        *ycsb.Mix     // of WorkloadCustom
+	// Operations ends the measured part after so many; then the defaults are no warm-up, and an hour at most. 0: Duration alone does.
+	Operations int
 	Bank       BankOptions
 	Tx         TxOptions
 	Observe    Observe
@@ -100,6 +106,9 @@ func (o Options) WithDefaults() Options {
 	if o.Workload == "" {
 		o.Workload = "put"
 	}
+	if o.Operations > 0 {
+		o.Duration, o.Warmup = cmp.Or(o.Duration, time.Hour), cmp.Or(o.Warmup, -1)
+	}
 	if o.Duration == 0 {
 		o.Duration = 30 * time.Second
 	}
@@ -123,7 +132,7 @@ func (o Options) WithDefaults() Options {
 
 // Validate says what is wrong with options that have their defaults.
 func (o Options) Validate() error {
-	if err := checkWorkload(o.Workload); err != nil {
+	if err := o.checkWorkload(); err != nil {
 		return err
 	}
 	for _, c := range []struct {
@@ -134,6 +143,7 @@ func (o Options) Validate() error {
 	}{
 		{"keys", int64(o.Keys), 1, KeysMax, ""},
 		{"value-bytes", int64(o.ValueBytes), ValueBytesMin, kv.ValueBytesMax, " (a value carries its own description)"},
+		{"operations", int64(o.Operations), 0, math.MaxInt64, ""},
 		{"workers", int64(o.Workers), 1, WorkersMax, ""},
 		{"duration in ms", o.Duration.Milliseconds(), 1, (30 * 24 * time.Hour).Milliseconds(), ""},
 		{"op-timeout in ms", o.OpTimeout.Milliseconds(), 1, OpTimeoutMax.Milliseconds(), ""},
@@ -217,6 +227,9 @@ func (o Options) subject() string {
 		return fmt.Sprintf("%d lists, 1..%d operations a transaction, %g of them reads", o.Keys, x.Keys, x.Reads)
 	}
 	s := fmt.Sprintf("%d keys, %d-byte values", o.Keys, o.ValueBytes)
+	if o.Mix != nil {
+		return s + ", " + o.Mix.String()
+	}
 	if o.Workload != workloadTx {
 		return s
 	}

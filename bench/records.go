@@ -11,6 +11,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
+// RecordMix is the mix of a workload on single records.
+func (o Options) RecordMix() (ycsb.Mix, error) {
+	if o.Mix != nil {
+		return *o.Mix, nil
+	}
+	m, err := mixOf(o.Workload)
+	m.HotRecords, m.HotRequests = ycsb.HotRecordsDefault, ycsb.HotRequestsDefault
+	return m, err
+}
+
 // mixOf is the mix of a workload. put, get and scan choose records evenly; a scan reads
 // 100 records from an ordered key on.
 func mixOf(workload string) (ycsb.Mix, error) {
@@ -45,7 +55,7 @@ type recordWorkload struct {
 }
 
 func newRecordWorkload(r *run) (*recordWorkload, error) {
-	mix, err := mixOf(r.options.Workload)
+	mix, err := r.options.RecordMix()
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +74,13 @@ func (w *recordWorkload) distribution() string { return string(w.mix.Request) }
 
 func (w *recordWorkload) load(ctx context.Context) (*LoadResult, error) {
 	return load(ctx, w.run.target, w.run.id, w.mix.Order, w.run.options)
+}
+
+func (w *recordWorkload) begin(ctx context.Context) error {
+	if s := w.mix.Shares; s[ycsb.Read]+s[ycsb.Scan]+s[ycsb.ReadModifyWrite] == 0 {
+		return nil
+	}
+	return checkLoaded(ctx, w.run, w.run.options.Keys, w.mix.Order)
 }
 
 func (w *recordWorkload) job(number int) job {

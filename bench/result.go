@@ -182,12 +182,7 @@ func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisec
 func (r *run) result() *Result {
 	t := mergeTallies(r.recorders())
 	o := r.options
-	elapsed := o.Duration
-	if end := r.window.start.Add(elapsed); t.lastDone.After(end) {
-		elapsed = t.lastDone.Sub(r.window.start)
-	} else if now := time.Now(); now.Before(end) { // interrupted
-		elapsed = max(now.Sub(r.window.start), time.Millisecond)
-	}
+	elapsed := max(r.window.end.Sub(r.window.start), t.lastDone.Sub(r.window.start))
 	res := &Result{
 		Settings: Settings{
 			Workload: o.Workload, Mode: o.Mode(), Keys: o.Keys, ValueBytes: o.ValueBytes, Workers: o.Workers,
@@ -204,7 +199,7 @@ func (r *run) result() *Result {
 	res.Generator.CPUSeconds = r.usage.ownCPU().Seconds()
 	if r.beside != nil {
 		var counts []ErrorCount
-		res.Beside, counts = operations(&r.beside.recorder.tally, o.Duration)
+		res.Beside, counts = operations(&r.beside.recorder.tally, elapsed)
 		res.Errors = append(res.Errors, counts...)
 	}
 	res.Violations, res.ViolationExamples = r.bad.count.Load(), r.bad.examples

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type run struct {
 	usage    usageSpan
 	history  *HistoryResult // of list-append
 	warnings []string
+	begun    atomic.Int64 // operations of the measured part, if their number is limited
+	enough   atomic.Bool  // there are no more operations
 }
 
 // Run loads the records, puts load on the target and measures it. When ctx ends early it
@@ -86,8 +89,25 @@ func (r *run) measure(ctx context.Context) error {
 		all.Go(func() { r.beside.closedLoop(ctx) })
 	}
 	all.Wait()
+	ended := time.Now()
 	reporter.stop()
+	if (ctx.Err() != nil || r.enough.Load()) && ended.Before(r.window.end) {
+		r.endEarly(ended)
+	}
 	return ctx.Err()
+}
+
+// endEarly shortens the measured part: the time that was left is no gap, and what was planned for it is no backlog.
+func (r *run) endEarly(at time.Time) {
+	r.window.end = r.window.start.Add(max(at.Sub(r.window.start), time.Millisecond))
+	if r.schedule != nil {
+		r.schedule.end = r.schedule.start // if it was behind, the rate that was reached shows it
+	}
+}
+
+// admits reports whether an operation that is planned for a moment is within Options.Operations.
+func (r *run) admits(at time.Time) bool {
+	return r.options.Operations == 0 || !r.window.covers(at) || r.begun.Add(1) <= int64(r.options.Operations)
 }
 
 func (r *run) makeWorkers() {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -47,7 +48,7 @@ func TestOpenLoopCountsFromThePlannedMoment(t *testing.T) {
 		s := newTestTarget(0)
 		s.load(t, o)
 		s.delay = func(since time.Duration) time.Duration {
-			if since >= 5*time.Second && since < 5*time.Second+time.Millisecond {
+			if since >= 5*time.Second && since < 5*time.Second+5*time.Millisecond {
 				return time.Second
 			}
 			return time.Millisecond
@@ -198,7 +199,7 @@ func TestViolationsMakeTheRunInvalid(t *testing.T) {
 			}
 		}, violationWrongValue},
 		"a lost key": {"get", func(s *testTarget) {
-			s.onGet = func(Record) (Record, error) { return Record{}, ErrNotFound }
+			s.Delete(ycsb.AppendKey(nil, 7, ycsb.Ordered))
 		}, violationMissing},
 		"a lost write of a writing workload": {"put", func(s *testTarget) {
 			s.onPut = func(key, _ []byte) (bool, error) { s.Delete(key); return true, nil }

@@ -83,6 +83,10 @@ func (w *txWorkload) load(ctx context.Context) (*LoadResult, error) {
 	return load(ctx, w.run.target, w.run.id, ycsb.Ordered, w.run.options)
 }
 
+func (w *txWorkload) begin(ctx context.Context) error {
+	return checkLoaded(ctx, w.run, w.hot, ycsb.Ordered)
+}
+
 func (w *txWorkload) job(number int) job {
 	j := &txJob{txWorkload: w, marker: w.marks.of(number), rand: rand.New(rand.NewPCG(w.run.options.Seed, uint64(number)))}
 	j.order = j.rand.Perm(len(w.byPartition))

@@ -24,7 +24,7 @@ var errEnough = errors.New("bench: no more operations")
 func (w *worker) closedLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		now := time.Now()
-		if !now.Before(w.run.window.end) {
+		if !now.Before(w.run.window.end) || w.ends(now) {
 			return
 		}
 		switch err := w.operate(ctx, now, now); {
@@ -40,7 +40,7 @@ func (w *worker) closedLoop(ctx context.Context) {
 func (w *worker) openLoop(ctx context.Context) {
 	for ctx.Err() == nil && time.Now().Before(w.run.schedule.cutoff) {
 		intended, ok := w.run.schedule.take()
-		if !ok {
+		if !ok || w.ends(intended) {
 			return
 		}
 		if wait := time.Until(intended); wait > 0 {
@@ -51,6 +51,18 @@ func (w *worker) openLoop(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// ends reports whether the run has had all its operations.
+func (w *worker) ends(intended time.Time) bool {
+	if w == w.run.beside {
+		return w.run.enough.Load()
+	}
+	if w.run.admits(intended) {
+		return false
+	}
+	w.run.enough.Store(true)
+	return true
 }
 
 func pause(ctx context.Context, d time.Duration) {
@@ -70,8 +82,12 @@ func (w *worker) operate(ctx context.Context, intended, sent time.Time) error {
 	w.job.operate(opCtx, &s)
 	cancel()
 	s.done = time.Now()
+	if errors.Is(s.err, errEnough) {
+		w.run.enough.Store(true)
+		return s.err
+	}
 	if s.err != nil {
-		if ctx.Err() != nil || errors.Is(s.err, errEnough) {
+		if ctx.Err() != nil {
 			return s.err
 		}
 		s.errKind = ErrorKind(w.run.target, s.err)

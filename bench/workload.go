@@ -65,14 +65,20 @@ func newWorkload(r *run) (workload, error) {
 	return newRecordWorkload(r)
 }
 
-// checkWorkload says whether there is a workload of a name.
-func checkWorkload(name string) error {
-	switch name {
+// checkWorkload says whether there is such a workload.
+func (o Options) checkWorkload() error {
+	switch o.Workload {
 	case workloadBank, workloadTx, workloadLists:
 		return nil
 	}
-	_, err := mixOf(name)
-	return err
+	mix, err := o.RecordMix()
+	if err != nil {
+		return err
+	}
+	if err := mix.Validate(); err != nil {
+		return kv.Errorf(kv.Invalid, "%v", err)
+	}
+	return nil
 }
 
 func noSuchWorkload(name string) error {

@@ -19,7 +19,7 @@
 // original has ten fields.
 //
 // Invariants:
-//   - A Stream is a function of mix, seed and number, as long as no record is inserted.
+//   - A Stream is a function of mix, seed and number, as long as no record is inserted; sequential ones share their place.
 //   - No operation names a record whose insert has not been settled, or has failed.
 //
 // Records are shared and safe for concurrent use; a Stream belongs to one goroutine.

@@ -1,8 +1,11 @@
 package ycsb
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -33,11 +36,24 @@ type Distribution string
 
 // The distributions.
 const (
-	Uniform        Distribution = "uniform" // over the records that were loaded
-	ZipfianScatter Distribution = "zipfian" // Scrambled: the zipfian of the core workloads
-	ZipfianPlain   Distribution = "zipf"    // Zipfian over the records: record 0 is the hottest
-	Latest         Distribution = "latest"  // Zipfian counted back from the newest record
+	Uniform        Distribution = "uniform"    // over the records that were loaded
+	ZipfianScatter Distribution = "zipfian"    // Scrambled: the zipfian of the core workloads
+	ZipfianPlain   Distribution = "zipf"       // Zipfian over the records: record 0 is the hottest
+	Latest         Distribution = "latest"     // Zipfian counted back from the newest record
+	Hotspot        Distribution = "hotspot"    // Mix.HotRequests of the requests go to the first Mix.HotRecords of the records
+	Sequential     Distribution = "sequential" // one record after the other, and again
 )
+
+// Distributions are the names of all.
+func Distributions() []string {
+	return []string{string(Uniform), string(ZipfianScatter), string(ZipfianPlain), string(Latest), string(Hotspot), string(Sequential)}
+}
+
+// The original's hot spot.
+const HotRecordsDefault, HotRequestsDefault = 0.2, 0.8
+
+// ScanLengthMax bounds a scan, all of which is held in memory.
+const ScanLengthMax = 1_000_000
 
 // Mix is what a workload does: the shares of the kinds, and the choice of records.
 type Mix struct {
@@ -47,6 +63,56 @@ type Mix struct {
 	ScanMin int // length of a scan in records, uniform in ScanMin..ScanMax
 	ScanMax int
 	Order   Order
+
+	ScanZipfian             bool    // short scans are more frequent than long ones
+	HotRecords, HotRequests float64 // shares, for Hotspot
+}
+
+// SetWeights makes shares of numbers that need not add up to 1.
+func (m *Mix) SetWeights(weights [KindCount]float64) {
+	sum := 0.0
+	for _, w := range weights {
+		sum += w
+	}
+	for k, w := range weights {
+		m.Shares[k] = w / cmp.Or(sum, 1)
+	}
+}
+
+// ParseWeights is SetWeights for a text like read=80,update=20.
+func (m *Mix) ParseWeights(text string) error {
+	var weights [KindCount]float64
+	for part := range strings.SplitSeq(text, ",") {
+		name, number, _ := strings.Cut(strings.TrimSpace(part), "=")
+		w, err := strconv.ParseFloat(strings.TrimSuffix(number, "%"), 64)
+		k := slices.Index(kindNames[:], name)
+		if k < 0 || err != nil || w < 0 {
+			return fmt.Errorf("%q is not KIND=WEIGHT: the kinds are %s, a weight is 0 or more", part, strings.Join(kindNames[:], " "))
+		}
+		weights[k] += w
+	}
+	m.SetWeights(weights)
+	return nil
+}
+
+// String is all that shapes the load.
+func (m *Mix) String() string {
+	var parts []string
+	for k, share := range m.Shares {
+		if share > 0 {
+			parts = append(parts, fmt.Sprintf("%s=%.3g", Kind(k), share))
+		}
+	}
+	s := strings.Join(parts, ",") + " " + string(m.Request)
+	if m.Request == Hotspot {
+		s += fmt.Sprintf(" (%g of the requests on %g of the records)", m.HotRequests, m.HotRecords)
+	}
+	if m.Shares[Scan] > 0 {
+		if s += fmt.Sprintf(", scans of %d-%d", m.ScanMin, m.ScanMax); m.ScanZipfian {
+			s += " (zipfian)"
+		}
+	}
+	return s
 }
 
 // Core is the core workload of a letter, a to f.
@@ -80,7 +146,7 @@ func (m *Mix) Writes() bool {
 func (m *Mix) Validate() error {
 	sum := 0.0
 	for k, s := range m.Shares {
-		if s < 0 || s > 1 {
+		if !isShare(s) {
 			return fmt.Errorf("workload %s: the share of %s is %v, it must lie in 0..1", m.Name, Kind(k), s)
 		}
 		sum += s
@@ -88,12 +154,16 @@ func (m *Mix) Validate() error {
 	if math.Abs(sum-1) > 1e-9 {
 		return fmt.Errorf("workload %s: the shares add up to %v, they must add up to 1", m.Name, sum)
 	}
-	if m.Shares[Scan] > 0 && (m.ScanMin < 1 || m.ScanMax < m.ScanMin) {
-		return fmt.Errorf("workload %s: scans of %d..%d records, they must be 1 or longer and not end below their start", m.Name, m.ScanMin, m.ScanMax)
+	if m.Shares[Scan] > 0 && (m.ScanMin < 1 || m.ScanMax < m.ScanMin || m.ScanMax > ScanLengthMax) {
+		return fmt.Errorf("workload %s: scans of %d..%d records, they must lie in 1..%d and not end below their start", m.Name, m.ScanMin, m.ScanMax, ScanLengthMax)
 	}
-	switch m.Request {
-	case Uniform, ZipfianScatter, ZipfianPlain, Latest:
-		return nil
+	if !isShare(m.HotRecords) || !isShare(m.HotRequests) {
+		return fmt.Errorf("workload %s: the shares of the hot spot are %v and %v, they must lie in 0..1", m.Name, m.HotRecords, m.HotRequests)
 	}
-	return fmt.Errorf("workload %s: there is no distribution %q: they are uniform, zipfian, zipf and latest", m.Name, m.Request)
+	if !slices.Contains(Distributions(), string(m.Request)) {
+		return fmt.Errorf("workload %s: there is no distribution %q: they are %s", m.Name, m.Request, strings.Join(Distributions(), " "))
+	}
+	return nil
 }
+
+func isShare(x float64) bool { return x >= 0 && x <= 1 }

@@ -3,6 +3,7 @@ package ycsb
 import (
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 )
 
 // Op is one operation.
@@ -17,8 +18,10 @@ type Source struct {
 	mix     Mix
 	records *Records
 	seed    uint64
-	zipfian *Zipfian   // prototype for ZipfianPlain and Latest: its sum is dear
-	scatter *Scrambled // shared: it does not change
+	zipfian *Zipfian      // prototype for ZipfianPlain and Latest: its sum is dear
+	scatter *Scrambled    // shared: it does not change
+	lengths *Zipfian      // of scans, likewise; nil: uniform
+	drawn   atomic.Uint64 // Sequential
 }
 
 // NewSource makes a Source. expectedInserts is a guess at how many records the run will
@@ -37,6 +40,9 @@ func NewSource(mix Mix, records *Records, expectedInserts, seed uint64) (*Source
 		s.zipfian = NewZipfian(records.loaded, Theta)
 	case ZipfianScatter:
 		s.scatter = NewScrambled(records.loaded + 2*expectedInserts)
+	}
+	if mix.ScanZipfian && mix.Shares[Scan] > 0 {
+		s.lengths = NewZipfian(uint64(mix.ScanMax-mix.ScanMin+1), Theta)
 	}
 	return s, nil
 }
@@ -66,7 +72,9 @@ func (s *Stream) Next() Op {
 		return op
 	}
 	op.Record = s.existing()
-	if op.Kind == Scan {
+	if op.Kind == Scan && s.lengths != nil {
+		op.Length = s.mix.ScanMin + int(s.lengths.Next(s.rand))
+	} else if op.Kind == Scan {
 		op.Length = s.mix.ScanMin + s.rand.IntN(s.mix.ScanMax-s.mix.ScanMin+1)
 	}
 	return op
@@ -103,6 +111,14 @@ func (s *Stream) draw() uint64 {
 	switch s.mix.Request {
 	case Uniform:
 		return s.rand.Uint64N(s.records.loaded)
+	case Sequential:
+		return (s.drawn.Add(1) - 1) % s.records.loaded
+	case Hotspot:
+		hot := max(1, uint64(s.mix.HotRecords*float64(s.records.loaded)))
+		if hot == s.records.loaded || s.rand.Float64() < s.mix.HotRequests {
+			return s.rand.Uint64N(hot)
+		}
+		return hot + s.rand.Uint64N(s.records.loaded-hot)
 	case ZipfianScatter:
 		return s.scatter.Next(s.rand)
 	case ZipfianPlain:
