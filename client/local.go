@@ -18,7 +18,14 @@ type Local struct {
 const localPatience = time.Second
 
 // Local asks every node for what it knows by itself. It fails if no node that has the map answers.
-func (a *Admin) Local(ctx context.Context) (*Local, error) {
+func (a *Admin) Local(ctx context.Context) (*Local, error) { return a.local(ctx, &kv.NodeQuery{}) }
+
+// Slow is Local with the newest slow requests of each node in place of its replicas.
+func (a *Admin) Slow(ctx context.Context) (*Local, error) {
+	return a.local(ctx, &kv.NodeQuery{Slow: true})
+}
+
+func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	ctx, cancel := context.WithTimeout(ctx, localPatience)
 	defer cancel()
 	nodes := a.client.router.Nodes()
@@ -29,7 +36,7 @@ func (a *Admin) Local(ctx context.Context) (*Local, error) {
 			continue
 		}
 		asking.Go(func() {
-			if p, err := a.ask(ctx, n.Address, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err == nil {
+			if p, err := a.ask(ctx, n.Address, &kv.AdminRequest{NodeStatus: q}); err == nil {
 				answers[i].Nodes = []*kv.NodeStatus{p.Node}
 			}
 		})

@@ -26,8 +26,7 @@ func (h *Host) refuse(batch []*kv.Submission, why func(*kv.Request) *kv.Error) [
 	kept := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
 		if err := why(s.Request); err != nil {
-			h.metrics.requests.answered(err)
-			s.Caller.Answer(nil, err)
+			h.metrics.requests.refuse(s, err)
 			continue
 		}
 		kept = append(kept, s)
@@ -55,6 +54,9 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	r := h.running.Load()
 	if r == nil {
 		return nil, h.notRunning()
+	}
+	if req.NodeStatus != nil && req.NodeStatus.Slow { // it is wanted most when the loops are slow
+		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Slow: h.metrics.requests.slow.all()}}, nil
 	}
 	a, err := r.loops.admin(ctx, req)
 	if err == nil && a.Node != nil {

@@ -86,6 +86,7 @@ func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 // open listens on a port whose connections are counted.
 func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
 	r := &refusals{log: h.options.Log.Named("connections"), port: port, count: h.metrics.refused}
+	r.count.WithLabelValues(port, mux.Undecided) // the metric is there before anything is refused
 	o.Refused = r.note
 	d := mux.OpenWith(l, protocols, o)
 	h.metrics.connections.opened(port, d)

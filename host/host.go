@@ -56,6 +56,7 @@ func Open(o Options) (*Host, error) {
 	}
 	o.setDefaults()
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: newAddressBook()}, stop: func() {}}
+	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := openDirectory(o.Data, o.Timing.Support)
 	if err != nil {
 		return nil, err

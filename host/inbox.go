@@ -22,6 +22,7 @@ type inbox struct {
 	awake   bool // a wake-up is on its way, or the loop is in a turn
 	closed  bool
 	wake    chan struct{} // has room for one
+	metrics *requestMetrics
 }
 
 // inputs are what one turn of the loop works off, each list in the order of arrival.
@@ -74,8 +75,8 @@ type readDone struct {
 const inboxMessageBytesMax = 64 << 20
 
 // newInbox is that of a loop; its requests count in a budget that all loops of the node share.
-func newInbox(loop int, shared *budget) *inbox {
-	b := &inbox{wake: make(chan struct{}, 1), ids: requestIDs{budget: shared, loop: uint64(loop) << loopShift}}
+func newInbox(loop int, shared *budget, metrics *requestMetrics) *inbox {
+	b := &inbox{metrics: metrics, wake: make(chan struct{}, 1), ids: requestIDs{budget: shared, loop: uint64(loop) << loopShift}}
 	b.room.L = &b.mu
 	return b
 }
@@ -150,7 +151,7 @@ var errStopping = kv.Errorf(kv.Unavailable, "this node is stopping: ask another 
 
 // submit takes requests in; those that there is no room for are answered at once.
 func (b *inbox) submit(batch []*kv.Submission) {
-	refused := 0
+	refused, now := 0, stopwatch()
 	b.mu.Lock()
 	closed := b.closed
 	for i, s := range batch {
@@ -165,16 +166,17 @@ func (b *inbox) submit(batch []*kv.Submission) {
 			refused++
 			continue
 		}
+		s.Arrived = now
 		atomic.StoreUint64(&s.Handle, id) // its deadline may pass now: Cancel with 0 does nothing
 		b.in.requests = append(b.in.requests, request{s, bytes})
 	}
 	err := errStopping
-	if !closed {
+	if !closed && refused > 0 {
 		err = b.overloaded()
 	}
 	b.unlockAndWake()
 	for _, s := range batch[:refused] {
-		s.Caller.Answer(nil, err)
+		b.metrics.refuse(s, err)
 	}
 }
 

@@ -32,7 +32,7 @@ func asks(n int, a kv.Caller, req *kv.Request) []*kv.Submission {
 }
 
 func newTestInbox(requestsMax, bytesMax int64) *inbox {
-	return newInbox(0, &budget{max: requestsMax, bytesMax: bytesMax})
+	return newInbox(0, &budget{max: requestsMax, bytesMax: bytesMax}, &newMetrics().requests)
 }
 
 func TestInboxRefusesWhatItHasNoRoomFor(t *testing.T) {
@@ -188,7 +188,7 @@ func TestCallIsAnsweredOnceByWhoeverIsFirst(t *testing.T) {
 	m := newMetrics()
 	table := requestTable{metrics: &m.requests}
 	var a countingCaller
-	c := table.add(1<<slotBits, &kv.Submission{Caller: &a}, nil, 5)
+	c := table.add(1<<slotBits, &kv.Submission{Request: &kv.Request{}, Caller: &a}, nil, 5)
 	c.reading = 1
 	c.answer(&kv.Response{}, nil) // the reader
 	if table.get(1<<slotBits) != c {
@@ -200,7 +200,7 @@ func TestCallIsAnsweredOnceByWhoeverIsFirst(t *testing.T) {
 	if a.answers.Load() != 1 || a.err.Load() != nil || table.open != 0 || len(table.ended) != 1 {
 		t.Errorf("%d answers, error %v, %d open, %d ended", a.answers.Load(), a.err.Load(), table.open, len(table.ended))
 	}
-	again := table.add(2<<slotBits, &kv.Submission{Caller: &a}, nil, 0)
+	again := table.add(2<<slotBits, &kv.Submission{Request: &kv.Request{}, Caller: &a}, nil, 0)
 	if table.get(1<<slotBits) != nil || table.get(2<<slotBits) != again {
 		t.Error("the slot's earlier request is still found")
 	}

@@ -83,6 +83,7 @@ type published struct {
 	turned   atomic.Int64 // when the last turn began, by the node's clock
 	open     atomic.Int64 // requests
 	faulty   atomic.Int64
+	won      atomic.Int64 // leaderships
 }
 
 // run turns until the inbox is closed.
@@ -284,6 +285,7 @@ func (l *loop) dispatchRare(e *node.Effects) {
 		l.logger.Error("a replica is damaged and stopped", "replica", f)
 	}
 	if e.LeaderChanges != "" {
+		l.published.won.Store(l.node.LeadershipsWon())
 		l.logger.Info("leaderships changed", "what", e.LeaderChanges)
 	}
 	for _, w := range e.Warnings {
@@ -357,6 +359,7 @@ func (l *loop) startReads(e *node.Effects) {
 		}
 		if w.request != nil {
 			w.request.reading++
+			r.Task.Time()
 		}
 		work = append(work, w)
 	}

@@ -79,7 +79,7 @@ func (c *cluster) leadersLeave(i int) {
 func loopsOf(n int, shared *budget) loops {
 	var ls loops
 	for i := range n {
-		ls = append(ls, &loop{index: i, self: 7, inbox: newInbox(i, shared)})
+		ls = append(ls, &loop{index: i, self: 7, inbox: newInbox(i, shared, &newMetrics().requests)})
 	}
 	for _, l := range ls {
 		l.all = ls

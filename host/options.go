@@ -103,9 +103,10 @@ type Storage struct {
 
 // Timing are the clocks of a cluster; tests shorten them.
 type Timing struct {
-	Support time.Duration // D of a new cluster; 0 = as the store says, or the default
-	Drain   time.Duration // how long leaders may take to move away before a stop
-	Retain  time.Duration // how often it is looked whether old versions can go; 0 = 30 s
+	Support     time.Duration // D of a new cluster; 0 = as the store says, or the default
+	Drain       time.Duration // how long leaders may take to move away before a stop
+	Retain      time.Duration // how often it is looked whether old versions can go; 0 = 30 s
+	SlowRequest time.Duration // from how long on a request is kept and logged as slow
 	// Wall is the wall clock, for tests that let much time pass; nil: time.Now.
 	Wall func() time.Time
 	Core core.Options
@@ -121,6 +122,7 @@ const (
 	LogKeepBytesDefault           = 256 << 20
 	ReserveBytesDefault           = 64 << 20
 	DrainDefault                  = 10 * time.Second
+	SlowRequestDefault            = 100 * time.Millisecond
 	tickInterval                  = 10 * time.Millisecond
 )
 
@@ -143,6 +145,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.Storage.EntryCacheBytes, EntryCacheBytesDefault)
 	setDefault(&o.Storage.LogKeepBytes, LogKeepBytesDefault)
 	setDefault(&o.Storage.ReserveBytes, ReserveBytesDefault)
+	setDefault(&o.Timing.SlowRequest, SlowRequestDefault)
 	setDefault(&o.Timing.Drain, DrainDefault)
 	if o.Timing.Wall == nil {
 		o.Timing.Wall = time.Now
@@ -292,7 +295,7 @@ func (o *Options) params(d time.Duration) *replication.Params {
 
 // partitionOptions bounds each partition by what the whole node may take on.
 func (o *Options) partitionOptions() partition.Options {
-	return partition.Options{RequestsMax: min(o.Limits.RequestsMax, partition.RequestsMaxDefault), Commit: commitModes[o.Commit]}
+	return partition.Options{RequestsMax: min(o.Limits.RequestsMax, partition.RequestsMaxDefault), Commit: commitModes[o.Commit], TimeAll: true}
 }
 
 // joinList is whom to ask at a first start; without --join this node alone.

@@ -217,7 +217,7 @@ func (w *worker) run(r *readers) {
 
 func (w *worker) read(r *readers) {
 	if w.pace == nil {
-		node.RunReads(r.engine, w.reads, r.now, nil)
+		node.RunReads(r.engine, w.reads, stopwatch, nil)
 		return
 	}
 	w.pace.begin(w.chunk[0].at)

@@ -25,8 +25,7 @@ type adminAnswer struct {
 // answer gives the answer unless another goroutine has done so.
 func (r *openRequest) answer(resp *kv.Response, err *kv.Error) {
 	if r.answered.CompareAndSwap(false, true) {
-		r.metrics.answered(err)
-		r.submission.Caller.Answer(resp, err)
+		r.metrics.answer(r.submission, resp, err)
 	}
 }
 

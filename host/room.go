@@ -4,11 +4,11 @@ package host
 
 import "syscall"
 
-// diskRoom is how many bytes of the disk with a folder are free for this process, if that is known.
-func diskRoom(dir string) (free int64, known bool) {
+// diskRoom is how many bytes of the disk with a folder are free for this process, and how many it has, if that is known.
+func diskRoom(dir string) (free, size int64, known bool) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, false
+		return 0, 0, false
 	}
-	return int64(s.Bavail) * int64(s.Bsize), true
+	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), true
 }

@@ -2,4 +2,4 @@
 
 package host
 
-func diskRoom(string) (free int64, known bool) { return 0, false }
+func diskRoom(string) (free, size int64, known bool) { return 0, 0, false }

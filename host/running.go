@@ -201,7 +201,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			return err
 		}
 		r.loops = append(r.loops, &loop{
-			node: n, self: s.Node, inbox: newInbox(id.Loop, limits), clock: r.clock, wall: h.options.Timing.Wall, logger: h.options.Log,
+			node: n, self: s.Node, inbox: newInbox(id.Loop, limits, &h.metrics.requests), clock: r.clock, wall: h.options.Timing.Wall, logger: h.options.Log,
 			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(),
 		})
 	}
@@ -277,7 +277,7 @@ func (h *Host) connectDisk(r *running) {
 	}
 	dir := h.dir.file(logDirName)
 	d.grew = func(segment uint64) {
-		free, known := diskRoom(dir)
+		free, _, known := diskRoom(dir)
 		ls.every(func(n *node.Node, now kv.Instant) {
 			n.LogGrew(now, segment)
 			if known {
@@ -308,14 +308,18 @@ func (r *running) stop() error {
 
 // nodeStatus is what the node knows of itself.
 func (r *running) nodeStatus() (*kv.NodeStatus, error) {
-	const patience = 2 * time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	a, err := r.loops.admin(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
+	a, err := r.askSelf(&kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
 		return nil, err
 	}
 	return a.Node, nil
+}
+
+func (r *running) askSelf(q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	const patience = 2 * time.Second
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	return r.loops.admin(ctx, q)
 }
 
 func (r *running) diskFull(dir string) *kv.Error {

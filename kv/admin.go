@@ -62,7 +62,9 @@ type JoinCluster struct {
 type StatusQuery struct{}
 
 // NodeQuery asks one node about itself.
-type NodeQuery struct{}
+type NodeQuery struct {
+	Slow bool // for its Info and its slow requests only
+}
 
 // MoveLeader asks a partition's leader to hand over to the voter on a node; 0 = to any.
 type MoveLeader struct {
@@ -184,6 +186,7 @@ type NodeStatus struct {
 	Draining bool
 	Heard    Timestamp // the node's observed timestamp
 	Peers    []PeerStatus
+	Slow     []SlowRequest // the oldest first
 }
 
 // PeerStatus is another node as the asked one sees it.

@@ -36,3 +36,6 @@ func CheckRetention(d time.Duration) *Error {
 	}
 	return nil
 }
+
+// AddressDefault is where a node listens, and where kvcli looks for one, unless they are told otherwise.
+const AddressDefault = "127.0.0.1:7411"

@@ -9,6 +9,8 @@ type Submission struct {
 	Caller  Caller
 	// Handle is the node's own: it finds the submission again when it is canceled.
 	Handle uint64
+	// Arrived is the node's own too.
+	Arrived Instant
 }
 
 // Caller waits for the answer to a Submission.

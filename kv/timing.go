@@ -37,3 +37,23 @@ type PartTiming struct {
 
 // Answered reports whether the participant has said anything.
 func (p *PartTiming) Answered() bool { return p.Node != 0 || p.Elapsed != 0 }
+
+// SlowRequestsMax is how many slow requests a node keeps: the newest.
+const SlowRequestsMax = 200
+
+// SlowRequest is one that a node took long to answer.
+type SlowRequest struct {
+	UnixNanos int64  // of the answer, by the node's wall clock
+	Request   string // its kind, as the metrics have it
+	Partition PartitionID
+	Key       Key // its first one, cut off if it is long; may be empty
+	Elapsed   time.Duration
+	Spent
+	Participants time.Duration // of the slowest other partition of a transaction; beside the rest, not after it
+	Error        Kind          // 0: none
+}
+
+// Other is what the parts do not explain: the node's queues, the wait for a leader, and all of a request that was canceled.
+func (s *SlowRequest) Other() time.Duration {
+	return max(0, s.Elapsed-s.LockWait-s.Draw-s.Consensus-s.Storage-s.Participants)
+}

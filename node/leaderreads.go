@@ -75,9 +75,16 @@ func (s *leaderReads) prove(r *replica, x *indexRead) {
 
 func (s *leaderReads) refuse(x *indexRead, err *kv.Error) {
 	if x.task != nil {
-		x.task.Proven(time.Duration(s.loop.now - x.since))
+		s.timeProof(x)
 		s.requests.reply(x.task.Request, nil, x.task.Refuse(err, nil))
 	}
+}
+
+func (s *leaderReads) timeProof(x *indexRead) {
+	if s.loop.cfg.Partition.TimeAll {
+		x.task.Time()
+	}
+	x.task.Proven(time.Duration(s.loop.now - x.since))
 }
 
 // leadershipProven is raft's proof: this node led when the question was asked.
@@ -109,7 +116,7 @@ func (s *leaderReads) goOn(x *indexRead) {
 	case x.draw != nil:
 		s.core.drawProven(x.from, x.draw)
 	default:
-		x.task.Proven(time.Duration(s.loop.now - x.since))
+		s.timeProof(x)
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: x.task, Bare: true})
 	}
 }

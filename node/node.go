@@ -227,3 +227,6 @@ func (n *Node) Unfinished(p kv.PartitionID) (waiting, applies int) {
 
 // Elections are the leaderships that began here since the last call.
 func (n *Node) Elections() []replication.Election { return n.loop.groups.Elections() }
+
+// LeadershipsWon is how many this loop has won since its start.
+func (n *Node) LeadershipsWon() int64 { return n.loop.groups.LeadershipsWon() }

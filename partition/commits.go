@@ -71,7 +71,7 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 			return
 		}
 		if !cs.outcomes.beforeWindow(q.AsOf) {
-			cs.start(id, q, cs.newTimer(req.Trace))
+			cs.start(id, q, cs.waitTimer(req.Trace))
 			return
 		}
 	}
@@ -272,9 +272,15 @@ func (c *commit) Applied() {
 
 // answerAll answers everybody who waits for a commit that has happened.
 func (cs *commits) answerAll(c *commit) {
-	c.timed()
+	var told results
+	if c.results != nil {
+		told = *c.results
+	}
+	if told.timing = c.timer.Timing(); c.timer != nil && !c.timer.Unasked { // later copies are told the same; it stays for long
+		c.results = new(told)
+	}
 	for t := c.tickets; t != nil; t = t.Copy {
-		cs.outcomes.answerCommitted(t, c.timestamp, c.results)
+		cs.outcomes.answerCommitted(t, c.timestamp, &told)
 	}
 	c.tickets = nil
 }

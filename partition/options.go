@@ -43,6 +43,8 @@ type Options struct {
 	Commit CommitMode
 	// Node is which one this is, for those who ask where the time went; 0: they are not told.
 	Node kv.NodeID
+	// TimeAll: answers say where the time went though nobody has asked, if they had to wait for anything.
+	TimeAll bool
 }
 
 // Defaults of Options.

@@ -53,6 +53,7 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 	default:
 		rs.drawForRead(r, id)
 	}
+	r.timeIfWaiting()
 }
 
 // readAt begins a read that has a timestamp, or says what it must not be below: then it is the newest
@@ -101,6 +102,7 @@ func (rs *reads) admitScan(id RequestID, req *kv.Request) {
 	default:
 		rs.drawForRead(r, id)
 	}
+	r.timeIfWaiting()
 }
 
 // unproven reports whether nothing shows yet that a timestamp was drawn (rule D1).

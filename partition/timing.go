@@ -5,15 +5,20 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// timed puts the timing of a commit that has happened into what it answers.
-func (c *commit) timed() {
-	if c.timer == nil {
-		return
+// waitTimer is newTimer for what has to wait: with Options.TimeAll there is one in any case.
+func (s *services) waitTimer(asked bool) *view.Timer {
+	t := s.newTimer(asked || s.opts.TimeAll)
+	if t != nil {
+		t.Unasked = !asked
 	}
-	if c.results == nil {
-		c.results = &results{}
+	return t
+}
+
+// timeIfWaiting is called in the turn that admits a read. Most are served in it, and need no timer.
+func (r *read) timeIfWaiting() {
+	if r.task.Timer == nil && r.ticket.Work != nil {
+		r.task.Timer = r.in.waitTimer(false)
 	}
-	c.results.timing = c.timer.Timing()
 }
 
 // refused puts into the error that ends a commit what that has waited for by now.

@@ -14,6 +14,7 @@ type leaderChanges struct {
 	since  kv.Instant // of the first one that was not logged yet
 	groups []leaderChangeGroup
 	won    []Election // for the simulator
+	wins   int64
 }
 
 // leaderChangeGroup are those that were won or lost for the same reason.
@@ -71,6 +72,9 @@ func (s *Set) LeaderChanges() string {
 	return b.String()
 }
 
+// LeadershipsWon is how many there were so far.
+func (s *Set) LeadershipsWon() int64 { return s.leaderChanges.wins }
+
 // noteLeaderChange notes that a leadership began or ended here.
 func (g *Group) noteLeaderChange(was, now raftStatus) {
 	lost := was.role == Leader && (now.role != Leader || now.term != was.term)
@@ -79,6 +83,7 @@ func (g *Group) noteLeaderChange(was, now raftStatus) {
 		g.set.leaderChanges.add(g.set.env.Now(), "lost", g.whyLost(was, now), g.id)
 	}
 	if won {
+		g.set.leaderChanges.wins++
 		g.set.leaderChanges.add(g.set.env.Now(), "won", g.whyWon(), g.id)
 	}
 	if now.role == Candidate && !now.pre && was.role == Follower { // who campaigns by himself is a pre-candidate first

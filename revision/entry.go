@@ -1,6 +1,8 @@
 package revision
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/lead"
@@ -17,8 +19,9 @@ type entry struct {
 	rows      []command.Row
 	admitted  int // bytes
 
-	ticket *lead.Ticket // nil: nobody asked
-	answer *kv.RevisedAnswer
+	ticket  *lead.Ticket // nil: nobody asked
+	answer  *kv.RevisedAnswer
+	decided kv.Instant
 }
 
 // entryBytesMax bounds what one decision writes. A longer message no other node takes: the partition would wait for it for ever.
@@ -65,9 +68,20 @@ func (e *entry) Committed() (waits bool) {
 		l.history.compacted = e.compacted
 	}
 	if e.ticket != nil && l.requests.Has(e.ticket) {
-		l.requests.Answer(e.ticket, l.response(e.answer), nil)
+		l.requests.Answer(e.ticket, e.response(), nil)
 	}
 	return len(l.reads.waiting) > 0
+}
+
+// response is the answer. Until it is decided, a write waits for the engine: for its own reads, and for those of the writes before it.
+func (e *entry) response() *kv.Response {
+	r, p := e.leader.response(e.answer), e.leader.partition
+	if p.opts.TimeAll {
+		r.Timing = &kv.Timing{Node: p.opts.Node, Spent: kv.Spent{
+			Storage: time.Duration(e.decided - e.ticket.Arrived), Consensus: time.Duration(p.sink.Now() - e.decided),
+		}}
+	}
+	return r
 }
 
 // Applied implements lead.Proposal.

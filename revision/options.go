@@ -18,6 +18,8 @@ type Options struct {
 	WaitMax time.Duration
 	// Node is which one this is.
 	Node kv.NodeID
+	// TimeAll: the answers to writes say where the time went.
+	TimeAll bool
 }
 
 // Defaults of Options.

@@ -152,6 +152,7 @@ func (s *sequencer) propose(e *entry) {
 		e.rows = s.leader.leases.changed(e.rows, c)
 	}
 	s.decided++
+	e.decided = s.leader.partition.sink.Now()
 	s.leader.proposals.Add(e)
 }
 

@@ -86,8 +86,8 @@ func (svc *adminService) Status(ctx context.Context, _ *kvpb.StatusRequest) (*kv
 }
 
 // NodeStatus implements kvpb.AdminServer.
-func (svc *adminService) NodeStatus(ctx context.Context, _ *kvpb.NodeStatusRequest) (*kvpb.NodeStatusResponse, error) {
-	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}
+func (svc *adminService) NodeStatus(ctx context.Context, m *kvpb.NodeStatusRequest) (*kvpb.NodeStatusResponse, error) {
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Slow: m.GetSlow()}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, wire.NodeStatusMessage))
 }
 

@@ -39,7 +39,7 @@ type setting struct {
 // settings is the table of all of them.
 var settings = []setting{
 	text("data", "", "DIR", "the node's directory", func(c *config) *string { return &c.host.Data }),
-	text("listen", "127.0.0.1:7411", "HOST:PORT", "the one port for clients and other nodes; port 0 is any free one", func(c *config) *string { return &c.host.Listen }),
+	text("listen", kv.AddressDefault, "HOST:PORT", "the one port for clients and other nodes; port 0 is any free one", func(c *config) *string { return &c.host.Listen }),
 	text("advertise", "", "HOST:PORT", "address under which others reach this node, if it is not that of listen", func(c *config) *string { return &c.host.Network.Advertise }),
 	text("admin-listen", "127.0.0.1:0", "HOST:PORT", "HTTP port for /livez, /readyz, /metrics and, on loopback, /debug/pprof; \"none\" for no such port", func(c *config) *string { return &c.host.Network.AdminListen }),
 	{key: "join", example: "A,B,C", help: "addresses of the nodes of the cluster, this one among them; the same list on all nodes and at every start", apply: applyJoin},
@@ -63,6 +63,7 @@ var settings = []setting{
 	size("reserve-bytes", host.ReserveBytesDefault, "file that is given up when the disk is full", func(c *config, n int64) { c.host.Storage.ReserveBytes = n }),
 	duration("support-duration", "", "how long nodes promise each other support: a constant of the cluster, set at its first start", func(c *config, d time.Duration) { c.host.Timing.Support = d }),
 	duration("drain-timeout", "10s", "how long leaderships may take to move away before a stop", func(c *config, d time.Duration) { c.host.Timing.Drain = d }),
+	duration("slow-request", "100ms", "from how long on a request is logged, and kept for kvcli slow", func(c *config, d time.Duration) { c.host.Timing.SlowRequest = d }),
 	duration("dead-after", "5m", "how long a node may be silent before its replicas are replaced", func(c *config, d time.Duration) { c.host.Timing.Core.DeadAfter = d }),
 	duration("retention", "1h", "how long old versions of keyspaces are kept that do not say how long: 10m or more", func(c *config, d time.Duration) { c.host.Retention = d }),
 	duration("hold-max", "24h", "how long an open snapshot keeps what it reads from being collected; that of the core's leader counts", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),

@@ -35,10 +35,11 @@ file of --config, over the defaults.`
 
 func newStart() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "start",
-		Short: "Run one node",
-		Long:  startLong,
-		Args:  noArgs,
+		Use:     "start",
+		Example: "  kvd start --data /var/lib/kvd\n  kvd start --data /var/lib/kvd --listen db1:7411 --join db1:7411,db2:7411,db3:7411 --insecure",
+		Short:   "Run one node",
+		Long:    startLong,
+		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := loadLayers(c.Flags(), os.Environ())
 			if err != nil {
@@ -83,6 +84,7 @@ func start(cfg *config, out *logWriter) error {
 	if n.host, err = host.Open(cfg.host); err != nil {
 		return err
 	}
+	n.host.AddMetrics(buildInfo())
 	return n.run()
 }
 

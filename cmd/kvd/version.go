@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/host"
@@ -51,6 +53,15 @@ func currentVersion() versionInfo {
 	return v
 }
 
+// buildInfo is the version as a metric.
+func buildInfo() prometheus.Collector {
+	v := currentVersion()
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "kvd_build_info", Help: "Always 1: the labels say which program runs.",
+		ConstLabels: prometheus.Labels{"version": v.Version, "commit": v.Commit, "go": v.Go, "protocol": strconv.Itoa(v.Protocol)},
+	}, func() float64 { return 1 })
+}
+
 // versionOf chooses between what the build said and what the toolchain knows of the module; info may be nil.
 func versionOf(given string, info *debug.BuildInfo) string {
 	if given == "" && info != nil && info.Main.Version != "(devel)" {
@@ -62,9 +73,10 @@ func versionOf(given string, info *debug.BuildInfo) string {
 func newVersion() *cobra.Command {
 	var format string
 	c := &cobra.Command{
-		Use:   "version",
-		Short: "Print the version of the program, of its storage format and of its protocol",
-		Args:  noArgs,
+		Use:     "version",
+		Example: "  kvd version -o json",
+		Short:   "Print the version of the program, of its storage format and of its protocol",
+		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			v := currentVersion()
 			switch format {

@@ -12,6 +12,7 @@ type Timer struct {
 	Admitted kv.Instant
 	since    kv.Instant // when what it waits for now began
 	Spent    kv.Timing
+	Unasked  bool // it is for the node, in case the request is slow
 }
 
 // stage is what a request waits for.
@@ -79,6 +80,13 @@ func (t *Timer) Timing() *kv.Timing {
 
 // Timed reports whether the time that Execute takes is asked for: Result.Took.
 func (t *Task) Timed() bool { return t.Timer != nil }
+
+// Time measures what is left of a task, unless all of it is measured.
+func (t *Task) Time() {
+	if t.Timer == nil {
+		t.Timer = &Timer{Unasked: true}
+	}
+}
 
 // Waited counts what passed at a replica that does not lead until anchors had answered.
 func (t *Task) Waited(d time.Duration) {

@@ -3174,6 +3174,7 @@ func (x *PartitionCounts) GetUnknown() int64 {
 
 type NodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slow          bool                   `protobuf:"varint,1,opt,name=slow,proto3" json:"slow,omitempty"` // only info and slow are wanted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3208,6 +3209,13 @@ func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
+func (x *NodeStatusRequest) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
+}
+
 type NodeStatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Info          *NodeInfo              `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
@@ -3216,6 +3224,7 @@ type NodeStatusResponse struct {
 	Draining      bool                   `protobuf:"varint,4,opt,name=draining,proto3" json:"draining,omitempty"`
 	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"` // the newest timestamp that the node has heard of
 	Peers         []*PeerStatus          `protobuf:"bytes,6,rep,name=peers,proto3" json:"peers,omitempty"`
+	Slow          []*SlowRequest         `protobuf:"bytes,7,rep,name=slow,proto3" json:"slow,omitempty"` // the oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3292,6 +3301,137 @@ func (x *NodeStatusResponse) GetPeers() []*PeerStatus {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetSlow() []*SlowRequest {
+	if x != nil {
+		return x.Slow
+	}
+	return nil
+}
+
+type SlowRequest struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	AtUnixNanos       int64                  `protobuf:"varint,1,opt,name=at_unix_nanos,json=atUnixNanos,proto3" json:"at_unix_nanos,omitempty"`
+	Request           string                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	Partition         uint64                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	Key               []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"` // the beginning of a full key
+	ElapsedNanos      int64                  `protobuf:"varint,5,opt,name=elapsed_nanos,json=elapsedNanos,proto3" json:"elapsed_nanos,omitempty"`
+	LockWaitNanos     int64                  `protobuf:"varint,6,opt,name=lock_wait_nanos,json=lockWaitNanos,proto3" json:"lock_wait_nanos,omitempty"`
+	DrawNanos         int64                  `protobuf:"varint,7,opt,name=draw_nanos,json=drawNanos,proto3" json:"draw_nanos,omitempty"`
+	ConsensusNanos    int64                  `protobuf:"varint,8,opt,name=consensus_nanos,json=consensusNanos,proto3" json:"consensus_nanos,omitempty"`
+	StorageNanos      int64                  `protobuf:"varint,9,opt,name=storage_nanos,json=storageNanos,proto3" json:"storage_nanos,omitempty"`
+	ParticipantsNanos int64                  `protobuf:"varint,10,opt,name=participants_nanos,json=participantsNanos,proto3" json:"participants_nanos,omitempty"`
+	Error             uint32                 `protobuf:"varint,11,opt,name=error,proto3" json:"error,omitempty"` // numbers of kv.Kind; 0: none
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *SlowRequest) Reset() {
+	*x = SlowRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlowRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlowRequest) ProtoMessage() {}
+
+func (x *SlowRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
+func (*SlowRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *SlowRequest) GetAtUnixNanos() int64 {
+	if x != nil {
+		return x.AtUnixNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetRequest() string {
+	if x != nil {
+		return x.Request
+	}
+	return ""
+}
+
+func (x *SlowRequest) GetPartition() uint64 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SlowRequest) GetElapsedNanos() int64 {
+	if x != nil {
+		return x.ElapsedNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetLockWaitNanos() int64 {
+	if x != nil {
+		return x.LockWaitNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetDrawNanos() int64 {
+	if x != nil {
+		return x.DrawNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetConsensusNanos() int64 {
+	if x != nil {
+		return x.ConsensusNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetStorageNanos() int64 {
+	if x != nil {
+		return x.StorageNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetParticipantsNanos() int64 {
+	if x != nil {
+		return x.ParticipantsNanos
+	}
+	return 0
+}
+
+func (x *SlowRequest) GetError() uint32 {
+	if x != nil {
+		return x.Error
+	}
+	return 0
+}
+
 type PeerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -3302,7 +3442,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3314,7 +3454,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3327,7 +3467,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -3363,7 +3503,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3515,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3528,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -3478,7 +3618,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3630,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3643,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -3528,7 +3668,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3680,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3693,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 type CheckRequest struct {
@@ -3565,7 +3705,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3577,7 +3717,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3590,7 +3730,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -3612,7 +3752,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3764,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3777,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -3681,7 +3821,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3833,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3846,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -3755,7 +3895,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +3907,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +3920,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -3812,7 +3952,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +3964,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +3977,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 // Which transactions over several partitions concern a partition, and what they lock there.
@@ -3850,7 +3990,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +4002,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +4015,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -3897,7 +4037,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3909,7 +4049,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3922,7 +4062,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -3972,7 +4112,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4124,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4137,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -4089,7 +4229,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4241,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4254,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -4407,15 +4547,31 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05total\x18\x01 \x01(\x03R\x05total\x12)\n" +
 	"\x10under_replicated\x18\x02 \x01(\x03R\x0funderReplicated\x12 \n" +
 	"\vunavailable\x18\x03 \x01(\x03R\vunavailable\x12\x18\n" +
-	"\aunknown\x18\x04 \x01(\x03R\aunknown\"\x13\n" +
-	"\x11NodeStatusRequest\"\xe1\x01\n" +
+	"\aunknown\x18\x04 \x01(\x03R\aunknown\"'\n" +
+	"\x11NodeStatusRequest\x12\x12\n" +
+	"\x04slow\x18\x01 \x01(\bR\x04slow\"\x8a\x02\n" +
 	"\x12NodeStatusResponse\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x121\n" +
 	"\breplicas\x18\x02 \x03(\v2\x15.kvd.v1.ReplicaStatusR\breplicas\x12\x16\n" +
 	"\x06faulty\x18\x03 \x03(\tR\x06faulty\x12\x1a\n" +
 	"\bdraining\x18\x04 \x01(\bR\bdraining\x12\x14\n" +
 	"\x05heard\x18\x05 \x01(\x04R\x05heard\x12(\n" +
-	"\x05peers\x18\x06 \x03(\v2\x12.kvd.v1.PeerStatusR\x05peers\":\n" +
+	"\x05peers\x18\x06 \x03(\v2\x12.kvd.v1.PeerStatusR\x05peers\x12'\n" +
+	"\x04slow\x18\a \x03(\v2\x13.kvd.v1.SlowRequestR\x04slow\"\xfa\x02\n" +
+	"\vSlowRequest\x12\"\n" +
+	"\rat_unix_nanos\x18\x01 \x01(\x03R\vatUnixNanos\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\tR\arequest\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\x04R\tpartition\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12#\n" +
+	"\relapsed_nanos\x18\x05 \x01(\x03R\felapsedNanos\x12&\n" +
+	"\x0flock_wait_nanos\x18\x06 \x01(\x03R\rlockWaitNanos\x12\x1d\n" +
+	"\n" +
+	"draw_nanos\x18\a \x01(\x03R\tdrawNanos\x12'\n" +
+	"\x0fconsensus_nanos\x18\b \x01(\x03R\x0econsensusNanos\x12#\n" +
+	"\rstorage_nanos\x18\t \x01(\x03R\fstorageNanos\x12-\n" +
+	"\x12participants_nanos\x18\n" +
+	" \x01(\x03R\x11participantsNanos\x12\x14\n" +
+	"\x05error\x18\v \x01(\rR\x05error\":\n" +
 	"\n" +
 	"PeerStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
@@ -4527,7 +4683,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
@@ -4577,19 +4733,20 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*PartitionCounts)(nil),        // 45: kvd.v1.PartitionCounts
 	(*NodeStatusRequest)(nil),      // 46: kvd.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),     // 47: kvd.v1.NodeStatusResponse
-	(*PeerStatus)(nil),             // 48: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),          // 49: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),      // 50: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),     // 51: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),           // 52: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),          // 53: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),          // 54: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),  // 55: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil), // 56: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),    // 57: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),   // 58: kvd.v1.TransactionsResponse
-	(*TransactionStatus)(nil),      // 59: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),             // 60: kvd.v1.LockStatus
+	(*SlowRequest)(nil),            // 48: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),             // 49: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),          // 50: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),      // 51: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),     // 52: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),           // 53: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),          // 54: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),          // 55: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),  // 56: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil), // 57: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),    // 58: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),   // 59: kvd.v1.TransactionsResponse
+	(*TransactionStatus)(nil),      // 60: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),             // 61: kvd.v1.LockStatus
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -4622,62 +4779,63 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	45, // 27: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
 	39, // 28: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
 	39, // 29: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	49, // 30: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	48, // 31: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	54, // 32: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	59, // 33: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	60, // 34: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	4,  // 35: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 36: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 37: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 38: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 39: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 40: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 41: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 42: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 43: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 44: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 45: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 46: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 47: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 48: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 49: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	40, // 50: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	42, // 51: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	46, // 52: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	50, // 53: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	52, // 54: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	55, // 55: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	57, // 56: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 57: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	5,  // 58: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 59: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 60: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 61: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 62: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 63: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 64: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 65: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 66: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 67: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 68: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 69: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 70: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 71: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 72: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	41, // 73: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	43, // 74: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	47, // 75: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	51, // 76: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	53, // 77: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	56, // 78: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	58, // 79: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 80: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	58, // [58:81] is the sub-list for method output_type
-	35, // [35:58] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	50, // 30: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	49, // 31: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	48, // 32: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	55, // 33: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	60, // 34: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	61, // 35: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	4,  // 36: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 37: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 38: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 39: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 40: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 41: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 42: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 43: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 44: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 45: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 46: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 47: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 48: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 49: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 50: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	40, // 51: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	42, // 52: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	46, // 53: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	51, // 54: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	53, // 55: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	56, // 56: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	58, // 57: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 58: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	5,  // 59: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 60: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 61: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 62: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 63: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 64: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 65: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 66: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 67: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 68: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 69: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 70: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 71: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 72: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 73: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	41, // 74: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	43, // 75: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	47, // 76: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	52, // 77: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	54, // 78: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	57, // 79: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	59, // 80: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 81: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	59, // [59:82] is the sub-list for method output_type
+	36, // [36:59] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -4701,7 +4859,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   60,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

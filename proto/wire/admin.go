@@ -129,6 +129,9 @@ func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
 			LeaseLeftNanos: int64(r.LeaseLeft), Asleep: r.Asleep, Closed: uint64(r.Closed),
 		})
 	}
+	for i := range s.Slow {
+		m.Slow = append(m.Slow, slowMessage(&s.Slow[i]))
+	}
 	for _, p := range s.Peers {
 		m.Peers = append(m.Peers, &kvpb.PeerStatus{Node: uint64(p.Node), Reached: p.Reached})
 	}
@@ -145,6 +148,9 @@ func NodeStatusOf(m *kvpb.NodeStatusResponse) *kv.NodeStatus {
 			LastIndex: kv.LogIndex(r.GetLastIndex()), LeaseLeft: time.Duration(r.GetLeaseLeftNanos()), Asleep: r.GetAsleep(),
 			Closed: kv.Timestamp(r.GetClosed()),
 		})
+	}
+	for _, x := range m.GetSlow() {
+		s.Slow = append(s.Slow, slowOf(x))
 	}
 	for _, p := range m.GetPeers() {
 		s.Peers = append(s.Peers, kv.PeerStatus{Node: kv.NodeID(p.GetNode()), Reached: p.GetReached()})

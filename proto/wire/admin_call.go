@@ -38,7 +38,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Status(ctx, &kvpb.StatusRequest{}, opts...)
 		return &kv.AdminResponse{Status: StatusOf(m)}, err
 	case q.NodeStatus != nil:
-		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{}, opts...)
+		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow}, opts...)
 		return &kv.AdminResponse{Node: NodeStatusOf(m)}, err
 	case q.MoveLeader != nil:
 		_, err := c.MoveLeader(ctx, &kvpb.MoveLeaderRequest{Partition: uint64(q.MoveLeader.Partition), To: uint64(q.MoveLeader.To)}, opts...)

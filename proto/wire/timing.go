@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
 func appendTiming(b []byte, t *kv.Timing) []byte {
@@ -59,4 +60,23 @@ func (r *reader) micros() time.Duration {
 		return 0
 	}
 	return time.Duration(v) * time.Microsecond
+}
+
+func slowMessage(s *kv.SlowRequest) *kvpb.SlowRequest {
+	return &kvpb.SlowRequest{
+		AtUnixNanos: s.UnixNanos, Request: s.Request, Partition: uint64(s.Partition), Key: s.Key, ElapsedNanos: int64(s.Elapsed),
+		LockWaitNanos: int64(s.LockWait), DrawNanos: int64(s.Draw), ConsensusNanos: int64(s.Consensus), StorageNanos: int64(s.Storage),
+		ParticipantsNanos: int64(s.Participants), Error: uint32(s.Error),
+	}
+}
+
+func slowOf(m *kvpb.SlowRequest) kv.SlowRequest {
+	return kv.SlowRequest{
+		UnixNanos: m.GetAtUnixNanos(), Request: m.GetRequest(), Partition: kv.PartitionID(m.GetPartition()), Key: m.GetKey(),
+		Elapsed: time.Duration(m.GetElapsedNanos()), Participants: time.Duration(m.GetParticipantsNanos()), Error: kv.Kind(min(m.GetError(), math.MaxUint8)),
+		Spent: kv.Spent{
+			LockWait: time.Duration(m.GetLockWaitNanos()), Draw: time.Duration(m.GetDrawNanos()),
+			Consensus: time.Duration(m.GetConsensusNanos()), Storage: time.Duration(m.GetStorageNanos()),
+		},
+	}
 }

@@ -1,0 +1,152 @@
+package host
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// collector asks the running host when somebody looks at /metrics.
+type collector struct{ host *Host }
+
+// Describe sends nothing: the set of metrics is not fixed.
+func (c collector) Describe(chan<- *prometheus.Desc) {}
+
+// scrape takes the figures of one look. A label is a name and a value.
+type scrape chan<- prometheus.Metric
+
+func (s scrape) gauge(name, help string, value float64, label ...string) {
+	s.add(prometheus.GaugeValue, name, help, value, label)
+}
+
+func (s scrape) total(name, help string, value float64, label ...string) {
+	s.add(prometheus.CounterValue, name, help, value, label)
+}
+
+func (s scrape) add(t prometheus.ValueType, name, help string, value float64, label []string) {
+	half := len(label) / 2
+	s <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, label[:half], nil), t, value, label[half:]...)
+}
+
+// Collect reads everything at once.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	c.disks(out)
+	gauge, total := scrape(out).gauge, scrape(out).total
+	r := c.host.running.Load()
+	if r == nil {
+		return
+	}
+	sum := func(count func(*published) int64) float64 { return float64(r.loops.sum(count)) }
+	gauge("kvd_loops", "Event loops of the node.", float64(len(r.loops)))
+	total("kvd_loop_turns_total", "Turns of the event loops.", sum(func(s *published) int64 { return int64(s.turns.Load()) }))
+	total("kvd_loop_inputs_total", "Requests and batches of messages that the loops have taken in.", sum(func(s *published) int64 { return int64(s.inputs.Load()) }))
+	total("kvd_leader_changes_total", "Leaderships that this node has won; the sum over all nodes is all changes of leaders.", sum(func(s *published) int64 { return s.won.Load() }))
+	gauge("kvd_requests_open", "Requests without an answer.", sum(func(s *published) int64 { return s.open.Load() }))
+	gauge("kvd_replicas_damaged", "Replicas stopped since damage was found, in this run.", sum(func(s *published) int64 { return s.faulty.Load() }))
+	gauge("kvd_log_queue", "Log writes that wait for the disk.", float64(r.disk.work.len()))
+	gauge("kvd_apply_queue", "Runs of committed entries that wait for the engine.", float64(r.applier.work.len()))
+	for id, p := range r.peers.all() {
+		up := 0.0
+		if p.up.Load() {
+			up = 1
+		}
+		label := []string{"peer", peerLabel(id)}
+		gauge("kvd_peer_up", "1 if the stream to the node is open.", up, label...)
+		gauge("kvd_peer_queue_bytes", "Bytes that wait to be sent to the node.", float64(p.out.queued()), label...)
+		gauge("kvd_peer_sent_bytes", "Bytes sent to the node in this run.", float64(p.sent.Load()), label...)
+		gauge("kvd_peer_drops", "Turns in which messages to the node were dropped, in this run.", float64(p.drops.Load()), label...)
+		total("kvd_peer_sent_bytes_total", "Bytes sent to the node.", float64(p.sent.Load()), label...)
+		total("kvd_peer_drops_total", "Turns in which messages to the node were dropped.", float64(p.drops.Load()), label...)
+	}
+	c.storage(r, out)
+	c.replicas(r, out)
+}
+
+func (c collector) storage(r *running, out scrape) {
+	gauge, total := out.gauge, out.total
+	l := r.disk.log.Stats()
+	gauge("kvd_log_segments", "Segments of the log in use.", float64(l.Segments))
+	gauge("kvd_log_bytes", "Bytes of the segments in use.", float64(l.FileBytes))
+	total("kvd_log_syncs_total", "Syncs of the log.", float64(l.Syncs))
+	total("kvd_log_written_bytes_total", "Bytes written to the log.", float64(l.WrittenBytes))
+	total("kvd_log_entries_total", "Entries written to the log.", float64(l.Entries))
+	e := r.engine.Metrics()
+	gauge("kvd_engine_memtable_bytes", "Bytes of the engine that are not flushed.", float64(e.MemTableBytes))
+	gauge("kvd_engine_disk_bytes", "Bytes of the engine on the disk.", float64(e.DiskBytes))
+	gauge("kvd_engine_blob_bytes", "Part of them that is in blob files.", float64(e.BlobBytes))
+	gauge("kvd_engine_l0_sublevels", "Sorted runs on the first level of the engine.", float64(e.L0Sublevels))
+	gauge("kvd_engine_read_amplification", "Sorted runs that a read may have to look into.", float64(e.ReadAmplification))
+	gauge("kvd_engine_compaction_debt_bytes", "Bytes that compactions have yet to rewrite.", float64(e.CompactionDebtBytes))
+	gauge("kvd_engine_iterators", "Open views of the engine.", float64(e.OpenIterators))
+	total("kvd_engine_flushes_total", "Flushes of the engine.", float64(e.Flushes))
+	total("kvd_engine_compactions_total", "Compactions of the engine.", float64(e.Compactions))
+	total("kvd_engine_flush_rest_seconds_total", "Time that flushes have rested, since others needed the CPUs.", r.pace.flushes.seconds())
+	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions have rested for that reason.", r.pace.compactions.seconds())
+	total("kvd_engine_cache_hits_total", "Blocks found in the cache.", float64(e.CacheHits))
+	total("kvd_engine_cache_misses_total", "Blocks not found in the cache.", float64(e.CacheMisses))
+	total("kvd_engine_at_hand_hits_total", "Keys that were read, whose newest version was at hand.", float64(e.VersionCacheHits))
+	total("kvd_engine_at_hand_misses_total", "Keys that were read by a search in the engine.", float64(e.VersionCacheMisses))
+	total("kvd_engine_write_stalls_total", "Times that writes had to wait for flushes or compactions.", float64(e.WriteStalls))
+}
+
+// replicas asks the node what it holds.
+func (c collector) replicas(r *running, out scrape) {
+	gauge := out.gauge
+	s, err := r.nodeStatus()
+	if err != nil {
+		return
+	}
+	var leaders, leaderless, asleep, applied, lag float64
+	for i := range s.Replicas {
+		x := &s.Replicas[i]
+		applied += float64(x.Applied)
+		lag += float64(x.Commit - min(x.Commit, x.Applied))
+		if x.Asleep {
+			asleep++
+		}
+		switch {
+		case x.Role == "leader":
+			leaders++
+			if x.Partition == kv.SystemPartition {
+				c.cluster(r, out)
+			}
+		case x.Leader == 0:
+			leaderless++
+		}
+	}
+	gauge("kvd_replicas", "Replicas on this node.", float64(len(s.Replicas)))
+	gauge("kvd_leaders", "Replicas that lead their partition.", leaders)
+	gauge("kvd_replicas_leaderless", "Replicas that know of no leader.", leaderless)
+	gauge("kvd_replicas_asleep", "Leaders that are asleep.", asleep)
+	gauge("kvd_applied_entries", "Sum of the applied log indexes of all replicas.", applied)
+	gauge("kvd_apply_lag_entries", "Entries that are committed and not applied.", lag)
+}
+
+// cluster is what only the core's leader knows.
+func (c collector) cluster(r *running, out scrape) {
+	a, err := r.askSelf(&kv.AdminRequest{Status: &kv.StatusQuery{}})
+	if err != nil {
+		return
+	}
+	p := a.Status.Partitions
+	for state, n := range map[string]int{"all": p.Total, "under_replicated": p.UnderReplicated, "unavailable": p.Unavailable, "unknown": p.Unknown} {
+		out.gauge("kvd_partitions", "Partitions of the cluster, by state. Only the leader of the core tells it.", float64(n), "state", state)
+	}
+	nodes := map[kv.Liveness]int{kv.NodeLive: 0, kv.NodeSuspected: 0, kv.NodeDead: 0}
+	for _, n := range a.Status.Nodes {
+		nodes[n.Liveness]++
+	}
+	for state, n := range nodes {
+		out.gauge("kvd_nodes", "Nodes of the cluster, by state. Only the leader of the core tells it.", float64(n), "state", state.String())
+	}
+}
+
+// disks are two, since the log may have one of its own.
+func (c collector) disks(out scrape) {
+	for name, dir := range map[string]string{"data": c.host.options.Data, "log": c.host.dir.file(logDirName)} {
+		if free, size, known := diskRoom(dir); known {
+			out.gauge("kvd_disk_free_bytes", "Bytes that the node may still write to the disk of a directory.", float64(free), "directory", name)
+			out.gauge("kvd_disk_size_bytes", "Size of the disk of a directory.", float64(size), "directory", name)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package host
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+var processStart = time.Now()
+
+// stopwatch is the clock of latencies. Unlike that of leases it takes no system call.
+func stopwatch() kv.Instant { return kv.Instant(time.Since(processStart)) }
+
+// requestKind is what latencies are told apart by.
+type requestKind uint8
+
+const (
+	kindGet requestKind = iota
+	kindScan
+	kindCommit      // in one partition
+	kindTransaction // over several
+	kindOutcome
+	kindRange // this and the next two: of revisioned keyspaces
+	kindRevise
+	kindLease
+	kindOther
+	kindWatch // it waits for a change, so its time says nothing
+)
+
+var requestKindNames = [kindWatch]string{"get", "scan", "commit", "transaction", "outcome", "range", "revise", "lease", "other"}
+
+func kindOf(q *kv.Request) requestKind {
+	switch r := q.Revised; {
+	case q.Read != nil:
+		return kindGet
+	case q.Scan != nil && q.Scan.Feed != nil, r != nil && r.Changes != nil:
+		return kindWatch
+	case q.Scan != nil:
+		return kindScan
+	case q.Commit != nil && len(q.Commit.Parts) > 0:
+		return kindTransaction
+	case q.Commit != nil:
+		return kindCommit
+	case q.Outcome != nil:
+		return kindOutcome
+	case r == nil:
+	case r.Range != nil:
+		return kindRange
+	case r.Transaction != nil:
+		return kindRevise
+	case r.Lease != nil:
+		return kindLease
+	}
+	return kindOther
+}
+
+// requestMetrics gives all answers to clients, and counts them. The kinds are few, so the series are arrays.
+type requestMetrics struct {
+	byError [kv.KindMax + 1]prometheus.Counter // 0: no error
+	seconds [kindWatch]prometheus.Observer
+	refused prometheus.Counter
+	slow    slowLog
+}
+
+func (m *requestMetrics) register(r prometheus.Registerer) {
+	answers := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kvd_requests_total", Help: "Requests answered, by kind of error; ok is none."}, []string{"kind"})
+	m.byError[0] = answers.WithLabelValues("ok")
+	for k := kv.Kind(1); k <= kv.KindMax; k++ {
+		m.byError[k] = answers.WithLabelValues(k.String())
+	}
+	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "kvd_request_duration_seconds", Help: "From when the node took a request in until its answer, by kind of request.",
+		Buckets: prometheus.ExponentialBuckets(50e-6, 2, 19),
+	}, []string{"request"})
+	for k, name := range requestKindNames {
+		m.seconds[k] = seconds.WithLabelValues(name)
+	}
+	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_requests_refused_total", Help: "Requests turned away at once, since the node was full, starting or stopping."})
+	m.slow.count = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_slow_requests_total", Help: "Requests that took --slow-request or longer."})
+	r.MustRegister(answers, seconds, m.refused, m.slow.count)
+}
+
+// refuse answers a request that was not taken in.
+func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
+	m.refused.Inc()
+	m.byError[err.Kind].Inc()
+	s.Caller.Answer(nil, err)
+}
+
+// answer answers one that was. Where its time went is told only to who has asked.
+func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
+	var failed kv.Kind
+	var timing *kv.Timing
+	if err != nil {
+		failed, timing = min(err.Kind, kv.KindMax), err.Timing
+	} else if resp != nil {
+		timing = resp.Timing
+	}
+	m.byError[failed].Inc()
+	if kind := kindOf(s.Request); kind != kindWatch {
+		elapsed := time.Duration(stopwatch() - s.Arrived)
+		m.seconds[kind].Observe(elapsed.Seconds())
+		if m.slow.takes(elapsed) {
+			m.slow.add(slowRequest(s.Request, elapsed, timing, failed))
+		}
+	}
+	switch {
+	case timing == nil || s.Request.Trace:
+	case err != nil:
+		bare := *err // several requests may have the same
+		bare.Timing, err = nil, &bare
+	default:
+		resp.Timing = nil
+	}
+	s.Caller.Answer(resp, err)
+}

@@ -1,0 +1,96 @@
+package host
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	slowKeyBytesMax = 256
+	slowLineEvery   = time.Second // when the disk hangs, all requests are slow
+)
+
+// slowLog keeps the newest requests that took long, and logs some of them. The log gets no keys: they are the users'.
+type slowLog struct {
+	from   time.Duration // 0: it is not open
+	logger hclog.Logger
+	count  prometheus.Counter
+
+	mu       sync.Mutex
+	newest   []kv.SlowRequest
+	logged   int64 // UnixNanos of the last line
+	unlogged int   // since then
+}
+
+func (l *slowLog) open(from time.Duration, logger hclog.Logger) { l.from, l.logger = from, logger }
+
+func (l *slowLog) takes(elapsed time.Duration) bool { return elapsed >= l.from && l.from > 0 }
+
+func (l *slowLog) add(s kv.SlowRequest) {
+	l.count.Inc()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.newest = append(l.newest, s); len(l.newest) > kv.SlowRequestsMax {
+		l.newest = l.newest[1:]
+	}
+	if time.Duration(s.UnixNanos-l.logged).Abs() < slowLineEvery {
+		l.unlogged++
+		return
+	}
+	l.logger.Info("slow request", "request", s.Request, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
+		"consensus", s.Consensus, "storage", s.Storage, "participants", s.Participants, "other", s.Other(), "not_logged", l.unlogged)
+	l.logged, l.unlogged = s.UnixNanos, 0
+}
+
+func (l *slowLog) all() []kv.SlowRequest {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.newest)
+}
+
+func slowRequest(q *kv.Request, elapsed time.Duration, t *kv.Timing, failed kv.Kind) kv.SlowRequest {
+	key := firstKey(q)
+	s := kv.SlowRequest{
+		UnixNanos: time.Now().UnixNano(), Request: requestKindNames[kindOf(q)], Partition: q.Partition, Elapsed: elapsed, Error: failed,
+		Key: slices.Clone(key[:min(len(key), slowKeyBytesMax)]),
+	}
+	if t != nil {
+		s.Spent = t.Spent
+		for _, p := range t.Parts {
+			s.Participants = max(s.Participants, p.Elapsed+p.Staged)
+		}
+	}
+	return s
+}
+
+func firstKey(q *kv.Request) kv.Key {
+	switch r := q.Revised; {
+	case q.Read != nil && len(q.Read.Keys) > 0:
+		return q.Read.Keys[0]
+	case q.Scan != nil:
+		return q.Scan.Span.Start
+	case q.Commit != nil && len(q.Commit.Writes) > 0:
+		return q.Commit.Writes[0].Key
+	case q.Outcome != nil:
+		return q.Outcome.Anchor
+	case r == nil:
+	case r.Range != nil:
+		return r.Range.Key
+	case r.Transaction != nil:
+		for _, o := range r.Transaction.Then {
+			if o.Put != nil {
+				return o.Put.Key
+			}
+			if o.Delete != nil {
+				return o.Delete.Key
+			}
+		}
+	}
+	return nil
+}
