@@ -46,8 +46,9 @@ type flags struct {
 func Command() *cobra.Command {
 	var f flags
 	c := &cobra.Command{
-		Use:   "sim",
-		Short: "Run a whole cluster in one process on virtual time, from a seed",
+		Use:     "sim",
+		Example: "  kvd sim --seed 1 --seeds 20 --duration 60s",
+		Short:   "Run a whole cluster in one process on virtual time, from a seed",
 		Long: "Run a whole cluster in one process on virtual time: the shipped node code, with a pretend network, pretend disks and pretend clocks.\n" +
 			"A seed run twice prints the same digest. What is found can be looked at again with the same seed and --trace.\n\nScenarios: " + strings.Join(Names(), ", ") + ".",
 		Args:          cobra.NoArgs,
@@ -76,6 +77,7 @@ func mutantsCommand() *cobra.Command {
 	var list bool
 	c := &cobra.Command{
 		Use:           "mutants [NAME...]",
+		Example:       "  kvd-mutants sim mutants --list",
 		Short:         "Plant each known bug in turn and see that it is found",
 		Long:          "Plant each known bug in turn and see that it is found: a line each. It needs the binary with planted bugs, bin/kvd-mutants, which `make mutants` builds.",
 		SilenceUsage:  true,

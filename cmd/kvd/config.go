@@ -242,7 +242,7 @@ func (l *layers) build() (*config, error) {
 }
 
 func newConfig() *cobra.Command {
-	c := &cobra.Command{Use: "config", Short: "Show or check the settings that kvd start would use"}
+	c := &cobra.Command{Use: "config", Example: "  kvd config print --data /var/lib/kvd", Short: "Show or check the settings that kvd start would use"}
 	c.AddCommand(newConfigPrint(), newConfigCheck())
 	return c
 }
@@ -250,9 +250,10 @@ func newConfig() *cobra.Command {
 func newConfigPrint() *cobra.Command {
 	var format string
 	c := &cobra.Command{
-		Use:   "print",
-		Short: "Print every setting with its value and where that came from",
-		Args:  noArgs,
+		Use:     "print",
+		Example: "  kvd config print --config kvd.toml",
+		Short:   "Print every setting with its value and where that came from",
+		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := loadLayers(c.Flags(), os.Environ())
 			if err != nil {
@@ -294,9 +295,10 @@ func (l *layers) print(c *cobra.Command, format string) error {
 
 func newConfigCheck() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "check",
-		Short: "Say whether kvd start would accept the settings",
-		Args:  noArgs,
+		Use:     "check",
+		Example: "  kvd config check --config kvd.toml",
+		Short:   "Say whether kvd start would accept the settings",
+		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := loadLayers(c.Flags(), os.Environ())
 			if err != nil {

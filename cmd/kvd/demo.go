@@ -35,10 +35,11 @@ type demoOptions struct {
 func newDemo() *cobra.Command {
 	var o demoOptions
 	c := &cobra.Command{
-		Use:   "demo",
-		Short: "Show a cluster that loses a node in the middle of its work",
-		Long:  demoLong,
-		Args:  noArgs,
+		Use:     "demo",
+		Example: "  kvd demo --once",
+		Short:   "Show a cluster that loses a node in the middle of its work",
+		Long:    demoLong,
+		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.nodes < 3 || o.nodes > 9 {
 				return kv.Errorf(kv.Invalid, "--nodes %d: a demo that survives the loss of one node takes 3 to 9", o.nodes)

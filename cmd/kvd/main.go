@@ -45,13 +45,16 @@ var errSaid = errors.New("said already")
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "kvd",
+		Example:       "  kvd start --data /var/lib/kvd\n  kvd demo",
 		Short:         "A partitioned, replicated, transactional key-value database",
+		Version:       currentVersion().Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return kv.Errorf(kv.Invalid, "%v: see %s --help", err, c.CommandPath())
 	})
+	root.SetVersionTemplate("kvd {{.Version}}\n")
 	root.AddCommand(newStart(), newDemo(), newConfig(), sim.Command(), newVersion())
 	return root
 }
