@@ -1,0 +1,176 @@
+package sheet
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Options say what a file does not. The zero value finds out all that can be known.
+type Options struct {
+	Separator        byte   // 0: comma, semicolon or tab
+	Key, Value       string // columns, by name or by number from 1; "": those named key and value, or the only two
+	Header, NoHeader bool   // the first row of the table names the columns; it does not
+	SkipLines        int
+}
+
+// layout is where a file has its keys and values.
+type layout struct {
+	dialect
+	header     row // line 0: there is none
+	key, value int
+	width      int // no row may have something beyond
+	notes      []string
+}
+
+// names are those that a header must have.
+func (o Options) names() (all []string) {
+	for _, c := range []string{cmp.Or(o.Key, "key"), cmp.Or(o.Value, "value")} {
+		if _, err := strconv.Atoi(c); err != nil {
+			all = append(all, c)
+		}
+	}
+	if len(all) == 0 {
+		return []string{"key", "value"}
+	}
+	return all
+}
+
+// find works out the layout from the beginning of a file.
+func (o Options) find(h head) (layout, error) {
+	separators := []byte{'\t', ',', ';'}
+	if o.Separator != 0 {
+		separators = []byte{o.Separator}
+	}
+	var samples []sample
+	for _, b := range separators {
+		samples = append(samples, h.sample(b))
+	}
+	if s, at := o.findHeader(samples); at >= 0 && !o.NoHeader {
+		return o.withHeader(s, at)
+	}
+	s, err := choose(samples)
+	switch {
+	case err != nil || len(s.rows) == 0:
+		return layout{dialect: s.dialect, value: 1, width: 2}, err
+	case o.Header:
+		return o.withHeader(s, s.first())
+	}
+	return o.withoutHeader(s)
+}
+
+// findHeader looks for the first row that has the names of the columns; -1: none has.
+func (o Options) findHeader(samples []sample) (found sample, at int) {
+	at = -1
+	for _, s := range samples {
+		i := slices.IndexFunc(s.rows, func(r row) bool {
+			return !slices.ContainsFunc(o.names(), func(name string) bool { return r.column(name) < 0 })
+		})
+		if i >= 0 && (at < 0 || s.rows[i].line < found.rows[at].line) {
+			found, at = s, i
+		}
+	}
+	return found, at
+}
+
+// choose takes the separator that splits most rows, and of several the one that does it evenly. A tab is hardly ever text.
+func choose(samples []sample) (sample, error) {
+	rank := func(s sample) int {
+		if s.even() {
+			return 2*s.split() + 1
+		}
+		return 2 * s.split()
+	}
+	slices.SortStableFunc(samples, func(a, b sample) int { return rank(b) - rank(a) })
+	s := samples[0]
+	switch {
+	case len(s.rows) == 0:
+		return s, s.err
+	case s.split() == 0:
+		return s, refuse(s.rows[0].line, "%s is one cell, but a key and a value are two: give --separator, or leave out a title with --skip-lines", s.rows[0])
+	case len(samples) > 1 && rank(samples[1]) == rank(s) && s.separator != '\t':
+		return s, refuse(s.rows[0].line, "commas or semicolons could separate the cells: give --separator comma or --separator semicolon")
+	}
+	return s, nil
+}
+
+// withHeader takes a row for the header. What stands above it is a title if it has single cells, or an empty line below it.
+func (o Options) withHeader(s sample, at int) (layout, error) {
+	l := layout{dialect: s.dialect, header: s.rows[at], width: s.rows[at].width}
+	if at > 0 {
+		if s.first() < at && s.rows[at-1].line == l.header.line-1 {
+			return l, refuse(l.header.line, "this looks like the header, but the rows above it could be data: give --skip-lines %d if they are not, else --no-header", l.header.line-1)
+		}
+		l.notes = append(l.notes, fmt.Sprintf("line %d is the header: what stands above it is left out", l.header.line))
+	}
+	err := o.columns(&l, l.header)
+	return l, err
+}
+
+func (o Options) withoutHeader(s sample) (layout, error) {
+	first := s.rows[0]
+	l := layout{dialect: s.dialect, width: 2}
+	if o.Key != "" || o.Value != "" {
+		l.width = len(first.cells)
+	}
+	if err := o.columns(&l, s.rows[s.first()]); err != nil || o.NoHeader {
+		return l, err
+	}
+	if s.looksLikeHeader() || first.filled == 1 && len(s.rows) > 1 && s.rows[1].line > first.line+1 {
+		return l, refuse(first.line, "%s could be a header or a title: give --header or --skip-lines if it is, --no-header if it is data", first)
+	}
+	l.notes = append(l.notes, fmt.Sprintf("no row names the columns key and value, so line %d (%s) is taken as data; --header and --no-header say which it is", first.line, first))
+	return l, nil
+}
+
+// columns finds those of key and value. first is the first row of the table.
+func (o Options) columns(l *layout, first row) (err error) {
+	if l.key, err = l.column("key", o.Key, first); err != nil {
+		return err
+	}
+	if l.value, err = l.column("value", o.Value, first); err != nil {
+		return err
+	}
+	switch {
+	case l.key >= 0 && l.value >= 0:
+	case max(first.width, l.key+1, l.value+1) > 2:
+		return refuse(first.line, "there are %d columns (%s): say which two are meant, by name or number, with --key-column and --value-column", first.width, first)
+	case l.key == 1 || l.value == 0:
+		l.key, l.value = 1, 0
+	default:
+		l.key, l.value = 0, 1
+	}
+	l.width = max(l.width, l.key+1, l.value+1)
+	return nil
+}
+
+// column is the one that is given, or else has the usual name; -1: neither.
+func (l *layout) column(usual, given string, first row) (int, error) {
+	if n, err := strconv.Atoi(given); err == nil {
+		if n < 1 || n > len(first.cells) {
+			return 0, refuse(first.line, "--%s-column %d: the columns are 1 to %d", usual, n, len(first.cells))
+		}
+		return n - 1, nil
+	}
+	name := cmp.Or(given, usual)
+	switch at := l.header.column(name); {
+	case at < 0 && given != "":
+		return 0, refuse(first.line, "no header has the columns that --key-column and --value-column name; the first row is %s. Name both, or give their numbers", first)
+	case at >= 0 && (row{cells: l.header.cells[at+1:]}).column(name) >= 0:
+		return 0, refuse(first.line, "two columns are named %q: give --%s-column with a number", name, usual)
+	default:
+		return at, nil
+	}
+}
+
+// String is the beginning of a row, for a sentence.
+func (r row) String() string {
+	const shownMax = 12
+	var shown []string
+	for _, cell := range r.cells[:min(len(r.cells), shownMax)] {
+		shown = append(shown, fmt.Sprintf("%.30q", cell))
+	}
+	return strings.Join(shown, " ")
+}

@@ -1,0 +1,168 @@
+package sheet
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Limits of a row: the longest key and value, all of quotes, with room for other cells; and as many columns as spreadsheets have.
+const (
+	RowBytesMax = 3 * kv.ValueBytesMax
+	ColumnsMax  = 1 << 14
+)
+
+// dialect is how cells are set apart.
+type dialect struct {
+	separator byte
+	spaced    bool // a space after a separator belongs to it
+}
+
+// row is one record.
+type row struct {
+	line   int // where it begins
+	cells  []string
+	filled int  // cells with more than bare spaces
+	width  int  // up to the last of those
+	quoted bool // its second cell is
+}
+
+// rowReader reads RFC 4180 with any line ends. A quote within a cell that begins with none is a character like others.
+type rowReader struct {
+	in *bufio.Reader
+	dialect
+	lines int // that have ended
+	began int // the line of this row
+	bytes int // of this row
+	cell  []byte
+}
+
+func refuse(line int, format string, args ...any) error {
+	return kv.Errorf(kv.Invalid, "line %d: %s", line, fmt.Sprintf(format, args...))
+}
+
+// next reads a row; io.EOF: there is none.
+func (r *rowReader) next() (row, error) {
+	r.began, r.bytes = r.lines+1, 0
+	x := row{line: r.began}
+	if _, err := r.in.Peek(1); err != nil {
+		return x, err
+	}
+	for more := true; more; {
+		if len(x.cells) == ColumnsMax {
+			return x, refuse(x.line, "the row has more than %d cells", ColumnsMax)
+		}
+		quoted := r.skip('"')
+		if len(x.cells) == 1 {
+			x.quoted = quoted
+		}
+		var filled bool
+		var err error
+		if filled, more, err = r.readCell(quoted); err != nil {
+			return x, err
+		}
+		if x.cells = append(x.cells, string(r.cell)); filled {
+			x.filled, x.width = x.filled+1, len(x.cells)
+		}
+	}
+	return x, nil
+}
+
+// readCell reads one into r.cell; more: the row goes on.
+func (r *rowReader) readCell(quoted bool) (filled, more bool, err error) {
+	r.cell = r.cell[:0]
+	if !quoted {
+		more, err = r.bare()
+		return len(bytes.TrimSpace(r.cell)) > 0, more, err
+	}
+	if err := r.quoted(); err != nil {
+		return false, false, err
+	}
+	n := len(r.cell)
+	if more, err = r.bare(); err == nil && len(bytes.TrimSpace(r.cell[n:])) > 0 {
+		err = refuse(r.began, `%.20q follows a closing quote: a quote within a quoted cell is written twice, as ""`, r.cell[n:])
+	}
+	r.cell = r.cell[:n]
+	return n > 0, more, err
+}
+
+// bare reads to the end of a cell.
+func (r *rowReader) bare() (more bool, err error) {
+	for {
+		switch b, err := r.readByte(); {
+		case err == io.EOF:
+			return false, nil
+		case err != nil:
+			return false, err
+		case b == '\n', b == '\r':
+			r.endLine(b)
+			return false, nil
+		case b == r.separator:
+			if r.spaced {
+				r.skip(' ')
+			}
+			return true, nil
+		default:
+			r.cell = append(r.cell, b)
+		}
+	}
+}
+
+// quoted reads to a closing quote.
+func (r *rowReader) quoted() error {
+	for {
+		b, err := r.readByte()
+		switch {
+		case err == io.EOF:
+			return refuse(r.began, "a quote is not closed before the file ends")
+		case err != nil:
+			return err
+		case b == '"' && !r.skip('"'):
+			return nil
+		}
+		r.cell = append(r.cell, b)
+		if (b == '\n' || b == '\r') && r.endLine(b) {
+			r.cell = append(r.cell, '\n')
+		}
+	}
+}
+
+// skipLines passes over lines, whatever is in them, until so many have ended.
+func (r *rowReader) skipLines(n int) error {
+	for r.lines < n {
+		b, err := r.in.ReadByte()
+		if err != nil {
+			return err
+		}
+		if b == '\n' || b == '\r' {
+			r.endLine(b)
+		}
+	}
+	return nil
+}
+
+// endLine counts the line that b ends, and reports whether it has also read the LF of a CR LF.
+func (r *rowReader) endLine(b byte) bool {
+	r.lines++
+	return b == '\r' && r.skip('\n')
+}
+
+func (r *rowReader) readByte() (byte, error) {
+	if r.bytes++; r.bytes > RowBytesMax {
+		return 0, refuse(r.began, "the row is longer than %d bytes: is a quote not closed?", RowBytesMax)
+	}
+	return r.in.ReadByte()
+}
+
+// skip reads b if it comes next.
+func (r *rowReader) skip(b byte) bool {
+	next, _ := r.in.Peek(1) // an error comes again
+	if len(next) == 0 || next[0] != b {
+		return false
+	}
+	_, _ = r.in.Discard(1)
+	return true
+}

@@ -1,0 +1,131 @@
+package sheet
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// sampleRowsMax is how many rows are looked at to find the layout.
+const sampleRowsMax = 100
+
+// sample is the first rows of a file that are not empty, as one dialect has them.
+type sample struct {
+	dialect
+	rows []row
+	err  error // that ended them early
+}
+
+// head is the beginning of a file.
+type head struct {
+	text  []byte
+	lines int  // before it
+	whole bool // the file has no more
+}
+
+// sample reads with a separator; and with a space after it, if every second column that is not in quotes begins with one.
+func (h head) sample(separator byte) sample {
+	plain, spaced := h.read(dialect{separator: separator}), h.read(dialect{separator: separator, spaced: true})
+	found := false
+	for _, r := range plain.rows {
+		if r.width < 2 || r.quoted || r.cells[1] == "" || !slices.ContainsFunc(spaced.rows, func(s row) bool { return s.line == r.line }) {
+			continue
+		}
+		if !strings.HasPrefix(r.cells[1], " ") {
+			return plain
+		}
+		found = true
+	}
+	if found && separator != '\t' {
+		return spaced
+	}
+	return plain
+}
+
+func (h head) read(d dialect) sample {
+	s := sample{dialect: d}
+	r := rowReader{in: bufio.NewReader(bytes.NewReader(h.text)), dialect: d, lines: h.lines}
+	for len(s.rows) < sampleRowsMax {
+		x, err := r.next()
+		if _, end := r.in.Peek(1); !h.whole && end != nil { // this row may be cut off: it counts if there is no other
+			if len(s.rows) == 0 && len(x.cells) > 0 {
+				s.rows = append(s.rows, cutOff(x, err != nil))
+			}
+			break
+		}
+		if err != nil {
+			if err != io.EOF {
+				s.err = err
+			}
+			break
+		}
+		if x.filled > 0 {
+			s.rows = append(s.rows, x)
+		}
+	}
+	return s
+}
+
+// cutOff is a row of which the end is not known, perhaps from the middle of a quoted cell on.
+func cutOff(x row, inQuotes bool) row {
+	if inQuotes {
+		x.cells = append(x.cells, "...")
+		x.filled, x.width = x.filled+1, len(x.cells)
+	}
+	return x
+}
+
+// first is the index of the first row with several filled cells; 0 if none has.
+func (s sample) first() int {
+	return max(0, slices.IndexFunc(s.rows, func(r row) bool { return r.filled > 1 }))
+}
+
+// split is how many rows have several cells.
+func (s sample) split() (n int) {
+	for _, r := range s.rows {
+		if len(r.cells) > 1 {
+			n++
+		}
+	}
+	return n
+}
+
+// even reports whether all rows of the table have as many cells, and several.
+func (s sample) even() bool {
+	table := s.rows[s.first():]
+	return s.err == nil && s.split() > 0 && !slices.ContainsFunc(table, func(r row) bool { return len(r.cells) != len(table[0].cells) })
+}
+
+// headings are words that stand above a column more often than in it.
+var headings = strings.Fields("key keys value values val id name code sku path email setting parameter property schlüssel wert clé valeur clave valor")
+
+// looksLikeHeader reports whether the first row is unlike the others: a heading, or a word above numbers.
+func (s sample) looksLikeHeader() bool {
+	first, others := s.rows[0], s.rows[1:]
+	if slices.ContainsFunc(first.cells, isNumber) {
+		return false
+	}
+	for i, cell := range first.cells {
+		numbers := len(others) > 1 && !slices.ContainsFunc(others, func(r row) bool { return i >= len(r.cells) || !isNumber(r.cells[i]) })
+		if slices.Contains(headings, columnName(cell)) || numbers && cell != "" {
+			return true
+		}
+	}
+	return false
+}
+
+func isNumber(cell string) bool {
+	_, err := strconv.ParseFloat(strings.Replace(strings.TrimSpace(cell), ",", ".", 1), 64)
+	return err == nil
+}
+
+// columnName is a name as it is compared.
+func columnName(cell string) string { return strings.ToLower(strings.TrimSpace(cell)) }
+
+// column is where a row has a name; -1: nowhere.
+func (r row) column(name string) int {
+	return slices.IndexFunc(r.cells, func(cell string) bool { return columnName(cell) == columnName(name) })
+}

@@ -1,0 +1,97 @@
+package sheet
+
+import (
+	"bufio"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Table is the keys and values of a file.
+type Table struct {
+	rows rowReader
+	layout
+	row row // the newest
+}
+
+// Pair is one row.
+type Pair struct {
+	Line       int
+	Key, Value []byte
+	Header     bool // the row is the header once more, as where files were joined
+}
+
+// separatorLine is how a file tells Excel its separator.
+var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([[:punct:]\t])"?[\r\n]`)
+
+// Open finds the layout of a text in UTF-8, from as much of it as the reader can look ahead.
+func Open(in *bufio.Reader, o Options) (*Table, error) {
+	t := &Table{rows: rowReader{in: in}}
+	first, _ := in.Peek(len(`"sep=;"`) + 1) // an error comes again
+	if m := separatorLine.FindSubmatch(first); m != nil {
+		if o.SkipLines = max(o.SkipLines, 1); o.Separator == 0 {
+			o.Separator = m[1][0]
+		}
+	}
+	if err := t.rows.skipLines(o.SkipLines); err != nil && err != io.EOF {
+		return nil, err
+	}
+	text, err := in.Peek(in.Size())
+	if err != nil && err != io.EOF {
+		return nil, err
+	}
+	if t.layout, err = o.find(head{text: text, lines: t.rows.lines, whole: err == io.EOF}); err != nil {
+		return nil, err
+	}
+	if t.rows.dialect = t.dialect; t.spaced {
+		t.notes = append(t.notes, "a space follows the separators: it is no part of the cells")
+	}
+	return t, nil
+}
+
+// Notes say what was assumed of the file, a sentence each.
+func (t *Table) Notes() []string { return t.notes }
+
+// Columns are the cells of the header, if there is one.
+func (t *Table) Columns() []string { return t.header.cells }
+
+// Next reads a row that is not empty; io.EOF: there is none.
+func (t *Table) Next() (p Pair, err error) {
+	for t.row = (row{}); t.row.filled == 0 || t.row.line <= t.header.line; {
+		if t.row, err = t.rows.next(); err != nil {
+			return p, err
+		}
+	}
+	r := t.row
+	p.Line = r.line
+	switch {
+	case r.width > t.width:
+		return p, refuse(r.line, "the row has %d cells (%s), the table %d: a cell with %q in it must stand in quotes", r.width, r, t.width, t.separator)
+	case len(r.cells) <= max(t.key, t.value):
+		return p, refuse(r.line, "the row (%s) has no column %d: a cell with a line break must stand in quotes; --skip-lines leaves out a title", r, max(t.key, t.value)+1)
+	}
+	p.Header = slices.EqualFunc(r.cells, t.header.cells, func(a, b string) bool { return strings.TrimPrefix(a, "\ufeff") == b })
+	if p.Key, err = t.data(t.key); err == nil {
+		p.Value, err = t.data(t.value)
+	}
+	if err != nil {
+		return p, refuse(r.line, "%v", err)
+	}
+	return p, nil
+}
+
+func (t *Table) data(column int) ([]byte, error) {
+	if column >= len(t.header.cells) {
+		return []byte(t.row.cells[column]), nil
+	}
+	return unescape(columnName(t.header.cells[column]), t.row.cells[column], t.Cell(EscapedColumn))
+}
+
+// Cell is what the newest row has in a column; "" if there is no such column.
+func (t *Table) Cell(name string) string {
+	if at := t.header.column(name); at >= 0 && at < len(t.row.cells) {
+		return t.row.cells[at]
+	}
+	return ""
+}
