@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,7 @@ type globals struct {
 	timeout  time.Duration
 	format   string
 	verbose  bool
+	literal  bool
 }
 
 // app is one run of kvcli.
@@ -58,6 +60,8 @@ type app struct {
 	connection    connection
 	line          editor           // of the prompt, while there is one
 	session       *session.Session // the open transaction, on the connection; nil: none
+	scripts       int              // that run within each other
+	usualTarget   string           // what kvcli asks without --target
 	traced        bool             // the next connection lets requests be traced
 }
 
@@ -78,6 +82,9 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 		}
 		a.close()
 		s, err := a.connect(ctx, g.target, store.Options{Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
+			err = kv.Errorf(kv.Unavailable, "%s (--target or KVD_TARGET names another cluster)", kv.AsError(err).Message)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -106,11 +113,12 @@ func (a *app) close() {
 
 // invocation is one command as it runs: its flags, and what it has to say at the end.
 type invocation struct {
-	app     *app
-	globals globals
-	format  output.Format
-	started bool   // flags and arguments were fine
-	note    string // "3 rows", for the prompt
+	app        *app
+	globals    globals
+	format     output.Format
+	started    bool   // flags and arguments were fine
+	note       string // "3 rows", for the prompt
+	completing bool   // a word is to be completed, and no command run
 }
 
 // execute runs one command. All its errors have been made ready for explain.
@@ -122,6 +130,7 @@ func (a *app) execute(ctx context.Context, args []string) (note string, err erro
 
 // run is execute for a call that is given.
 func (c *invocation) run(ctx context.Context, args []string) error {
+	c.completing = slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
 	root := newRoot(c)
 	root.SetArgs(reorderNegatives(root, args))
 	root.SetIn(c.app.in)
@@ -147,6 +156,8 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 		return usage("%s: %s; usage: %s", ran.Name(), e.Message, ran.UseLine())
 	case ctx.Err() != nil && exitCode(err) != exitAmbiguous:
 		return kv.Errorf(kv.Canceled, "interrupted")
+	case c.globals.target != c.app.usualTarget && !errors.As(err, new(*targetError)):
+		return &targetError{cause: err, target: c.globals.target}
 	}
 	return err
 }
@@ -204,11 +215,19 @@ func (c *invocation) one(r output.Record, raw string) error {
 			}
 		}
 	}
-	return output.One(c.app.out, c.format, r)
+	return output.One(c.app.out, c.printed(), r)
 }
 
 // list begins a list of results.
-func (c *invocation) list() *output.List { return output.NewList(c.app.out, c.format) }
+func (c *invocation) list() *output.List { return output.NewList(c.app.out, c.printed()) }
+
+// printed is the format as standard output can bear it.
+func (c *invocation) printed() output.Format {
+	if c.app.outTTY {
+		return c.format.OnTerminal()
+	}
+	return c.format
+}
 
 // listed ends a list.
 func (c *invocation) listed(l *output.List) error {

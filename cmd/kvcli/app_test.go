@@ -29,8 +29,9 @@ type testApp struct {
 func newTestApp(stdin string) *testApp {
 	t := &testApp{fake: storetest.New()}
 	t.app = &app{
-		streams:  streams{in: strings.NewReader(stdin), out: &t.out, err: &t.err},
-		defaults: globals{target: "fake:1", timeout: 5 * time.Second},
+		streams:     streams{in: strings.NewReader(stdin), out: &t.out, err: &t.err},
+		defaults:    globals{target: "fake:1", timeout: 5 * time.Second},
+		usualTarget: "fake:1",
 		connect: func(_ context.Context, target string, _ store.Options) (store.Store, error) {
 			t.connects++
 			if target != "fake:1" {
@@ -88,7 +89,7 @@ func TestExitCodes(t *testing.T) {
 			t.Errorf("%v: exit code %d, %q; want %d and one sentence with %q", c.err, code, talk, c.code, c.text)
 		}
 	}
-	for _, args := range [][]string{{"bogus"}, {"get"}, {"get", "a", "b"}, {"get", "--bogus", "k"}, {"get", "k", "-o", "xml"}, {"keyspace"}, {"get", "k", "--timeout", "0s"}, {"bench", "bogus"}, {"version", "x"}, {"-o", "xml"}, {"--bogus"}} {
+	for _, args := range [][]string{{"bogus"}, {"get"}, {"put", "a", "b", "c"}, {"get", "--bogus", "k"}, {"get", "k", "-o", "xml"}, {"keyspace"}, {"get", "k", "--timeout", "0s"}, {"bench", "bogus"}, {"version", "x"}, {"-o", "xml"}, {"--bogus"}} {
 		if _, talk, code := newTestApp("").run(args...); code != exitUsage || talk == "" || strings.Contains(talk, "kvcli: kvcli: ") {
 			t.Errorf("%q: exit code %d, %q; want 2 and a sentence", args, code, talk)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/bench"
+	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -22,6 +23,7 @@ func newBench(c *invocation) *cobra.Command {
 // benchFlags are the options of a run and where its result goes.
 type benchFlags struct {
 	options  bench.Options
+	mix      mixFlags
 	noWarmup bool
 	jsonFile string
 	htmlFile string
@@ -35,7 +37,9 @@ func (b *benchFlags) add(f *pflag.FlagSet) {
 	f.IntVar(&o.Workers, "workers", 64, "operations in flight at most")
 	f.IntVar(&o.ValueBytes, "value-bytes", 100, fmt.Sprintf("length of each value, %d or more", bench.ValueBytesMin))
 	f.IntVar(&o.Keys, "keys", 0, "records, loaded before the run (default 100000); of list-append the lists in use at a time (default 16)")
-	f.DurationVar(&o.Duration, "duration", 30*time.Second, "of the measured part")
+	b.mix.add(f)
+	f.IntVar(&o.Operations, "operations", 0, "end after `N` measured operations")
+	f.DurationVar(&o.Duration, "duration", 0, "of the measured part (default 30s; with a number of operations 1h at most, and no warm-up)")
 	f.DurationVar(&o.Warmup, "warmup", 0, "before it, not measured (default: a tenth of the duration, 10s at most)")
 	f.BoolVar(&b.noWarmup, "no-warmup", false, "measure from the start")
 	f.Float64Var(&o.Rate, "rate", 0, "open loop: operations a second, each timed from its planned start; 0: closed loop")
@@ -76,12 +80,16 @@ apart from operations.`,
 		},
 	}
 	flags.add(cmd.Flags())
-	mustComplete(cmd, "workload", bench.Workloads())
+	c.mustComplete(cmd, "distribution", ycsb.Distributions())
+	c.mustComplete(cmd, "workload", bench.Workloads())
 	return cmd
 }
 
 func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	o := flags.options
+	if err := flags.mix.apply(c, cmd.Flags(), &o); err != nil {
+		return err
+	}
 	if flags.noWarmup {
 		o.Warmup = -1
 	}
@@ -117,12 +125,12 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 func (c *invocation) benchResult(res *bench.Result, flags *benchFlags) error {
 	c.note = plural(res.Total.Ops, "operation")
 	if flags.jsonFile != "" {
-		if err := res.WriteFile(flags.jsonFile); err != nil {
+		if err := res.WriteFile(c.text(flags.jsonFile)); err != nil {
 			return err
 		}
 	}
 	if flags.htmlFile != "" {
-		if err := res.WriteHTML(flags.htmlFile); err != nil {
+		if err := res.WriteHTML(c.text(flags.htmlFile)); err != nil {
 			return err
 		}
 	}
@@ -146,7 +154,7 @@ var benchDials = map[string]func(workload string) bool{
 	"accounts":    func(w string) bool { return w == "bank" },
 	"audit-stale": func(w string) bool { return w == "bank" },
 	"keys":        func(w string) bool { return w != "bank" },
-	"ordered":     func(w string) bool { return strings.HasPrefix(w, "ycsb-") },
+	"ordered":     func(w string) bool { return strings.HasPrefix(w, "ycsb-") || w == bench.WorkloadCustom },
 	"tx-keys":     func(w string) bool { return w == "tx" || w == "list-append" },
 	"tx-reads":    func(w string) bool { return w == "tx" || w == "list-append" },
 	"tx-cross":    func(w string) bool { return w == "tx" },
@@ -182,11 +190,11 @@ func newBenchCompare(c *invocation) *cobra.Command {
 		Short: "Print the ratios of two results",
 		Args:  exactly("A.json", "B.json"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			a, err := bench.ReadFile(args[0])
+			a, err := bench.ReadFile(c.text(args[0]))
 			if err != nil {
 				return usage("%v", err)
 			}
-			b, err := bench.ReadFile(args[1])
+			b, err := bench.ReadFile(c.text(args[1]))
 			if err != nil {
 				return usage("%v", err)
 			}

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
@@ -17,62 +15,15 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/transfer"
 )
 
-// sourceFlags say where keys come from, and how many at a time.
-type sourceFlags struct {
-	dir, jsonl, prefix string
-	workers            int
-	retryFor           time.Duration
-}
-
-func (s *sourceFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&s.dir, "from-dir", "", "all files below `DIR`: a key is the path below DIR, its value the file")
-	f.StringVar(&s.jsonl, "jsonl", "", "lines of JSON from `FILE` (-: standard input): {\"key\": ..., \"value\": ...}, as export writes them")
-	f.StringVar(&s.prefix, "prefix", "", "`KEY` to put before every key")
-	f.IntVar(&s.workers, "workers", 32, "operations at a time")
-	f.DurationVar(&s.retryFor, "retry-for", time.Minute, "how long one key is tried before the command gives up")
-}
-
-// open is the items of the source; close ends it.
-func (s *sourceFlags) open(c *invocation) (items iter.Seq2[transfer.Item, error], closer func(), err error) {
-	if (s.dir == "") == (s.jsonl == "") {
-		return nil, nil, usage("give one of --from-dir DIR and --jsonl FILE")
-	}
-	if s.workers < 1 || s.workers > transfer.WorkersMax {
-		return nil, nil, usage("--workers %d: it must lie in 1..%d", s.workers, transfer.WorkersMax)
-	}
-	prefix, err := literal.Parse(s.prefix)
-	if err != nil {
-		return nil, nil, err
-	}
-	switch {
-	case s.dir != "":
-		info, err := os.Stat(s.dir)
-		if err != nil || !info.IsDir() {
-			return nil, nil, usage("--from-dir %s: it is no directory that can be read", s.dir)
-		}
-		return transfer.Tree(s.dir, prefix), func() {}, nil
-	case s.jsonl == "-":
-		if c.app.mode != modeOnce {
-			return nil, nil, usage("--jsonl -: standard input is not free here; name a file")
-		}
-		return transfer.Lines(c.app.in, prefix), func() {}, nil
-	}
-	f, err := os.Open(s.jsonl)
-	if err != nil {
-		return nil, nil, usage("--jsonl: %v", err)
-	}
-	return transfer.Lines(f, prefix), func() { _ = f.Close() }, nil // it was only read
-}
-
 func newImport(c *invocation) *cobra.Command {
 	var source sourceFlags
 	var verify bool
 	var snapshot string
 	cmd := &cobra.Command{
-		Use:   "import (--from-dir DIR | --jsonl FILE | --etcd-snapshot FILE)",
+		Use:   "import (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE | --etcd-snapshot FILE)",
 		Short: "Write many keys",
-		Long: `import writes every file of a tree, or every line of JSON, as one key. Each write is
-retried until it is known to have happened, and is never done twice.
+		Long: `import writes every file of a tree, object of JSON or row of a table as one key (see kvcli help formats).
+Each write is retried until it is known to have happened, and is never done twice.
 Files that are no value (above the limit, links, ...) are named on standard error and counted.
 
 With --etcd-snapshot it makes the revisioned keyspace --keyspace of what etcdctl snapshot save has saved,
@@ -80,17 +31,17 @@ from etcd or from kvd: keys with their history, revisions and leases, so that wa
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot != "" {
-				return c.importSnapshot(cmd, snapshot, source.retryFor)
+				return c.importSnapshot(cmd, c.text(snapshot), source.retryFor)
 			}
 			if verify {
 				return c.transfer(cmd, &source, "verified", runVerify)
 			}
-			return c.transfer(cmd, &source, "imported", func(ctx context.Context, s store.Store, items iter.Seq2[transfer.Item, error], o transfer.Options) (transfer.Summary, error) {
-				return transfer.Import(ctx, s, items, o)
+			return c.transfer(cmd, &source, "imported", func(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
+				return transfer.Import(ctx, s, all, o)
 			})
 		},
 	}
-	source.add(cmd.Flags())
+	source.add(c, cmd)
 	cmd.Flags().StringVar(&snapshot, "etcd-snapshot", "", "the store of an etcd cluster from `FILE`: a saved snapshot, or a copy of member/snap/db")
 	cmd.Flags().BoolVar(&verify, "verify", false, "write nothing: read every key back and compare every byte, as the command verify does")
 	return cmd
@@ -99,26 +50,26 @@ from etcd or from kvd: keys with their history, revisions and leases, so that wa
 func newVerify(c *invocation) *cobra.Command {
 	var source sourceFlags
 	cmd := &cobra.Command{
-		Use:   "verify (--from-dir DIR | --jsonl FILE)",
+		Use:   "verify (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE)",
 		Short: "Compare every byte of what was imported; exit code 1 names the first difference",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.transfer(cmd, &source, "verified", runVerify)
 		},
 	}
-	source.add(cmd.Flags())
+	source.add(c, cmd)
 	return cmd
 }
 
-func runVerify(ctx context.Context, s store.Store, items iter.Seq2[transfer.Item, error], o transfer.Options) (transfer.Summary, error) {
-	return transfer.Verify(ctx, s, items, o)
+func runVerify(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
+	return transfer.Verify(ctx, s, all, o)
 }
 
-type transferFunc func(context.Context, store.Store, iter.Seq2[transfer.Item, error], transfer.Options) (transfer.Summary, error)
+type transferFunc func(context.Context, store.Store, items, transfer.Options) (transfer.Summary, error)
 
 // transfer runs an import or a verification. The summary is printed also when it fails.
 func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb string, run transferFunc) error {
-	items, closer, err := source.open(c)
+	all, closer, err := source.open(c, cmd)
 	if err != nil {
 		return err
 	}
@@ -131,9 +82,9 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		return err
 	}
 	meter := c.progressMeter(verb)
-	sum, err := run(cmd.Context(), s, items, transfer.Options{
+	sum, err := run(cmd.Context(), s, all, transfer.Options{
 		Workers: source.workers, RetryFor: source.retryFor, OpTimeout: c.globals.timeout, Progress: meter.show,
-		Repeats: source.jsonl != "", // a tree has each path once
+		Repeats: source.dir == "", // a tree has each path once
 		Skipped: func(key []byte, why string) {
 			meter.clear()
 			fmt.Fprintf(c.app.err, "skipped %s: %s\n", literal.Format(key), why)
@@ -143,6 +94,9 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	c.note = plural(sum.Keys, "key")
 	if printErr := c.one(summaryRecord(sum, verb), ""); err == nil {
 		err = printErr
+	}
+	if err == nil && source.strict && sum.Skipped > 0 {
+		return fmt.Errorf("%s skipped, all others %s", plural(sum.Skipped, "key"), verb)
 	}
 	return err
 }
@@ -202,31 +156,37 @@ func (m *progressMeter) clear() {
 
 func newExport(c *invocation) *cobra.Command {
 	var flags rangeFlags
-	var lines, withoutExpiry bool
+	var lines, table, withoutExpiry bool
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
-		Short: "Print all keys and values of one moment as lines of JSON, or write them to files",
+		Short: "Print all keys and values of one moment as lines of JSON or as CSV, or write them to files",
 		Args:  between(0, "[PREFIX]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, err := flags.read(c, cmd, args)
 			if err != nil {
 				return err
 			}
-			if lines && dir != "" {
-				return usage("--jsonl and --to-dir exclude each other")
+			if lines && table || (lines || table) && dir != "" {
+				return usage("--jsonl, --csv and --to-dir exclude each other")
+			}
+			if table {
+				c.format = output.Sheet
+			} else if lines {
+				c.format = output.JSONLines
 			}
 			ctx, touch, cancel := c.idle(cmd.Context())
 			defer cancel()
 			s, err := c.store(ctx)
 			if err == nil {
-				err = c.export(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry || dir != "", Alive: touch}), dir, touch)
+				err = c.export(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry || dir != "", Alive: touch}), c.text(dir), touch)
 			}
 			return cause(ctx, err)
 		},
 	}
 	flags.add(cmd)
 	cmd.Flags().BoolVar(&lines, "jsonl", false, "lines of JSON on standard output (the default)")
+	cmd.Flags().BoolVar(&table, "csv", false, "a table for spreadsheets on standard output, as -o sheet")
 	cmd.Flags().BoolVar(&withoutExpiry, "without-expiry", false, "do not say when keys expire: once imported, they stay")
 	cmd.Flags().StringVar(&dir, "to-dir", "", "files below `DIR`, each at the path that its key is")
 	return cmd
@@ -243,7 +203,11 @@ func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, t
 		}
 	}
 	if dir == "" {
-		sum, err := transfer.ExportLines(c.app.out, touched)
+		write := transfer.ExportLines
+		if c.format == output.Sheet {
+			write = transfer.ExportSheet
+		}
+		sum, err := write(c.app.out, touched)
 		c.note = plural(sum.Keys, "key")
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,7 +16,8 @@ import (
 )
 
 func newStatus(c *invocation) *cobra.Command {
-	return &cobra.Command{
+	var strict bool
+	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "The health of the cluster",
 		Args:  exactly(),
@@ -25,10 +27,15 @@ func newStatus(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if strict && lost == nil && len(st.Unhealthy) > 0 {
+					lost = fmt.Errorf("the cluster is not healthy: %s", strings.Join(st.Unhealthy, "; "))
+				}
 				return errors.Join(c.one(statusRecord(st), ""), lost)
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&strict, "strict", false, "end with exit code 1 if the cluster serves but is not healthy")
+	return cmd
 }
 
 // clusterStatus is what the core's leader reports. If there is none, lost says so, and the status is what the nodes know.

@@ -3,6 +3,9 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,47 +23,94 @@ const (
 	completionTimeMax = 300 * time.Millisecond
 )
 
-// completeKey completes the first argument of a command: keys that begin with what is
-// typed. It serves the shell's completion and the prompt's alike.
+// firstOnly completes the first argument, and leaves the others to the shell.
+func firstOnly(complete cobra.CompletionFunc) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return complete(cmd, args, partial)
+	}
+}
+
+// completeKey is completeKeys for a command whose first argument alone is a key.
 func (c *invocation) completeKey(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
-	const directive = cobra.ShellCompDirectiveNoFileComp
-	if len(args) > 0 || strings.HasPrefix(partial, "@") {
+	return firstOnly(c.completeKeys)(cmd, args, partial)
+}
+
+// completeKeys offers keys that begin with what is typed. It serves the shell's completion and the prompt's alike.
+func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
+	prefix, err := literal.ParsePrefix(literal.Requote(partial))
+	if err != nil || strings.HasPrefix(partial, "@") {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
-	prefix, err := literal.ParsePrefix(partial)
-	if err != nil {
-		return nil, directive
-	}
+	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) []string {
+		r := store.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
+		keys := keysOf(s.Scan(ctx, r))
+		if len(keys) == completionKeysMax { // with the last one, what these have in common is what all have
+			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
+			keys = append(keys, keysOf(s.Scan(ctx, r))...)
+		}
+		return c.spell(keys, partial)
+	})
+}
+
+func (c *invocation) completeKeyspace(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
+	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) (names []string) {
+		t, err := s.Topology(ctx, "")
+		if err != nil {
+			return nil
+		}
+		for _, k := range t.Keyspaces {
+			if strings.HasPrefix(k.Name, partial) {
+				names = append(names, k.Name)
+			}
+		}
+		return names
+	})
+}
+
+// completeFrom asks the cluster for candidates. If it does not answer soon, there are none.
+func (c *invocation) completeFrom(cmd *cobra.Command, ask func(context.Context, store.Store) []string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeMax)
 	defer cancel()
 	s, err := c.store(ctx)
 	if err != nil {
-		return nil, directive
+		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	var keys []string
-	r := store.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
-	for p, err := range s.Scan(ctx, r) {
+	return ask(ctx, s), cobra.ShellCompDirectiveNoFileComp
+}
+
+func keysOf(pairs iter.Seq2[store.Pair, error]) (keys [][]byte) {
+	for p, err := range pairs {
 		if err != nil {
 			break
 		}
-		if w, ok := c.completion(p.Key, partial); ok {
-			keys = append(keys, w)
-		}
+		keys = append(keys, p.Key)
 	}
-	return keys, directive
+	return keys
 }
 
-// completion is a key as it continues what is typed. A shell would take quotes away, so
-// there only keys are offered that need none.
-func (c *invocation) completion(key []byte, partial string) (string, bool) {
-	word := literal.Format(key)
-	if strings.HasPrefix(partial, `"`) {
-		word = literal.Quote(key)
+// spell writes keys as they continue what is typed, all in one notation: an editor puts in what they have in common. A shell would take
+// quotes away, so there only keys are offered that need none.
+func (c *invocation) spell(keys [][]byte, partial string) (words []string) {
+	needsQuotes := func(key []byte) bool { return literal.Format(key) != string(key) }
+	quoted := c.app.mode != modeOnce && (strings.HasPrefix(partial, `"`) || partial != "" && slices.ContainsFunc(keys, needsQuotes))
+	for _, key := range keys {
+		switch {
+		case strings.HasPrefix(partial, "0x"):
+			words = append(words, fmt.Sprintf("0x%x", key))
+		case strings.HasPrefix(partial, "'"):
+			if !strings.ContainsAny(literal.Quote(key), `'\`) {
+				words = append(words, "'"+string(key)+"'")
+			}
+		case quoted:
+			words = append(words, literal.Quote(key))
+		case c.app.mode != modeOnce || !needsQuotes(key):
+			words = append(words, literal.Format(key))
+		}
 	}
-	if c.app.mode == modeOnce {
-		return word, strings.HasPrefix(word, partial) && !strings.HasPrefix(word, `"`)
-	}
-	return word, true
+	return words
 }
 
 // candidates completes a word of the prompt with cobra's own completion, which knows

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/kv"
@@ -110,7 +109,7 @@ func newLeaseList(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				l := c.list()
+				l := c.list().Like(leaseRecord(store.Lease{}))
 				for _, x := range all {
 					if err := l.Row(leaseRecord(x)); err != nil {
 						return err
@@ -140,7 +139,7 @@ value, for example an address. Without a value it only prints who leads; nobody 
 			if len(args) == 1 {
 				return c.leader(cmd, args[0])
 			}
-			value, err := literal.Parse(args[1])
+			value, err := c.parseInline(args[1])
 			if err != nil {
 				return err
 			}
@@ -185,7 +184,7 @@ func newMembers(c *invocation) *cobra.Command {
 					if err != nil {
 						return err
 					}
-					l := c.list()
+					l := c.list().Like(memberRecord(&store.Member{}))
 					for i := range all {
 						if err := l.Row(memberRecord(&all[i])); err != nil {
 							return err

@@ -15,24 +15,6 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// parse reads literals. Standard input is free only for one command: a script is it, and
-// at a prompt it is the person.
-func (c *invocation) parse(words ...string) ([][]byte, error) {
-	src := &literal.Source{}
-	if c.app.mode == modeOnce {
-		src.Stdin = c.app.in
-	}
-	out := make([][]byte, len(words))
-	for i, w := range words {
-		b, err := src.Parse(w)
-		if err != nil {
-			return nil, err
-		}
-		out[i] = b
-	}
-	return out, nil
-}
-
 // withStore runs the part of a command that asks the cluster once.
 func (c *invocation) withStore(cmd *cobra.Command, do func(ctx context.Context, s store.Store) error) error {
 	return within(c, cmd, c.store, do)
@@ -57,14 +39,17 @@ func within[T any](c *invocation, cmd *cobra.Command, open func(context.Context)
 // written prints a write. One that waits for the commit of its transaction has no version yet, and
 // nothing to print in the format raw.
 func (c *invocation) written(key []byte, d store.Commit) error {
-	rec := output.Record{{Name: "key", Value: output.Bytes(key)}}
-	if d.Version != store.Buffered {
-		return c.one(append(rec, output.Field{Name: "version", Value: d.Version}, output.Field{Name: "id", Value: d.ID.String()}), "version")
-	}
-	if c.format == output.Raw {
+	if d.Version == store.Buffered && c.format == output.Raw {
 		return nil
 	}
-	return c.one(append(rec, output.Field{Name: "buffered", Value: true}), "")
+	return c.one(writtenRecord(key, d), "version")
+}
+
+func writtenRecord(key []byte, d store.Commit) output.Record {
+	if d.Version == store.Buffered {
+		return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "buffered", Value: true}}
+	}
+	return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "version", Value: d.Version}, {Name: "id", Value: d.ID.String()}}
 }
 
 // versionOf is a version as it is printed; what a transaction has written itself has none yet.
@@ -162,73 +147,6 @@ func parseTimestamp(s string) (kv.Timestamp, error) {
 	return 0, usage("%q is no version: it is a number as kvcli prints it, or a time such as 2026-11-24T10:00:00Z", s)
 }
 
-func newGet(c *invocation) *cobra.Command {
-	var bound boundFlags
-	cmd := &cobra.Command{
-		Use:               "get KEY",
-		Short:             "Read a key; a missing one is exit code 3",
-		Args:              exactly("KEY"),
-		ValidArgsFunction: c.completeKey,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			b, err := bound.bound()
-			if err != nil {
-				return err
-			}
-			words, err := c.parse(args...)
-			if err != nil {
-				return err
-			}
-			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				p, err := d.Get(ctx, words[0], b)
-				if err != nil {
-					return err
-				}
-				return c.printPair(p)
-			})
-		},
-	}
-	bound.add(cmd.Flags())
-	return cmd
-}
-
-func pairRecord(p store.Pair) output.Record {
-	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: "version", Value: versionOf(p.Version)}}
-}
-
-// printPair prints what get found: on a terminal as a row of a table, like scan.
-func (c *invocation) printPair(p store.Pair) error {
-	if c.format != output.Table {
-		return c.one(pairRecord(p), "value")
-	}
-	l := c.list()
-	if err := l.Row(pairRecord(p)); err != nil {
-		return err
-	}
-	return c.listed(l)
-}
-
-func newDel(c *invocation) *cobra.Command {
-	return &cobra.Command{
-		Use:               "del KEY",
-		Short:             "Remove a key; it is no error if it is not there",
-		Args:              exactly("KEY"),
-		ValidArgsFunction: c.completeKey,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			words, err := c.parse(args...)
-			if err != nil {
-				return err
-			}
-			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				done, err := d.Delete(ctx, words[0])
-				if err != nil {
-					return err
-				}
-				return c.written(words[0], done)
-			})
-		},
-	}
-}
-
 func newCas(c *invocation) *cobra.Command {
 	var absent bool
 	var value, version string
@@ -274,7 +192,7 @@ func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Ex
 	}
 	switch {
 	case f.Changed("expect-value"):
-		b, err := (&literal.Source{}).Parse(value)
+		b, err := c.parseBy((&literal.Source{}).Parse, value)
 		return kv.Expect{Kind: kv.ExpectValue, Value: b}, err
 	case f.Changed("expect-version"):
 		t, err := parseTimestamp(version)

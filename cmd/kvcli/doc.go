@@ -9,9 +9,10 @@
 //	                └─► session ──┘  between begin and commit
 //
 //	literal   the notation of keys and values     shell     prompt, script, completion
-//	output    table, json, jsonl, csv, raw        store     what is needed of a cluster
+//	output    table, json, jsonl, csv, sheet, raw store     what is needed of a cluster
 //	transfer  import, export, verify              bench     (package bench) load
-//	session   the open transaction
+//	session   the open transaction                sheet     CSV of spreadsheets
+//	charset   text in any encoding                terminal  line editor, history, pasting
 //
 // Invariants:
 //   - Data goes to standard output, talk to standard error; neither has a colour.

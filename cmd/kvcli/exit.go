@@ -3,9 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -59,7 +61,7 @@ func explain(err error) string {
 			return ' '
 		}
 		return r
-	}, sentence(err))
+	}, string(output.Harmless([]byte(sentence(err)))))
 }
 
 func sentence(err error) string {
@@ -77,7 +79,35 @@ func sentence(err error) string {
 	if r := remedy(err, e); r != "" {
 		text += "; " + r
 	}
+	var elsewhere *targetError
+	if errors.As(err, &elsewhere) {
+		text = advice.ReplaceAllStringFunc(text, func(command string) string { return command + " --target " + forShell(elsewhere.target) })
+	}
 	return text
+}
+
+// targetError was met at a cluster that --target named: a command that is advised has to ask the same.
+type targetError struct {
+	cause  error
+	target string
+}
+
+func (e *targetError) Error() string { return e.cause.Error() }
+
+// Unwrap gives the cause.
+func (e *targetError) Unwrap() error { return e.cause }
+
+var (
+	advice    = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions)`)
+	shellWord = regexp.MustCompile(`^[\w.,:/-]+$`)
+)
+
+// forShell is a text as one word of a shell.
+func forShell(s string) string {
+	if shellWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // userKey is the key that an error of package store is about. Other errors carry keys as

@@ -71,7 +71,7 @@ func (c *invocation) explain(ctx context.Context, args []string) error {
 
 // requests prints what was sent.
 func (c *invocation) requests(ctx context.Context, inner *invocation, all []store.Request) error {
-	l := c.list()
+	l := c.list().Like(requestRecord(&store.Request{}, 0, 0, nil))
 	var nodes map[string]kv.NodeID
 	if len(all) > 0 {
 		nodes = c.nodes(ctx, inner)

@@ -47,7 +47,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := kv.CreateKeyspace{Name: args[0], Partitions: partitions}
-			if err := setScheme(&q, scheme, splitAt); err != nil {
+			if err := c.setScheme(&q, scheme, splitAt); err != nil {
 				return err
 			}
 			var err error
@@ -70,7 +70,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	f.IntVar(&partitions, "partitions", 0, "hash: number of partitions, for ever")
 	f.StringArrayVar(&splitAt, "split-at", nil, "range: first `KEY,...` of each partition but the first; may be repeated")
 	addRetention(f, &keep)
-	mustComplete(cmd, "scheme", []string{"range", "hash", "revisioned"})
+	c.mustComplete(cmd, "scheme", []string{"range", "hash", "revisioned"})
 	return cmd
 }
 
@@ -122,9 +122,10 @@ func retentionText(d time.Duration) string {
 func newKeyspaceSet(c *invocation) *cobra.Command {
 	var keep string
 	cmd := &cobra.Command{
-		Use:   "set NAME --retention DURATION",
-		Short: "Change how long a keyspace keeps old values",
-		Args:  exactly("NAME"),
+		Use:               "set NAME --retention DURATION",
+		Short:             "Change how long a keyspace keeps old values",
+		Args:              exactly("NAME"),
+		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("retention") {
 				return usage("say what is to be set: --retention DURATION")
@@ -148,7 +149,7 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 // hashPartitionsDefault is for a hash keyspace whose creator does not care.
 const hashPartitionsDefault = 16
 
-func setScheme(q *kv.CreateKeyspace, scheme string, splitAt []string) error {
+func (c *invocation) setScheme(q *kv.CreateKeyspace, scheme string, splitAt []string) error {
 	switch scheme {
 	case "range":
 		if q.Partitions != 0 {
@@ -176,7 +177,7 @@ func setScheme(q *kv.CreateKeyspace, scheme string, splitAt []string) error {
 	}
 	for _, list := range splitAt {
 		for _, word := range literal.SplitList(list) {
-			b, err := literal.Parse(word)
+			b, err := c.parseInline(word)
 			if err != nil {
 				return err
 			}
@@ -219,9 +220,10 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 func newKeyspaceDrop(c *invocation) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "drop NAME",
-		Short: "Drop a keyspace with all its data",
-		Args:  exactly("NAME"),
+		Use:               "drop NAME",
+		Short:             "Drop a keyspace with all its data",
+		Args:              exactly("NAME"),
+		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
 				if err := c.confirm(args[0]); err != nil {

@@ -156,11 +156,17 @@ func TestPromptCompletion(t *testing.T) {
 		{"sc", 2, "", []string{"scan "}, ""},
 		{"keyspace cr", 11, "keyspace ", []string{"create "}, ""},
 		{"get user:", 9, "get ", []string{"user:1", "user:2"}, ""},
-		{"get us", 6, "get ", []string{`"user 3"`, "user:1", "user:2"}, ""},
+		{"get us", 6, "get ", []string{`"user 3"`, `"user:1"`, `"user:2"`}, ""},
+		{"get 0x757365723a", 16, "get ", []string{"0x757365723a31", "0x757365723a32"}, ""},
+		{"get 'user ", 10, "get ", []string{"'user 3' "}, ""},
+		{"get b64:dXNl", 12, "get ", nil, ""},
+		{"use d", 5, "use ", []string{"default "}, ""},
+		{"scan --keyspace=d", 17, "scan ", []string{"--keyspace=default "}, ""},
+		{"scan -o ra", 10, "scan -o ", []string{"raw "}, ""},
 		{`get "user `, 10, "get ", []string{`"user 3" `}, ""},
 		{"get user: --at 1", 9, "get ", []string{"user:1", "user:2"}, " --at 1"},
 		{"scan --key", 10, "scan ", []string{"--keys-only", "--keyspace"}, ""},
-		{"get ü user", 10, "get ü ", nil, ""},
+		{"put ü user", 10, "put ü ", nil, ""},
 		{"put user:1 ", 11, "put user:1 ", nil, ""},
 		{"begin ", 6, "begin ", []string{"ro "}, ""},
 		{"begin ro ", 9, "begin ro ", []string{"at "}, ""},
@@ -172,29 +178,6 @@ func TestPromptCompletion(t *testing.T) {
 		if head != c.head || !slices.Equal(list, c.list) || tail != c.tail {
 			t.Errorf("%q at %d: %q %q %q, want %q %q %q", c.line, c.pos, head, list, tail, c.head, c.list, c.tail)
 		}
-	}
-}
-
-func TestHistoryPath(t *testing.T) {
-	env := map[string]string{"HOME": "/h"}
-	lookup := func(k string) (string, bool) { v, ok := env[k]; return v, ok }
-	if got := historyPath(lookup); got != "/h/.local/state/kvcli/history" {
-		t.Error(got)
-	}
-	env["XDG_STATE_HOME"] = "/s"
-	if got := historyPath(lookup); got != "/s/kvcli/history" {
-		t.Error(got)
-	}
-	env["KVCLI_HISTORY"] = ""
-	if got := historyPath(lookup); got != "" {
-		t.Error(got)
-	}
-	path := filepath.Join(t.TempDir(), "deep", "history")
-	if err := writeHistory(path, func(w io.Writer) (int, error) { return w.Write([]byte("get k\n")) }); err != nil {
-		t.Fatal(err)
-	}
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the history is for %v, %v; want its owner only", info.Mode(), err)
 	}
 }
 

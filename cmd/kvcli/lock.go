@@ -41,6 +41,7 @@ is guarded by a fencing token, which grows with each owner: CMD finds it in ` + 
 			return usage("it takes a NAME, then -- and the program to run")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			args = c.texts(args)
 			patience := func(ctx context.Context) (context.Context, context.CancelFunc) {
 				if wait == 0 {
 					return context.WithCancel(ctx)

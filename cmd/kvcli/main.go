@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/cmd/kvcli/terminal"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // timeoutDefault is how long one answer may take.
@@ -28,34 +31,30 @@ func main() {
 		defaults: defaultsOf(os.Getenv),
 		connect:  store.Open,
 		edit: func(complete lineCompleter) (editor, error) {
-			return openEditor(historyPath(os.LookupEnv), complete)
+			return terminal.Open(terminal.HistoryPath(os.LookupEnv), complete)
 		},
 		interruptible: func(ctx context.Context) (context.Context, context.CancelFunc) {
 			return signal.NotifyContext(ctx, os.Interrupt)
 		},
 	}
+	a.usualTarget = a.defaults.target
 	os.Exit(a.main())
 }
 
 // defaultsOf are the flags as the environment sets them. It is asked for one name only: Kubernetes makes variables that
 // begin with KVD_ for a Service named kvd.
 func defaultsOf(getenv func(string) string) globals {
-	return globals{target: getenv("KVD_TARGET"), timeout: timeoutDefault}
+	return globals{target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), timeout: timeoutDefault}
 }
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
 // main runs one command from the arguments and returns the exit code. The first signal
-// cancels the command; the second one ends the process as usual.
+// cancels the command; the second one ends the process as usual. A prompt has its own way.
 func (a *app) main() int {
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	if !(a.inTTY && a.outTTY && len(a.args) == 1) { // at a prompt, Ctrl-C is for the line
-		var release context.CancelFunc
-		ctx, release = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-		defer release()
-		context.AfterFunc(ctx, release)
-	}
+	ctx, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer release()
+	context.AfterFunc(ctx, release)
 	defer a.close()
 	return a.report(ctx, a.args[1:])
 }

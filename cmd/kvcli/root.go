@@ -1,8 +1,7 @@
 package main
 
 import (
-	"regexp"
-	"slices"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,13 +21,17 @@ Keys and values are written as
   b64:AP8=      base64
   @FILE         the bytes of a file
   -             all of standard input
-What is printed can be typed back.
+What is printed can be typed back. A script that passes on what it was given writes
+  kvcli put --literal -- "$key" "$value"
 
 Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict or failed expectation,
 5 unavailable, 6 outcome unknown, 7 not allowed, 124 timeout, 130 interrupted.`
 
-// bulkGroup is the commands that read and write on their own account.
-const bulkGroup = "bulk"
+// Groups of commands.
+const (
+	dataGroup = "data" // their arguments are keys and values
+	bulkGroup = "bulk" // they read and write on their own account
+)
 
 // newRoot builds the tree of commands around a call.
 func newRoot(c *invocation) *cobra.Command {
@@ -46,16 +49,19 @@ func newRoot(c *invocation) *cobra.Command {
 	f.DurationVar(&c.globals.timeout, "timeout", c.globals.timeout, "how long one answer may take")
 	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT`: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, else jsonl)")
 	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "tell on standard error what the client does")
-	mustComplete(root, "output", output.Formats())
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage("%v", err) })
+	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "take keys and values as they are: quotes, @, -, 0x and b64: mean nothing")
+	c.mustCompleteBy(root, "keyspace", c.completeKeyspace)
+	c.mustComplete(root, "output", output.Formats())
+	root.SetFlagErrorFunc(flagError)
 	root.CompletionOptions.DisableDefaultCmd = c.app.mode != modeOnce
-	addGroup(root, "data", "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newAdd(c), newScan(c), newCount(c), newWatch(c))
+	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newAdd(c), newScan(c), newCount(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin to retry: in a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
 	addGroup(root, "coordination", "Leases, locks and groups of processes:", newLease(c), newLock(c), newElect(c), newMembers(c))
-	addGroup(root, "cluster", "The cluster:", newKeyspace(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newCheck(c), newMoveLeader(c))
+	addGroup(root, "cluster", "The cluster:", newKeyspace(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c))
 	addGroup(root, bulkGroup, "In bulk:", newImport(c), newVerify(c), newExport(c), newBench(c))
-	root.AddCommand(newVersion(c))
+	root.AddCommand(newSource(c), newVersion(c))
+	addHelp(root)
 	if c.app.mode == modeOnce {
 		addLines(root, c)
 	} else {
@@ -74,10 +80,18 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 
 // addLines makes kvcli without a command read lines.
 func addLines(root *cobra.Command, c *invocation) {
-	keepGoing := root.Flags().Bool("keep-going", false, "script: go on after an error, in a transaction too; the exit code is that of the first")
+	keepGoing := addKeepGoing(root)
+	version := root.Flags().Bool("version", false, "print the version of kvcli")
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *version {
+			_, err := fmt.Fprintln(c.app.out, "kvcli", versionRecord()[0].Value)
+			return err
+		}
 		c.app.defaults = c.globals
-		return c.app.lines(cmd.Context(), *keepGoing)
+		if c.app.inTTY && c.app.outTTY {
+			return c.app.prompt(cmd.Context())
+		}
+		return c.app.script(cmd.Context(), c.app.in, "", *keepGoing)
 	}
 }
 
@@ -121,42 +135,31 @@ func between(least int, names ...string) cobra.PositionalArgs {
 	}
 }
 
-var negative = regexp.MustCompile(`^-[0-9]`)
-
-// reorderNegatives lets "add KEY -5" and "begin ro at -5s" be written: what begins like a
-// negative number looks like a flag, so it is moved behind "--".
-func reorderNegatives(root *cobra.Command, args []string) []string {
-	args = append([]string{}, args...) // never nil, which cobra takes for os.Args
-	cmd, _, err := root.Find(args)
-	if err != nil || cmd.Name() != "add" && cmd.Name() != "begin" || slices.Contains(args, "--") {
-		return args
-	}
-	var front, back []string
-	for _, a := range args {
-		if negative.MatchString(a) {
-			back = append(back, a)
-		} else {
-			front = append(front, a)
-		}
-	}
-	if len(back) == 0 {
-		return args
-	}
-	return append(append(front, "--"), back...)
+// atLeastOne is the check of a command that takes an argument as often as it is given.
+func atLeastOne(name string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error { return exactly(name)(cmd, args[:min(len(args), 1)]) }
 }
 
 // mustComplete gives a flag its values. The flag exists: a failure is a typing error here.
-func mustComplete(cmd *cobra.Command, flag string, values []string) {
-	if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+func (c *invocation) mustComplete(cmd *cobra.Command, flag string, values []string) {
+	c.mustCompleteBy(cmd, flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
+}
+
+func (c *invocation) mustCompleteBy(cmd *cobra.Command, flag string, complete cobra.CompletionFunc) {
+	if !c.completing { // cobra keeps them for ever, and a script builds a tree for each line
+		return
+	}
+	if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
 		panic(err)
 	}
 }
 
 func newUse(c *invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:   "use KEYSPACE",
-		Short: "Work in another keyspace from here on",
-		Args:  exactly("KEYSPACE"),
+		Use:               "use KEYSPACE",
+		Short:             "Work in another keyspace from here on",
+		Args:              exactly("KEYSPACE"),
+		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(_ *cobra.Command, args []string) error {
 			c.app.defaults.keyspace = args[0]
 			return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
@@ -18,10 +19,13 @@ type rangeFlags struct {
 }
 
 func (r *rangeFlags) add(cmd *cobra.Command) {
-	f := cmd.Flags()
+	r.addEnds(cmd.Flags())
+	r.bound.add(cmd.Flags())
+}
+
+func (r *rangeFlags) addEnds(f *pflag.FlagSet) {
 	f.StringVar(&r.from, "from", "", "first `KEY`")
 	f.StringVar(&r.to, "to", "", "first `KEY` that is not included any more")
-	r.bound.add(f)
 }
 
 // read makes a range of a PREFIX, which may be absent, and the flags.
@@ -100,7 +104,7 @@ func newScan(c *invocation) *cobra.Command {
 
 // scan prints rows as they come. What was found before an error is printed.
 func (c *invocation) scan(ctx context.Context, d store.Data, r store.Range, touch func()) error {
-	l := c.list()
+	l := c.list().Like(c.rowOf(store.Pair{}, r.KeysOnly))
 	var failed error
 	for p, err := range d.Scan(ctx, r) {
 		if err == nil {

@@ -19,7 +19,7 @@ import (
 // importSnapshot makes a revisioned keyspace of a file of etcd's store. The file is read twice: what cannot be taken is found before anything is
 // written.
 func (c *invocation) importSnapshot(cmd *cobra.Command, path string, retryFor time.Duration) (err error) {
-	for _, other := range []string{"from-dir", "jsonl", "prefix", "workers", "verify"} {
+	for _, other := range append([]string{"from-dir", "jsonl", "json", "csv", "encoding", "prefix", "workers", "verify", "strict"}, csvFlags...) {
 		if cmd.Flags().Changed(other) {
 			return usage("--etcd-snapshot and --%s exclude each other", other)
 		}

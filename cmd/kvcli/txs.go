@@ -26,7 +26,8 @@ over several partitions they know, and as what:
 The age of a transaction is the time of its first attempt; of two that want the same the older one wins.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.eachTransaction(cmd, func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
+			like := transactionRecord(&kv.Topology{}, &kv.TransactionsAnswer{}, &kv.TransactionStatus{})
+			return c.eachTransaction(cmd, like, func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
 				return l.Row(transactionRecord(t, p, x))
 			})
 		},
@@ -48,7 +49,8 @@ which is the empty key if it goes on to the end of the keyspace. The id is that 
 			if err != nil {
 				return err
 			}
-			return c.eachTransaction(cmd, func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
+			like := lockRecord("", nil, nil, kv.LockStatus{}, &kv.TransactionsAnswer{}, &kv.TransactionStatus{})
+			return c.eachTransaction(cmd, like, func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
 				for _, k := range x.Locks {
 					in, start, end := userSpan(t, k.Span)
 					if len(words) > 0 && !touches(start, end, words[0]) {
@@ -66,7 +68,7 @@ which is the empty key if it goes on to the end of the keyspace. The id is that 
 
 // eachTransaction calls row for what the leaders of all partitions know. One that does not answer is
 // an error in the end; what the others say is printed.
-func (c *invocation) eachTransaction(cmd *cobra.Command, row func(*output.List, *kv.Topology, *kv.TransactionsAnswer, *kv.TransactionStatus) error) error {
+func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row func(*output.List, *kv.Topology, *kv.TransactionsAnswer, *kv.TransactionStatus) error) error {
 	ctx, cancel := c.within(cmd.Context())
 	defer cancel()
 	s, err := c.store(ctx)
@@ -77,7 +79,7 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, row func(*output.List, 
 	if err != nil {
 		return cause(ctx, err)
 	}
-	l := c.list()
+	l := c.list().Like(like)
 	var missing error
 	silent := 0
 	for _, x := range c.askLeaders(cmd.Context(), s, t) {

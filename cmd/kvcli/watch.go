@@ -57,7 +57,7 @@ func newWatch(c *invocation) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var run []string
 		if n := cmd.ArgsLenAtDash(); n >= 0 {
-			args, run = args[:n], args[n:]
+			args, run = args[:n], c.texts(args[n:])
 		}
 		o, err := w.options()
 		if err != nil {
@@ -106,7 +106,7 @@ func (w *watchFlags) options() (store.WatchOptions, error) {
 
 // watch prints events, or runs a command for each transaction.
 func (c *invocation) watch(ctx context.Context, events func(func(store.Event, error) bool), w *watchFlags, run []string) (err error) {
-	l := c.list()
+	l := c.list().Like(watchRecord(&store.Event{}, w.prev))
 	input := &bytes.Buffer{}
 	if len(run) > 0 {
 		l = output.NewList(input, output.JSONLines)

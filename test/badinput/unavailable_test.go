@@ -60,7 +60,7 @@ func TestNobodyThere(t *testing.T) {
 	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", address, "--timeout", "1s", "get", "k"), exitUnavailable, address, "try again"); err != nil {
 		t.Error(err)
 	}
-	if err := judge(cluster.Run(t, nil, b.KVCLI, "get", "k"), exitUsage, "--target", "KVD_TARGET"); err != nil {
+	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "", "get", "k"), exitUsage, "--target", "KVD_TARGET"); err != nil {
 		t.Error(err)
 	}
 	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "nonsense", "get", "k"), exitUsage, "nonsense"); err != nil {

@@ -19,7 +19,7 @@ type Source struct {
 	BytesMax int64
 }
 
-// Parse reads one word. An error is of kind Invalid and says what to write instead.
+// Parse reads one word. An error is of kind Invalid.
 func (s *Source) Parse(word string) ([]byte, error) {
 	switch {
 	case word == "-":
@@ -32,7 +32,7 @@ func (s *Source) Parse(word string) ([]byte, error) {
 
 func (s *Source) readStdin() ([]byte, error) {
 	if s.Stdin == nil {
-		return nil, kv.Errorf(kv.Invalid, `- stands for standard input, which is not free here: write the bytes, or @file; a plain minus sign is "-" with the quotes`)
+		return nil, kv.Errorf(kv.Invalid, `- stands for standard input, which is not free here: write the bytes, or @file`)
 	}
 	in := s.Stdin
 	s.Stdin = nil // a stream can be read once: a second - in one command must not see emptiness
@@ -46,7 +46,7 @@ func (s *Source) readStdin() ([]byte, error) {
 func (s *Source) readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, `%v; a word that begins with a plain @ is written in quotes: "@..."`, err)
+		return nil, kv.Errorf(kv.Invalid, "@ stands for the bytes of a file: %v", err)
 	}
 	defer f.Close()
 	b, err := readBounded(f, s.bytesMax())
@@ -87,13 +87,13 @@ func Parse(word string) ([]byte, error) {
 	case strings.HasPrefix(word, "0x"):
 		b, err := hex.DecodeString(word[2:])
 		if err != nil {
-			return nil, kv.Errorf(kv.Invalid, `%s: after 0x come pairs of hexadecimal digits; if the text itself is meant, put it in quotes`, word)
+			return nil, kv.Errorf(kv.Invalid, `%s: after 0x come pairs of hexadecimal digits`, word)
 		}
 		return b, nil
 	case strings.HasPrefix(word, "b64:"):
 		b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(word[4:], "="))
 		if err != nil {
-			return nil, kv.Errorf(kv.Invalid, `%s: after b64: comes base64 in the standard alphabet; if the text itself is meant, put it in quotes`, word)
+			return nil, kv.Errorf(kv.Invalid, `%s: after b64: comes base64 in the standard alphabet`, word)
 		}
 		return b, nil
 	}

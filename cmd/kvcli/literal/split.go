@@ -1,6 +1,7 @@
 package literal
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/kvd-db/kvd/kv"
@@ -15,7 +16,26 @@ type Word struct {
 // Split takes a line apart at white space that is not in quotes. A word that begins with
 // # starts a comment, which ends the line. A quote that is still open is an error of kind
 // Invalid; the words are returned nevertheless, the open one last.
-func Split(line string) ([]Word, error) {
+func Split(line string) ([]Word, error) { return split(line, false) }
+
+// SplitTyped is Split for a prompt, where a word, or the value in --flag=VALUE, may also stand in single quotes. See Requote.
+func SplitTyped(line string) ([]Word, error) { return split(line, true) }
+
+var singleQuoted = regexp.MustCompile(`^(--[a-z-]+=)?'([^']*)('?)`)
+
+// Requote turns a word in single quotes, between which nothing is special, into the word for Parse that means the same.
+func Requote(word string) string {
+	m := singleQuoted.FindStringSubmatch(word)
+	switch {
+	case m == nil:
+		return word
+	case isBare([]byte(m[2])):
+		return m[1] + m[2]
+	}
+	return m[1] + Quote([]byte(m[2]))
+}
+
+func split(line string, typed bool) ([]Word, error) {
 	var words []Word
 	for i := 0; i < len(line); {
 		if isSpace(line[i]) {
@@ -24,6 +44,13 @@ func Split(line string) ([]Word, error) {
 		}
 		if line[i] == '#' {
 			return words, nil
+		}
+		if m := singleQuoted.FindStringSubmatch(line[i:]); typed && m != nil {
+			words = append(words, Word{Text: m[0], Start: i})
+			if i += len(m[0]); m[3] == "" || i < len(line) && !isSpace(line[i]) {
+				return words, kv.Errorf(kv.Invalid, `%s: a closing quote must end the word; a text with ' in it stands in double quotes`, m[0])
+			}
+			continue
 		}
 		end, open := wordEnd(line, i)
 		words = append(words, Word{Text: line[i:end], Start: i})

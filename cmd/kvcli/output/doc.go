@@ -1,9 +1,10 @@
-// Package output prints what commands have found, in the five formats of kvcli.
+// Package output prints what commands have found, in the formats of kvcli.
 //
 //	Record = fields in order ──► table   for people: columns, or one line a field
 //	                             json    one value: an object, or an array of them
 //	                             jsonl   one object a line
 //	                             csv     a header, then rows
+//	                             sheet   the same for spreadsheets: bytes as package sheet has them
 //	                             raw     values only, tabs between, bytes as they are
 //
 // How values look:
@@ -15,6 +16,6 @@
 //	nested      an object or an array                  name.inner; arrays as a count or list
 //
 // Invariants: the order of fields is the order in which they were given; names are in
-// snake_case; no control character from a value reaches a table. Only raw prints bytes
-// as they are. The package never writes to standard error and uses no colours.
+// snake_case; no control character from a value reaches a terminal. Only raw prints bytes
+// as they are, and not there. The package never writes to standard error and uses no colours.
 package output

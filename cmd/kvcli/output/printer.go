@@ -21,11 +21,22 @@ const (
 	JSONLines Format = "jsonl"
 	CSV       Format = "csv"
 	Raw       Format = "raw"
+	Sheet     Format = "sheet"
+
+	rawShown Format = "raw on a terminal"
 )
+
+// OnTerminal is the format that takes this one's place where a terminal gets what is printed.
+func (f Format) OnTerminal() Format {
+	if f == Raw {
+		return rawShown
+	}
+	return f
+}
 
 // Formats are all of them.
 func Formats() []string {
-	return []string{string(Table), string(JSON), string(JSONLines), string(CSV), string(Raw)}
+	return []string{string(Table), string(JSON), string(JSONLines), string(CSV), string(Sheet), string(Raw)}
 }
 
 // ParseFormat reads the name of a format.
@@ -66,7 +77,7 @@ func writeJSON(w io.Writer, r Record, indent bool) error {
 	if indent {
 		b = indented(b)
 	}
-	_, err = w.Write(append(b, '\n'))
+	_, err = w.Write(append(Harmless(b), '\n'))
 	return err
 }
 
@@ -109,6 +120,7 @@ type List struct {
 	csv    *csv.Writer
 	rows   int
 	table  *table
+	like   Record
 }
 
 // NewList begins a list. An empty one prints nothing, in JSON an empty array.
@@ -120,6 +132,12 @@ func NewList(w io.Writer, f Format) *List {
 	case Table:
 		l.table = &table{w: l.w}
 	}
+	return l
+}
+
+// Like says which fields the rows will have: a sheet has its header though none comes.
+func (l *List) Like(r Record) *List {
+	l.like = r
 	return l
 }
 
@@ -136,7 +154,9 @@ func (l *List) Row(r Record) error {
 		return writeJSON(l.w, r, false)
 	case CSV:
 		return l.csvRow(r.flat())
-	case Raw:
+	case Sheet:
+		return l.sheetRow(r.flat())
+	case Raw, rawShown:
 		return l.rawRow(r.flat())
 	}
 	return l.table.row(r.flat())
@@ -152,7 +172,7 @@ func (l *List) jsonRow(r Record) error {
 		return err
 	}
 	_, _ = l.w.WriteString(before) // a bufio.Writer keeps its error
-	_, err = l.w.Write(b)
+	_, err = l.w.Write(Harmless(b))
 	return err
 }
 
@@ -176,6 +196,9 @@ func (l *List) rawRow(r Record) error {
 			_ = l.w.WriteByte('\t')
 		}
 		if b, ok := f.Value.(Bytes); ok {
+			if l.format == rawShown {
+				b = Harmless(b)
+			}
 			_, _ = l.w.Write(b)
 		} else {
 			_, _ = l.w.WriteString(text(f.Value, true))
@@ -203,6 +226,9 @@ func (l *List) Close() error {
 			end = "[]\n"
 		}
 		_, _ = l.w.WriteString(end)
+	}
+	if l.format == Sheet && l.rows == 0 && l.like != nil {
+		_ = l.sheetHeader(l.like.flat())
 	}
 	return l.Flush()
 }

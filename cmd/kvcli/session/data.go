@@ -208,11 +208,17 @@ func checkSizes(key, value []byte) error {
 }
 
 // Delete implements store.Data.
-func (d *data) Delete(_ context.Context, key []byte) (store.Commit, error) {
-	if err := checkSizes(key, nil); err != nil {
-		return store.Commit{}, err
+func (d *data) Delete(_ context.Context, keys ...[]byte) (store.Commit, error) {
+	for _, key := range keys {
+		if err := checkSizes(key, nil); err != nil {
+			return store.Commit{}, err
+		}
 	}
-	return d.write("del "+literal.Format(key), func(tx store.Tx) { tx.Delete(key) })
+	return d.write("del "+literal.Format(keys[0]), func(tx store.Tx) {
+		for _, key := range keys {
+			tx.Delete(key)
+		}
+	})
 }
 
 // Add implements store.Data. It reads nothing, so that it conflicts with no other addition: the sum

@@ -61,7 +61,7 @@ func (p *Prompt) Run(ctx context.Context) error {
 
 // line runs one line; its only error is ErrExit.
 func (p *Prompt) line(ctx context.Context, line string) error {
-	words, err := literal.Split(line)
+	words, err := literal.SplitTyped(line)
 	if len(words) > 0 && !strings.HasPrefix(line, " ") {
 		p.Terminal.Remember(line)
 	}
@@ -75,7 +75,7 @@ func (p *Prompt) line(ctx context.Context, line string) error {
 	ctx, cancel := p.Interruptible(ctx)
 	defer cancel()
 	began := time.Now()
-	note, err := p.Execute(ctx, texts(words))
+	note, err := p.Execute(ctx, meanings(words))
 	if errors.Is(err, ErrExit) {
 		return ErrExit
 	}
@@ -112,27 +112,50 @@ func texts(words []literal.Word) []string {
 	return out
 }
 
+// meanings is texts for what a person has typed.
+func meanings(words []literal.Word) []string {
+	out := texts(words)
+	for i := range out {
+		out[i] = literal.Requote(out[i])
+	}
+	return out
+}
+
 // Complete finds the word at the cursor, which stands before the rune pos, and what it may
 // become: candidates gets the words before it and the part of it that is typed. The result
 // is the line before the word, the candidates, and the line after the cursor. Where there is
-// but one candidate, the word is complete and a space follows.
+// but one candidate, the word is complete and a space follows. Candidates that would take away something that is typed are left out.
 func Complete(line string, pos int, candidates func(words []string, partial string) []string) (head string, list []string, tail string) {
 	runes := []rune(line)
 	pos = max(0, min(pos, len(runes)))
 	before, tail := string(runes[:pos]), string(runes[pos:])
-	words, err := literal.Split(before)
+	words, _ := literal.SplitTyped(before) // a quote may still be open
 	partial, start := "", len(before)
 	if n := len(words); n > 0 {
 		last := words[n-1]
 		// The cursor is in the last word unless white space stands between.
-		if err != nil || last.Start+len(last.Text) == len(before) {
+		if last.Start+len(last.Text) == len(before) {
 			partial, start = last.Text, last.Start
 			words = words[:n-1]
 		}
 	}
-	list = candidates(texts(words), partial)
+	list = continuing(candidates(meanings(words), partial), partial)
 	if len(list) == 1 && !strings.HasPrefix(tail, " ") {
 		list[0] += " "
 	}
 	return before[:start], list, tail
+}
+
+// continuing are the candidates that begin with what is typed, perhaps after a quote. Those for --flag=VALUE come without the flag.
+func continuing(candidates []string, partial string) (list []string) {
+	flag := ""
+	if strings.HasPrefix(partial, "-") {
+		flag = partial[:strings.IndexByte(partial, '=')+1]
+	}
+	for _, c := range candidates {
+		if c = flag + c; strings.HasPrefix(c, partial) || strings.HasPrefix(c, `"`+partial) {
+			list = append(list, c)
+		}
+	}
+	return list
 }

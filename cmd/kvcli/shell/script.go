@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
@@ -18,10 +19,11 @@ const LineBytesMax = 4*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
 // Script is commands from a stream.
 type Script struct {
+	Name string    // of its file, for errors; may be ""
 	Talk io.Writer // errors
 	// Execute runs a command.
 	Execute func(ctx context.Context, words []string) error
-	// Explain is the sentence for an error.
+	// Explain is the sentence for an error; "" for one that has been reported already.
 	Explain func(error) string
 	// KeepGoing: later lines run although an earlier one has failed.
 	KeepGoing bool
@@ -34,6 +36,7 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 	var first error
 	for n := 1; ; n++ {
 		line, err := literal.ReadLine(lines, LineBytesMax, errLongLine)
+		unreadable := err != nil
 		switch {
 		case ctx.Err() != nil: // while it was waited for
 			err = interrupted()
@@ -48,16 +51,22 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 		if err == nil {
 			continue
 		}
-		fmt.Fprintf(s.Talk, "line %d: %s\n", n, s.Explain(err))
+		s.say(n, err)
 		if first == nil {
 			first = err
 		}
 		switch {
 		case ctx.Err() != nil:
 			return interrupted(first, err)
-		case !s.KeepGoing || errors.Is(err, errLongLine):
+		case !s.KeepGoing || unreadable:
 			return first
 		}
+	}
+}
+
+func (s *Script) say(line int, err error) {
+	if sentence := s.Explain(err); sentence != "" {
+		fmt.Fprintf(s.Talk, "%s %d: %s\n", strings.TrimSpace(s.Name+" line"), line, sentence)
 	}
 }
 
@@ -76,7 +85,11 @@ func (s *Script) line(ctx context.Context, line string) error {
 	if err != nil || len(words) == 0 {
 		return err
 	}
-	return s.Execute(ctx, texts(words))
+	err = s.Execute(ctx, texts(words))
+	if kv.KindOf(err) == kv.Invalid && slices.ContainsFunc(words, func(w literal.Word) bool { return w.Text[0] == '\'' }) {
+		return kv.Errorf(kv.Invalid, "%s; in a script only double quotes quote", kv.AsError(err).Message)
+	}
+	return err
 }
 
 var errLongLine = kv.Errorf(kv.Invalid, "the line is longer than %d bytes: read the value from a file with @file", LineBytesMax)

@@ -243,7 +243,7 @@ func TestComplete(t *testing.T) {
 			if !slices.Equal(words, c.words) || partial != c.partial {
 				t.Errorf("%q at %d: words %q, partial %q", c.line, c.pos, words, partial)
 			}
-			return []string{"X"}
+			return []string{partial + "X"}
 		})
 		if head != c.head || tail != c.tail || len(list) != 1 {
 			t.Errorf("%q at %d: %q %q", c.line, c.pos, head, tail)

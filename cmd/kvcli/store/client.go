@@ -161,9 +161,18 @@ func (c *Client) PutFor(ctx context.Context, key, value []byte, l Lifetime) (Com
 }
 
 // Delete implements Data.
-func (c *Client) Delete(ctx context.Context, key []byte) (Commit, error) {
-	d, err := c.client.Delete(ctx, key)
-	return commitOf(d), translate(key, err)
+func (c *Client) Delete(ctx context.Context, keys ...[]byte) (Commit, error) {
+	if len(keys) == 1 {
+		d, err := c.client.Delete(ctx, keys[0])
+		return commitOf(d), translate(keys[0], err)
+	}
+	d, err := c.client.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+		for _, key := range keys {
+			tx.Delete(key)
+		}
+		return nil
+	})
+	return commitOf(d), translate(nil, err)
 }
 
 // CompareAndSet implements Data.
@@ -238,6 +247,12 @@ func (c *Client) Status(ctx context.Context) (*kv.Status, error) {
 // Local implements Admin.
 func (c *Client) Local(ctx context.Context) (*Local, error) {
 	l, err := c.client.Admin().Local(ctx)
+	return l, translate(nil, err)
+}
+
+// Slow implements Admin.
+func (c *Client) Slow(ctx context.Context) (*Local, error) {
+	l, err := c.client.Admin().Slow(ctx)
 	return l, translate(nil, err)
 }
 

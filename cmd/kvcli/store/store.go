@@ -14,6 +14,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"time"
 
@@ -99,7 +100,8 @@ type Data interface {
 	Count(ctx context.Context, r Range) (int64, error)
 	Put(ctx context.Context, key, value []byte) (Commit, error)
 	PutFor(ctx context.Context, key, value []byte, l Lifetime) (Commit, error)
-	Delete(ctx context.Context, key []byte) (Commit, error)
+	// Delete removes all keys or none; there is at least one.
+	Delete(ctx context.Context, keys ...[]byte) (Commit, error)
 	CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (Commit, error)
 	Add(ctx context.Context, key []byte, delta int64) (int64, Commit, error)
 }
@@ -122,6 +124,8 @@ type Admin interface {
 	Status(ctx context.Context) (*kv.Status, error)
 	// Local is what the nodes know without a leader of the cluster's core.
 	Local(ctx context.Context) (*Local, error)
+	// Slow is Local with the slow requests of each node.
+	Slow(ctx context.Context) (*Local, error)
 	// NodeStatus is what one node knows of itself.
 	NodeStatus(ctx context.Context, n kv.NodeID) (*kv.NodeStatus, error)
 	Check(ctx context.Context, p kv.PartitionID) (*kv.CheckAnswer, error)
@@ -137,6 +141,12 @@ type Local = client.Local
 // NotFound is the error for a key that is not there.
 func NotFound(key []byte) error {
 	return &kv.Error{Kind: kv.NotFound, Message: "key not found", Key: key}
+}
+
+// IsMissingKey tells a key that is not there from a keyspace that is not there.
+func IsMissingKey(err error) bool {
+	var e *kv.Error
+	return errors.As(err, &e) && e.Kind == kv.NotFound && e.Key != nil
 }
 
 // AmbiguousError is a write of which it is not known whether it happened.

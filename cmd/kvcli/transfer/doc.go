@@ -1,4 +1,4 @@
-// Package transfer moves many keys at once: a directory tree or lines of JSON into a
+// Package transfer moves many keys at once: a directory tree, JSON or CSV into a
 // keyspace and out of it, and a comparison of a tree with what is stored.
 //
 //	walk / lines ──► items ──► workers ──► Put, again until it is known to be done

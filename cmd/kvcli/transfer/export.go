@@ -1,12 +1,15 @@
 package transfer
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 	"unicode/utf8"
 
@@ -21,14 +24,29 @@ const expiresField = "kvd_expires"
 
 // ExportLines writes pairs as lines of JSON that Lines can read.
 func ExportLines(w io.Writer, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
-	list := output.NewList(w, output.JSONLines)
-	s, err := export(pairs, func(p store.Lasting) error {
-		row := output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}}
-		if !p.Expires.IsZero() {
-			row = append(row, output.Field{Name: expiresField, Value: p.Expires.Format(time.RFC3339Nano)})
+	return exportList(output.NewList(w, output.JSONLines), pairs, func(p store.Lasting) output.Record {
+		if p.Expires.IsZero() {
+			return exportRecord(p)[:2]
 		}
-		return list.Row(row)
+		return exportRecord(p)
 	})
+}
+
+// ExportSheet writes pairs as a table that CSV can read.
+func ExportSheet(w io.Writer, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
+	return exportList(output.NewList(w, output.Sheet).Like(exportRecord(store.Lasting{})), pairs, exportRecord)
+}
+
+func exportRecord(p store.Lasting) output.Record {
+	var expires any
+	if !p.Expires.IsZero() {
+		expires = p.Expires.Format(time.RFC3339Nano)
+	}
+	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: expiresField, Value: expires}}
+}
+
+func exportList(list *output.List, pairs iter.Seq2[store.Lasting, error], record func(store.Lasting) output.Record) (Summary, error) {
+	s, err := export(pairs, func(p store.Lasting) error { return list.Row(record(p)) })
 	if closeErr := list.Close(); err == nil {
 		err = closeErr
 	}
@@ -44,10 +62,18 @@ func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, er
 			return kv.Errorf(kv.Invalid, "key %s is no path below a directory: export it with --jsonl", literal.Format(p.Key))
 		}
 		file := filepath.Join(root, filepath.FromSlash(name))
-		if err := os.MkdirAll(filepath.Dir(file), 0o777); err != nil {
-			return err
+		err := os.MkdirAll(filepath.Dir(file), 0o777)
+		if err == nil {
+			err = os.WriteFile(file, p.Value, 0o666)
 		}
-		return os.WriteFile(file, p.Value, 0o666)
+		const remedy = "the export is not complete. Any keys fit into one file: export with --jsonl or --csv instead of --to-dir"
+		switch {
+		case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
+			return fmt.Errorf("key %s needs a path to be a file and a directory at once (%w): %s", literal.Format(p.Key), err, remedy)
+		case errors.Is(err, syscall.ENAMETOOLONG), errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.EILSEQ):
+			return fmt.Errorf("key %s is no name that a file can have here (%w): %s", literal.Format(p.Key), errors.Unwrap(err), remedy)
+		}
+		return err
 	})
 }
 

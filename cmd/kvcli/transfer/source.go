@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -109,11 +110,13 @@ func pairOf(text []byte) (key, value *output.Bytes, expires time.Time, err error
 }
 
 // Lines is pairs in lines of JSON: {"key": ..., "value": ...}, bytes as package output
-// writes them. Other fields are ignored, so that what scan and export print can be read. The text is UTF-8, or
-// what a byte order mark says; lines that are not are refused.
-func Lines(r io.Reader, prefix []byte) iter.Seq2[Item, error] {
+// writes them. Other fields are ignored, so that what scan and export print can be read. A text that begins as an array is read as one.
+func Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		in := Text(r)
+		if first, _ := in.Peek(1); string(first) == "[" { // an error comes again
+			Objects(in, prefix)(yield)
+			return
+		}
 		for n := 1; ; n++ {
 			text, err := literal.ReadLine(in, LineBytesMax, errLongLine)
 			if err == io.EOF {
@@ -124,7 +127,7 @@ func Lines(r io.Reader, prefix []byte) iter.Seq2[Item, error] {
 				item, err = parseLine(text, prefix)
 			}
 			if err != nil {
-				yield(Item{}, kv.Errorf(kv.Invalid, "line %d: %v", n, err))
+				yield(Item{}, inLine(n, err))
 				return
 			}
 			if item.Key != nil && !yield(item, nil) {
@@ -132,6 +135,14 @@ func Lines(r io.Reader, prefix []byte) iter.Seq2[Item, error] {
 			}
 		}
 	}
+}
+
+// inLine says where an error was met. Readers that fail with a kv.Error have said so themselves.
+func inLine(n int, err error) error {
+	if err == nil || errors.As(err, new(*kv.Error)) {
+		return err
+	}
+	return kv.Errorf(kv.Invalid, "line %d: %v", n, err)
 }
 
 // parseLine reads a line; an empty one is an Item without a key.
@@ -144,13 +155,18 @@ func parseLine(text, prefix []byte) (Item, error) {
 	}
 	key, value, expires, err := pairOf(text)
 	if err != nil {
-		return Item{}, fmt.Errorf(`%w; a line is {"key": ..., "value": ...}`, err)
+		return Item{}, fmt.Errorf(`%w; a line is {"key": ..., "value": ...}; kvcli help formats has the other forms`, err)
 	}
 	if key == nil || value == nil {
 		return Item{}, errors.New(`a line must have both "key" and "value"`)
 	}
-	it := Item{Key: append(append([]byte{}, prefix...), *key...), Bytes: int64(len(*value)), Expires: expires}
-	it.Read = func() ([]byte, error) { return *value, nil }
+	return pairItem(prefix, *key, *value, expires), nil
+}
+
+// pairItem is an item whose value is at hand.
+func pairItem(prefix, key, value []byte, expires time.Time) Item {
+	it := Item{Key: append(append([]byte{}, prefix...), key...), Bytes: int64(len(value)), Expires: expires}
+	it.Read = func() ([]byte, error) { return value, nil }
 	switch {
 	case len(it.Key) == 0:
 		it.Skip = "its key is empty"
@@ -161,7 +177,7 @@ func parseLine(text, prefix []byte) (Item, error) {
 	case !expires.IsZero() && !time.Now().Before(expires):
 		it.Skip = "it has expired"
 	}
-	return it, nil
+	return it
 }
 
 var errLongLine = fmt.Errorf("it is longer than %d bytes", LineBytesMax)

@@ -5,12 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 	"testing"
 	"testing/iotest"
 	"unicode/utf16"
 	"unicode/utf8"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/charset"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,8 +26,12 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 }
 
 // pairsOf is what Lines makes of a text, and its error.
-func pairsOf(text string) (pairs []string, err error) {
-	for it, err := range Lines(iotest.HalfReader(strings.NewReader(text)), nil) {
+func pairsOf(text string) ([]string, error) {
+	return collect(Lines(charset.Encoding{}.Read(iotest.HalfReader(strings.NewReader(text))), nil))
+}
+
+func collect(all iter.Seq2[Item, error]) (pairs []string, err error) {
+	for it, err := range all {
 		if err != nil {
 			return pairs, err
 		}
@@ -68,8 +74,8 @@ func TestNoTextIsRefused(t *testing.T) {
 		"high half":       {good + `{"key":"\ud800","value":"v"}`, `line 2: the escape \ud800 at offset 8 `},
 		"low half":        {good + `{"key":"k","value":"\\\uDC00x"}`, `line 2: the escape \uDC00 at offset 22 `},
 		"two high halves": {good + `{"key":"\ud834\ud834\udd1e","value":"v"}`, `line 2: the escape \ud834 at offset 8 `},
-		"UTF-16, half":    {inUTF16(binary.LittleEndian, good) + "\x00\xd8", "line 2: the byte 0xed at offset 0 "},
-		"UTF-16, cut":     {inUTF16(binary.BigEndian, good) + "\x00", "line 2: the byte 0xff at offset 0 "},
+		"UTF-16, half":    {inUTF16(binary.LittleEndian, good) + "\x00\xd8", "line 2: what stands at offset 0 of the line is no character of utf-16le"},
+		"UTF-16, cut":     {inUTF16(binary.BigEndian, good) + "\x00", "line 2: what stands at offset 0 of the line is no character of utf-16be"},
 	} {
 		got, err := pairsOf(c.in)
 		if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), c.says) || len(got) == 0 {

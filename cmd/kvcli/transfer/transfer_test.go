@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -300,7 +301,7 @@ func TestLines(t *testing.T) {
 {"key":{"b64":"AP8="},"value":{"b64":""}}
 {"value":"last","key":"z"}`
 	var got []string
-	for it, err := range Lines(strings.NewReader(text), []byte("p")) {
+	for it, err := range Lines(bufio.NewReader(strings.NewReader(text)), []byte("p")) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -317,7 +318,7 @@ func TestLines(t *testing.T) {
 		`{"key":{"b64":"!"},"value":"x"}`:         "bytes are a string",
 	} {
 		var failed error
-		for _, err := range Lines(strings.NewReader(bad), nil) {
+		for _, err := range Lines(bufio.NewReader(strings.NewReader(bad)), nil) {
 			failed = err
 		}
 		if kv.KindOf(failed) != kv.Invalid || !strings.Contains(failed.Error(), want) {
@@ -325,7 +326,7 @@ func TestLines(t *testing.T) {
 		}
 	}
 	long := `{"key":"` + strings.Repeat("k", kv.KeyBytesMax+1) + `","value":"v"}`
-	for it, err := range Lines(strings.NewReader(long), nil) {
+	for it, err := range Lines(bufio.NewReader(strings.NewReader(long)), nil) {
 		if err != nil || it.Skip == "" {
 			t.Errorf("a long key: %q, %v; want it skipped", it.Skip, err)
 		}
@@ -353,7 +354,7 @@ func TestLinesKeepExpiry(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		fake := storetest.New()
 		var skipped []string
-		sum, err := Import(t.Context(), fake, Lines(&text, nil), Options{Skipped: func(key []byte, why string) { skipped = append(skipped, string(key)+": "+why) }})
+		sum, err := Import(t.Context(), fake, Lines(bufio.NewReader(&text), nil), Options{Skipped: func(key []byte, why string) { skipped = append(skipped, string(key)+": "+why) }})
 		if err != nil || sum.Keys != 2 || strings.Join(skipped, ", ") != "soon: it has expired" {
 			t.Errorf("%+v, %v, skipped %q", sum, err, skipped)
 		}
@@ -380,7 +381,7 @@ func FuzzLines(f *testing.F) {
 			t.Fatal(err)
 		}
 		n := 0
-		for it, err := range Lines(&text, nil) {
+		for it, err := range Lines(bufio.NewReader(&text), nil) {
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
-	"github.com/kvd-db/kvd/kv"
 )
 
 // Reader is what Verify needs of a store.
@@ -116,18 +115,12 @@ func (r *runner) compare(ctx context.Context, rd Reader, key, want []byte) error
 			return nil
 		case err == nil:
 			return &Difference{Key: key, At: firstDifference(got.Value, want), Want: len(want), Got: len(got.Value)}
-		case isMissingKey(err):
+		case store.IsMissingKey(err):
 			return &Difference{Key: key, Missing: true}
 		case !retryable(err) || !r.wait(ctx, &p):
 			return named(key, err)
 		}
 	}
-}
-
-// isMissingKey tells a key that is not there from a keyspace that is not there.
-func isMissingKey(err error) bool {
-	var e *kv.Error
-	return errors.As(err, &e) && e.Kind == kv.NotFound && e.Key != nil
 }
 
 func firstDifference(a, b []byte) int {

@@ -167,3 +167,6 @@ func (f *Fake) MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) e
 	f.moves = append(f.moves, kv.MoveLeader{Partition: p, To: to})
 	return nil
 }
+
+// Slow implements store.Admin: no request is.
+func (f *Fake) Slow(ctx context.Context) (*store.Local, error) { return f.Local(ctx) }

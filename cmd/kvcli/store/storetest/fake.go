@@ -318,7 +318,18 @@ func (f *Fake) PutFor(ctx context.Context, key, value []byte, l store.Lifetime) 
 }
 
 // Delete implements store.Data.
-func (f *Fake) Delete(ctx context.Context, key []byte) (store.Commit, error) {
+func (f *Fake) Delete(ctx context.Context, keys ...[]byte) (store.Commit, error) {
+	if len(keys) > 1 {
+		tx, err := f.Begin(ctx)
+		if err != nil {
+			return store.Commit{}, err
+		}
+		for _, key := range keys {
+			tx.Delete(key)
+		}
+		return tx.Commit(ctx)
+	}
+	key := keys[0]
 	tree, err := f.enter(ctx, "del", key)
 	if err != nil {
 		return store.Commit{}, err

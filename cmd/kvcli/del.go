@@ -1,0 +1,161 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const delLong = `del removes the keys that are named, all in one transaction.
+
+With --prefix, --from, --to or --all it removes those that are in that range when it begins, and says
+how many they were. Up to 10,000 keys, or 16 MiB of keys, go in one transaction. More go in several, in their
+order: a del that is interrupted can be run again.`
+
+// What one transaction removes of a range.
+const (
+	delKeysMax  = 10_000
+	delBytesMax = 16 << 20
+)
+
+// delFlags name a range to remove.
+type delFlags struct {
+	rangeFlags
+	prefix      string
+	all, dryRun bool
+}
+
+func newDel(c *invocation) *cobra.Command {
+	var flags delFlags
+	cmd := &cobra.Command{
+		Use:               "del (KEY... | --prefix PREFIX | --from KEY --to KEY | --all)",
+		Short:             "Remove keys; it is no error if they are not there",
+		Long:              delLong,
+		ValidArgsFunction: c.completeKeys,
+	}
+	f := cmd.Flags()
+	flags.addEnds(f)
+	f.StringVar(&flags.prefix, "prefix", "", "all keys that begin with `PREFIX`")
+	f.BoolVar(&flags.all, "all", false, "all keys of the keyspace")
+	f.BoolVar(&flags.dryRun, "dry-run", false, "remove nothing: say how many keys would go")
+	cmd.Args = func(_ *cobra.Command, args []string) error {
+		ranged := slices.ContainsFunc([]string{"prefix", "from", "to"}, f.Changed)
+		if flags.all && ranged || (flags.all || ranged) == (len(args) > 0) {
+			return usage("it takes keys, or a range, or --all")
+		}
+		return nil
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return c.delRange(cmd, &flags)
+		}
+		keys, err := c.parse(args...)
+		if err != nil {
+			return err
+		}
+		if flags.dryRun {
+			return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.countNamed(ctx, s, keys) })
+		}
+		return c.withData(cmd, func(ctx context.Context, d store.Data) error { return c.delNamed(ctx, d, keys) })
+	}
+	return cmd
+}
+
+func (c *invocation) delNamed(ctx context.Context, d store.Data, keys [][]byte) error {
+	done, err := d.Delete(ctx, keys...)
+	switch {
+	case err != nil:
+		return err
+	case len(keys) == 1 || c.format == output.Raw:
+		return c.written(keys[0], done)
+	}
+	l := c.list()
+	for _, key := range keys {
+		if err := l.Row(writtenRecord(key, done)); err != nil {
+			return err
+		}
+	}
+	return c.listed(l)
+}
+
+func (c *invocation) countNamed(ctx context.Context, s store.Store, keys [][]byte) error {
+	slices.SortFunc(keys, bytes.Compare)
+	found, err := c.view(ctx, s, slices.CompactFunc(keys, bytes.Equal), store.Bound{})
+	if err != nil {
+		return err
+	}
+	return c.deleted(len(slices.DeleteFunc(found, func(p store.Pair) bool { return p.Version == 0 })), true)
+}
+
+func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
+	r, err := flags.read(c, cmd, []string{flags.prefix})
+	if err != nil {
+		return err
+	}
+	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all { // as from a variable that is not set
+		return usage("this range has all keys of the keyspace: if they are meant, give --all")
+	}
+	r.KeysOnly = true
+	ctx, touch, cancel := c.idle(cmd.Context())
+	defer cancel()
+	d, err := c.data(ctx)
+	if err != nil {
+		return cause(ctx, err)
+	}
+	n := 0
+	for keys, err := range batches(d.Scan(ctx, r), c.app.session != nil && !flags.dryRun) {
+		if touch(); err == nil && !flags.dryRun {
+			_, err = d.Delete(ctx, keys...)
+		}
+		if err != nil {
+			if n > 0 && !flags.dryRun {
+				fmt.Fprintf(c.app.err, "%s had been removed by then\n", plural(int64(n), "key"))
+			}
+			return cause(ctx, err)
+		}
+		touch()
+		n += len(keys)
+	}
+	return c.deleted(n, flags.dryRun)
+}
+
+// batches are the keys of a scan, so many at a time as one transaction removes; with single, all of them or an error.
+func batches(pairs iter.Seq2[store.Pair, error], single bool) iter.Seq2[[][]byte, error] {
+	return func(yield func([][]byte, error) bool) {
+		var keys [][]byte
+		size := 0
+		for p, err := range pairs {
+			full := len(keys) == delKeysMax || size+len(p.Key) > delBytesMax
+			if err == nil && full && single {
+				err = kv.Errorf(kv.Limit, "the range has more than %d keys or %d bytes of them: remove it outside of a transaction", delKeysMax, delBytesMax)
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if full {
+				if !yield(keys, nil) {
+					return
+				}
+				keys, size = nil, 0
+			}
+			keys, size = append(keys, p.Key), size+len(p.Key)
+		}
+		if len(keys) > 0 {
+			yield(keys, nil)
+		}
+	}
+}
+
+func (c *invocation) deleted(n int, dryRun bool) error {
+	c.note = plural(int64(n), "key")
+	return c.one(output.Record{{Name: "count", Value: n}, {Name: "dry_run", Value: dryRun}}, "count")
+}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+func newGet(c *invocation) *cobra.Command {
+	var bound boundFlags
+	var out string
+	cmd := &cobra.Command{
+		Use:               "get KEY...",
+		Short:             "Read keys, all at one moment; a missing one is exit code 3",
+		Args:              atLeastOne("KEY"),
+		ValidArgsFunction: c.completeKeys,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			b, err := bound.bound()
+			if err != nil {
+				return err
+			}
+			keys, err := c.parse(args...)
+			switch {
+			case err != nil:
+				return err
+			case cmd.Flags().Changed("out") && (len(keys) > 1 || out == ""):
+				return usage("--out takes the name of a file for the value of one key; export --to-dir writes many")
+			case len(keys) > 1:
+				return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.getSeveral(ctx, s, keys, b) })
+			}
+			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
+				p, err := d.Get(ctx, keys[0], b)
+				switch {
+				case err != nil:
+					return err
+				case out != "":
+					return c.writeValue(out, p.Value)
+				}
+				return c.printPair(p)
+			})
+		},
+	}
+	bound.add(cmd.Flags())
+	cmd.Flags().StringVar(&out, "out", "", "write exactly the value to `FILE` (-: standard output), and print nothing else")
+	return cmd
+}
+
+func (c *invocation) writeValue(file string, value []byte) error {
+	c.note = plural(int64(len(value)), "byte")
+	if file != "-" {
+		return os.WriteFile(c.text(file), value, 0o666)
+	}
+	if c.app.outTTY {
+		value = output.Harmless(value)
+	}
+	_, err := c.app.out.Write(value)
+	return err
+}
+
+// getSeveral prints the keys that are there as scan does, and then names those that are not.
+func (c *invocation) getSeveral(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) error {
+	found, err := c.view(ctx, s, keys, b)
+	if err != nil {
+		return err
+	}
+	l := c.list().Like(pairRecord(store.Pair{}))
+	var missing []string
+	for i, p := range found {
+		if p.Version == 0 {
+			missing = append(missing, literal.Format(keys[i]))
+		} else if err := l.Row(c.rowOf(p, false)); err != nil {
+			return err
+		}
+	}
+	if err := c.listed(l); err != nil || len(missing) == 0 {
+		return err
+	}
+	return kv.Errorf(kv.NotFound, "%s not found: %s", plural(int64(len(missing)), "key"), strings.Join(missing, " "))
+}
+
+// view reads keys in the open transaction, or else in a snapshot. One that is missing has the version 0.
+func (c *invocation) view(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) ([]store.Pair, error) {
+	if c.app.session == nil {
+		_, found, err := s.View(ctx, keys, b)
+		return found, err
+	}
+	found := make([]store.Pair, len(keys))
+	for i, key := range keys {
+		var err error
+		if found[i], err = c.app.session.In(c.globals.keyspace).Get(ctx, key, b); err != nil && !store.IsMissingKey(err) {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+func pairRecord(p store.Pair) output.Record {
+	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: "version", Value: versionOf(p.Version)}}
+}
+
+// printPair prints what get found: on a terminal as a row of a table, like scan.
+func (c *invocation) printPair(p store.Pair) error {
+	if c.format != output.Table {
+		return c.one(pairRecord(p), "value")
+	}
+	l := c.list()
+	if err := l.Row(pairRecord(p)); err != nil {
+		return err
+	}
+	return c.listed(l)
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	_ "embed"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// examples are those of each command, by its path. A line that does not begin with kvcli is for a prompt or script.
+var examples = map[string][]string{
+	"":                {"kvcli put greeting hello", "kvcli --target db1:7411,db2:7411 status", "kvcli help formats"},
+	"put":             {"kvcli put temperature -5", "kvcli put logo @logo.png", "kvcli put session/7 alice --ttl 30m", `kvcli put --literal -- "$key" "$value"`},
+	"get":             {"kvcli get greeting -o raw", "kvcli get alice bob --stale-by 5s", "kvcli get logo --out logo.png"},
+	"del":             {"kvcli del alice bob", "kvcli del --prefix session/ --dry-run", "kvcli del --from log/2025 --to log/2026"},
+	"cas":             {"kvcli cas owner --expect-absent alice", "kvcli cas owner --expect-value alice bob"},
+	"add":             {"kvcli add visits 1", "kvcli add stock -3"},
+	"scan":            {"kvcli scan user/ --limit 10", "kvcli scan --from a --to m --reverse --keys-only", "kvcli scan user/ -o sheet > users.csv"},
+	"count":           {"kvcli count user/"},
+	"watch":           {"kvcli watch user/ --initial", "kvcli watch config/ -- ./reload.sh"},
+	"begin":           {"begin", "begin ro at -5s"},
+	"commit":          {"begin", "add alice -10", "add bob 10", "commit"},
+	"rollback":        {"begin", "del alice", "rollback"},
+	"retry":           {"commit   # is refused with a conflict", "retry", "commit"},
+	"outcome":         {`kvcli outcome "$id"   # as the error of the write named it`},
+	"txs":             {"kvcli txs --keyspace users"},
+	"locks":           {"kvcli locks account/"},
+	"explain":         {"kvcli explain put greeting hello"},
+	"lease grant":     {"kvcli lease grant 30s"},
+	"lease keepalive": {`kvcli lease keepalive "$id"`},
+	"lease revoke":    {`kvcli lease revoke "$id"`},
+	"lease list":      {"kvcli lease list"},
+	"lock":            {"kvcli lock nightly -- ./backup.sh"},
+	"elect":           {"kvcli elect scheduler host-a", "kvcli elect scheduler   # who leads"},
+	"members":         {"kvcli members scheduler --follow"},
+	"keyspace create": {"kvcli keyspace create users --scheme hash --partitions 8", "kvcli keyspace create words --split-at h,p"},
+	"keyspace list":   {"kvcli keyspace list"},
+	"keyspace set":    {"kvcli keyspace set users --retention 24h"},
+	"keyspace drop":   {"kvcli keyspace drop users --yes"},
+	"status":          {"kvcli status", "kvcli status --strict > /dev/null   # exit code 0 only if it is healthy"},
+	"nodes":           {"kvcli nodes"},
+	"partitions":      {"kvcli partitions --keyspace users"},
+	"locate":          {"kvcli locate greeting"},
+	"slow":            {"kvcli slow --limit 10"},
+	"check":           {"kvcli check"},
+	"move-leader":     {"kvcli move-leader 2 3"},
+	"import":          {"kvcli import --jsonl users.jsonl", "kvcli import --csv staff.csv --key-column id --value-column email --encoding windows-1252", "kvcli import --from-dir site --prefix www/ --strict"},
+	"verify":          {"kvcli verify --jsonl users.jsonl"},
+	"export":          {"kvcli export > all.jsonl", "kvcli export user/ --csv > users.csv", "kvcli export www/ --to-dir site"},
+	"bench run":       {"kvcli bench run --workload ycsb-a --duration 10s --json before.json", "kvcli bench run --mix read=80,scan=20 --distribution zipfian --scan-length 10-50", "kvcli bench run --workload-file workloads/workloada"},
+	"bench compare":   {"kvcli bench compare before.json after.json"},
+	"source":          {"kvcli source setup.kv"},
+	"use":             {"use users"},
+	"exit":            {"exit"},
+	"version":         {"kvcli version -o raw"},
+	"help":            {"kvcli help import", "kvcli help formats"},
+
+	"completion bash":       {"kvcli completion bash > ~/.local/share/bash-completion/completions/kvcli"},
+	"completion zsh":        {"kvcli completion zsh > ~/.zfunc/_kvcli"},
+	"completion fish":       {"kvcli completion fish > ~/.config/fish/completions/kvcli.fish"},
+	"completion powershell": {"kvcli completion powershell > kvcli.ps1"},
+}
+
+// examplesOf are a command's own, or else those of the commands below it.
+func examplesOf(cmd *cobra.Command) []string {
+	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
+	all, own := examples[path]
+	if !own {
+		for _, sub := range cmd.Commands() {
+			all = append(all, examplesOf(sub)...)
+		}
+	}
+	return all
+}
+
+//go:embed formats.txt
+var formatsHelp string
+
+// addHelp adds the topics, and has examples looked up when help is asked for: the tree is built anew for each line.
+func addHelp(root *cobra.Command) {
+	root.AddCommand(&cobra.Command{Use: "formats", Short: "How keys, values, output and files are written", Long: formatsHelp})
+	help := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if all := examplesOf(cmd); len(all) > 0 {
+			cmd.Example = "  " + strings.Join(all, "\n  ")
+		}
+		help(cmd, args)
+	})
+}

@@ -1,0 +1,87 @@
+package transfer
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/cmd/kvcli/sheet"
+)
+
+// What cells may hold.
+const (
+	CellsText  = "text"  // the bytes themselves
+	CellsWords = "words" // words of package literal, as -o csv prints them
+)
+
+// CSVOptions say how CSV is read.
+type CSVOptions struct {
+	sheet.Options
+	Cells string            // "": text, but what looks like words is refused
+	Note  func(note string) // is told what was assumed; may be nil
+}
+
+// CSV is the rows of a table.
+func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		t, err := sheet.Open(in, o.Options)
+		if err != nil {
+			yield(Item{}, err)
+			return
+		}
+		if o.Note != nil {
+			for _, note := range t.Notes() {
+				o.Note(note)
+			}
+		}
+		for {
+			p, err := t.Next()
+			if err == io.EOF {
+				return
+			}
+			var item Item
+			if err == nil {
+				item, err = o.item(t, p, prefix)
+			}
+			if !yield(item, inLine(p.Line, err)) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, err error) {
+	switch {
+	case p.Header:
+		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d is the header once more", p.Line)}, nil
+	case len(p.Key) == 0: // also behind a prefix
+		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil
+	case o.Cells == CellsWords:
+		if p.Key, err = literal.Parse(string(p.Key)); err == nil {
+			p.Value, err = literal.Parse(string(p.Value))
+		}
+		if err != nil {
+			return Item{}, errors.New("a cell is no word as kvcli prints it: leave out --cells words")
+		}
+	case o.Cells == "" && slices.Equal(t.Columns(), []string{"key", "value", "version"}) && (isEncoded(p.Key) || isEncoded(p.Value)):
+		return Item{}, errors.New("this looks like what scan -o csv prints, where quotes and 0x are no part of the data: give --cells words if it is, else --cells text")
+	}
+	var expires time.Time
+	if cell := t.Cell(expiresField); cell != "" {
+		if expires, err = time.Parse(time.RFC3339Nano, cell); err != nil {
+			return Item{}, fmt.Errorf("%s is %.40q, and no time like 2030-01-31T12:00:00Z", expiresField, cell)
+		}
+	}
+	return pairItem(prefix, p.Key, p.Value, expires), nil
+}
+
+// isEncoded reports whether a cell is how other bytes are printed.
+func isEncoded(cell []byte) bool {
+	b, err := literal.Parse(string(cell))
+	return err == nil && len(b) != len(cell) && literal.Format(b) == string(cell)
+}

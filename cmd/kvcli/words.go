@@ -1,0 +1,121 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// parse reads keys and values. Standard input is free only for one command: a script is it, and
+// at a prompt it is the person.
+func (c *invocation) parse(words ...string) ([][]byte, error) {
+	src := &literal.Source{}
+	if c.app.mode == modeOnce {
+		src.Stdin = c.app.in
+	}
+	out := make([][]byte, len(words))
+	for i, w := range words {
+		var err error
+		if out[i], err = c.parseBy(src.Parse, w); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// parseInline reads a word for which @ and - mean nothing.
+func (c *invocation) parseInline(word string) ([]byte, error) { return c.parseBy(literal.Parse, word) }
+
+// parseBy reads a word in a notation, or with --literal in none.
+func (c *invocation) parseBy(parse func(string) ([]byte, error), word string) ([]byte, error) {
+	if c.globals.literal {
+		return []byte(c.text(word)), nil
+	}
+	b, err := parse(word)
+	switch {
+	case kv.KindOf(err) != kv.Invalid:
+		return b, err
+	case c.app.mode == modeOnce: // a shell would take quotes away
+		return nil, usage("%s; if the text itself is meant, add --literal", kv.AsError(err).Message)
+	}
+	return nil, usage("%s; if the text itself is meant, write %s", kv.AsError(err).Message, literal.Quote([]byte(word)))
+}
+
+// text is a word as a shell would hand it over, for the name of a file and the like: in a prompt or script it still has its quotes.
+func (c *invocation) text(word string) string {
+	if c.app.mode != modeOnce && strings.HasPrefix(word, `"`) {
+		if b, err := literal.Parse(word); err == nil {
+			return string(b)
+		}
+	}
+	return word
+}
+
+// texts is text for the words of another program's command line.
+func (c *invocation) texts(words []string) []string {
+	out := make([]string, len(words))
+	for i, w := range words {
+		out[i] = c.text(w)
+	}
+	return out
+}
+
+var negative = regexp.MustCompile(`^-\.?[0-9]`)
+
+// runsOthers are the commands whose arguments hold another command.
+var runsOthers = []string{"explain", "watch", "lock"}
+
+// reorderNegatives lets "put KEY -5" and "begin ro at -5s" be written: what begins like a negative number looks like a flag, so it is
+// moved behind "--", with all arguments that follow it.
+func reorderNegatives(root *cobra.Command, args []string) []string {
+	front := []string{} // never nil, which cobra takes for os.Args
+	cmd, _, err := root.Find(args)
+	if err != nil || slices.Contains(runsOthers, cmd.Name()) || !slices.ContainsFunc(args, negative.MatchString) {
+		return append(front, args...)
+	}
+	var back []string
+	for i := 0; i < len(args); i++ {
+		switch a := args[i]; {
+		case a == "--":
+			return slices.Concat(front, []string{"--"}, back, args[i+1:])
+		case negative.MatchString(a), len(back) > 0 && (a == "-" || !strings.HasPrefix(a, "-")):
+			back = append(back, a)
+		case !takesValue(cmd, a):
+			front = append(front, a)
+		case i+1 == len(args): // its value is missing, and "--" must not become it
+			return append(front, a)
+		default:
+			front, i = append(front, a, args[i+1]), i+1
+		}
+	}
+	return slices.Concat(front, []string{"--"}, back)
+}
+
+// takesValue reports whether a word is a flag whose value is the next word.
+func takesValue(cmd *cobra.Command, word string) bool {
+	var f *pflag.Flag
+	if name, long := strings.CutPrefix(word, "--"); long {
+		f = cmd.Flag(name)
+	} else if len(word) == 2 && word[0] == '-' {
+		f = cmp.Or(cmd.Flags().ShorthandLookup(word[1:]), cmd.Root().PersistentFlags().ShorthandLookup(word[1:]))
+	}
+	return f != nil && f.NoOptDefVal == ""
+}
+
+// flagError is the error for flags that cannot be read.
+func flagError(cmd *cobra.Command, err error) error {
+	if errors.As(err, new(*pflag.NotExistError)) || errors.As(err, new(*pflag.InvalidSyntaxError)) {
+		if cmd.GroupID == dataGroup && !slices.Contains(runsOthers, cmd.Name()) {
+			return usage("%v; if it is a key or value, write -- before it and all flags before that", err)
+		}
+	}
+	return usage("%v", err)
+}
