@@ -22,7 +22,7 @@ demo: build ## a real cluster of three processes that loses a node in the middle
 	$(BIN)/kvd demo $(ARGS)
 
 test: build check ## everything that CI runs, but for the race detector
-	$(GO) test -tags invariants -timeout 30m ./...
+	$(GO) test -tags invariants -timeout 15m ./...
 	$(MAKE) --no-print-directory mutants
 
 check: lint verify-generate ## formatting, vet, staticcheck, generated code, other platforms
@@ -51,7 +51,7 @@ sim: build ## SEEDS seeds of DURATION from SEED on
 # The packages that start goroutines: deterministic packages start none.
 GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':!*_test.go' ':!test' ':!tools' ':!bench/etcd' | xargs -n1 dirname | sort -u | sed 's,^,./,')
 race: ## the race detector over the packages that start goroutines; needs a C compiler
-	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(GOROUTINES)
+	CGO_ENABLED=1 $(GO) test -race -short -timeout 10m $(GOROUTINES)
 
 soak: ## real processes under SIGKILL, SIGSTOP, cuts of the network and load: transactions for KVD_SOAK (10m), then single writes
 	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/chaos
