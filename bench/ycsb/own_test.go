@@ -31,3 +31,12 @@ func TestOwnMixes(t *testing.T) {
 		}
 	}
 }
+
+func TestScanLengthLimit(t *testing.T) {
+	for _, length := range []int{ScanLengthMax, ScanLengthMax + 1} {
+		m := Mix{Shares: [KindCount]float64{Scan: 1}, Request: Uniform, ScanMin: 1, ScanMax: length}
+		if err := m.Validate(); (err == nil) != (length == ScanLengthMax) {
+			t.Errorf("scans of %d records: %v", length, err)
+		}
+	}
+}
