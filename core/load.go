@@ -14,6 +14,7 @@ type LoadReport struct {
 	Loop       int
 	CPU        int           // in use, in thousandths: of what the node may use, or of the loop's one CPU, whichever is more
 	Draw       time.Duration // how long a draw takes at best; 0 = not known
+	Disk       kv.DiskSpace
 	Partitions []PartitionLoad
 }
 
@@ -21,7 +22,8 @@ type LoadReport struct {
 type PartitionLoad struct {
 	Partition kv.PartitionID
 	Requests  int
-	Draws     int // and parts of transactions that others coordinate
+	Written   int64 // bytes
+	Draws     int   // and parts of transactions that others coordinate
 	Writers   []placement.WriteShare
 }
 

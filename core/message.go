@@ -53,6 +53,8 @@ type Order struct {
 	ChangeReplicas *ReplicaChange
 	// MoveLeader goes to a partition's leader.
 	MoveLeader *LeaderMove
+	// Split goes to a partition's leader.
+	Split *SplitOrder
 }
 
 // Partition is the partition that the order is about.
@@ -68,6 +70,8 @@ func (o *Order) Partition() kv.PartitionID {
 		return o.ChangeReplicas.Partition
 	case o.MoveLeader != nil:
 		return o.MoveLeader.Partition
+	case o.Split != nil:
+		return o.Split.Partition
 	}
 	return 0
 }
@@ -101,6 +105,24 @@ type LeaderMove struct {
 	Partition kv.PartitionID
 	To        kv.NodeID
 	Reason    string
+}
+
+// SplitOrder cuts a partition in two (kv.Descriptor.Split). It is done when a report has a descriptor with a shorter span.
+type SplitOrder struct {
+	Partition kv.PartitionID
+	// Generation is that of the core's record. A leader with any other one ignores the order: so the core can tell the new
+	// partition's first descriptor from its own record.
+	Generation kv.Generation
+	New        kv.PartitionID // reserved for the upper half
+	At         kv.Key         // empty: the leader chooses the key that halves the bytes, or with ByLoad the requests
+	ByLoad     bool
+}
+
+// SplitDeclined says that a leader has found no key at which a split would help.
+type SplitDeclined struct {
+	Partition kv.PartitionID
+	Skew      kv.Skew // SkewNone: there were too few requests or keys to tell
+	Key       kv.Key
 }
 
 // OrderDone says that an order is done, or why it cannot be. For Create and Join: the replica

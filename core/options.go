@@ -24,6 +24,9 @@ const (
 // HoldMaxDefault is Options.HoldMax if that is 0.
 const HoldMaxDefault = 24 * time.Hour
 
+// PartitionBytesDefault is Options.PartitionBytes if that is 0.
+const PartitionBytesDefault = 512 << 20
+
 // DefaultKeyspace is made together with the cluster, of scheme range, in one partition.
 const DefaultKeyspace = "default"
 
@@ -67,6 +70,11 @@ type Options struct {
 	ClockJumpMax time.Duration
 	// HoldMax is how long an open snapshot keeps what it reads from being collected. Default 24 h.
 	HoldMax time.Duration
+	// PartitionBytes is the size above which a partition is split. Default PartitionBytesDefault; negative: none is
+	// split, neither for its size nor for its load, unless an administrator asks for it.
+	PartitionBytes int64
+	// ReplicaMovesMax is how many replicas move for balance at once. Default: by the number of nodes; negative: none.
+	ReplicaMovesMax int
 }
 
 func (o Options) withDefaults() Options {

@@ -17,6 +17,10 @@ type AdminRequest struct {
 	Transactions   *TransactionsQuery // to the partition's leader
 	SetKeyspace    *SetKeyspace
 	Hold           *Hold
+	Split          *Split
+	SetDuty        *SetDuty
+	Operators      *OperatorsQuery
+	Events         *EventsQuery
 }
 
 // CreateKeyspace makes a keyspace; it is answered once all its partitions have a leader.
@@ -49,6 +53,8 @@ type TopologyQuery struct {
 	Keyspace string
 	// Local allows the answer of a node that does not lead the core, which may be old.
 	Local bool
+	// Detail asks for each partition's Detail, which only the core's leader has.
+	Detail bool
 }
 
 // JoinCluster registers a node; it is idempotent by Nonce.
@@ -92,6 +98,8 @@ type AdminResponse struct {
 
 	Transactions *TransactionsAnswer
 	Hold         *HoldAnswer
+	Operators    *OperatorsAnswer
+	Events       *EventsAnswer
 }
 
 // Topology is a part of the cluster's map.
@@ -114,6 +122,7 @@ type PartitionInfo struct {
 	Bytes      int64  // of these keys and their newest values as stored, an estimate likewise
 	Garbage    int64  // old versions that go sooner or later, an estimate likewise
 	Applied    LogIndex
+	Detail     *PartitionDetail // nil unless it was asked for
 }
 
 // JoinAnswer is what a node needs to take part.
@@ -132,6 +141,7 @@ const (
 	NodeSuspected Liveness = 2
 	NodeDead      Liveness = 3
 	NodeReplaced  Liveness = 4 // it came back without its data, as another node: this one will not return
+	NodeRemoved   Liveness = 5 // it was decommissioned, and may not return
 )
 
 func (l Liveness) String() string {
@@ -144,6 +154,8 @@ func (l Liveness) String() string {
 		return "dead"
 	case NodeReplaced:
 		return "replaced"
+	case NodeRemoved:
+		return "removed"
 	}
 	return "unknown"
 }
@@ -171,6 +183,10 @@ type NodeReport struct {
 	Leaders   int
 	Replicas  int
 	Bytes     int64
+	Duty      Duty
+	Left      []string // what keeps a node from being drained, or from leaving, a sentence for each reason; empty: nothing
+	Disk      DiskSpace
+	CPU       int // in use, in thousandths of what the node may use
 }
 
 // PartitionCounts counts partitions by health.

@@ -134,6 +134,17 @@ func (d *Descriptor) Clone() *Descriptor {
 	return &c
 }
 
+// Split is what a partition becomes when it is cut at a key inside its span: it keeps the lower half, and the upper one is a new
+// partition with the same replicas. Both have the next generation, so of two descriptors with a key the newer has the higher one.
+func (d *Descriptor) Split(at Key, id PartitionID) (lower, upper *Descriptor) {
+	lower, upper = d.Clone(), d.Clone()
+	lower.Generation++
+	upper.Generation++
+	lower.Span.End = slices.Clone(at)
+	upper.Partition, upper.Span.Start = id, slices.Clone(at)
+	return lower, upper
+}
+
 // SortReplicas brings the replicas into the order that Descriptor promises.
 func (d *Descriptor) SortReplicas() {
 	slices.SortFunc(d.Replicas, func(a, b Replica) int { return cmp.Compare(a.ID, b.ID) })
