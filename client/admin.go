@@ -21,10 +21,10 @@ type Scheme struct {
 	splitAt    [][]byte
 }
 
-// ByRange cuts at user keys, which must ascend; without any there is one partition.
+// ByRange cuts at user keys, which must ascend; without any there is one partition. Partitions split as they grow.
 func ByRange(splitAt ...[]byte) Scheme { return Scheme{scheme: kv.SchemeRange, splitAt: splitAt} }
 
-// ByHash spreads keys over n partitions by a hash; n never changes.
+// ByHash spreads keys over n buckets by a hash; n never changes. Each begins as one partition.
 func ByHash(n int) Scheme { return Scheme{scheme: kv.SchemeHash, partitions: n} }
 
 // Revisioned numbers all changes with revisions, as etcd does: such a keyspace speaks etcd's API (kvd start --etcd-listen) and has

@@ -69,7 +69,7 @@ func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.H
 
 // Topology implements kvpb.AdminServer.
 func (svc *adminService) Topology(ctx context.Context, m *kvpb.TopologyRequest) (*kvpb.TopologyResponse, error) {
-	q := &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: m.GetKeyspace(), Local: m.GetLocal()}}
+	q := &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: m.GetKeyspace(), Local: m.GetLocal(), Detail: m.GetDetail()}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
 }
 
@@ -115,4 +115,28 @@ func (svc *adminService) ChangeReplicas(ctx context.Context, m *kvpb.ChangeRepli
 func (svc *adminService) Transactions(ctx context.Context, m *kvpb.TransactionsRequest) (*kvpb.TransactionsResponse, error) {
 	q := &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.PartitionID(m.GetPartition())}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.TransactionsAnswer { return r.Transactions }, wire.TransactionsMessage))
+}
+
+// Split implements kvpb.AdminServer.
+func (svc *adminService) Split(ctx context.Context, m *kvpb.SplitRequest) (*kvpb.TopologyResponse, error) {
+	q := &kv.AdminRequest{Split: &kv.Split{Keyspace: m.GetKeyspace(), Key: m.GetKey()}}
+	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
+}
+
+// SetDuty implements kvpb.AdminServer.
+func (svc *adminService) SetDuty(ctx context.Context, m *kvpb.SetDutyRequest) (*kvpb.SetDutyResponse, error) {
+	q := &kv.AdminRequest{SetDuty: &kv.SetDuty{Node: kv.NodeID(m.GetNode()), Duty: wire.DutyOf(m.GetDuty())}}
+	return ask(ctx, svc, q, done[kvpb.SetDutyResponse])
+}
+
+// Operators implements kvpb.AdminServer.
+func (svc *adminService) Operators(ctx context.Context, _ *kvpb.OperatorsRequest) (*kvpb.OperatorsResponse, error) {
+	q := &kv.AdminRequest{Operators: &kv.OperatorsQuery{}}
+	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.OperatorsAnswer { return r.Operators }, wire.OperatorsMessage))
+}
+
+// Events implements kvpb.AdminServer.
+func (svc *adminService) Events(ctx context.Context, m *kvpb.EventsRequest) (*kvpb.EventsResponse, error) {
+	q := &kv.AdminRequest{Events: &kv.EventsQuery{After: m.GetAfter(), Limit: int(m.GetLimit())}}
+	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.EventsAnswer { return r.Events }, wire.EventsMessage))
 }

@@ -164,6 +164,9 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "it may or may not have been done, look before you try again: " + err.Message}
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
+			if maybeDone && q.Split != nil {
+				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split is not done yet, and may go on: kvcli operators says what it waits for; asking for it again does no harm"}
+			}
 			return nil, contextError(ctx, err)
 		}
 	}

@@ -2372,6 +2372,7 @@ type TopologyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty: all
 	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`      // take the answer of this node, which may be old
+	Detail        bool                   `protobuf:"varint,3,opt,name=detail,proto3" json:"detail,omitempty"`    // with the detail of each partition
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2416,6 +2417,13 @@ func (x *TopologyRequest) GetKeyspace() string {
 func (x *TopologyRequest) GetLocal() bool {
 	if x != nil {
 		return x.Local
+	}
+	return false
+}
+
+func (x *TopologyRequest) GetDetail() bool {
+	if x != nil {
+		return x.Detail
 	}
 	return false
 }
@@ -2589,6 +2597,7 @@ type PartitionInfo struct {
 	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Applied       uint64                 `protobuf:"varint,6,opt,name=applied,proto3" json:"applied,omitempty"`
 	Garbage       int64                  `protobuf:"varint,7,opt,name=garbage,proto3" json:"garbage,omitempty"` // old versions that go sooner or later
+	Detail        *PartitionDetail       `protobuf:"bytes,8,opt,name=detail,proto3" json:"detail,omitempty"`    // if it was asked for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2672,6 +2681,97 @@ func (x *PartitionInfo) GetGarbage() int64 {
 	return 0
 }
 
+func (x *PartitionInfo) GetDetail() *PartitionDetail {
+	if x != nil {
+		return x.Detail
+	}
+	return nil
+}
+
+type PartitionDetail struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Requests      int64                  `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`             // a second
+	Written       int64                  `protobuf:"varint,2,opt,name=written,proto3" json:"written,omitempty"`               // bytes a second
+	Skew          uint32                 `protobuf:"varint,3,opt,name=skew,proto3" json:"skew,omitempty"`                     // numbers of kv.Skew
+	SkewKey       []byte                 `protobuf:"bytes,4,opt,name=skew_key,json=skewKey,proto3" json:"skew_key,omitempty"` // full key
+	Trouble       string                 `protobuf:"bytes,5,opt,name=trouble,proto3" json:"trouble,omitempty"`                // empty: none
+	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                  // why it is where it is
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionDetail) Reset() {
+	*x = PartitionDetail{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionDetail) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionDetail) ProtoMessage() {}
+
+func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionDetail.ProtoReflect.Descriptor instead.
+func (*PartitionDetail) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *PartitionDetail) GetRequests() int64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *PartitionDetail) GetWritten() int64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *PartitionDetail) GetSkew() uint32 {
+	if x != nil {
+		return x.Skew
+	}
+	return 0
+}
+
+func (x *PartitionDetail) GetSkewKey() []byte {
+	if x != nil {
+		return x.SkewKey
+	}
+	return nil
+}
+
+func (x *PartitionDetail) GetTrouble() string {
+	if x != nil {
+		return x.Trouble
+	}
+	return ""
+}
+
+func (x *PartitionDetail) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type NodeInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2686,7 +2786,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2698,7 +2798,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2711,7 +2811,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -2767,7 +2867,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2779,7 +2879,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2792,7 +2892,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -2827,7 +2927,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2939,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2952,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JoinResponse) GetClusterId() uint64 {
@@ -2884,7 +2984,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +2996,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3009,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
 type StatusResponse struct {
@@ -2929,7 +3029,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3041,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3054,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StatusResponse) GetClusterId() uint64 {
@@ -3028,13 +3128,18 @@ type NodeReport struct {
 	Leaders        int64                  `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	Replicas       int64                  `protobuf:"varint,5,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Bytes          int64                  `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Duty           uint32                 `protobuf:"varint,7,opt,name=duty,proto3" json:"duty,omitempty"`                             // as in SetDutyRequest
+	Left           []string               `protobuf:"bytes,8,rep,name=left,proto3" json:"left,omitempty"`                              // what keeps it from being drained, or from leaving
+	DiskFree       int64                  `protobuf:"varint,9,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`     // bytes
+	DiskTotal      int64                  `protobuf:"varint,10,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"` // 0: not known
+	Cpu            int64                  `protobuf:"varint,11,opt,name=cpu,proto3" json:"cpu,omitempty"`                              // in use, in thousandths
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3151,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3164,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -3104,6 +3209,41 @@ func (x *NodeReport) GetBytes() int64 {
 	return 0
 }
 
+func (x *NodeReport) GetDuty() uint32 {
+	if x != nil {
+		return x.Duty
+	}
+	return 0
+}
+
+func (x *NodeReport) GetLeft() []string {
+	if x != nil {
+		return x.Left
+	}
+	return nil
+}
+
+func (x *NodeReport) GetDiskFree() int64 {
+	if x != nil {
+		return x.DiskFree
+	}
+	return 0
+}
+
+func (x *NodeReport) GetDiskTotal() int64 {
+	if x != nil {
+		return x.DiskTotal
+	}
+	return 0
+}
+
+func (x *NodeReport) GetCpu() int64 {
+	if x != nil {
+		return x.Cpu
+	}
+	return 0
+}
+
 type PartitionCounts struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Total           int64                  `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
@@ -3116,7 +3256,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3268,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3281,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -3181,7 +3321,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3333,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3346,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -3231,7 +3371,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3383,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3396,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -3327,7 +3467,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3479,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3492,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -3442,7 +3582,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3454,7 +3594,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3467,7 +3607,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -3503,7 +3643,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3655,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3668,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -3618,7 +3758,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3630,7 +3770,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3643,7 +3783,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -3668,7 +3808,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3820,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3833,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 type CheckRequest struct {
@@ -3705,7 +3845,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +3857,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +3870,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -3752,7 +3892,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +3904,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +3917,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -3821,7 +3961,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +3973,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3986,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -3895,7 +4035,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +4047,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4060,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -3952,7 +4092,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3964,7 +4104,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3977,7 +4117,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 // Which transactions over several partitions concern a partition, and what they lock there.
@@ -3990,7 +4130,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4142,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4155,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -4037,7 +4177,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4049,7 +4189,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4062,7 +4202,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -4112,7 +4252,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4264,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4277,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -4229,7 +4369,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4241,7 +4381,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,7 +4394,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -4283,6 +4423,498 @@ func (x *LockStatus) GetWaiters() int64 {
 		return x.Waiters
 	}
 	return 0
+}
+
+type SplitRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first user key of the upper half
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitRequest) Reset() {
+	*x = SplitRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitRequest) ProtoMessage() {}
+
+func (x *SplitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
+func (*SplitRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *SplitRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *SplitRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+type SetDutyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	Duty          uint32                 `protobuf:"varint,2,opt,name=duty,proto3" json:"duty,omitempty"` // numbers of kv.Duty: 0 active, 1 drained, 2 leaving, 3 removed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDutyRequest) Reset() {
+	*x = SetDutyRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDutyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDutyRequest) ProtoMessage() {}
+
+func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
+func (*SetDutyRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *SetDutyRequest) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *SetDutyRequest) GetDuty() uint32 {
+	if x != nil {
+		return x.Duty
+	}
+	return 0
+}
+
+type SetDutyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDutyResponse) Reset() {
+	*x = SetDutyResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDutyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDutyResponse) ProtoMessage() {}
+
+func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
+func (*SetDutyResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+}
+
+type OperatorsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OperatorsRequest) Reset() {
+	*x = OperatorsRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorsRequest) ProtoMessage() {}
+
+func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
+func (*OperatorsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+}
+
+type OperatorsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operators     []*OperatorStatus      `protobuf:"bytes,1,rep,name=operators,proto3" json:"operators,omitempty"` // the oldest first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OperatorsResponse) Reset() {
+	*x = OperatorsResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorsResponse) ProtoMessage() {}
+
+func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
+func (*OperatorsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
+	if x != nil {
+		return x.Operators
+	}
+	return nil
+}
+
+type OperatorStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"` // nodes; 0: none
+	To            uint64                 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Step          string                 `protobuf:"bytes,6,opt,name=step,proto3" json:"step,omitempty"` // what it waits for now
+	AgeNanos      int64                  `protobuf:"varint,7,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OperatorStatus) Reset() {
+	*x = OperatorStatus{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorStatus) ProtoMessage() {}
+
+func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
+func (*OperatorStatus) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *OperatorStatus) GetPartition() uint64 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *OperatorStatus) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *OperatorStatus) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *OperatorStatus) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *OperatorStatus) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *OperatorStatus) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *OperatorStatus) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
+}
+
+type EventsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // only events with a higher seq
+	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // 0: all that are kept. With after the oldest of them, without it the newest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventsRequest) Reset() {
+	*x = EventsRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventsRequest) ProtoMessage() {}
+
+func (x *EventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
+func (*EventsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *EventsRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type EventsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"` // the oldest first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventsResponse) Reset() {
+	*x = EventsResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventsResponse) ProtoMessage() {}
+
+func (x *EventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
+func (*EventsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *EventsResponse) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+type Event struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // dense, from 1
+	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`   // timestamp
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // 0: none
+	Node          uint64                 `protobuf:"varint,5,opt,name=node,proto3" json:"node,omitempty"`           // 0: none
+	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Event) Reset() {
+	*x = Event{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Event) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Event) ProtoMessage() {}
+
+func (x *Event) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Event.ProtoReflect.Descriptor instead.
+func (*Event) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *Event) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Event) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Event) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Event) GetPartition() uint64 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *Event) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *Event) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
 }
 
 var File_proto_kvpb_kvpb_proto protoreflect.FileDescriptor
@@ -4472,10 +5104,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\vHoldRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"&\n" +
 	"\fHoldResponse\x12\x16\n" +
-	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\"C\n" +
+	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\"[\n" +
 	"\x0fTopologyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
-	"\x05local\x18\x02 \x01(\bR\x05local\"\xf7\x01\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\bR\x06detail\"\xf7\x01\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -4494,7 +5127,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x04 \x01(\rR\n" +
 	"partitions\x12'\n" +
-	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\"\xcb\x01\n" +
+	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\"\xfc\x01\n" +
 	"\rPartitionInfo\x120\n" +
 	"\tpartition\x18\x01 \x01(\v2\x12.kvd.v1.DescriptorR\tpartition\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +
@@ -4502,7 +5135,15 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04keys\x18\x04 \x01(\x03R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x18\n" +
 	"\aapplied\x18\x06 \x01(\x04R\aapplied\x12\x18\n" +
-	"\agarbage\x18\a \x01(\x03R\agarbage\"\x96\x01\n" +
+	"\agarbage\x18\a \x01(\x03R\agarbage\x12/\n" +
+	"\x06detail\x18\b \x01(\v2\x17.kvd.v1.PartitionDetailR\x06detail\"\xa8\x01\n" +
+	"\x0fPartitionDetail\x12\x1a\n" +
+	"\brequests\x18\x01 \x01(\x03R\brequests\x12\x18\n" +
+	"\awritten\x18\x02 \x01(\x03R\awritten\x12\x12\n" +
+	"\x04skew\x18\x03 \x01(\rR\x04skew\x12\x19\n" +
+	"\bskew_key\x18\x04 \x01(\fR\askewKey\x12\x18\n" +
+	"\atrouble\x18\x05 \x01(\tR\atrouble\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x96\x01\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
@@ -4534,7 +5175,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"held_until\x18\a \x01(\x04R\theldUntil\x12\x18\n" +
 	"\aversion\x18\b \x01(\rR\aversion\x12\x18\n" +
-	"\aupgrade\x18\t \x01(\tR\aupgrade\"\xc4\x01\n" +
+	"\aupgrade\x18\t \x01(\tR\aupgrade\"\xba\x02\n" +
 	"\n" +
 	"NodeReport\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x12\x1a\n" +
@@ -4542,7 +5183,14 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x10last_heard_nanos\x18\x03 \x01(\x03R\x0elastHeardNanos\x12\x18\n" +
 	"\aleaders\x18\x04 \x01(\x03R\aleaders\x12\x1a\n" +
 	"\breplicas\x18\x05 \x01(\x03R\breplicas\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\"\x8e\x01\n" +
+	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x12\n" +
+	"\x04duty\x18\a \x01(\rR\x04duty\x12\x12\n" +
+	"\x04left\x18\b \x03(\tR\x04left\x12\x1b\n" +
+	"\tdisk_free\x18\t \x01(\x03R\bdiskFree\x12\x1d\n" +
+	"\n" +
+	"disk_total\x18\n" +
+	" \x01(\x03R\tdiskTotal\x12\x10\n" +
+	"\x03cpu\x18\v \x01(\x03R\x03cpu\"\x8e\x01\n" +
 	"\x0fPartitionCounts\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x03R\x05total\x12)\n" +
 	"\x10under_replicated\x18\x02 \x01(\x03R\x0funderReplicated\x12 \n" +
@@ -4640,7 +5288,37 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x1c\n" +
 	"\texclusive\x18\x03 \x01(\bR\texclusive\x12\x18\n" +
-	"\awaiters\x18\x04 \x01(\x03R\awaiters2\xec\x04\n" +
+	"\awaiters\x18\x04 \x01(\x03R\awaiters\"<\n" +
+	"\fSplitRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"8\n" +
+	"\x0eSetDutyRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x12\n" +
+	"\x04duty\x18\x02 \x01(\rR\x04duty\"\x11\n" +
+	"\x0fSetDutyResponse\"\x12\n" +
+	"\x10OperatorsRequest\"I\n" +
+	"\x11OperatorsResponse\x124\n" +
+	"\toperators\x18\x01 \x03(\v2\x16.kvd.v1.OperatorStatusR\toperators\"\xaf\x01\n" +
+	"\x0eOperatorStatus\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\x04R\x02to\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04step\x18\x06 \x01(\tR\x04step\x12\x1b\n" +
+	"\tage_nanos\x18\a \x01(\x03R\bageNanos\";\n" +
+	"\rEventsRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"7\n" +
+	"\x0eEventsResponse\x12%\n" +
+	"\x06events\x18\x01 \x03(\v2\r.kvd.v1.EventR\x06events\"\x83\x01\n" +
+	"\x05Event\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x1c\n" +
+	"\tpartition\x18\x04 \x01(\x04R\tpartition\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\x04R\x04node\x12\x12\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text2\xec\x04\n" +
 	"\x02KV\x12.\n" +
 	"\x03Get\x12\x12.kvd.v1.GetRequest\x1a\x13.kvd.v1.GetResponse\x12:\n" +
 	"\aGetMany\x12\x16.kvd.v1.GetManyRequest\x1a\x17.kvd.v1.GetManyResponse\x12/\n" +
@@ -4653,7 +5331,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xa5\x06\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\x95\b\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -4668,7 +5346,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05Check\x12\x14.kvd.v1.CheckRequest\x1a\x15.kvd.v1.CheckResponse\x12O\n" +
 	"\x0eChangeReplicas\x12\x1d.kvd.v1.ChangeReplicasRequest\x1a\x1e.kvd.v1.ChangeReplicasResponse\x12I\n" +
 	"\fTransactions\x12\x1b.kvd.v1.TransactionsRequest\x1a\x1c.kvd.v1.TransactionsResponse\x121\n" +
-	"\x04Hold\x12\x13.kvd.v1.HoldRequest\x1a\x14.kvd.v1.HoldResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
+	"\x04Hold\x12\x13.kvd.v1.HoldRequest\x1a\x14.kvd.v1.HoldResponse\x127\n" +
+	"\x05Split\x12\x14.kvd.v1.SplitRequest\x1a\x18.kvd.v1.TopologyResponse\x12:\n" +
+	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12@\n" +
+	"\tOperators\x12\x18.kvd.v1.OperatorsRequest\x1a\x19.kvd.v1.OperatorsResponse\x127\n" +
+	"\x06Events\x12\x15.kvd.v1.EventsRequest\x1a\x16.kvd.v1.EventsResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
 
 var (
 	file_proto_kvpb_kvpb_proto_rawDescOnce sync.Once
@@ -4683,7 +5365,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
@@ -4724,29 +5406,39 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*TopologyResponse)(nil),       // 36: kvd.v1.TopologyResponse
 	(*Keyspace)(nil),               // 37: kvd.v1.Keyspace
 	(*PartitionInfo)(nil),          // 38: kvd.v1.PartitionInfo
-	(*NodeInfo)(nil),               // 39: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),            // 40: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),           // 41: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),          // 42: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),         // 43: kvd.v1.StatusResponse
-	(*NodeReport)(nil),             // 44: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),        // 45: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),      // 46: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),     // 47: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),            // 48: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),             // 49: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),          // 50: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),      // 51: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),     // 52: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),           // 53: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),          // 54: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),          // 55: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),  // 56: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil), // 57: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),    // 58: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),   // 59: kvd.v1.TransactionsResponse
-	(*TransactionStatus)(nil),      // 60: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),             // 61: kvd.v1.LockStatus
+	(*PartitionDetail)(nil),        // 39: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),               // 40: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),            // 41: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),           // 42: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),          // 43: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),         // 44: kvd.v1.StatusResponse
+	(*NodeReport)(nil),             // 45: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),        // 46: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),      // 47: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),     // 48: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),            // 49: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),             // 50: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),          // 51: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),      // 52: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),     // 53: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),           // 54: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),          // 55: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),          // 56: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),  // 57: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil), // 58: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),    // 59: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),   // 60: kvd.v1.TransactionsResponse
+	(*TransactionStatus)(nil),      // 61: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),             // 62: kvd.v1.LockStatus
+	(*SplitRequest)(nil),           // 63: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),         // 64: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),        // 65: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),       // 66: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),      // 67: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),         // 68: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),          // 69: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),         // 70: kvd.v1.EventsResponse
+	(*Event)(nil),                  // 71: kvd.v1.Event
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -4772,70 +5464,81 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	25, // 20: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
 	37, // 21: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
 	38, // 22: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	39, // 23: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	40, // 23: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
 	26, // 24: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	39, // 25: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	44, // 26: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	45, // 27: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	39, // 28: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	39, // 29: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	50, // 30: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	49, // 31: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	48, // 32: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	55, // 33: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	60, // 34: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	61, // 35: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	4,  // 36: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 37: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 38: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 39: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 40: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 41: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 42: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 43: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 44: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 45: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 46: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 47: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 48: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 49: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 50: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	40, // 51: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	42, // 52: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	46, // 53: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	51, // 54: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	53, // 55: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	56, // 56: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	58, // 57: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 58: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	5,  // 59: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 60: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 61: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 62: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 63: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 64: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 65: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 66: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 67: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 68: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 69: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 70: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 71: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 72: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 73: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	41, // 74: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	43, // 75: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	47, // 76: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	52, // 77: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	54, // 78: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	57, // 79: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	59, // 80: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 81: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	59, // [59:82] is the sub-list for method output_type
-	36, // [36:59] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	39, // 25: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	40, // 26: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	45, // 27: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	46, // 28: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	40, // 29: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	40, // 30: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	51, // 31: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	50, // 32: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	49, // 33: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	56, // 34: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	61, // 35: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	62, // 36: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	68, // 37: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	71, // 38: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	4,  // 39: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 40: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 41: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 42: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 43: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 44: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 45: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 46: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 47: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 48: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 49: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 50: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 51: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 52: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 53: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	41, // 54: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	43, // 55: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	47, // 56: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	52, // 57: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	54, // 58: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	57, // 59: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	59, // 60: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 61: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	63, // 62: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	64, // 63: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	66, // 64: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	69, // 65: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	5,  // 66: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 67: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 68: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 69: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 70: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 71: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 72: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 73: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 74: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 75: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 76: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 77: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 78: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 79: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 80: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	42, // 81: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	44, // 82: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	48, // 83: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	53, // 84: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	55, // 85: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	58, // 86: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	60, // 87: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 88: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 89: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	65, // 90: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	67, // 91: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	70, // 92: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	66, // [66:93] is the sub-list for method output_type
+	39, // [39:66] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -4859,7 +5562,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   61,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

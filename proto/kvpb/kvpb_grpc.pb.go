@@ -529,6 +529,10 @@ const (
 	Admin_ChangeReplicas_FullMethodName = "/kvd.v1.Admin/ChangeReplicas"
 	Admin_Transactions_FullMethodName   = "/kvd.v1.Admin/Transactions"
 	Admin_Hold_FullMethodName           = "/kvd.v1.Admin/Hold"
+	Admin_Split_FullMethodName          = "/kvd.v1.Admin/Split"
+	Admin_SetDuty_FullMethodName        = "/kvd.v1.Admin/SetDuty"
+	Admin_Operators_FullMethodName      = "/kvd.v1.Admin/Operators"
+	Admin_Events_FullMethodName         = "/kvd.v1.Admin/Events"
 )
 
 // AdminClient is the client API for Admin service.
@@ -551,6 +555,14 @@ type AdminClient interface {
 	// Lets no partition collect what a read at a timestamp needs, for a while. Whoever reads at one timestamp for longer
 	// than a minute calls it every five seconds, with the oldest one; it is answered within some seconds, or not at all.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
+	// Cuts the partition that has a key in two. The answer has the partitions on both sides of the cut.
+	Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*TopologyResponse, error)
+	// Drains a node, takes it out, or undoes that. It does not wait: Status says what is left to do.
+	SetDuty(ctx context.Context, in *SetDutyRequest, opts ...grpc.CallOption) (*SetDutyResponse, error)
+	// What the core is doing to partitions now.
+	Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error)
+	// What the core has decided and seen.
+	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsResponse, error)
 }
 
 type adminClient struct {
@@ -681,6 +693,46 @@ func (c *adminClient) Hold(ctx context.Context, in *HoldRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *adminClient) Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*TopologyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TopologyResponse)
+	err := c.cc.Invoke(ctx, Admin_Split_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetDuty(ctx context.Context, in *SetDutyRequest, opts ...grpc.CallOption) (*SetDutyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetDutyResponse)
+	err := c.cc.Invoke(ctx, Admin_SetDuty_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OperatorsResponse)
+	err := c.cc.Invoke(ctx, Admin_Operators_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EventsResponse)
+	err := c.cc.Invoke(ctx, Admin_Events_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -701,6 +753,14 @@ type AdminServer interface {
 	// Lets no partition collect what a read at a timestamp needs, for a while. Whoever reads at one timestamp for longer
 	// than a minute calls it every five seconds, with the oldest one; it is answered within some seconds, or not at all.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
+	// Cuts the partition that has a key in two. The answer has the partitions on both sides of the cut.
+	Split(context.Context, *SplitRequest) (*TopologyResponse, error)
+	// Drains a node, takes it out, or undoes that. It does not wait: Status says what is left to do.
+	SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error)
+	// What the core is doing to partitions now.
+	Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error)
+	// What the core has decided and seen.
+	Events(context.Context, *EventsRequest) (*EventsResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -746,6 +806,18 @@ func (UnimplementedAdminServer) Transactions(context.Context, *TransactionsReque
 }
 func (UnimplementedAdminServer) Hold(context.Context, *HoldRequest) (*HoldResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
+}
+func (UnimplementedAdminServer) Split(context.Context, *SplitRequest) (*TopologyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Split not implemented")
+}
+func (UnimplementedAdminServer) SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetDuty not implemented")
+}
+func (UnimplementedAdminServer) Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Operators not implemented")
+}
+func (UnimplementedAdminServer) Events(context.Context, *EventsRequest) (*EventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Events not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -984,6 +1056,78 @@ func _Admin_Hold_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Split_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SplitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Split(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Split_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Split(ctx, req.(*SplitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetDuty_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetDutyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetDuty(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetDuty_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetDuty(ctx, req.(*SetDutyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Operators_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OperatorsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Operators(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Operators_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Operators(ctx, req.(*OperatorsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Events_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Events(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Events_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Events(ctx, req.(*EventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1038,6 +1182,22 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Hold",
 			Handler:    _Admin_Hold_Handler,
+		},
+		{
+			MethodName: "Split",
+			Handler:    _Admin_Split_Handler,
+		},
+		{
+			MethodName: "SetDuty",
+			Handler:    _Admin_SetDuty_Handler,
+		},
+		{
+			MethodName: "Operators",
+			Handler:    _Admin_Operators_Handler,
+		},
+		{
+			MethodName: "Events",
+			Handler:    _Admin_Events_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -16,7 +16,7 @@ func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	for _, p := range t.Partitions {
 		m.Partitions = append(m.Partitions, &kvpb.PartitionInfo{
 			Partition: descriptorMessage(p.Descriptor), Leader: uint64(p.Leader), Term: uint64(p.Term),
-			Keys: p.Keys, Bytes: p.Bytes, Garbage: p.Garbage, Applied: uint64(p.Applied),
+			Keys: p.Keys, Bytes: p.Bytes, Garbage: p.Garbage, Applied: uint64(p.Applied), Detail: detailMessage(p.Detail),
 		})
 	}
 	return m
@@ -37,7 +37,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 	for _, p := range m.GetPartitions() {
 		t.Partitions = append(t.Partitions, kv.PartitionInfo{
 			Descriptor: descriptorOf(p.GetPartition()), Leader: kv.NodeID(p.GetLeader()), Term: kv.Term(p.GetTerm()),
-			Keys: p.GetKeys(), Bytes: p.GetBytes(), Garbage: p.GetGarbage(), Applied: kv.LogIndex(p.GetApplied()),
+			Keys: p.GetKeys(), Bytes: p.GetBytes(), Garbage: p.GetGarbage(), Applied: kv.LogIndex(p.GetApplied()), Detail: detailOf(p.GetDetail()),
 		})
 	}
 	return t
@@ -95,6 +95,7 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 		m.Nodes = append(m.Nodes, &kvpb.NodeReport{
 			Info: nodeMessage(n.Info), Liveness: uint32(n.Liveness), LastHeardNanos: int64(n.LastHeard),
 			Leaders: int64(n.Leaders), Replicas: int64(n.Replicas), Bytes: n.Bytes,
+			Duty: uint32(n.Duty), Left: n.Left, DiskFree: n.Disk.Free, DiskTotal: n.Disk.Total, Cpu: int64(n.CPU),
 		})
 	}
 	return m
@@ -114,6 +115,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 		s.Nodes = append(s.Nodes, kv.NodeReport{
 			Info: nodeOf(n.GetInfo()), Liveness: kv.Liveness(n.GetLiveness()), LastHeard: time.Duration(n.GetLastHeardNanos()),
 			Leaders: int(n.GetLeaders()), Replicas: int(n.GetReplicas()), Bytes: n.GetBytes(),
+			Duty: DutyOf(n.GetDuty()), Left: n.GetLeft(), Disk: kv.DiskSpace{Free: n.GetDiskFree(), Total: n.GetDiskTotal()}, CPU: int(n.GetCpu()),
 		})
 	}
 	return s

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -29,7 +31,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp)}, opts...)
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, err
 	case q.Topology != nil:
-		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local}, opts...)
+		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
 	case q.Join != nil:
 		m, err := c.Join(ctx, &kvpb.JoinRequest{Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce}, opts...)
@@ -53,6 +55,29 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	case q.Transactions != nil:
 		m, err := c.Transactions(ctx, &kvpb.TransactionsRequest{Partition: uint64(q.Transactions.Partition)}, opts...)
 		return &kv.AdminResponse{Transactions: TransactionsOf(m)}, err
+	}
+	a, err := callPlacement(ctx, c, q, opts)
+	if status.Code(err) == codes.Unimplemented {
+		return nil, kv.Errorf(kv.TooNew, "a node runs a kvd that does not know this request, which needs version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionSplits)
+	}
+	return a, err
+}
+
+// callPlacement makes the calls that came with kv.VersionSplits.
+func callPlacement(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
+	switch {
+	case q.Split != nil:
+		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key}, opts...)
+		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
+	case q.SetDuty != nil:
+		_, err := c.SetDuty(ctx, &kvpb.SetDutyRequest{Node: uint64(q.SetDuty.Node), Duty: uint32(q.SetDuty.Duty)}, opts...)
+		return &kv.AdminResponse{}, err
+	case q.Operators != nil:
+		m, err := c.Operators(ctx, &kvpb.OperatorsRequest{}, opts...)
+		return &kv.AdminResponse{Operators: OperatorsOf(m)}, err
+	case q.Events != nil:
+		m, err := c.Events(ctx, &kvpb.EventsRequest{After: q.Events.After, Limit: uint32(min(max(q.Events.Limit, 0), math.MaxInt32))}, opts...)
+		return &kv.AdminResponse{Events: EventsOf(m)}, err
 	}
 	return nil, kv.Errorf(kv.Invalid, "an admin request with no part set")
 }

@@ -327,6 +327,8 @@ func TestAdminMessages(t *testing.T) {
 	same(t, JoinMessage, JoinOf, func(a *kv.JoinAnswer) { a.Nodes = clean(a.Nodes) })
 	same(t, StatusMessage, StatusOf, func(a *kv.Status) { a.Nodes = clean(a.Nodes) })
 	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) { a.Replicas, a.Peers, a.Slow = clean(a.Replicas), clean(a.Peers), clean(a.Slow) })
+	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
+	same(t, EventsMessage, EventsOf, func(a *kv.EventsAnswer) { a.Events = clean(a.Events) })
 	same(t, CheckMessage, CheckOf, func(a *kv.CheckAnswer) { a.Digests = clean(a.Digests) })
 	same(t, TransactionsMessage, TransactionsOf, func(a *kv.TransactionsAnswer) {
 		a.Transactions = clean(a.Transactions)

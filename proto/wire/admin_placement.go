@@ -1,0 +1,83 @@
+package wire
+
+import (
+	"math"
+	"strings"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+// DutyOf is the duty of a number. One that is too large stays unknown, and does not wrap around to a known one.
+func DutyOf(n uint32) kv.Duty { return kv.Duty(min(n, math.MaxUint8)) }
+
+// validText is a sentence that can be sent: it may quote a key, or be cut inside of a character.
+func validText(s string) string { return strings.ToValidUTF8(s, "?") }
+
+func detailMessage(d *kv.PartitionDetail) *kvpb.PartitionDetail {
+	if d == nil {
+		return nil
+	}
+	return &kvpb.PartitionDetail{
+		Requests: int64(d.Requests), Written: d.Written, Skew: uint32(d.Skew), SkewKey: d.SkewKey,
+		Trouble: validText(d.Trouble), Reason: validText(d.Reason),
+	}
+}
+
+func detailOf(m *kvpb.PartitionDetail) *kv.PartitionDetail {
+	if m == nil {
+		return nil
+	}
+	return &kv.PartitionDetail{
+		Requests: int(m.GetRequests()), Written: m.GetWritten(), Skew: kv.Skew(m.GetSkew()), SkewKey: m.GetSkewKey(),
+		Trouble: m.GetTrouble(), Reason: m.GetReason(),
+	}
+}
+
+// OperatorsMessage is the operators under way as a message.
+func OperatorsMessage(a *kv.OperatorsAnswer) *kvpb.OperatorsResponse {
+	m := &kvpb.OperatorsResponse{}
+	for _, o := range a.Operators {
+		m.Operators = append(m.Operators, &kvpb.OperatorStatus{
+			Partition: uint64(o.Partition), Kind: o.Kind, From: uint64(o.From), To: uint64(o.To),
+			Reason: validText(o.Reason), Step: validText(o.Step), AgeNanos: int64(o.Age),
+		})
+	}
+	return m
+}
+
+// OperatorsOf is the inverse of OperatorsMessage.
+func OperatorsOf(m *kvpb.OperatorsResponse) *kv.OperatorsAnswer {
+	a := &kv.OperatorsAnswer{}
+	for _, o := range m.GetOperators() {
+		a.Operators = append(a.Operators, kv.OperatorStatus{
+			Partition: kv.PartitionID(o.GetPartition()), Kind: o.GetKind(), From: kv.NodeID(o.GetFrom()), To: kv.NodeID(o.GetTo()),
+			Reason: o.GetReason(), Step: o.GetStep(), Age: time.Duration(o.GetAgeNanos()),
+		})
+	}
+	return a
+}
+
+// EventsMessage is events as a message.
+func EventsMessage(a *kv.EventsAnswer) *kvpb.EventsResponse {
+	m := &kvpb.EventsResponse{}
+	for _, e := range a.Events {
+		m.Events = append(m.Events, &kvpb.Event{
+			Seq: e.Seq, At: uint64(e.At), Kind: e.Kind, Partition: uint64(e.Partition), Node: uint64(e.Node), Text: validText(e.Text),
+		})
+	}
+	return m
+}
+
+// EventsOf is the inverse of EventsMessage.
+func EventsOf(m *kvpb.EventsResponse) *kv.EventsAnswer {
+	a := &kv.EventsAnswer{}
+	for _, e := range m.GetEvents() {
+		a.Events = append(a.Events, kv.Event{
+			Seq: e.GetSeq(), At: kv.Timestamp(e.GetAt()), Kind: e.GetKind(),
+			Partition: kv.PartitionID(e.GetPartition()), Node: kv.NodeID(e.GetNode()), Text: e.GetText(),
+		})
+	}
+	return a
+}
