@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -104,8 +105,14 @@ func TestPlainCommit(t *testing.T) {
 	must[*kvpb.CommitResponse](t)(c.Commit(ctx, &kvpb.CommitRequest{Keyspace: ranges, Writes: []*kvpb.Write{
 		put("b1"), put("b2"), {Key: []byte("b3"), Op: &kvpb.Write_Add{Add: 3}}, {Key: []byte("b4"), Op: &kvpb.Write_Delete{Delete: true}},
 	}}))
+	add := func(k string) *kvpb.Write { return &kvpb.Write{Key: []byte(k), Op: &kvpb.Write_Add{Add: 4}} }
+	across := must[*kvpb.CommitResponse](t)(c.Commit(ctx, &kvpb.CommitRequest{Keyspace: ranges, Writes: []*kvpb.Write{add("b3"), put("c1"), add("c2")}}))
+	if !slices.Equal(across.GetSums(), []int64{7, 4}) {
+		t.Errorf("the sums of a commit over two partitions are %v", across.GetSums())
+	}
 	for name, q := range map[string]*kvpb.CommitRequest{
-		"two partitions": {Keyspace: ranges, Writes: []*kvpb.Write{put("b1"), put("c1")}},
+		"two partitions": {Keyspace: ranges, ReadTimestamp: 1, Reads: [][]byte{[]byte("b1"), []byte("c1")}},
+		"in two parts":   {Keyspace: ranges, Writes: []*kvpb.Write{put("b1")}, Parts: []*kvpb.CommitPart{{Keyspace: ranges, Writes: []*kvpb.Write{put("b1")}}}},
 		"twice":          {Keyspace: ranges, Writes: []*kvpb.Write{put("b1"), put("b1")}},
 		"nothing":        {Keyspace: ranges},
 		"no operation":   {Keyspace: ranges, Writes: []*kvpb.Write{{Key: []byte("b")}}},
@@ -129,7 +136,7 @@ func TestPlainCommit(t *testing.T) {
 	}
 }
 
-// TestPlainTransaction: a partition's leader gets the parts of a plain transaction as they were said, in full keys.
+// TestPlainTransaction: a partition's leader gets the parts of a plain transaction as the node's map has them, in full keys.
 func TestPlainTransaction(t *testing.T) {
 	w := newWorld(t, 3)
 	c := w.plain(t, 0)
@@ -155,7 +162,7 @@ func TestPlainTransaction(t *testing.T) {
 	w.do(func() { got = seen.Commit })
 	full := func(k string) kv.Key { return kv.MakeKey(1, []byte(k)) }
 	want := kv.Part{
-		Partition: other, Generation: 2, Reads: []kv.ReadMark{{Key: full("r")}}, Spans: []kv.Span{{Start: full("d"), End: full("e")}},
+		Partition: other, Generation: 1, Reads: []kv.ReadMark{{Key: full("r")}}, Spans: []kv.Span{{Start: full("d"), End: full("e")}},
 		Writes: []kv.Write{{Kind: kv.WritePut, Key: full("c1"), Value: []byte("v")}},
 	}
 	if len(got.Parts) != 1 || !reflect.DeepEqual(got.Parts[0], want) || string(got.Age[:]) != string(age) {

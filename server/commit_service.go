@@ -190,6 +190,14 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	c := svc.server.router.NewCall()
 	defer c.Release()
 	c.Op = session.Op{Key: anchor, Request: kv.Request{Commit: q}}
+	wantsSums := len(q.Parts) == 0
+	// All copies under one name must have the same parts, so those of a named commit are its caller's.
+	if name == nil && len(q.Writes) > 0 && len(q.Writes)+len(q.Reads)+len(q.Spans)+len(q.Parts) > 1 {
+		if err := joinParts(q); err != nil {
+			return nil, wire.Status(userError(spaces, err))
+		}
+		c.Op.Split = true
+	}
 	if name != nil {
 		if len(name.GetId()) != len(q.ID) {
 			return nil, wire.Status(kv.Errorf(kv.Invalid, "the id of a commit has %d bytes, not %d", len(q.ID), len(name.GetId())))
@@ -206,7 +214,11 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 		}
 		return nil, wire.Status(userError(spaces, err), details...)
 	}
-	return &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}, nil
+	m := &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}
+	if sent, _ := c.Named(); wantsSums && sent != nil && len(sent.Parts) > 0 {
+		m.Sums = svc.sumsAt(ctx, q.Writes, a.Timestamp)
+	}
+	return m, nil
 }
 
 func userError(spaces []kv.Keyspace, err *kv.Error) *kv.Error {
