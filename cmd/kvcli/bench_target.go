@@ -36,6 +36,7 @@ func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string)
 	if t.Keyspaces[0].Scheme == kv.SchemeRevisioned {
 		return nil, kv.Errorf(kv.Invalid, "keyspace %q is revisioned: measure it with a benchmark for etcd", keyspace)
 	}
+	nodes := slices.DeleteFunc(slices.Clone(t.Nodes), func(n kv.NodeInfo) bool { return n.Replaced })
 	replicas := 0
 	var starts []kv.Key
 	for _, p := range t.Partitions {
@@ -45,7 +46,7 @@ func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string)
 	slices.SortFunc(starts, func(a, b kv.Key) int { return bytes.Compare(a, b) })
 	return &benchTarget{store: s, keyspace: t.Keyspaces[0], starts: starts, description: bench.Description{Name: "kvd", Facts: map[string]string{
 		"target": target, "keyspace": keyspace, "scheme": t.Keyspaces[0].Scheme.String(),
-		"nodes": fmt.Sprint(len(t.Nodes)), "partitions": fmt.Sprint(len(t.Partitions)), "replicas": fmt.Sprint(replicas),
+		"nodes": fmt.Sprint(len(nodes)), "partitions": fmt.Sprint(len(t.Partitions)), "replicas": fmt.Sprint(replicas),
 	}}}, nil
 }
 

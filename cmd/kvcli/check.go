@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -35,40 +37,52 @@ answer or it has not been made yet, is no difference, but exit code 5.`,
 	}
 }
 
+// check asks for the map again until it has nothing new: a partition that splits before its turn gives keys to a new one.
 func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Store, touch func()) error {
-	t, err := c.topology(ctx, cmd, s)
+	t, err := c.topology(ctx, cmd, s.Topology)
 	if err != nil {
 		return err
 	}
 	l := c.list()
+	seen := map[kv.PartitionID]bool{kv.SystemPartition: true} // the cluster's core keeps no versions that could be compared
 	var differs, missing error
-	for _, p := range t.Partitions {
-		if p.Descriptor.Partition == kv.SystemPartition {
-			continue // the cluster's core keeps no versions that could be compared
+	for {
+		due := slices.DeleteFunc(t.Partitions, func(p kv.PartitionInfo) bool { return seen[p.Descriptor.Partition] })
+		if len(due) == 0 {
+			return cmp.Or(c.listed(l), differs, missing)
+		}
+		for _, p := range due {
+			id := p.Descriptor.Partition
+			seen[id] = true
+			a, err := compare(ctx, s, id, replicasWanted(t), touch)
+			if err != nil {
+				return errors.Join(l.Close(), fmt.Errorf("partition %d: %w", id, err))
+			}
+			d, m := judge(a, replicasWanted(t))
+			if err := l.Row(checkRecord(a, d, m)); err != nil {
+				return err
+			}
+			differs, missing = cmp.Or(differs, d), cmp.Or(missing, m)
 		}
 		touch()
-		a, err := s.Check(ctx, p.Descriptor.Partition)
-		if err != nil {
-			return errors.Join(l.Close(), fmt.Errorf("partition %d: %w", p.Descriptor.Partition, err))
-		}
-		d, m := judge(a, replicasWanted(t))
-		if err := l.Row(checkRecord(a, d, m)); err != nil {
-			return err
-		}
-		if differs == nil {
-			differs = d
-		}
-		if missing == nil {
-			missing = m
+		if t, err = c.topology(ctx, cmd, s.Topology); err != nil {
+			return cmp.Or(l.Close(), differs, err)
 		}
 	}
-	if err := c.listed(l); err != nil {
-		return err
+}
+
+// compare compares the replicas of a partition, twice if one was moving: that which has left does not answer.
+func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, touch func()) (*kv.CheckAnswer, error) {
+	touch()
+	a, err := s.Check(ctx, p)
+	if err != nil || len(a.Digests) <= wanted {
+		return a, err
 	}
-	if differs != nil {
-		return differs
+	if differs, missing := judge(a, wanted); differs != nil || missing == nil {
+		return a, nil
 	}
-	return missing
+	touch()
+	return s.Check(ctx, p)
 }
 
 // replicasWanted is how many replicas a partition shall have: three, if there are so many nodes.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/kv"
@@ -74,7 +75,30 @@ func statusRecord(st *kv.Status) output.Record {
 		{Name: "unhealthy", Value: st.Unhealthy},
 		{Name: "version", Value: versionOfCluster(st)}, // of the cluster
 		{Name: "upgrade", Value: st.Upgrade},           // what the next version waits for
+		{Name: "advice", Value: adviceOn(st)},
 	}
+}
+
+// adviceOn names the commands that help with what a status shows.
+func adviceOn(st *kv.Status) (all []string) {
+	if st.Version < kv.VersionSplits {
+		return nil
+	}
+	for _, n := range st.Nodes {
+		switch id := n.Info.ID; {
+		case n.Info.Replaced:
+		case n.Liveness != kv.NodeLive:
+			all = append(all, fmt.Sprintf("start node %d, or if it is gone for good: kvcli decommission %d --lost", id, id))
+		case n.Duty == kv.DutyDrained:
+			all = append(all, fmt.Sprintf("node %d leads nothing until: kvcli drain %d --undo", id, id))
+		case n.Duty == kv.DutyLeaving:
+			all = append(all, fmt.Sprintf("node %d is leaving: kvcli decommission %d says what is left", id, id))
+		}
+	}
+	if st.Partitions.UnderReplicated+st.Partitions.Unavailable > 0 {
+		all = append(all, "kvcli partitions --unhealthy lists the troubles, kvcli operators the repairs")
+	}
+	return all
 }
 
 // versionOfCluster is nothing where only the core's leader could tell it. Leaders that do not know versions speak the oldest.
@@ -128,6 +152,10 @@ func lastHeard(d time.Duration) *time.Duration {
 }
 
 func nodeRecord(n kv.NodeReport) output.Record {
+	var free, total, cpu any
+	if n.Disk.Total > 0 && n.Liveness == kv.NodeLive {
+		free, total, cpu = n.Disk.Free, n.Disk.Total, n.CPU/10
+	}
 	return output.Record{
 		{Name: "id", Value: uint64(n.Info.ID)},
 		{Name: "address", Value: n.Info.Address},
@@ -137,18 +165,23 @@ func nodeRecord(n kv.NodeReport) output.Record {
 		{Name: "replicas", Value: n.Replicas},
 		{Name: "bytes", Value: n.Bytes},
 		{Name: "core", Value: n.Info.Core},
-		{Name: "replaced", Value: n.Info.Replaced},
+		{Name: "replaced", Value: n.Info.Replaced && n.Liveness != kv.NodeRemoved},
 		{Name: "locality", Value: n.Info.Locality},
+		{Name: "duty", Value: n.Duty.String()},
+		{Name: "disk_free", Value: free},
+		{Name: "disk_total", Value: total},
+		{Name: "cpu_percent", Value: cpu},
+		{Name: "left", Value: n.Left},
 	}
 }
 
 // topology is the map of one keyspace if --keyspace was given, else of all of them.
-func (c *invocation) topology(ctx context.Context, cmd *cobra.Command, s store.Store) (*kv.Topology, error) {
+func (c *invocation) topology(ctx context.Context, cmd *cobra.Command, ask func(context.Context, string) (*kv.Topology, error)) (*kv.Topology, error) {
 	name := ""
 	if cmd.Flags().Changed("keyspace") {
 		name = c.globals.keyspace
 	}
-	t, err := s.Topology(ctx, name)
+	t, err := ask(ctx, name)
 	if err == nil && name != "" && len(t.Keyspaces) == 0 {
 		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; kvcli keyspace list shows those that do", name)
 	}
@@ -175,7 +208,14 @@ func bounds(t *kv.Topology, d *kv.Descriptor) (name string, start, end any) {
 			continue
 		}
 		if k.Scheme == kv.SchemeHash {
-			return k.Name, bucketOf(d.Span.Start), nil
+			bucket := bucketOf(d.Span.Start)
+			if from := k.UserKey(d.Span.Start); len(from) > 0 { // the bucket was split
+				bucket += " from " + literal.Format(from)
+			}
+			if to := k.UserKey(d.Span.End); len(to) > 0 {
+				end = output.Bytes(to)
+			}
+			return k.Name, bucket, end
 		}
 		if k.Span().Contains(d.Span.End) {
 			end = output.Bytes(k.UserKey(d.Span.End))
@@ -197,7 +237,7 @@ func bucketOf(start kv.Key) string {
 func newLocate(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "locate KEY",
-		Short:             "Tell which partition and nodes hold a key",
+		Short:             "Tell which partition and nodes hold a key, and why",
 		Args:              exactly("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -221,7 +261,7 @@ func (c *invocation) locate(ctx context.Context, s store.Store, key []byte) (out
 	if name == "" {
 		name = "default"
 	}
-	t, err := s.Topology(ctx, name)
+	t, err := s.Placement(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -232,7 +272,7 @@ func (c *invocation) locate(ctx context.Context, s store.Store, key []byte) (out
 		full := k.FullKey(key)
 		for _, p := range t.Partitions {
 			if p.Descriptor.Keyspace == k.ID && p.Descriptor.Span.Contains(full) {
-				return locatedRecord(t, key, k.Name, &p), nil
+				return append(locatedRecord(t, key, k.Name, &p), detailRecord(t, p.Detail)...), nil
 			}
 		}
 		return nil, kv.Errorf(kv.Unavailable, "no partition of keyspace %q is known that holds the key", name)
@@ -268,9 +308,9 @@ func newMoveLeader(c *invocation) *cobra.Command {
 		Short: "Hand the leadership of a partition over",
 		Args:  between(1, "PARTITION", "[NODE]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := strconv.ParseUint(args[0], 10, 64)
-			if err != nil || p == 0 {
-				return usage("%q is no number of a partition; kvcli partitions lists them", args[0])
+			p, err := parsePartition(args[0])
+			if err != nil {
+				return err
 			}
 			if len(args) > 1 {
 				if to, err = strconv.ParseUint(args[1], 10, 64); err != nil || cmd.Flags().Changed("to") {
@@ -278,10 +318,10 @@ func newMoveLeader(c *invocation) *cobra.Command {
 				}
 			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := s.MoveLeader(ctx, kv.PartitionID(p), kv.NodeID(to)); err != nil {
+				if err := s.MoveLeader(ctx, p, kv.NodeID(to)); err != nil {
 					return err
 				}
-				return c.one(output.Record{{Name: "partition", Value: p}, {Name: "to", Value: to}}, "partition")
+				return c.one(output.Record{{Name: "partition", Value: uint64(p)}, {Name: "to", Value: to}}, "partition")
 			})
 		},
 	}

@@ -98,7 +98,7 @@ func (e *targetError) Error() string { return e.cause.Error() }
 func (e *targetError) Unwrap() error { return e.cause }
 
 var (
-	advice    = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions)`)
+	advice    = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions|operators|events|(drain|decommission) \d+)`)
 	shellWord = regexp.MustCompile(`^[\w.,:/-]+$`)
 )
 

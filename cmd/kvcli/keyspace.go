@@ -39,7 +39,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a keyspace",
 		Long: `create makes a keyspace, of one of three schemes:
-  range       keys in order, cut into partitions at --split-at
+  range       keys in order, cut into partitions at --split-at, and further as they grow
   hash        keys spread over --partitions
   revisioned  one partition that speaks etcd's API: etcd's clients reach it at a node that was started with
               --etcd-listen ADDRESS=NAME; put, get, transactions and the like are for the other schemes`,
@@ -67,7 +67,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&scheme, "scheme", "range", "range (ordered over partitions), hash (spread) or revisioned (speaks etcd's API)")
-	f.IntVar(&partitions, "partitions", 0, "hash: number of partitions, for ever")
+	f.IntVar(&partitions, "partitions", 0, "hash: number of buckets, for ever; each begins as one partition")
 	f.StringArrayVar(&splitAt, "split-at", nil, "range: first `KEY,...` of each partition but the first; may be repeated")
 	addRetention(f, &keep)
 	c.mustComplete(cmd, "scheme", []string{"range", "hash", "revisioned"})
@@ -226,7 +226,7 @@ func newKeyspaceDrop(c *invocation) *cobra.Command {
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
-				if err := c.confirm(args[0]); err != nil {
+				if err := c.confirm(fmt.Sprintf("all data of keyspace %q", args[0]), "name", args[0], "dropped"); err != nil {
 					return err
 				}
 			}
@@ -242,19 +242,19 @@ func newKeyspaceDrop(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// confirm has a person type the name of what is about to be lost. Elsewhere than on a
+// confirm has a person type the name, or the number, of what is about to be lost. Elsewhere than on a
 // terminal --yes is needed.
-func (c *invocation) confirm(name string) error {
+func (c *invocation) confirm(what, label, name, done string) error {
 	if !c.app.inTTY || !c.app.ttErr || c.app.mode == modeScript {
-		return usage("all data of keyspace %q would be lost: add --yes if that is meant", name)
+		return usage("%s would be lost: add --yes if that is meant", what)
 	}
-	question := fmt.Sprintf("all data of keyspace %q will be lost; type its name to go on: ", name)
+	question := fmt.Sprintf("%s will be lost; type its %s to go on: ", output.Harmless([]byte(what)), label)
 	answer, err := c.app.ask(question)
 	if err != nil {
 		return err
 	}
 	if answer != name {
-		return usage("%q is not %q: nothing was dropped", answer, name)
+		return usage("%q is not %q: nothing was %s", answer, name, done)
 	}
 	return nil
 }

@@ -175,9 +175,20 @@ func (x *leaderless) topology(keyspace string) *kv.Topology {
 	}
 	for _, p := range x.Topology.Partitions {
 		if keyspace == "" || wanted[p.Descriptor.Keyspace] {
-			p.Leader = x.leader(p.Descriptor)
+			p.Leader, p.Detail = x.leader(p.Descriptor), &kv.PartitionDetail{Trouble: x.trouble(p.Descriptor)}
 			t.Partitions = append(t.Partitions, p)
 		}
 	}
 	return &t
+}
+
+// trouble is what is wrong with a partition; empty: nothing.
+func (x *leaderless) trouble(d *kv.Descriptor) string {
+	if live, all := x.voters(d); live < all {
+		return fmt.Sprintf("%d of its %d voters can be reached", live, all)
+	}
+	if x.leader(d) == 0 {
+		return "it has no leader"
+	}
+	return ""
 }

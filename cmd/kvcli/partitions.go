@@ -17,23 +17,35 @@ const partitionsLong = `partitions lists the partitions in key order, of one key
 
 closed says for each replica how old a state must be at least that it answers reads at, as with
 --stale-by; closed_age is the largest of these. It is empty where nothing is known: a node does not answer,
-or the cluster runs with --read-mode=quorum. A partition's leader answers reads of any state.`
+or the cluster runs with --read-mode=quorum. A partition's leader answers reads of any state.
+
+skew says why a split would not help: a "hot key", "sequential inserts", or "one large key";
+skew_key is that key. reason is the newest decision about the partition. A table shows these
+with --big, --hot, --unhealthy and --why; all other formats always have them.`
 
 func newPartitions(c *invocation) *cobra.Command {
-	return &cobra.Command{
+	var view partitionView
+	cmd := &cobra.Command{
 		Use:   "partitions",
 		Short: "List the partitions in key order, and how far behind their replicas are",
 		Long:  partitionsLong,
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := view.check(cmd.Flags()); err != nil {
+				return err
+			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 				t, ages, lost, err := c.partitions(ctx, cmd, s)
 				if err != nil {
 					return err
 				}
+				chosen, err := view.choose(t.Partitions)
+				if err != nil {
+					return err
+				}
 				l := c.list()
-				for i := range t.Partitions {
-					if err := l.Row(partitionRecord(t, &t.Partitions[i], ages)); err != nil {
+				for _, p := range chosen {
+					if err := l.Row(view.row(c.format, partitionRecord(t, &p, ages), detailRecord(t, p.Detail))); err != nil {
 						return err
 					}
 				}
@@ -41,12 +53,14 @@ func newPartitions(c *invocation) *cobra.Command {
 			})
 		},
 	}
+	view.add(cmd.Flags())
+	return cmd
 }
 
 // partitions is the map, and how far behind replicas are. If the cluster's core has no leader, lost says so, and the rest
 // is what the nodes know.
 func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, s store.Store) (t *kv.Topology, ages closedAges, lost, err error) {
-	t, without, err := askCore(ctx, s, func(ctx context.Context) (*kv.Topology, error) { return c.topology(ctx, cmd, s) })
+	t, without, err := askCore(ctx, s, func(ctx context.Context) (*kv.Topology, error) { return c.topology(ctx, cmd, s.Placement) })
 	switch {
 	case err != nil:
 		return nil, nil, nil, err

@@ -75,7 +75,7 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 	if err != nil {
 		return cause(ctx, err)
 	}
-	t, err := c.topology(ctx, cmd, s)
+	t, err := c.topology(ctx, cmd, s.Topology)
 	if err != nil {
 		return cause(ctx, err)
 	}

@@ -86,6 +86,7 @@ type Store interface {
 	Updater
 	Watcher
 	Admin
+	Placer
 	Coordination
 	Historian
 	// In is the same cluster with another keyspace; it shares connections.

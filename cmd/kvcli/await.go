@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	pollEvery = 250 * time.Millisecond
+	// stallDefault is how long a wait may get nowhere unless --timeout says: longer than the core pauses after a failed step.
+	stallDefault = 30 * time.Second
+)
+
+// progress is one look at what the cluster does for a command.
+type progress struct {
+	done   bool
+	moving bool   // it gets somewhere
+	text   string // what is left
+}
+
+// await looks until something is done, however long that takes while it gets somewhere. What is left goes to standard error when it
+// changes. goesOn tells what holds if the wait ends early.
+func (c *invocation) await(cmd *cobra.Command, goesOn string, look func(context.Context, store.Store) (progress, error)) error {
+	patience := max(stallDefault, c.globals.timeout)
+	if cmd.Flags().Changed("timeout") {
+		patience = c.globals.timeout
+	}
+	moved, said, saidAt := time.Now(), "", time.Time{}
+	for {
+		var p progress
+		err := c.withStore(cmd, func(ctx context.Context, s store.Store) (err error) {
+			p, err = look(ctx, s)
+			return err
+		})
+		switch {
+		case cmd.Context().Err() != nil:
+			c.say(goesOn)
+			return cmd.Context().Err()
+		case transient(err):
+			p = progress{text: kv.AsError(err).Message}
+		case err != nil || p.done:
+			return err
+		}
+		if p.moving {
+			moved = time.Now()
+		} else if time.Since(moved) >= patience {
+			return kv.Errorf(kv.Timeout, "nothing has moved for %v: %s; %s", patience, p.text, goesOn)
+		}
+		if p.text != said && time.Since(saidAt) >= time.Second {
+			c.say(p.text)
+			said, saidAt = p.text, time.Now()
+		}
+		pause(cmd.Context(), pollEvery)
+	}
+}
+
+// transient reports whether an error may go away by itself, as while the core elects a leader.
+func transient(err error) bool {
+	k := kv.KindOf(err)
+	return k == kv.Unavailable || k == kv.Timeout || k == kv.NotLeader || k == kv.Ambiguous
+}
+
+// say writes a line of talk, which may quote the cluster.
+func (c *invocation) say(text string) {
+	fmt.Fprintf(c.app.err, "%s\n", output.Harmless([]byte(text)))
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const moveReplicaLong = `move-replica copies a partition to the node TO, and then removes its replica on the node FROM.
+Nodes are numbers or addresses of kvcli nodes. The command waits for as long as the copy takes.
+
+The replica is not pinned: the cluster may move it again later, to balance the nodes.`
+
+func newMoveReplica(c *invocation) *cobra.Command {
+	var from, to string
+	cmd := &cobra.Command{
+		Use:               "move-replica PARTITION FROM TO",
+		Short:             "Move a replica of a partition to another node",
+		Long:              moveReplicaLong,
+		Args:              between(1, "PARTITION", "FROM", "TO"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			p, err := parsePartition(args[0])
+			if err != nil {
+				return err
+			}
+			if len(args) == 3 && from+to == "" {
+				from, to = args[1], args[2]
+			} else if len(args) > 1 || from == "" || to == "" {
+				return usage("name both nodes: move-replica PARTITION FROM TO, or with --from and --to")
+			}
+			m := &replicaMove{partition: p, step: c.globals.timeout / 4}
+			if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return m.check(ctx, s, from, to) }); err != nil {
+				return err
+			}
+			if err := c.await(cmd, "the move may go on: kvcli operators shows it", m.look); err != nil {
+				return err
+			}
+			return c.one(output.Record{{Name: "partition", Value: uint64(p)}, {Name: "from", Value: uint64(m.from)}, {Name: "to", Value: uint64(m.to)}}, "partition")
+		},
+	}
+	cmd.Flags().StringVar(&from, "from", "", "`NODE` that has the replica, in place of FROM")
+	cmd.Flags().StringVar(&to, "to", "", "`NODE` that is to have it, in place of TO")
+	return cmd
+}
+
+func parsePartition(s string) (kv.PartitionID, error) {
+	p, err := strconv.ParseUint(s, 10, 64)
+	if err != nil || p == 0 {
+		return 0, usage("%q is no number of a partition; kvcli partitions lists them", s)
+	}
+	return kv.PartitionID(p), nil
+}
+
+// replicaMove is one move that was asked for by hand.
+type replicaMove struct {
+	partition kv.PartitionID
+	from, to  kv.NodeID
+	step      time.Duration // how long one request waits for the end
+	answered  bool          // it is done, though the map may not show that yet
+}
+
+// check finds the nodes, and refuses a move that cannot end, or would leave a replica too few.
+func (m *replicaMove) check(ctx context.Context, s store.Store, fromName, toName string) error {
+	from, err := findNode(ctx, s, fromName)
+	if err != nil {
+		return err
+	}
+	to, err := findNode(ctx, s, toName)
+	if err != nil {
+		return err
+	}
+	m.from, m.to = from.Info.ID, to.Info.ID
+	source, target, err := m.roles(ctx, s)
+	switch {
+	case err != nil:
+		return err
+	case m.from == m.to:
+		return usage("FROM and TO are both node %d: name two nodes", m.to)
+	case source == 0:
+		return kv.Errorf(kv.NotFound, "partition %d has no replica on node %d; kvcli partitions shows where they are", m.partition, m.from)
+	case target == kv.RoleVoter:
+		return kv.Errorf(kv.Exists, "partition %d has a replica on node %d already: choose a node that has none", m.partition, m.to)
+	case to.Duty != kv.DutyActive:
+		return usage("node %d is %v, and takes no replicas: choose an active one of kvcli nodes", m.to, to.Duty)
+	case to.Liveness != kv.NodeLive:
+		return kv.Errorf(kv.Unavailable, "node %d is %v, and cannot take a replica", m.to, to.Liveness)
+	}
+	return nil
+}
+
+// roles are those of the replicas on the two nodes; 0: there is none.
+func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Role, err error) {
+	t, err := s.Topology(ctx, "")
+	if err != nil {
+		return 0, 0, err
+	}
+	i := slices.IndexFunc(t.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Partition == m.partition })
+	if i < 0 {
+		return 0, 0, kv.Errorf(kv.NotFound, "partition %d does not exist; kvcli partitions lists those that do", m.partition)
+	}
+	source, _ := t.Partitions[i].Descriptor.ReplicaOn(m.from)
+	target, _ := t.Partitions[i].Descriptor.ReplicaOn(m.to)
+	return source.Role, target.Role, nil
+}
+
+// look asks for the move again until it is done: the leader that has taken it on may be gone.
+func (m *replicaMove) look(ctx context.Context, s store.Store) (progress, error) {
+	var refused error
+	if !m.answered {
+		step, cancel := context.WithTimeout(ctx, m.step)
+		refused = s.MoveReplica(step, m.partition, m.from, m.to)
+		cancel()
+		m.answered = refused == nil
+	}
+	source, target, err := m.roles(ctx, s)
+	switch {
+	case err != nil:
+		return progress{}, err
+	case source == 0 && target == kv.RoleVoter:
+		return progress{done: true}, nil
+	case refused != nil && (target == 0 || !transient(refused)):
+		return progress{}, refused
+	}
+	to, err := findNode(ctx, s, fmt.Sprint(m.to))
+	text := fmt.Sprintf("partition %d is moving to node %d, which is %v", m.partition, m.to, to.Liveness)
+	return progress{moving: target == kv.RoleLearner && to.Liveness == kv.NodeLive, text: text}, err
+}

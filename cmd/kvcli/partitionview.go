@@ -1,0 +1,106 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// topDefault is how many partitions --big and --hot list.
+const topDefault = 20
+
+// partitionView says which partitions are listed, and what a table shows of them.
+type partitionView struct {
+	big, hot, unhealthy, why bool
+	limit                    int
+}
+
+func (v *partitionView) add(f *pflag.FlagSet) {
+	f.BoolVar(&v.big, "big", false, "the largest first")
+	f.BoolVar(&v.hot, "hot", false, "those with requests, the busiest first")
+	f.BoolVar(&v.unhealthy, "unhealthy", false, "only those with a trouble")
+	f.BoolVar(&v.why, "why", false, "in a table: why each is where it is")
+	f.IntVar(&v.limit, "limit", 0, "at most `N`; 0: all (default: 20 with --big and --hot, else all)")
+}
+
+func (v *partitionView) check(f *pflag.FlagSet) error {
+	switch {
+	case v.big && v.hot:
+		return usage("--big and --hot are two orders: give one")
+	case v.limit < 0:
+		return usage("--limit %d: it must be 0 or more", v.limit)
+	case (v.big || v.hot) && !f.Changed("limit"):
+		v.limit = topDefault
+	}
+	return nil
+}
+
+// choose filters and sorts in place.
+func (v *partitionView) choose(all []kv.PartitionInfo) ([]kv.PartitionInfo, error) {
+	if (v.hot || v.unhealthy) && slices.ContainsFunc(all, func(p kv.PartitionInfo) bool { return p.Detail == nil }) {
+		return nil, kv.Errorf(kv.TooNew, "a node runs a kvd that tells neither load nor troubles of partitions: upgrade all nodes first; kvcli status says what is wrong")
+	}
+	all = slices.DeleteFunc(all, func(p kv.PartitionInfo) bool {
+		return v.unhealthy && p.Detail.Trouble == "" || v.hot && p.Detail.Requests == 0
+	})
+	switch {
+	case v.big:
+		slices.SortStableFunc(all, func(a, b kv.PartitionInfo) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	case v.hot:
+		slices.SortStableFunc(all, func(a, b kv.PartitionInfo) int { return cmp.Compare(b.Detail.Requests, a.Detail.Requests) })
+	}
+	if v.limit > 0 {
+		all = all[:min(len(all), v.limit)]
+	}
+	return all, nil
+}
+
+// row has all fields for programs. A terminal is too narrow for that: a table has those that were asked about.
+func (v *partitionView) row(f output.Format, plain, detail output.Record) output.Record {
+	var asked []string
+	if v.big {
+		asked = append(asked, "keys", "bytes", "garbage", "skew", "skew_key")
+	}
+	if v.hot {
+		asked = append(asked, "requests_per_second", "written_bytes_per_second", "skew", "skew_key")
+	}
+	if v.unhealthy {
+		asked = append(asked, "replicas", "trouble")
+	}
+	if v.why {
+		asked = append(asked, "replicas", "reason")
+	}
+	all := slices.Concat(plain, detail)
+	switch {
+	case f != output.Table:
+		return all
+	case asked == nil:
+		return plain
+	}
+	asked = append(asked, "id", "keyspace", "start", "end", "leader")
+	return slices.DeleteFunc(all, func(f output.Field) bool { return !slices.Contains(asked, f.Name) })
+}
+
+// detailRecord has empty fields where the cluster tells no detail.
+func detailRecord(t *kv.Topology, d *kv.PartitionDetail) output.Record {
+	var requests, written, skew, key, trouble, reason any
+	if d != nil {
+		requests, written, skew, trouble, reason = d.Requests, d.Written, d.Skew.String(), d.Trouble, d.Reason
+		if len(d.SkewKey) > 0 {
+			_, user, _ := userSpan(t, kv.Span{Start: d.SkewKey})
+			key = output.Bytes(user)
+		}
+	}
+	return output.Record{
+		{Name: "requests_per_second", Value: requests},
+		{Name: "written_bytes_per_second", Value: written},
+		{Name: "skew", Value: skew},
+		{Name: "skew_key", Value: key},
+		{Name: "trouble", Value: trouble},
+		{Name: "reason", Value: reason},
+	}
+}

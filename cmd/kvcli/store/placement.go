@@ -1,0 +1,53 @@
+package store
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Placer is seeing why partitions are where they are, and changing that.
+type Placer interface {
+	// Placement is Topology with the Detail of each partition, if the cluster tells it.
+	Placement(ctx context.Context, keyspace string) (*kv.Topology, error)
+	// Split returns the partitions on both sides of the cut.
+	Split(ctx context.Context, key []byte) ([]kv.PartitionInfo, error)
+	MoveReplica(ctx context.Context, p kv.PartitionID, from, to kv.NodeID) error
+	SetDuty(ctx context.Context, n kv.NodeID, d kv.Duty) error
+	Operators(ctx context.Context) ([]kv.OperatorStatus, error)
+	Events(ctx context.Context, q kv.EventsQuery) ([]kv.Event, error)
+}
+
+// Placement implements Placer.
+func (c *Client) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
+	t, err := c.client.Admin().Placement(ctx, keyspace)
+	return t, translate(nil, err)
+}
+
+// Split implements Placer.
+func (c *Client) Split(ctx context.Context, key []byte) ([]kv.PartitionInfo, error) {
+	sides, err := c.client.Admin().Split(ctx, key)
+	return sides, translate(nil, err)
+}
+
+// MoveReplica implements Placer.
+func (c *Client) MoveReplica(ctx context.Context, p kv.PartitionID, from, to kv.NodeID) error {
+	return translate(nil, c.client.Admin().ChangeReplicas(ctx, p, to, from))
+}
+
+// SetDuty implements Placer.
+func (c *Client) SetDuty(ctx context.Context, n kv.NodeID, d kv.Duty) error {
+	return translate(nil, c.client.Admin().SetDuty(ctx, n, d))
+}
+
+// Operators implements Placer.
+func (c *Client) Operators(ctx context.Context) ([]kv.OperatorStatus, error) {
+	all, err := c.client.Admin().Operators(ctx)
+	return all, translate(nil, err)
+}
+
+// Events implements Placer.
+func (c *Client) Events(ctx context.Context, q kv.EventsQuery) ([]kv.Event, error) {
+	all, err := c.client.Admin().Events(ctx, q)
+	return all, translate(nil, err)
+}
