@@ -8,7 +8,7 @@ import (
 
 // limiter bounds a rate: whoever sends waits until what was sent before has had its time.
 type limiter struct {
-	perSecond int64
+	perSecond int64 // or Off
 
 	mu   sync.Mutex
 	next time.Time // when the next bytes may go
@@ -17,6 +17,9 @@ type limiter struct {
 // wait returns when n more bytes may go, or with the context's error.
 func (l *limiter) wait(ctx context.Context, n int) error {
 	const burst = 100 * time.Millisecond // unused time that may be caught up
+	if l.perSecond == Off {
+		return ctx.Err()
+	}
 	l.mu.Lock()
 	now := time.Now()
 	if earliest := now.Add(-burst); l.next.Before(earliest) {

@@ -87,7 +87,7 @@ type Network struct {
 type Limits struct {
 	RequestsMax            int   // requests without an answer
 	RequestBytesMax        int64 // of the writes among them
-	SnapshotBytesPerSecond int64 // sent to other nodes, all snapshots together
+	SnapshotBytesPerSecond int64 // sent to other nodes, all snapshots together; or Off
 	Ports                  int   // that OpenPort opens: clients share their connections out among those and Listen
 }
 
@@ -111,6 +111,12 @@ type Timing struct {
 	Wall func() time.Time
 	Core core.Options
 }
+
+// Off in place of a number of bytes switches a limit off.
+const Off = -1
+
+// PartitionBytesMin is the least size at which partitions may be split: sizes are estimated from blocks of the engine.
+const PartitionBytesMin = 64 << 10
 
 // Defaults.
 const (
@@ -264,7 +270,6 @@ func (o *Options) validateLimits() error {
 	}{
 		{"requests-max", int64(o.Limits.RequestsMax)},
 		{"request-bytes-max", o.Limits.RequestBytesMax},
-		{"snapshot-bytes-per-second", o.Limits.SnapshotBytesPerSecond},
 		{"cache-bytes", o.Storage.CacheBytes},
 		{"memtable-bytes", o.Storage.MemTableBytes},
 		{"entry-cache-bytes", o.Storage.EntryCacheBytes},
@@ -275,6 +280,12 @@ func (o *Options) validateLimits() error {
 		if n.value < 0 {
 			return kv.Errorf(kv.Invalid, "%s is %d: it is a positive number, or 0 for the default", n.name, n.value)
 		}
+	}
+	if n := o.Limits.SnapshotBytesPerSecond; n < Off {
+		return kv.Errorf(kv.Invalid, "snapshot-bytes-per-second is %d: it is a positive number, 0 for the default, or off", n)
+	}
+	if n := o.Timing.Core.PartitionBytes; n > 0 && n < PartitionBytesMin {
+		return kv.Errorf(kv.Invalid, "partition-size is %d bytes: it is %dKiB or more, like 512MiB, or off", n, PartitionBytesMin>>10)
 	}
 	if o.Limits.RequestsMax > slotMask {
 		return kv.LimitError("requests-max", slotMask, int64(o.Limits.RequestsMax), "lower it")

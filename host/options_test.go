@@ -22,6 +22,7 @@ func TestOptionsAreRefusedWithASentence(t *testing.T) {
 		"choose 1 to 64":          func(o *Options) { o.Loops = 65 },
 		"--locality":              func(o *Options) { o.Locality = "berlin" },
 		"requests-max":            func(o *Options) { o.Limits.RequestsMax = 1 << 30 },
+		"partition-size is 512":   func(o *Options) { o.Timing.Core.PartitionBytes = 512 },
 		"cache-bytes is -1":       func(o *Options) { o.Storage.CacheBytes = -1 },
 		"retention of 1m0s":       func(o *Options) { o.Retention = time.Minute },
 		"hold-max 1m0s":           func(o *Options) { o.Timing.Core.HoldMax = time.Minute },

@@ -32,10 +32,11 @@ const (
 
 // Cluster is some nodes in one process.
 type Cluster struct {
-	tb     testing.TB
-	nodes  []*node
-	faults faults
-	ahead  atomic.Int64 // nanoseconds by which the clocks of the nodes are
+	tb             testing.TB
+	nodes          []*node
+	faults         faults
+	partitionBytes int64        // 0: the default
+	ahead          atomic.Int64 // nanoseconds by which the clocks of the nodes are
 }
 
 // NewServer starts a cluster of one node, which ends with the test.
@@ -54,7 +55,18 @@ func NewCluster(tb testing.TB, n int) *Cluster {
 // ("region=x,zone=y"). It ends with the test.
 func NewClusterAt(tb testing.TB, localities ...string) *Cluster {
 	tb.Helper()
-	c := &Cluster{tb: tb}
+	return newCluster(tb, 0, localities)
+}
+
+// NewSplittingCluster is NewCluster with partitions that split above a size of 64 KiB or more, as with the nodes' --partition-size.
+func NewSplittingCluster(tb testing.TB, n int, partitionBytes int64) *Cluster {
+	tb.Helper()
+	return newCluster(tb, partitionBytes, make([]string, n))
+}
+
+func newCluster(tb testing.TB, partitionBytes int64, localities []string) *Cluster {
+	tb.Helper()
+	c := &Cluster{tb: tb, partitionBytes: partitionBytes}
 	dir := tb.TempDir()
 	tb.Cleanup(c.stop)
 	for i, l := range localities {

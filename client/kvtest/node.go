@@ -37,6 +37,7 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 		},
 	}
 	o.Timing.Core.ClockJumpMax = jumpMax
+	o.Timing.Core.PartitionBytes = c.partitionBytes
 	n.host, err = host.Open(o)
 	if err == nil {
 		n.proxy.pointTo(n.host.ListenAddress())

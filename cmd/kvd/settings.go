@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -54,7 +55,8 @@ var settings = []setting{
 	flag("dev", "gRPC reflection, for tools that explore", func(c *config) *bool { return &c.dev }),
 	number("requests-max", host.RequestsMaxDefault, "requests without an answer that the node takes on", func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
 	size("request-bytes-max", host.RequestBytesMaxDefault, "bytes of the writes among them", func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
-	size("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate at which replicas are copied to other nodes", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),
+	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split, 64KiB or more; off: partitions split only by hand. That of the core's leader counts", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),
+	sizeOrOff("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate at which replicas are copied to other nodes; off: no limit", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),
 	size("cache-bytes", 256<<20, "cache of the engine: a quarter for newest versions, the rest for blocks", func(c *config, n int64) { c.host.Storage.CacheBytes = n }),
 	size("memtable-bytes", 64<<20, "what the engine keeps in memory before it writes a table", func(c *config, n int64) { c.host.Storage.MemTableBytes = n }),
 	size("entry-cache-bytes", host.EntryCacheBytesDefault, "cache of the newest log entries", func(c *config, n int64) { c.host.Storage.EntryCacheBytes = n }),
@@ -131,6 +133,21 @@ func size(key string, def int64, help string, set func(*config, int64)) setting 
 		set(c, n)
 		return nil
 	}}
+}
+
+// sizeOrOff is a size that may be the word off, which sets host.Off.
+func sizeOrOff(key string, def int64, help string, set func(*config, int64)) setting {
+	s := size(key, def, help, set)
+	bytes := s.apply
+	s.apply = func(c *config, v string) error {
+		if v == "off" {
+			set(c, host.Off)
+		} else if err := bytes(c, v); err != nil {
+			return kv.Errorf(kv.Invalid, "%s; or off", kv.AsError(err).Message)
+		}
+		return nil
+	}
+	return s
 }
 
 func duration(key, def, help string, set func(*config, time.Duration)) setting {
