@@ -85,12 +85,17 @@ func (h *Host) notReady() error {
 	}
 }
 
-// coreSilent says since when the core has not answered, if that is too long.
-func (h *Host) coreSilent(r *running) string {
-	at := kv.Instant(0)
+// coreAnswered is when the core last answered this node; 0: not yet.
+func (r *running) coreAnswered() (at kv.Instant) {
 	for _, l := range r.loops {
 		at = max(at, kv.Instant(l.published.answered.Load()))
 	}
+	return at
+}
+
+// coreSilent says since when the core has not answered, if that is too long.
+func (h *Host) coreSilent(r *running) string {
+	at := r.coreAnswered()
 	silent := time.Duration(r.clock.Now() - at)
 	if at != 0 && silent < coreSilenceMax {
 		return ""

@@ -113,11 +113,13 @@ func (p *process) run() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	started := make(chan error, 1)
+	removed := make(chan error, 1)
 	go func() {
 		err := p.host.Start(ctx)
 		if err == nil {
 			p.sweeper = expiry.Start(expiry.Options{Router: p.clients.Router(), Node: p.host.Info().ID, Log: p.log.Named("expiry")})
 			p.host.AddMetrics(p.sweeper.Metrics())
+			go func() { removed <- p.host.AwaitRemoval(ctx) }()
 			p.awaitCluster(ctx)
 		}
 		started <- err
@@ -129,7 +131,12 @@ func (p *process) run() error {
 			return err
 		}
 		fmt.Fprintln(p.out, child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+p.doors.ready())
-		return p.serve()
+		return p.serve(removed)
+	case err := <-removed:
+		cancel()
+		<-started
+		_ = p.close()
+		return err
 	case <-p.host.Failed():
 		return p.die()
 	case first := <-p.signals:
@@ -172,8 +179,11 @@ func (p *process) awaitCluster(ctx context.Context) {
 }
 
 // serve waits for the end.
-func (p *process) serve() error {
+func (p *process) serve(removed <-chan error) error {
 	select {
+	case err := <-removed: // it was asked for: a supervisor shall not take it for a failure
+		p.log.Warn(sentence(err))
+		return p.close()
 	case <-p.host.Failed():
 		return p.die()
 	case first := <-p.signals:
