@@ -15,7 +15,9 @@ type waiting struct {
 
 	keyspace string                      // CreateKeyspace: its name
 	leaders  map[kv.PartitionID]struct{} // CreateKeyspace: partitions that nobody leads yet
-	operator *operator                   // ChangeReplicas
+	operator *operator                   // ChangeReplicas, Split
+	splitAt  kv.Key                      // Split
+	delay    string                      // Split: what it waits for while it has no operator
 	holds    bool                        // Hold
 }
 
@@ -51,6 +53,12 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.sink.Reply(id, &kv.AdminResponse{Status: m.status()}, nil)
 	case req.ChangeReplicas != nil:
 		m.changeReplicas(id, req.ChangeReplicas)
+	case req.Split != nil:
+		m.split(id, req.Split)
+	case req.Operators != nil:
+		m.sink.Reply(id, &kv.AdminResponse{Operators: m.operators()}, nil)
+	case req.Events != nil:
+		m.sink.Reply(id, &kv.AdminResponse{Events: m.events(req.Events)}, nil)
 	default:
 		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "this request is not for the core: send it to the node or to the partition's leader"))
 	}
@@ -85,6 +93,9 @@ func (m *Machine) Cancel(id RequestID) {
 	switch {
 	case w.operator != nil:
 		why = "the change is ordered, but not done yet"
+	case w.splitAt != nil:
+		m.answer(w, nil, kv.Errorf(kv.Timeout, "%s: %s", w.what, w.delay))
+		return
 	case w.holds:
 		why = "the core has not shown yet that it can write to its log"
 	case w.number == 0:
@@ -153,24 +164,24 @@ func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error
 	}
 	switch {
 	case c.Scheme == kv.SchemeRevisioned:
-		return c, m.mayHave("revisioned keyspaces")
+		return c, m.mayHave("revisioned keyspaces", kv.VersionRevisioned)
 	case kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own():
-		return c, m.mayHave("keys that expire")
+		return c, m.mayHave("keys that expire", kv.VersionRevisioned)
 	}
 	return c, nil
 }
 
-// mayHave reports whether the cluster can have what is new in kv.VersionRevisioned yet. It is Unavailable until then: a new cluster can
+// mayHave reports whether the cluster can have what is new in a version yet. It is Unavailable until then: a new cluster can
 // within seconds, and who asks for it waits for that.
-func (m *Machine) mayHave(what string) *kv.Error {
-	if m.state.version >= kv.VersionRevisioned {
+func (m *Machine) mayHave(what string, since kv.Version) *kv.Error {
+	if m.state.version >= since {
 		return nil
 	}
 	why := m.upgrade()
 	if why == "" {
 		why = "all nodes must run a kvd that speaks it first"
 	}
-	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, kv.VersionRevisioned, m.state.version, why)
+	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, since, m.state.version, why)
 }
 
 // requestApplied goes on with a request whose command is applied.
@@ -266,7 +277,7 @@ func (m *Machine) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 		return
 	}
 	w := m.await(&waiting{id: id, what: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
-	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, reason: "an administrator asked for it", waiter: w}
+	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, reason: reasonAdministrator, waiter: w}
 	m.startOperator(w.operator)
 }
 

@@ -135,7 +135,7 @@ func (s *state) mayCreate(name string, partitions int) *kv.Error {
 	if s.keyspaces.Len() >= KeyspacesMax {
 		return kv.LimitError("the number of keyspaces", KeyspacesMax, int64(s.keyspaces.Len())+1, "drop one first")
 	}
-	if n := s.partitions.Len() + partitions; n > PartitionsMax {
+	if n := s.partitionCount() + partitions; n > PartitionsMax {
 		return kv.LimitError("the number of partitions of the cluster", PartitionsMax, int64(n), "create the keyspace with fewer partitions")
 	}
 	return nil
@@ -295,7 +295,14 @@ func (c *putDescriptor) apply(s *state) result {
 	if old.Generation >= d.Generation {
 		return result{}
 	}
+	if err := s.checkSpan(old, d); err != nil {
+		return result{err: err}
+	}
 	s.putPartition(d)
+	if !sameSpan(old, d) {
+		born := s.putUpperHalf(old, d.Span.End)
+		return result{touched: []kv.PartitionID{d.Partition, born}, born: born}
+	}
 	if d.Partition == kv.SystemPartition {
 		s.markCore(d)
 	}

@@ -10,7 +10,7 @@ import (
 // entryFormat begins the data of every entry of the system partition.
 const entryFormat = 1
 
-// kind of a command. Numbers are durable; 9 (allocate partitions, for splits) is reserved.
+// kind of a command. Numbers are durable.
 type kind byte
 
 const (
@@ -22,10 +22,13 @@ const (
 	kindForgetKeyspace kind = 6
 	kindPutDescriptor  kind = 7
 	kindExtendBound    kind = 8
+	kindReserveSplit   kind = 9 // since version 8
 	kindForgetNode     kind = 10
 	kindSetVoters      kind = 11
 	kindSetKeyspace    kind = 12
-	kindRaiseVersion   kind = 13 // since version 8
+	kindRaiseVersion   kind = 13 // since version 8, as all that follow
+	kindPartitionBorn  kind = 14
+	kindAddEvents      kind = 15
 )
 
 // command is one change of the applied state.
@@ -43,6 +46,7 @@ type result struct {
 	node     kv.NodeID
 	keyspace kv.KeyspaceID
 	touched  []kv.PartitionID // their orders may have changed
+	born     kv.PartitionID   // by a split of touched[0]
 }
 
 // proposed is a command with the number under which its leader waits for it; 0 = nobody does.
@@ -94,6 +98,12 @@ func newCommand(k kind) command {
 		return &setKeyspace{}
 	case kindRaiseVersion:
 		return &raiseVersion{}
+	case kindReserveSplit:
+		return &reserveSplit{}
+	case kindPartitionBorn:
+		return &partitionBorn{}
+	case kindAddEvents:
+		return &addEvents{}
 	}
 	return nil
 }

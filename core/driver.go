@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -61,6 +62,8 @@ type partitionState struct {
 	failure           failure
 	pendingDescriptor pendingDescriptor
 	place             leaderPlace
+	split             splitHistory
+	reason            string // the newest decision about it
 }
 
 // size is how much a partition holds, by its leader's last measurement.
@@ -74,10 +77,15 @@ type pendingDescriptor struct {
 
 // failure is what failed last.
 type failure struct {
-	why   string     // for people; "" = nothing
-	at    kv.Instant // Status reports it for as long as OperatorPause
-	until kv.Instant // no operators before
+	why      string     // for people; "" = nothing
+	at       kv.Instant // Status reports it for as long as OperatorPause
+	until    kv.Instant // no operators before
+	count    int        // of operators that failed in a row
+	optional bool       // the operator was: it is no complaint, and repairs do not wait
 }
+
+// note keeps an error that is not that of an operator.
+func (f *failure) note(why string, now kv.Instant) { f.why, f.at, f.optional = why, now, false }
 
 // order is one that is repeated until it is done.
 type order struct {
@@ -122,7 +130,7 @@ func (m *Machine) advance(now kv.Instant) {
 	} else {
 		d.planAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
 		for _, o := range d.operators {
-			o.progressAt = now
+			o.progressAt, o.startedAt = now, now
 		}
 	}
 	l.now, l.ticked = now, true
@@ -135,6 +143,14 @@ func (m *Machine) part(p kv.PartitionID) *partitionState {
 		m.lead.driver.parts[p] = ps
 	}
 	return ps
+}
+
+// unheard is a partition of which nothing is known. It is never changed.
+var unheard partitionState
+
+// peek is part for reading only.
+func (m *Machine) peek(p kv.PartitionID) *partitionState {
+	return cmp.Or(m.lead.driver.parts[p], &unheard)
 }
 
 func (m *Machine) nodeState(n kv.NodeID) *nodeState {
@@ -213,6 +229,9 @@ func (m *Machine) stateChanged(res result) {
 		} else {
 			m.forgetPartition(p)
 		}
+	}
+	if res.born != 0 {
+		m.splitApplied(res.touched[0], res.born)
 	}
 	m.refreshDamaged(res.touched)
 	m.sendOrders()
@@ -293,9 +312,9 @@ func (m *Machine) wantedOrders(d *kv.Descriptor, ps *partitionState) []*order {
 			continue
 		case phase == phaseCreating && d.Generation == 1:
 			o.order.Create = d
-		case phase == phaseCreating || r.Role == kv.RoleLearner:
+		case phase == phaseCreating || r.Role == kv.RoleLearner || r.ID < m.state.splits.newborn[d.Partition]:
 			// Also a first replica that was not made before the partition changed: it cannot start
-			// from the first configuration any more.
+			// from the first configuration any more. Nor can one whose node got a snapshot instead of the split.
 			o.order.Join = &JoinOrder{Descriptor: d, Replica: r.ID}
 		default:
 			continue
@@ -346,19 +365,21 @@ func (m *Machine) OrderDone(from kv.NodeID, done OrderDone) {
 	ps := m.part(done.Partition)
 	switch {
 	case done.Err != "" && done.Replica == 0:
-		if op := ps.operator; op != nil && op.sentTo == from {
-			m.failOperator(op, done.Err)
+		if op := ps.operator; op != nil && op.sent.to == from {
+			m.orderFailed(op, done.Err)
 		}
 		return
 	case done.Replica == 0: // a leader goes on with its change of replicas
-		if op := ps.operator; op != nil && op.sentTo == from {
+		if op := ps.operator; op != nil && op.sent.to == from {
 			op.progressAt = m.lead.now
 		}
 		return
 	case d.NodeOf(done.Replica) != from:
 		return // of a replica that is no member any more
+	case done.Err != "" && done.Replica < m.state.splits.newborn[done.Partition]:
+		return // the node has not applied the split yet
 	case done.Err != "":
-		ps.failure.why, ps.failure.at = done.Err, m.lead.now
+		ps.failure.note(done.Err, m.lead.now)
 		return
 	case done.Dropped:
 		m.markGone(ps, done.Replica)

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -22,18 +23,23 @@ const (
 	prefixNode      = "node/"
 	prefixPartition = "partition/"
 	prefixReplaced  = "replaced/"
+	prefixSplit     = "split/"
+	prefixNewborn   = "newborn/"
+	prefixEvent     = "event/"
 	idDigits        = 20
 )
 
-func nodeKey(id kv.NodeID) string { return fmt.Sprintf("%s%0*d", prefixNode, idDigits, id) }
+// prefixes are those of the keys that end in an id.
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent}
 
-func replacedKey(id kv.NodeID) string { return fmt.Sprintf("%s%0*d", prefixReplaced, idDigits, id) }
-
-func keyspaceKey(id kv.KeyspaceID) string { return fmt.Sprintf("%s%0*d", prefixKeyspace, idDigits, id) }
-
-func partitionKey(id kv.PartitionID) string {
-	return fmt.Sprintf("%s%0*d", prefixPartition, idDigits, id)
+func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
+	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
 }
+
+func nodeKey(id kv.NodeID) string           { return idKey(prefixNode, id) }
+func replacedKey(id kv.NodeID) string       { return idKey(prefixReplaced, id) }
+func keyspaceKey(id kv.KeyspaceID) string   { return idKey(prefixKeyspace, id) }
+func partitionKey(id kv.PartitionID) string { return idKey(prefixPartition, id) }
 
 // valueFormat begins the values that this package encodes.
 const valueFormat = 1
@@ -77,6 +83,7 @@ func (m *Machine) Load(kvs func(yield func(key string, value []byte) bool)) erro
 	if failed != nil {
 		return failed
 	}
+	s.sortEvents()
 	m.state = s
 	return nil
 }
@@ -111,23 +118,19 @@ func (s *state) load(key string, value []byte) error {
 // loadRecord reads a value whose key ends in the id that the value has as well.
 func (s *state) loadRecord(key string, d *kv.Decoder) error {
 	slash := strings.IndexByte(key, '/') + 1
-	if !slices.Contains([]string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition}, key[:slash]) {
+	if !slices.Contains(prefixes, key[:slash]) {
 		return kv.Newer("system key %q is not known", key)
 	}
 	id, err := strconv.ParseUint(key[slash:], 10, 64)
 	if err != nil || len(key)-slash != idDigits {
 		return kv.Errorf(kv.Corruption, "system key %q does not end in an id", key)
 	}
-	var found uint64
+	found := id
 	switch key[:slash] {
 	case prefixNode:
 		n := d.NodeInfo()
 		s.nodes.ReplaceOrInsert(n)
 		found = uint64(n.ID)
-	case prefixReplaced:
-		d.Format(valueFormat)
-		s.replaced[kv.NodeID(id)] = kv.Timestamp(d.Uvarint(maxUint64))
-		found = id
 	case prefixKeyspace:
 		d.Format(valueFormat)
 		k := keyspaceRecord{Phase: phase(d.Byte())}
@@ -144,6 +147,8 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 		p := d.Descriptor()
 		s.indexPartition(p)
 		found = uint64(p.Partition)
+	default:
+		s.loadNote(key[:slash], id, d)
 	}
 	if err := d.Finish(); err != nil {
 		return err
@@ -152,6 +157,22 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 		return kv.Errorf(kv.Corruption, "system key %q holds the record of %d", key, found)
 	}
 	return nil
+}
+
+// loadNote reads a value whose id is in its key alone.
+func (s *state) loadNote(prefix string, id uint64, d *kv.Decoder) {
+	d.Format(valueFormat)
+	switch prefix {
+	case prefixReplaced:
+		s.replaced[kv.NodeID(id)] = kv.Timestamp(d.Uvarint(maxUint64))
+	case prefixSplit:
+		next := kv.PartitionID(d.Uvarint(maxUint64))
+		s.splits.next[kv.PartitionID(id)], s.splits.reserved[next] = next, true
+	case prefixNewborn:
+		s.splits.newborn[kv.PartitionID(id)] = kv.ReplicaID(d.Uvarint(maxUint64))
+	case prefixEvent:
+		s.events = append(s.events, decodeEvent(d, id))
+	}
 }
 
 // verify checks what must hold between the records.
@@ -186,7 +207,7 @@ func (s *state) verify() error {
 	if s.cluster == nil && s.revision != 0 {
 		err = kv.Errorf(kv.Corruption, "the state is at revision %d, but has no cluster record", s.revision)
 	}
-	return err
+	return cmp.Or(err, s.verifySplits())
 }
 
 func asCorruption(err error) error {

@@ -60,6 +60,7 @@ type leaderPlace struct {
 type refusedNode struct {
 	node  kv.NodeID
 	until kv.Instant // then it may be asked again
+	count int        // of failures in a row before this one
 }
 
 // workMove is work that has moved along with a leader, and that the nodes' reports do not show yet.
@@ -88,10 +89,20 @@ func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 	}
 }
 
-// refuse leaves a node alone for a while.
-func (p *leaderPlace) refuse(n kv.NodeID, now, until kv.Instant) {
-	p.refused = slices.DeleteFunc(p.refused, func(x refusedNode) bool { return x.node == n || now >= x.until })
-	p.refused = append(p.refused, refusedNode{n, until})
+// refuse leaves a node alone for a pause, which doubles if it has failed not long ago.
+func (p *leaderPlace) refuse(n kv.NodeID, now kv.Instant, pause time.Duration) {
+	var kept []refusedNode // a plan may be reading the old list
+	count := 0
+	for _, x := range p.refused {
+		switch {
+		case now >= x.until.Add(2*pause):
+		case x.node == n:
+			count = min(x.count+1, doublingsUrgentMax)
+		default:
+			kept = append(kept, x)
+		}
+	}
+	p.refused = append(kept, refusedNode{n, now.Add(pause << count), count})
 }
 
 // refusedBy are the nodes that are left alone still.

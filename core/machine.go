@@ -29,6 +29,8 @@ type leadership struct {
 	waiting    map[RequestID]*waiting
 	driver     driver
 	holds      holds
+	splitting  splitting
+	events     eventBatch
 }
 
 // New is a machine without any state; see Load.
@@ -99,6 +101,7 @@ func (m *Machine) Lead(term kv.Term) {
 		waiting:   map[RequestID]*waiting{},
 		driver:    newDriver(),
 		holds:     newHolds(m.state.bound),
+		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
 	}
 	m.extend()
 	m.startDriver()
@@ -131,9 +134,12 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.extend()
 	m.sendOrders()
 	m.tickOperators()
+	m.tickSplitRequests()
+	m.proposeEvents()
 	if d := &m.lead.driver; m.lead.now >= d.planAt {
 		d.planAt = m.lead.now.Add(m.opts.PlanEvery)
 		m.finishKeyspaces()
+		m.finishSplits()
 		m.forgetReplaced()
 		m.growCore()
 		m.raise()
@@ -191,6 +197,14 @@ func (m *Machine) Nodes() []kv.NodeInfo {
 
 // Descriptor is the newest descriptor of a partition that was applied. It must not be changed.
 func (m *Machine) Descriptor(p kv.PartitionID) (*kv.Descriptor, bool) { return m.state.partition(p) }
+
+// Locate is the newest applied descriptor that has a key of a keyspace. It must not be changed.
+func (m *Machine) Locate(key kv.Key) (*kv.Descriptor, bool) {
+	if _, d := m.state.around(key); d != nil && d.Span.Contains(key) {
+		return d, true
+	}
+	return nil, false
+}
 
 // Keyspace is the keyspace of a name.
 func (m *Machine) Keyspace(name string) (kv.Keyspace, bool) {

@@ -49,13 +49,19 @@ func (m *Machine) reportLeaders(from kv.NodeID, ns *nodeState, r *Report) {
 func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	d, ok := m.state.partition(r.Partition)
 	if !ok {
+		if m.state.splits.reserved[r.Partition] {
+			m.lead.splitting.keepEarly(from, *r)
+		}
 		return
 	}
 	ps := m.part(r.Partition)
 	if r.Term < ps.term {
 		return // it does not know yet that it was deposed
 	}
-	ps.term, ps.applied, ps.size = r.Term, r.Applied, size{r.Keys, r.Bytes, r.Garbage}
+	ps.term, ps.applied = r.Term, r.Applied
+	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size is that of the record's span
+		ps.measured(size{r.Keys, r.Bytes, r.Garbage}, m.lead.now)
+	}
 	m.setLeader(r.Partition, ps, from)
 	m.leaderHeard(r.Partition)
 	n := r.Descriptor
@@ -66,7 +72,11 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 		return // under way
 	}
 	if err := n.Validate(); err != nil {
-		ps.failure.why, ps.failure.at = err.Error(), m.lead.now
+		ps.failure.note(err.Error(), m.lead.now)
+		return
+	}
+	if err := m.state.checkSpan(d, n); err != nil {
+		ps.failure.note(err.Message, m.lead.now)
 		return
 	}
 	ps.pendingDescriptor.generation, ps.pendingDescriptor.at = n.Generation, m.lead.now
@@ -118,7 +128,7 @@ const (
 func (m *Machine) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	d, ok := m.state.partition(h.Partition)
 	switch {
-	case m.state.cluster == nil || h.Partition >= m.state.ids.Partition:
+	case m.state.cluster == nil || h.Partition >= m.state.ids.Partition || m.state.splits.reserved[h.Partition]:
 		return replicaUnknown
 	case !ok:
 		return replicaOrphan

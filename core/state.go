@@ -24,6 +24,8 @@ type state struct {
 	bound      kv.Timestamp // the oracle's: no leader granted at or above it
 	revision   kv.Revision
 	version    kv.Version // of the cluster
+	splits     splitRecords
+	events     []kv.Event // the newest ones, by Seq
 
 	out []Write // of the entry being applied
 }
@@ -74,6 +76,7 @@ func newState() *state {
 		replaced:   map[kv.NodeID]kv.Timestamp{},
 		ids:        idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
 		version:    kv.VersionOldest,
+		splits:     newSplitRecords(),
 	}
 }
 
@@ -171,6 +174,8 @@ func (s *state) deletePartition(d *kv.Descriptor) {
 	s.partitions.Delete(d)
 	s.bySpan.Delete(d)
 	s.del(partitionKey(d.Partition))
+	s.deleteReservation(d.Partition)
+	s.deleteNewborn(d.Partition)
 }
 
 func (s *state) putIDs(ids idsRecord) {

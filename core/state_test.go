@@ -15,7 +15,19 @@ import (
 // randomCommand is one that may or may not be applicable to the state.
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
-	switch rng.IntN(12) {
+	partition := kv.PartitionID(1 + rng.IntN(8))
+	switch rng.IntN(18) {
+	case 10, 11:
+		return &reserveSplit{Partition: partition}
+	case 12, 13:
+		if d, ok := s.partition(partition); ok {
+			lower, _ := d.Split(middle(d.Span), 0)
+			return &putDescriptor{Descriptor: lower}
+		}
+	case 14:
+		return &partitionBorn{Partition: partition}
+	case 15:
+		return &addEvents{Events: []kv.Event{{At: 5, Kind: "split", Partition: partition, Text: "why"}}}
 	case 0:
 		return &join{Address: fmt.Sprintf("n%d", rng.IntN(6)), Locality: fmt.Sprintf("zone=%d", rng.IntN(2)), Nonce: uint64(1 + rng.IntN(12))}
 	case 1, 2:
@@ -95,6 +107,7 @@ func TestReplicasAgree(t *testing.T) {
 			if !reflect.DeepEqual(writesA, writesB) || !maps.Equal(keysA, keysB) {
 				t.Fatalf("seed %d, entry %d: the replicas differ:\n%v\n%v", seed, i, writesA, writesB)
 			}
+			checkCovered(t, a.state)
 			b = loaded(t, Options{}, nil, keysB)
 			if !maps.Equal(dump(b.state), keysA) || !maps.Equal(dump(a.state), keysA) {
 				t.Fatalf("seed %d, entry %d: the state is not what the keys say", seed, i)
@@ -132,6 +145,18 @@ func dump(s *state) map[string]string {
 		keys[nodeKey(n.ID)] = string(kv.AppendNodeInfo(nil, n))
 		return true
 	})
+	if s.version != kv.VersionOldest {
+		keys[keyVersion] = string(appendNumber(nil, uint64(s.version)))
+	}
+	for p, next := range s.splits.next {
+		keys[idKey(prefixSplit, p)] = string(appendNumber(nil, uint64(next)))
+	}
+	for p, next := range s.splits.newborn {
+		keys[idKey(prefixNewborn, p)] = string(appendNumber(nil, uint64(next)))
+	}
+	for _, e := range s.events {
+		keys[idKey(prefixEvent, e.Seq)] = string(appendEvent([]byte{valueFormat}, e))
+	}
 	for n, at := range s.replaced {
 		keys[replacedKey(n)] = string(appendNumber(nil, uint64(at)))
 	}
@@ -190,6 +215,7 @@ func sampleCommands() []command {
 		&putDescriptor{Descriptor: SystemDescriptor(founders(3))},
 		&extendBound{Bound: kv.MakeTimestamp(1_700_000_000_000, 0)},
 		&forgetNode{Node: 300}, &setVoters{Voters: 5}, &setKeyspace{Keyspace: 300, Retention: 10 * time.Minute},
+		&reserveSplit{Partition: 2}, &partitionBorn{Partition: 300}, &addEvents{Events: []kv.Event{{At: 5, Kind: "k", Partition: 2, Node: 3, Text: "why"}}},
 	}
 }
 
@@ -220,6 +246,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x04\x03\xac\x02", "\x05\x04\x01", "\x06\x05\x02",
 		"\a\x06\x01\x01\x00\x04\x00\x00\x00\x00\x04\x00\x00\x00\x01\x01\x04\x03\x01\x01\x01\x02\x02\x01\x03\x03\x01",
 		"\b\a\x80\x80\x80\x80\xda\xf2ϗ\x06", "\n\b\xac\x02", "\v\t\x05", "\f\n\xac\x02\x80ॖ\xbb\x11",
+		"\t\v\x02", "\x0e\f\xac\x02", "\x0f\r\x01\x05\x02\x03\x01k\x03why",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {
@@ -274,6 +301,8 @@ func FuzzApply(f *testing.F) {
 func FuzzLoad(f *testing.F) {
 	f.Add(keyCluster, appendCluster(nil, &clusterRecord{ID: 1, Replicas: 3, Voters: 3}))
 	f.Add(keyIDs, appendIDs(nil, idsRecord{Node: 2, Keyspace: 2, Partition: 3}))
+	f.Add(idKey(prefixSplit, uint64(2)), appendNumber(nil, 3))
+	f.Add(idKey(prefixEvent, uint64(1)), appendEvent([]byte{valueFormat}, kv.Event{Kind: "split", Text: "why"}))
 	f.Add(keyBound, appendNumber(nil, 5))
 	f.Add(nodeKey(1), kv.AppendNodeInfo(nil, founders(1)[0]))
 	f.Add(keyspaceKey(1), appendKeyspaceRecord(nil, keyspaceRecord{Keyspace: kv.Keyspace{ID: 1, Name: "a", Scheme: 1, Partitions: 1}, Phase: phaseReady}))
@@ -306,6 +335,8 @@ func TestLoadRefuses(t *testing.T) {
 		"ids too low":             {Key: keyIDs, Value: appendIDs(nil, idsRecord{Node: 9, Keyspace: 9, Partition: 2})},
 		"cut short":               {Key: keyCluster, Value: []byte{1, 2}},
 		"format":                  {Key: keyBound, Value: []byte{2, 2}},
+		"reserved id in use":      {Key: idKey(prefixSplit, uint64(2)), Value: appendNumber(nil, 1)},
+		"newborn without record":  {Key: idKey(prefixNewborn, uint64(7)), Value: appendNumber(nil, 4)},
 		"no cluster":              {Key: keyCluster},
 	}
 	for name, w := range bad {

@@ -77,7 +77,7 @@ func (m *Machine) status() *kv.Status {
 	})
 	problems.end()
 	for _, o := range m.lead.driver.operators {
-		if o.moveTo == 0 {
+		if o.moveTo == 0 && !o.optional() {
 			s.Unhealthy = append(s.Unhealthy, fmt.Sprintf("partition %d: %v", o.partition, o))
 		}
 	}
@@ -114,6 +114,9 @@ func (m *Machine) partitionStatus(s *kv.Status, d *kv.Descriptor, problems *prob
 		ps = &partitionState{}
 	}
 	led := ps.leader != 0 && m.liveness(ps.leader) == kv.NodeLive
+	if ps.term == 0 && ps.split.cutAt != 0 && m.lead.now < ps.split.cutAt.Add(m.opts.SuspectAfter) {
+		led = true // its first election is part of the split
+	}
 	sound := 0
 	for _, r := range d.Replicas {
 		if r.Role == kv.RoleVoter && m.liveness(r.Node) == kv.NodeLive && !slices.Contains(ps.damaged, r.ID) {
@@ -133,7 +136,7 @@ func (m *Machine) partitionStatus(s *kv.Status, d *kv.Descriptor, problems *prob
 	for _, r := range ps.damaged {
 		problems.add("damaged replicas", fmt.Sprintf("replica %d of partition %d on node %d is damaged", r, d.Partition, d.NodeOf(r)))
 	}
-	if ps.failure.why != "" && m.lead.now < ps.failure.at.Add(m.opts.OperatorPause) {
+	if ps.failure.why != "" && !ps.failure.optional && m.lead.now < ps.failure.at.Add(m.opts.OperatorPause) {
 		problems.add("troubles", fmt.Sprintf("partition %d: %s", d.Partition, ps.failure.why))
 	}
 }

@@ -19,7 +19,7 @@ func (p *planner) drain() {
 			continue
 		}
 		if to := p.successor(part); to != nil {
-			p.moveLeader(part, from, to, Operator{Drain: true, Reason: fmt.Sprintf("node %d, which leads it, is draining", from.Node)})
+			p.moveLeader(part, from, to, Operator{Cause: ForDrain, Reason: fmt.Sprintf("node %d, which leads it, is draining", from.Node)})
 		}
 	}
 }
@@ -34,7 +34,7 @@ func (p *planner) balanceLeaders() {
 			return
 		}
 		from := p.node(part.Leader)
-		p.moveLeader(part, from, to, Operator{Reason: fmt.Sprintf("node %d leads %d partitions, node %d %d", from.Node, from.Leaders, to.Node, to.Leaders)})
+		p.moveLeader(part, from, to, Operator{Cause: ForBalance, Reason: fmt.Sprintf("node %d leads %d partitions, node %d %d", from.Node, from.Leaders, to.Node, to.Leaders)})
 	}
 }
 

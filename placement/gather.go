@@ -316,5 +316,5 @@ func (p *planner) movesAway(part *Partition, from, to *Node) bool {
 }
 
 func (p *planner) moveForLoad(part *Partition, from, to *Node, why string) {
-	p.moveLeader(part, from, to, Operator{Load: true, Reason: why})
+	p.moveLeader(part, from, to, Operator{Cause: ForLoad, Reason: why})
 }

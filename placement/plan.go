@@ -70,16 +70,29 @@ func (k OperatorKind) String() string {
 	return "unknown operator"
 }
 
+// Cause is what an operator is for.
+type Cause uint8
+
+// The causes.
+const (
+	ForRepair  Cause = iota // the partition lacks a sound voter
+	ForDrain                // a node is to lead nothing
+	ForSurplus              // the partition has a replica that it does not need
+	ForLeaving              // a node is to hold nothing
+	ForLoad                 // what the leader has to do
+	ForSize                 // what the partition holds
+	ForBalance              // an even spread over nodes, disks and failure domains
+)
+
 // Operator is one idempotent step.
 type Operator struct {
 	Kind      OperatorKind
 	Partition kv.PartitionID
 	Node      kv.NodeID
 	Old       kv.NodeID // ReplaceReplica: whose replica goes; MoveLeader: who leads
-	Drain     bool      // MoveLeader: away from a draining node
-	Load      bool      // MoveLeader: for what the leader has to do
-	Work      int       // MoveLeader: what moves along, in thousandths of a node's CPUs; 0 = nobody asks it for anything
-	Reason    string    // for people
+	Cause     Cause
+	Work      int    // MoveLeader: what moves along, in thousandths of a node's CPUs; 0 = nobody asks it for anything
+	Reason    string // for people
 }
 
 func (o Operator) String() string {
@@ -171,9 +184,9 @@ func (p *planner) emit(o Operator) {
 	case MoveLeader:
 		p.nodes[i].Leaders++
 		switch {
-		case o.Drain:
+		case o.Cause == ForDrain:
 			p.drains++
-		case o.Load:
+		case o.Cause == ForLoad:
 			p.loadMoves++
 		default:
 			p.moves++

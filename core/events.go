@@ -1,0 +1,127 @@
+package core
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	eventsKept        = 4096
+	eventsEvery       = kv.Instant(250 * time.Millisecond) // at most one command in that time
+	eventKindBytesMax = 32
+	eventTextBytesMax = 512
+	eventBytesMin     = 5 // encoded
+)
+
+// addEvents numbers events, keeps them, and removes the oldest ones.
+type addEvents struct{ Events []kv.Event }
+
+func (*addEvents) kind() kind { return kindAddEvents }
+
+func (c *addEvents) appendBody(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(c.Events)))
+	for _, e := range c.Events {
+		b = appendEvent(b, e)
+	}
+	return b
+}
+
+func (c *addEvents) decodeBody(d *kv.Decoder) {
+	for range d.Count(eventsKept, eventBytesMin) {
+		c.Events = append(c.Events, decodeEvent(d, 0))
+	}
+}
+
+func (c *addEvents) apply(s *state) result {
+	if s.cluster == nil {
+		return result{err: notInitialized()}
+	}
+	for _, e := range c.Events {
+		e.Seq = 1
+		if n := len(s.events); n > 0 {
+			e.Seq += s.events[n-1].Seq
+		}
+		s.events = append(s.events, e)
+		s.put(idKey(prefixEvent, e.Seq), appendEvent([]byte{valueFormat}, e))
+		if len(s.events) > eventsKept {
+			s.del(idKey(prefixEvent, s.events[0].Seq))
+			s.events = s.events[1:]
+		}
+	}
+	return result{}
+}
+
+// appendEvent leaves Seq out: it is in the key.
+func appendEvent(b []byte, e kv.Event) []byte {
+	b = binary.AppendUvarint(b, uint64(e.At))
+	b = binary.AppendUvarint(b, uint64(e.Partition))
+	b = binary.AppendUvarint(b, uint64(e.Node))
+	return kv.AppendString(kv.AppendString(b, e.Kind), e.Text)
+}
+
+func decodeEvent(d *kv.Decoder, seq uint64) kv.Event {
+	return kv.Event{
+		Seq: seq, At: kv.Timestamp(d.Uvarint(maxUint64)), Partition: kv.PartitionID(d.Uvarint(maxUint64)), Node: kv.NodeID(d.Uvarint(maxUint64)),
+		Kind: d.String(eventKindBytesMax), Text: d.String(eventTextBytesMax),
+	}
+}
+
+// sortEvents follows loading, which is in any order.
+func (s *state) sortEvents() {
+	slices.SortFunc(s.events, func(a, b kv.Event) int { return cmp.Compare(a.Seq, b.Seq) })
+}
+
+// eventBatch are the events that are not proposed yet. They are lost if leadership ends.
+type eventBatch struct {
+	events []kv.Event
+	due    kv.Instant
+}
+
+// event notes something that has happened now.
+func (m *Machine) event(e kv.Event) {
+	if b := &m.lead.events; m.state.version >= kv.VersionSplits && len(b.events) < eventsKept {
+		e.At, e.Text = kv.MakeTimestamp(m.lead.oracle.clock, 0), shorten(e.Text, eventTextBytesMax)
+		b.events = append(b.events, e)
+	}
+}
+
+// decided notes an event that says why a partition is where it is.
+func (m *Machine) decided(p kv.PartitionID, kind string, n kv.NodeID, text string) {
+	m.part(p).reason = text
+	m.event(kv.Event{Kind: kind, Partition: p, Node: n, Text: text})
+}
+
+// shorten cuts a text to so many bytes of valid UTF-8.
+func shorten(s string, bytesMax int) string {
+	if len(s) > bytesMax {
+		s = s[:bytesMax-len("...")] + "..."
+	}
+	return strings.ToValidUTF8(s, "")
+}
+
+func (m *Machine) proposeEvents() {
+	if b := &m.lead.events; len(b.events) > 0 && m.lead.now >= b.due {
+		m.propose(&addEvents{Events: b.events})
+		*b = eventBatch{due: m.lead.now + eventsEvery}
+	}
+}
+
+func (m *Machine) events(q *kv.EventsQuery) *kv.EventsAnswer {
+	all := m.state.events
+	for len(all) > 0 && all[0].Seq <= q.After {
+		all = all[1:]
+	}
+	switch {
+	case q.Limit <= 0 || q.Limit >= len(all):
+	case q.After != 0:
+		all = all[:q.Limit]
+	default:
+		all = all[len(all)-q.Limit:]
+	}
+	return &kv.EventsAnswer{Events: slices.Clone(all)}
+}

@@ -1,0 +1,284 @@
+package core
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// operator is one step that a partition's leader was asked for. It is repeated until the
+// partition's descriptor, or its leader, is as wanted.
+type operator struct {
+	partition kv.PartitionID
+	add       kv.NodeID
+	remove    kv.NodeID
+	moveTo    kv.NodeID
+	split     *splitStep
+	cause     placement.Cause
+	rests     bool // moveTo: the leader stays there for a while
+	planned   bool // by placement, not by an administrator
+	reason    string
+	waiter    *waiting // the admin request that asked for it, or nil
+
+	generation kv.Generation // of the descriptor when it last changed
+	progressAt kv.Instant
+	startedAt  kv.Instant
+	sent       sentOrder
+	setbacks   int // errors that it has outlasted
+}
+
+// sentOrder is the last order of an operator.
+type sentOrder struct {
+	to   kv.NodeID
+	at   kv.Instant
+	term kv.Term // of that node as the partition's leader, by its reports
+}
+
+const reasonAdministrator = "an administrator asked for it"
+
+// kind is the operator's name in lists and events.
+func (o *operator) kind() string {
+	switch {
+	case o.split != nil:
+		return "split"
+	case o.moveTo != 0:
+		return "move-leader"
+	case o.add == 0:
+		return "remove-replica"
+	case o.remove == 0:
+		return "add-replica"
+	}
+	return "move-replica"
+}
+
+// optional reports whether the partition is sound without the operator: then neither it nor its failure is a complaint.
+func (o *operator) optional() bool {
+	return o.split != nil || o.cause != placement.ForRepair && o.cause != placement.ForDrain
+}
+
+func (o *operator) String() string {
+	switch {
+	case o.split != nil:
+		return "it is split: " + o.reason
+	case o.moveTo != 0:
+		return fmt.Sprintf("its leader moves to node %d: %s", o.moveTo, o.reason)
+	case o.add != 0 && o.remove != 0:
+		return fmt.Sprintf("a replica moves from node %d to node %d: %s", o.remove, o.add, o.reason)
+	case o.add != 0:
+		return fmt.Sprintf("a replica is added on node %d: %s", o.add, o.reason)
+	}
+	return fmt.Sprintf("the replica on node %d is removed: %s", o.remove, o.reason)
+}
+
+// done is never true of a split, which splitApplied ends.
+func (o *operator) done(d *kv.Descriptor, leader kv.NodeID) bool {
+	if o.moveTo != 0 {
+		return leader == o.moveTo
+	}
+	added, _ := d.ReplicaOn(o.add)
+	_, there := d.ReplicaOn(o.remove)
+	return o.split == nil && (o.add == 0 || added.Role == kv.RoleVoter) && !there
+}
+
+const (
+	operatorRetry = kv.Instant(2 * time.Second)
+	leaderMoveMax = kv.Instant(10 * time.Second)
+	setbacksMax   = 3
+	// A pause doubles with each failure in a row, so often; less often where somebody waits for the step.
+	doublingsMax, doublingsUrgentMax = 6, 3
+)
+
+func (m *Machine) startOperator(o *operator) {
+	d, _ := m.state.partition(o.partition)
+	o.generation, o.progressAt, o.startedAt = d.Generation, m.lead.now, m.lead.now
+	m.part(o.partition).operator = o
+	m.lead.driver.operators = append(m.lead.driver.operators, o)
+	m.driveOperator(o)
+}
+
+// tickOperators goes on with every operator, oldest first.
+func (m *Machine) tickOperators() {
+	for _, o := range slices.Clone(m.lead.driver.operators) {
+		m.driveOperator(o)
+	}
+}
+
+// driveOperator ends an operator that is done or hopeless, and repeats its order otherwise.
+func (m *Machine) driveOperator(o *operator) {
+	if !m.lead.ticked {
+		return // the time is not known yet
+	}
+	d, ok := m.state.partition(o.partition)
+	if !ok || m.state.phase(d) == phaseDropping {
+		m.endOperator(o, kv.Errorf(kv.NotFound, "partition %d was dropped", o.partition))
+		return
+	}
+	ps := m.part(o.partition)
+	if o.done(d, ps.leader) {
+		m.completeOperator(o)
+		return
+	}
+	if m.needless(o, d) {
+		m.endOperator(o, nil)
+		return
+	}
+	if d.Generation != o.generation {
+		o.generation, o.progressAt, o.sent.to = d.Generation, m.lead.now, 0
+	}
+	switch {
+	case o.moveTo != 0 && m.liveness(o.moveTo) != kv.NodeLive:
+		m.endOperator(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
+	case m.lead.now-o.progressAt >= m.patience(o):
+		m.failOperator(o, "it made no progress for too long")
+	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term: // each attempt stops writes for an election timeout
+		m.failOperator(o, fmt.Sprintf("node %d did not take over", o.moveTo))
+	case o.add != 0 && m.liveness(o.add) == kv.NodeDead:
+		m.failOperator(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
+	case o.split != nil && !m.prepareSplit(o, d):
+	case ps.leader != 0 && (o.sent.to != ps.leader || m.lead.now-o.sent.at >= operatorRetry):
+		o.sent = sentOrder{ps.leader, m.lead.now, ps.term}
+		m.sink.Order(ps.leader, m.orderOf(o))
+	}
+}
+
+// patience is how long an operator may go without progress.
+func (m *Machine) patience(o *operator) kv.Instant {
+	switch {
+	case o.moveTo != 0:
+		return leaderMoveMax
+	case o.split != nil:
+		return splitMax
+	}
+	return kv.Instant(m.opts.OperatorMax)
+}
+
+// needless reports whether a sound voter was to be removed as one too many, and is none. A descriptor that was reported
+// in the middle of a change names the voters of both configurations.
+func (m *Machine) needless(o *operator, d *kv.Descriptor) bool {
+	r, there := d.ReplicaOn(o.remove)
+	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.liveness(o.remove) != kv.NodeLive || slices.Contains(m.part(d.Partition).damaged, r.ID) {
+		return false
+	}
+	voters := 0
+	for _, r := range d.Replicas {
+		if r.Role == kv.RoleVoter {
+			voters++
+		}
+	}
+	return voters <= m.want(d)
+}
+
+func (m *Machine) orderOf(o *operator) Order {
+	p, reason := o.partition, shorten(o.reason, kv.LocalityBytesMax)
+	switch {
+	case o.split != nil:
+		return Order{Split: &SplitOrder{Partition: p, Generation: o.generation, New: m.state.splits.next[p], At: o.split.at, ByLoad: o.cause == placement.ForLoad}}
+	case o.moveTo != 0:
+		return Order{MoveLeader: &LeaderMove{Partition: p, To: o.moveTo, Reason: reason}}
+	}
+	return Order{ChangeReplicas: &ReplicaChange{Partition: p, Generation: o.generation, Add: o.add, Remove: o.remove, Reason: reason}}
+}
+
+// orderFailed learns of an error from the leader that had the order. A leader ends its change of replicas with one when it hands
+// over, as it must if its own replica goes. The next leader goes on with the copy that is there.
+func (m *Machine) orderFailed(o *operator, why string) {
+	if o.add != 0 && (o.planned || o.sent.to == o.remove) && o.setbacks < setbacksMax {
+		o.setbacks++
+		return
+	}
+	m.failOperator(o, why)
+}
+
+// failOperator gives an operator up. The partition is left alone for a while; after a move of its leader that concerns only
+// the node that should have led it.
+func (m *Machine) failOperator(o *operator, why string) {
+	now, ps := m.lead.now, m.part(o.partition)
+	f := &ps.failure
+	f.why, f.at, f.optional = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
+	if o.moveTo != 0 {
+		ps.place.refuse(o.moveTo, now, m.opts.OperatorPause)
+	} else {
+		doublings := doublingsUrgentMax
+		if o.cause == placement.ForBalance {
+			doublings = doublingsMax
+		}
+		f.until = now.Add(m.opts.OperatorPause << min(f.count, doublings))
+		f.count++
+	}
+	m.event(kv.Event{Kind: "given-up", Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
+	m.endOperator(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
+}
+
+// completeOperator ends an operator that is done.
+func (m *Machine) completeOperator(o *operator) {
+	ps := m.part(o.partition)
+	ps.failure.why = ""
+	if o.add != 0 { // not after a removal, which clears up after each failed copy
+		ps.failure = failure{}
+	}
+	if o.rests {
+		ps.place.restUntil = m.lead.now + leaderRest
+	}
+	m.decided(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
+	m.endOperator(o, nil)
+}
+
+func (m *Machine) endOperator(o *operator, err *kv.Error) {
+	l := m.lead
+	l.driver.operators = slices.DeleteFunc(l.driver.operators, func(x *operator) bool { return x == o })
+	if m.peek(o.partition).operator == o {
+		m.part(o.partition).operator = nil
+	}
+	switch {
+	case o.waiter == nil:
+	case err != nil:
+		m.answer(o.waiter, nil, err)
+	case o.split != nil:
+		o.waiter.operator = nil // driveSplitRequest looks what is left to do
+	default:
+		m.answer(o.waiter, &kv.AdminResponse{}, nil)
+	}
+}
+
+func (m *Machine) operators() *kv.OperatorsAnswer {
+	a := &kv.OperatorsAnswer{}
+	for _, o := range m.lead.driver.operators {
+		s := kv.OperatorStatus{
+			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: m.step(o), Age: time.Duration(m.lead.now - o.startedAt),
+		}
+		if o.moveTo != 0 {
+			s.From, s.To = o.sent.to, o.moveTo
+		}
+		a.Operators = append(a.Operators, s)
+	}
+	return a
+}
+
+// step says what an operator waits for.
+func (m *Machine) step(o *operator) string {
+	d, ok := m.state.partition(o.partition)
+	if !ok || m.liveness(m.peek(o.partition).leader) != kv.NodeLive {
+		return "waiting for a leader"
+	}
+	switch added, has := d.ReplicaOn(o.add); {
+	case o.split != nil && m.state.splits.next[o.partition] == 0:
+		return "reserving an id"
+	case o.split != nil && o.split.turnUntil == 0:
+		return "waiting for other splits"
+	case o.split != nil:
+		return "cutting"
+	case o.moveTo != 0:
+		return "handing over"
+	case o.add != 0 && m.liveness(o.add) != kv.NodeLive:
+		return fmt.Sprintf("waiting for node %d, which is silent", o.add)
+	case o.add != 0 && !has:
+		return "adding a learner"
+	case added.Role == kv.RoleLearner:
+		return "copying"
+	}
+	return "removing the old replica"
+}

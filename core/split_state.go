@@ -1,0 +1,140 @@
+package core
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// What a split leaves in the applied state:
+//
+//	reserveSplit    "P's next split makes R": R has an id and no record. The note outlasts a split that is given up
+//	putDescriptor   P's span is shorter: the same command writes R's record and removes the note. R is newborn
+//	partitionBorn   each of R's first replicas was seen to exist, or has left
+
+// splitRecords are the splits that have begun and not ended.
+type splitRecords struct {
+	next     map[kv.PartitionID]kv.PartitionID // what a partition's next split makes
+	reserved map[kv.PartitionID]bool           // the values of next
+	newborn  map[kv.PartitionID]kv.ReplicaID   // its first replicas are those with lower ids
+}
+
+func newSplitRecords() splitRecords {
+	return splitRecords{next: map[kv.PartitionID]kv.PartitionID{}, reserved: map[kv.PartitionID]bool{}, newborn: map[kv.PartitionID]kv.ReplicaID{}}
+}
+
+// reserveSplit gives an id to the partition that the next split of another one makes.
+type reserveSplit struct{ Partition kv.PartitionID }
+
+func (*reserveSplit) kind() kind { return kindReserveSplit }
+
+func (c *reserveSplit) appendBody(b []byte) []byte {
+	return binary.AppendUvarint(b, uint64(c.Partition))
+}
+
+func (c *reserveSplit) decodeBody(d *kv.Decoder) { c.Partition = kv.PartitionID(d.Uvarint(maxUint64)) }
+
+func (c *reserveSplit) apply(s *state) result {
+	d, ok := s.partition(c.Partition)
+	if !ok || s.splits.next[c.Partition] != 0 || s.roomForSplit(c.Partition) != nil {
+		return result{}
+	}
+	if k, ok := s.keyspace(d.Keyspace); !ok || !k.splittable() {
+		return result{}
+	}
+	ids := s.ids
+	id := ids.Partition
+	ids.Partition++
+	s.putIDs(ids)
+	s.splits.next[c.Partition], s.splits.reserved[id] = id, true
+	s.put(idKey(prefixSplit, c.Partition), appendNumber(nil, uint64(id)))
+	return result{touched: []kv.PartitionID{c.Partition}}
+}
+
+func (k keyspaceRecord) splittable() bool {
+	return k.Phase == phaseReady && k.Scheme != kv.SchemeRevisioned && !k.Own()
+}
+
+// partitionCount includes the reserved ids: a split that has happened cannot be refused.
+func (s *state) partitionCount() int { return s.partitions.Len() + len(s.splits.reserved) }
+
+func (s *state) roomForSplit(p kv.PartitionID) *kv.Error {
+	if n := s.partitionCount(); n >= PartitionsMax && s.splits.next[p] == 0 {
+		return kv.LimitError("the number of partitions of the cluster", PartitionsMax, int64(n)+1, "drop a keyspace first")
+	}
+	return nil
+}
+
+func sameSpan(a, b *kv.Descriptor) bool {
+	return bytes.Equal(a.Span.Start, b.Span.Start) && bytes.Equal(a.Span.End, b.Span.End)
+}
+
+// checkSpan refuses a descriptor that would leave a hole or an overlap in the map.
+func (s *state) checkSpan(old, d *kv.Descriptor) *kv.Error {
+	if sameSpan(old, d) || s.splits.next[d.Partition] != 0 && bytes.Equal(old.Span.Start, d.Span.Start) && old.Span.Contains(d.Span.End) {
+		return nil
+	}
+	return kv.Errorf(kv.Invalid, "partition %d has other keys in generation %d than in %d, but no such split was ordered", d.Partition, d.Generation, old.Generation)
+}
+
+// putUpperHalf writes the record of the partition that a split has made. A leader splits only at the generation of the core's
+// record, so old is what was cut, however many generations have followed.
+func (s *state) putUpperHalf(old *kv.Descriptor, at kv.Key) kv.PartitionID {
+	_, upper := old.Split(at, s.splits.next[old.Partition])
+	s.deleteReservation(old.Partition)
+	s.putPartition(upper)
+	s.splits.newborn[upper.Partition] = upper.NextReplica
+	s.put(idKey(prefixNewborn, upper.Partition), appendNumber(nil, uint64(upper.NextReplica)))
+	return upper.Partition
+}
+
+func (s *state) deleteReservation(p kv.PartitionID) {
+	if id, ok := s.splits.next[p]; ok {
+		delete(s.splits.next, p)
+		delete(s.splits.reserved, id)
+		s.del(idKey(prefixSplit, p))
+	}
+}
+
+func (s *state) deleteNewborn(p kv.PartitionID) {
+	if _, ok := s.splits.newborn[p]; ok {
+		delete(s.splits.newborn, p)
+		s.del(idKey(prefixNewborn, p))
+	}
+}
+
+// partitionBorn says that all first replicas of a partition that a split has made exist, or have left it.
+type partitionBorn struct{ Partition kv.PartitionID }
+
+func (*partitionBorn) kind() kind { return kindPartitionBorn }
+
+func (c *partitionBorn) appendBody(b []byte) []byte {
+	return binary.AppendUvarint(b, uint64(c.Partition))
+}
+
+func (c *partitionBorn) decodeBody(d *kv.Decoder) { c.Partition = kv.PartitionID(d.Uvarint(maxUint64)) }
+
+func (c *partitionBorn) apply(s *state) result {
+	s.deleteNewborn(c.Partition)
+	return result{touched: []kv.PartitionID{c.Partition}}
+}
+
+func (s *state) verifySplits() error {
+	if len(s.splits.next) != len(s.splits.reserved) {
+		return kv.Errorf(kv.Corruption, "two splits have reserved the same partition id")
+	}
+	for _, p := range sortedKeys(s.splits.next) {
+		id := s.splits.next[p]
+		_, known := s.partition(p)
+		if _, taken := s.partition(id); !known || taken || id == 0 || id >= s.ids.Partition {
+			return kv.Errorf(kv.Corruption, "a split of partition %d is to make partition %d, which does not fit their records", p, id)
+		}
+	}
+	for _, p := range sortedKeys(s.splits.newborn) {
+		if _, ok := s.partition(p); !ok {
+			return kv.Errorf(kv.Corruption, "partition %d is newborn, but has no record", p)
+		}
+	}
+	return nil
+}
