@@ -61,7 +61,9 @@ type Scan struct {
 	Keys      int  // at most so many rows; 0 = ScanPageKeysMax
 	Bytes     int  // at most so many bytes; 0 = ScanPageBytesMax
 	Newest    bool // without a timestamp: as Read.Newest, for what the page shows
-	Feed      *Feed
+	// After, if set, leaves out the keys that have not changed since. Those that were deleted since are rows whose Version is 0.
+	After Timestamp
+	Feed  *Feed
 	Stale
 }
 

@@ -12,6 +12,8 @@ import (
 type ScanArgs struct {
 	Span      kv.Span
 	Timestamp kv.Timestamp // MaxTimestamp: the newest versions
+	// After, if set, leaves out the keys whose version is not newer. Deletions are rows then: those whose Version is 0.
+	After     kv.Timestamp
 	Reverse   bool
 	KeysOnly  bool
 	CountOnly bool
@@ -50,7 +52,7 @@ func (r *Reader) Scan(a ScanArgs) (rows []kv.Row, resume kv.Key, count int64, er
 }
 
 func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key, count int64, err error) {
-	if a.Span.IsEmpty() {
+	if a.Span.IsEmpty() || a.After != 0 && a.After >= min(a.Timestamp, MaxTimestamp-1) {
 		return nil, nil, 0, nil
 	}
 	if a.Timestamp == 0 {
@@ -63,14 +65,21 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if s.a.Bytes <= 0 || s.a.Bytes > kv.ScanPageBytesMax {
 		s.a.Bytes = kv.ScanPageBytesMax
 	}
-	r.setBounds(spanBounds(kindData, a.Span))
+	if lo, hi := spanBounds(kindData, a.Span); a.After == 0 {
+		r.setBounds(lo, hi)
+	} else { // blocks that hold nothing newer are not read
+		if s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: filters(newerThan(a.After))}); err != nil {
+			return nil, nil, 0, err
+		}
+		defer func() { _ = s.it.Close() }() // its error is looked at below
+	}
 	if a.Reverse {
 		err = s.reverse()
 	} else {
 		err = s.forward()
 	}
 	if err == nil {
-		err = wrapError("scanning", r.it.Error())
+		err = wrapError("scanning", s.it.Error())
 	}
 	if err != nil {
 		return nil, nil, 0, err
@@ -171,6 +180,9 @@ func (s *scan) seekVersion() bool {
 
 // here takes the version at which the iterator stands. It reports false when the page is full.
 func (s *scan) here(k kv.Key, ts kv.Timestamp) (more bool, err error) {
+	if ts <= s.a.After {
+		return true, nil
+	}
 	if s.a.KeysOnly || s.a.CountOnly {
 		if lv := s.it.LazyValue(); lv.Len() > tombstoneBytesMax {
 			return s.row(k, ts, nil), nil
@@ -190,7 +202,7 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 		return false, err
 	}
 	if v.Tombstone {
-		return true, nil
+		return s.a.After == 0 || s.row(k, 0, nil), nil
 	}
 	if n := s.a.ValueBytes; n > 0 && len(v.Value) > n {
 		v.Value = v.Value[:n]
@@ -265,7 +277,7 @@ func (s *scan) reverse() error {
 		if err != nil {
 			return err
 		}
-		if ts != 0 {
+		if ts > s.a.After {
 			s.shows(ts)
 			more, err := s.take(k, ts)
 			if err != nil {

@@ -26,6 +26,11 @@ type committedLock struct {
 
 // read reads the page in pieces between the keys with committed locks.
 func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
+	if p.args.After = t.Scan.After; p.args.After != 0 {
+		if err := retained(r, t.Partition, p.args.After); err != nil { // older deletions may be gone
+			return err
+		}
+	}
 	locks, err := t.committedLocks(r)
 	if err != nil {
 		return err
@@ -102,7 +107,7 @@ func (p *scanPage) piece(r *mvcc.Reader, s kv.Span) (done bool, err error) {
 
 func (p *scanPage) add(k *committedLock) {
 	*p.args.Newest = max(*p.args.Newest, k.version.Timestamp)
-	if k.version.Tombstone {
+	if k.version.Timestamp <= p.args.After || k.version.Tombstone && p.args.After == 0 {
 		return
 	}
 	p.keys--
@@ -111,7 +116,9 @@ func (p *scanPage) add(k *committedLock) {
 		return
 	}
 	row := kv.Row{Key: k.key, Version: k.version.Timestamp}
-	if !p.args.KeysOnly {
+	if k.version.Tombstone {
+		row.Version = 0
+	} else if !p.args.KeysOnly {
 		row.Value = k.version.Value
 	}
 	p.bytes -= len(row.Key) + len(row.Value)

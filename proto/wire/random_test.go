@@ -70,7 +70,7 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 	case 1:
 		q.Scan = &kv.Scan{
 			Span: randomSpan(rng), Timestamp: at, Reverse: rng.IntN(2) == 0, KeysOnly: rng.IntN(2) == 0, CountOnly: rng.IntN(2) == 0, Newest: rng.IntN(2) == 0,
-			Keys: rng.IntN(kv.ScanPageKeysMax), Bytes: rng.IntN(kv.ScanPageBytesMax), Stale: randomStale(rng),
+			Keys: rng.IntN(kv.ScanPageKeysMax), Bytes: rng.IntN(kv.ScanPageBytesMax), Stale: randomStale(rng), After: at % 2 * (at / 3),
 		}
 	case 2:
 		q.Commit = &kv.Commit{

@@ -40,7 +40,8 @@ const (
 	scanFollower  = 8
 	scanNotBefore = 16 // a timestamp follows
 	scanNewest    = 32 // as readNewest
-	scanFlagsAll  = scanReverse | scanKeysOnly | scanCountOnly | scanFollower | scanNotBefore | scanNewest
+	scanAfter     = 64 // a timestamp follows; the first release refuses it, too
+	scanFlagsAll  = scanReverse | scanKeysOnly | scanCountOnly | scanFollower | scanNotBefore | scanNewest | scanAfter
 )
 
 // The flags of a stale read.
@@ -136,9 +137,12 @@ func appendRead(b []byte, q *kv.Read) []byte {
 func appendScan(b []byte, q *kv.Scan) []byte {
 	b = appendTimestamp(b, q.Timestamp)
 	b = append(b, flag(q.Reverse, scanReverse)|flag(q.KeysOnly, scanKeysOnly)|flag(q.CountOnly, scanCountOnly)|
-		flag(q.Follower, scanFollower)|flag(q.NotBefore != 0, scanNotBefore)|flag(q.Newest, scanNewest))
+		flag(q.Follower, scanFollower)|flag(q.NotBefore != 0, scanNotBefore)|flag(q.Newest, scanNewest)|flag(q.After != 0, scanAfter))
 	if q.NotBefore != 0 {
 		b = appendTimestamp(b, q.NotBefore)
+	}
+	if q.After != 0 {
+		b = appendTimestamp(b, q.After)
 	}
 	b = binary.AppendUvarint(b, uint64(max(q.Keys, 0)))
 	b = binary.AppendUvarint(b, uint64(max(q.Bytes, 0)))
@@ -321,6 +325,9 @@ func (op *Op) decodeScan(r *reader) {
 	q.Newest = flags&scanNewest != 0
 	if flags&scanNotBefore != 0 {
 		q.NotBefore = r.timestamp()
+	}
+	if flags&scanAfter != 0 {
+		q.After = r.timestamp()
 	}
 	q.Keys = int(min(r.Uvarint(), kv.ScanPageKeysMax))
 	q.Bytes = int(min(r.Uvarint(), kv.ScanPageBytesMax))
