@@ -150,6 +150,9 @@ type Changes struct {
 	// Wait for a change, if there is none yet: then the answer has none. Who waits is told what is compacted already, too, while the leader
 	// has it in memory.
 	Wait time.Duration
+	// Before, if set, ends the changes before the first revision that was decided when this timestamp was known to be drawn. So all
+	// that was acknowledged before the draw is among them. Nothing is waited for; at the end the answer's Revision is After.
+	Before Timestamp
 }
 
 // LeaseRequest is about leases. Exactly one part is set.
@@ -180,7 +183,13 @@ type RevisionDigest struct{ Revision Revision }
 type StateQuery struct {
 	// Announce, if set, is where a node serves etcd's clients of this keyspace; from then on States name it.
 	Announce *Endpoint
+	// Pause holds transactions back until a query with Resume comes, for PauseMax at most. If both answers have one revision, the
+	// keyspace was at that all the time between them: so a backup draws a timestamp that belongs to a revision.
+	Pause, Resume bool
 }
+
+// PauseMax is how long a StateQuery holds transactions back at most.
+const PauseMax = 500 * time.Millisecond
 
 // Import brings the history of another store into a keyspace in which nothing was ever written, page by page. From the first page on until the
 // last one is applied the keyspace refuses everything else.

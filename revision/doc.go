@@ -20,6 +20,7 @@
 //
 // The parts of a leader own their state: history (the revisions of the term, and changes on their way to the engine), sequencer, reads,
 // leases (who keeps their time), feed. An evaluation decides one transaction, and has no effect of its own.
+// moment.go ties revisions to timestamps, for backups.
 //
 // # Invariants
 //

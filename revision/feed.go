@@ -85,7 +85,7 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 		f.leader.prove(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
-	if q.After < f.from {
+	if q.After < f.from || q.Before != 0 {
 		f.leader.reads.await(id, h.committed, &changesLook{q: q, upTo: h.committed, compacted: h.compacted}) // what is applied may end before After
 		return
 	}
@@ -247,6 +247,7 @@ func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err != nil {
 		return view.Failed(err)
 	}
+	found, complete = decidedBefore(x.q.Before, found, complete)
 	changes := make([]kv.Change, len(found))
 	for i := range found {
 		if changes[i], err = changeOf(&found[i]); err != nil {

@@ -25,6 +25,8 @@ type Sink interface {
 	Hasten(p *Partition)
 	// Now is the time of the current event.
 	Now() kv.Instant
+	// Heard is the newest timestamp that the node has observed.
+	Heard() kv.Timestamp
 	// Rand draws a number for the id of a lease.
 	Rand() uint64
 }

@@ -18,6 +18,9 @@ type sequencer struct {
 	decided uint64               // commands
 	settled uint64               // of them, those that are committed
 	unsaid  txn.FIFO[undecisive] // answers that wait until what they reveal is committed
+
+	observed    kv.Timestamp // as the log was last told
+	pausedUntil kv.Instant   // nothing is decided before; 0: no pause
 }
 
 // transaction is one that waits for its turn, or for the log.
@@ -93,7 +96,7 @@ func (x *transaction) read(r *view.Result) {
 
 // run decides what is next, as far as the engine has answered, and says what is settled.
 func (s *sequencer) run() {
-	for s.queue.Len() > 0 && (*s.queue.At(0)).state != reading {
+	for s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() {
 		x, _ := s.queue.Pop()
 		if x.state == ready {
 			s.decide(x)
@@ -144,6 +147,7 @@ func (s *sequencer) propose(e *entry) {
 	h := &s.leader.history
 	if e.revision != 0 {
 		h.proposed = e.revision
+		s.noteObserved(e)
 	}
 	for i := range e.changes {
 		c := &e.changes[i]

@@ -37,7 +37,7 @@ func (x *restore) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { 
 // Execute implements view.Look.
 func (x *restore) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 	found := &restored{newest: firstRevision}
-	revision := command.RevisionRow(x.keyspace)
+	revision, observed := command.RevisionRow(x.keyspace), command.ObservedRow(x.keyspace)
 	keys := map[kv.LeaseID]map[string]struct{}{}
 	err := r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
 		if len(k) == kv.KeyspacePrefixBytes {
@@ -48,6 +48,7 @@ func (x *restore) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 		switch k[kv.KeyspacePrefixBytes] {
 		case revision[kv.KeyspacePrefixBytes]:
 			found.newest = kv.Revision(value.Uint64())
+		case observed[kv.KeyspacePrefixBytes]: // the state machine's
 		case rowCompacted:
 			found.compacted = kv.Revision(value.Uint64())
 		case rowLease:
@@ -101,6 +102,10 @@ func (l *leader) compact(id RequestID, at kv.Revision) {
 
 // admitState says how the keyspace is, and takes note of where a node serves etcd's clients.
 func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
+	if q.Pause || q.Resume {
+		l.sequencer.pause(id, q.Pause)
+		return
+	}
 	if e := q.Announce; e != nil {
 		i := slices.IndexFunc(l.endpoints, func(x kv.Endpoint) bool { return x.Node == e.Node })
 		if i < 0 || l.endpoints[i].URL != e.URL {

@@ -26,6 +26,7 @@ type world struct {
 	machine *machine.Machine
 	desc    *kv.Descriptor
 	now     kv.Instant
+	heard   kv.Timestamp
 	term    kv.Term
 	rng     *rand.Rand
 
@@ -69,10 +70,11 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) Now() kv.Instant    { return w.now }
-func (w *world) Rand() uint64       { return w.rng.Uint64() }
-func (w *world) Propose(*Partition) {}
-func (w *world) Hasten(*Partition)  {}
+func (w *world) Now() kv.Instant     { return w.now }
+func (w *world) Heard() kv.Timestamp { return w.heard }
+func (w *world) Rand() uint64        { return w.rng.Uint64() }
+func (w *world) Propose(*Partition)  {}
+func (w *world) Hasten(*Partition)   {}
 
 func (w *world) Read(t *view.Task) { w.reads = append(w.reads, t) }
 

@@ -22,6 +22,21 @@ const (
 // is at revision 1.
 func RevisionRow(k kv.KeyspaceID) kv.Key { return kv.MakeKey(k, []byte{'r'}) }
 
+// ObservedRow is the full key of the row that holds the newest timestamp that a leader of the keyspace had observed when it gave
+// a revision away (8 bytes, big-endian). It counts for the versions of the command that sets it, and for all later ones.
+func ObservedRow(k kv.KeyspaceID) kv.Key { return kv.MakeKey(k, []byte{'o'}) }
+
+// RevisedID is what a version of a revisioned keyspace has in place of a transaction's id: the timestamp of ObservedRow, and its
+// position among the changes of the revision, which keep their order by it.
+func RevisedID(observed kv.Timestamp, position int) (id kv.TxID) {
+	binary.BigEndian.PutUint64(id[:], uint64(observed))
+	binary.BigEndian.PutUint64(id[8:], uint64(position))
+	return id
+}
+
+// ObservedOf is the timestamp in a RevisedID.
+func ObservedOf(id kv.TxID) kv.Timestamp { return kv.Timestamp(binary.BigEndian.Uint64(id[:])) }
+
 func (v *Version) len() int {
 	if v.Tombstone {
 		return 1 + BytesLen(v.Key)

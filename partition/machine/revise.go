@@ -13,6 +13,9 @@ import (
 type revisions struct {
 	newest  kv.Revision // 0: not read yet
 	changed bool        // since it was last put into a batch
+
+	observed kv.Timestamp // see command.ObservedRow
+	raised   bool         // since it was last put into a batch
 }
 
 // revisionAtFirst is that of an empty keyspace.
@@ -23,7 +26,14 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	if x.newest != 0 {
 		return nil
 	}
-	v, ok, err := b.Row(command.RevisionRow(k))
+	v, ok, err := b.Row(command.ObservedRow(k))
+	if ok {
+		err = x.observe(v)
+	}
+	if err != nil {
+		return err
+	}
+	v, ok, err = b.Row(command.RevisionRow(k))
 	switch {
 	case err != nil:
 		return err
@@ -37,8 +47,23 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	return nil
 }
 
+// observe takes a value of command.ObservedRow. A new leader may know less than the one before.
+func (x *revisions) observe(v []byte) error {
+	if len(v) != 8 {
+		return kv.Errorf(kv.Corruption, "the observed timestamp of a revisioned keyspace is %x: replace this replica", v)
+	}
+	x.observed = max(x.observed, kv.Timestamp(binary.BigEndian.Uint64(v)))
+	return nil
+}
+
 // finish puts the newest revision into the batch of its changes.
 func (x *revisions) finish(k kv.KeyspaceID, b *mvcc.Batch) error {
+	if x.raised {
+		x.raised = false
+		if err := b.PutRow(command.ObservedRow(k), binary.BigEndian.AppendUint64(nil, uint64(x.observed))); err != nil {
+			return err
+		}
+	}
 	if !x.changed {
 		return nil
 	}
@@ -52,14 +77,14 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if err := m.revisions.load(m.state.Descriptor.Keyspace, b); err != nil {
 		return err
 	}
+	if err := m.setRows(c.Rows, b); err != nil {
+		return err
+	}
 	if c.Revision != 0 {
 		if err := m.revisedVersions(c, b); err != nil {
 			return err
 		}
 		res.Writes++
-	}
-	if err := m.setRows(c.Rows, b); err != nil {
-		return err
 	}
 	return m.compact(c.Timestamp)
 }
@@ -82,23 +107,18 @@ func (m *Machine) revisedVersion(v *command.Version, ts kv.Timestamp, position i
 	if err := m.checkKey(v.Key); err != nil {
 		return err
 	}
+	id := command.RevisedID(m.revisions.observed, position)
 	if v.Tombstone {
-		return refused(b.Delete(v.Key, ts, positionID(position)))
+		return refused(b.Delete(v.Key, ts, id))
 	}
-	return refused(b.Put(v.Key, ts, positionID(position), v.Value))
-}
-
-// positionID is what the field of the transaction id holds: the position among the changes of the revision, which keep their order by it.
-func positionID(i int) (id kv.TxID) {
-	binary.BigEndian.PutUint64(id[8:], uint64(i))
-	return id
+	return refused(b.Put(v.Key, ts, id, v.Value))
 }
 
 func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	own := command.RevisionRow(m.state.Descriptor.Keyspace)
+	own, observed := command.RevisionRow(m.state.Descriptor.Keyspace), command.ObservedRow(m.state.Descriptor.Keyspace)
 	for i := range rows {
 		r := &rows[i]
 		if err := m.checkKey(r.Key); err != nil {
@@ -108,9 +128,12 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 			return kv.Errorf(kv.Corruption, "a command in the log sets the newest revision itself: replace this replica")
 		}
 		var err error
-		if r.Value == nil {
+		switch {
+		case bytes.Equal(r.Key, observed): // written once for all commands of the batch
+			err, m.revisions.raised = m.revisions.observe(r.Value), true
+		case r.Value == nil:
 			err = b.DeleteRow(r.Key)
-		} else {
+		default:
 			err = b.PutRow(r.Key, r.Value)
 		}
 		if err != nil {

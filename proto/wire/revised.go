@@ -22,6 +22,16 @@ const (
 	revisedLocal = 0x80 // beside any of them
 )
 
+// The flags of a question for the state.
+const (
+	stateAnnounce = 1 // an endpoint follows
+	statePause    = 2
+	stateResume   = 4
+)
+
+// changesBefore is a flag of a question for changes, beside flagPrevious: a timestamp comes last.
+const changesBefore = 2
+
 // The flags of a range.
 const (
 	rangeKeysOnly   = 1
@@ -79,7 +89,7 @@ func appendRevised(b []byte, q *kv.Revised) []byte {
 	case q.Digest != nil:
 		return binary.AppendUvarint(append(b, revisedDigest|local), uint64(q.Digest.Revision))
 	case q.State != nil:
-		b = append(b, revisedState|local, flag(q.State.Announce != nil, 1))
+		b = append(b, revisedState|local, flag(q.State.Announce != nil, stateAnnounce)|flag(q.State.Pause, statePause)|flag(q.State.Resume, stateResume))
 		if q.State.Announce != nil {
 			b = appendEndpoint(b, *q.State.Announce)
 		}
@@ -154,10 +164,14 @@ func appendRevisionPut(b []byte, q *kv.RevisionPut) []byte {
 }
 
 func appendChanges(b []byte, q *kv.Changes) []byte {
-	b = appendKeys(append(b, flag(q.Previous, flagPrevious)), q.Keys)
+	b = appendKeys(append(b, flag(q.Previous, flagPrevious)|flag(q.Before != 0, changesBefore)), q.Keys)
 	b = binary.AppendUvarint(b, uint64(q.After))
 	b = binary.AppendUvarint(b, uint64(max(q.Bytes, 0)))
-	return appendDuration(b, q.Wait)
+	b = appendDuration(b, q.Wait)
+	if q.Before != 0 {
+		b = appendTimestamp(b, q.Before)
+	}
+	return b
 }
 
 func appendLeaseRequest(b []byte, q *kv.LeaseRequest) []byte {
@@ -221,15 +235,20 @@ func decodeRevised(r *reader) *kv.Revised {
 	case revisedCompact:
 		return &kv.Revised{Compact: &kv.Compact{Revision: r.revision()}, Local: local}
 	case revisedChanges:
-		q := &kv.Changes{Previous: r.flags(flagPrevious) != 0, Keys: r.keys(), After: r.revision(), Bytes: r.pageBytes(), Wait: r.duration()}
+		flags := r.flags(flagPrevious | changesBefore)
+		q := &kv.Changes{Previous: flags&flagPrevious != 0, Keys: r.keys(), After: r.revision(), Bytes: r.pageBytes(), Wait: r.duration()}
+		if flags&changesBefore != 0 {
+			q.Before = r.timestamp()
+		}
 		return &kv.Revised{Changes: q, Local: local}
 	case revisedLease:
 		return &kv.Revised{Lease: r.leaseRequest(), Local: local}
 	case revisedDigest:
 		return &kv.Revised{Digest: &kv.RevisionDigest{Revision: r.revision()}, Local: local}
 	case revisedState:
-		q := new(kv.StateQuery)
-		if r.flags(1) != 0 {
+		flags := r.flags(stateAnnounce | statePause | stateResume)
+		q := &kv.StateQuery{Pause: flags&statePause != 0, Resume: flags&stateResume != 0}
+		if flags&stateAnnounce != 0 {
 			e := r.endpoint()
 			q.Announce = &e
 		}

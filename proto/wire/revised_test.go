@@ -83,7 +83,7 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 	case 3:
 		q.Changes = &kv.Changes{
 			Keys: randomKeys(rng), After: randomRevision(rng), Previous: rng.IntN(2) == 0,
-			Bytes: rng.IntN(kv.ScanPageBytesMax), Wait: time.Duration(rng.Int64()),
+			Bytes: rng.IntN(kv.ScanPageBytesMax), Wait: time.Duration(rng.Int64()), Before: kv.Timestamp(randomRevision(rng)),
 		}
 	case 4:
 		q.Lease = randomLeaseRequest(rng)
@@ -92,7 +92,7 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 	case 6:
 		q.Import = &kv.Import{ID: rng.Uint64(), First: rng.IntN(2) == 0, Newest: randomRevision(rng), Compacted: randomRevision(rng), Changes: randomChanges(rng), Leases: randomLeases(rng)}
 	default:
-		q.State = &kv.StateQuery{}
+		q.State = &kv.StateQuery{Pause: rng.IntN(2) == 0, Resume: rng.IntN(2) == 0}
 		if rng.IntN(2) == 0 {
 			q.State.Announce = &kv.Endpoint{Node: 3, URL: "http://a:2379"}
 		}

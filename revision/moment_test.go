@@ -1,0 +1,60 @@
+package revision
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition/machine"
+)
+
+func putOne(name string) *kv.Revised {
+	return &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: key(name)}}}}}
+}
+
+func TestPauseHoldsWritesBack(t *testing.T) {
+	w := newWorld(t, Options{})
+	pause, resume := &kv.Revised{State: &kv.StateQuery{Pause: true}}, &kv.Revised{State: &kv.StateQuery{Resume: true}}
+	w.ask(putOne("on its way"))
+	w.read(0)
+	if a := w.ok(pause); a.Revision != 2 {
+		t.Fatalf("paused at revision %d, want 2", a.Revision)
+	}
+	held := w.ask(putOne("held"))
+	w.settle()
+	if a := w.ok(resume); a.Revision != 2 || w.answers[held].answer.Revision != 3 {
+		t.Fatalf("resumed at revision %d, then %+v", a.Revision, w.answers[held])
+	}
+
+	w.ok(pause)
+	held = w.ask(putOne("held by somebody who never resumes"))
+	for range 5 {
+		w.ok(pause)
+		w.pass(kv.PauseMax / 5)
+	}
+	if w.answers[held].answer == nil {
+		t.Fatal("the pause has no end")
+	}
+}
+
+func TestChangesBeforeATimestamp(t *testing.T) {
+	w := newWorld(t, Options{})
+	w.heard = 100
+	w.ok(putOne("2"))
+	w.heard = 200
+	w.ok(&kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: key("2")}}}}}})
+	w.depose(0)
+	w.machine, w.heard = machine.New(w.machine.State()), 150 // after a restart, with a leader that knows less
+	w.lead()
+	w.ok(putOne("4"))
+	w.heard = 300
+	w.ok(putOne("5"))
+	for _, c := range []struct {
+		before      kv.Timestamp
+		after, want kv.Revision
+	}{{100, 1, 1}, {101, 1, 2}, {200, 1, 2}, {200, 3, 3}, {201, 1, 4}, {301, 1, 5}} {
+		a := w.ok(&kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: key(""), End: key("z")}, After: c.after, Before: c.before}})
+		if a.Revision != c.want || len(a.Changes) != int(c.want-c.after) {
+			t.Errorf("%+v: %d changes, up to revision %d", c, len(a.Changes), a.Revision)
+		}
+	}
+}
