@@ -128,8 +128,8 @@ type cursor struct {
 	rest kv.Span
 	next fetch // call nil: nothing is being fetched
 
-	newest []kv.Row // the first page, if it is tried without a draw
-	short  bool     // there are more rows than that
+	newest []kv.Row // the first pages, if they are tried without a draw
+	unread kv.Span  // what lies behind them
 }
 
 // start begins to fetch the next page.

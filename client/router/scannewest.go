@@ -2,7 +2,7 @@ package router
 
 import (
 	"bytes"
-	"slices"
+	"cmp"
 	"sort"
 	"time"
 
@@ -14,7 +14,10 @@ import (
 // is handed out, and the longer it takes the likelier is a write meanwhile.
 const newestRowsMax = 1000
 
-// beginNewest reads all rows of a short scan without a draw and from all partitions at once. It is not ok if its first pages
+// newestRoundsMax is how often such a scan asks: some spans have more than their share of the rows, or go on in another partition.
+const newestRoundsMax = 4
+
+// beginNewest reads all rows of a short scan without a draw and from all partitions at once. It is not ok if its pages
 // are no state that held at one time (rule D11), or not enough: then the scan begins anew, and draws. So do others of the
 // keyspace for a while.
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
@@ -26,14 +29,14 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	if s.router.changing.among(keyspace, time.Now()) {
 		return false, nil
 	}
-	held, err := s.firstPages()
+	held, enough, err := s.newestRows()
 	switch {
 	case err != nil && err.Kind == kv.Invalid:
 		s.router.pauseNewest()
 		return false, nil
 	case err != nil:
 		return false, err
-	case held.Empty() || s.shortOfRows():
+	case held.Empty() || !enough:
 		s.router.changing.note(keyspace[0], time.Now())
 		return false, nil
 	}
@@ -44,30 +47,52 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	return true, nil
 }
 
-// firstPages fetches the newest versions of the first rows of each span, and says when they held.
-func (s *Scan) firstPages() (held session.Held, err *kv.Error) {
-	s.query.From.Newest = true
-	s.startAll(s.all)
-	s.query.From.Newest = false
-	held = session.Always
+// newestRows fetches the newest versions of the first rows of each span, and says when all of them held. The cursors stay where they are.
+func (s *Scan) newestRows() (held session.Held, enough bool, err *kv.Error) {
 	for _, c := range s.all {
-		p := c.next.page(s.ctx)
-		c.next = fetch{}
-		s.under--
-		if p.err != nil && err == nil {
-			err = p.err
+		c.unread = c.rest
+	}
+	held, short := session.Always, s.all
+	for round := 0; round < newestRoundsMax && len(short) > 0 && !held.Empty() && err == nil; round++ {
+		held, err = s.newestPages(short, held)
+		short = s.shortOfRows()
+	}
+	return held, len(short) == 0, err
+}
+
+// newestPages fetches one more page for each of some cursors.
+func (s *Scan) newestPages(of []*cursor, held session.Held) (_ session.Held, err *kv.Error) {
+	q := s.query
+	q.From.Newest = true
+	calls := make([]*ClientCall, len(of))
+	for i, c := range of {
+		rows := s.pageRows()
+		if len(c.newest) > 0 {
+			rows = q.Limit - s.rowsUpTo(c.newest[len(c.newest)-1].Key)
 		}
-		c.newest, c.short = p.rows, !p.rest.IsEmpty()
-		held = held.And(p.held)
+		c.next = s.router.fetcher(&q, c.unread, 0, rows, false)
+		calls[i] = c.next.call
+	}
+	s.router.startAll(s.ctx, calls)
+	for _, c := range of {
+		p := c.next.page(s.ctx)
+		if len(c.newest) > 0 {
+			p.rows = append(c.newest, p.rows...)
+		}
+		c.next, c.newest, c.unread = fetch{}, p.rows, p.rest
+		held, err = held.And(p.held), cmp.Or(err, p.err)
 	}
 	return held, err
 }
 
-// shortOfRows reports whether a span would run out of rows before the scan has reached its limit.
-func (s *Scan) shortOfRows() bool {
-	return slices.ContainsFunc(s.all, func(c *cursor) bool {
-		return c.short && (len(c.newest) == 0 || s.rowsUpTo(c.newest[len(c.newest)-1].Key) < s.query.Limit)
-	})
+// shortOfRows are the cursors that would run out of rows before the scan has reached its limit.
+func (s *Scan) shortOfRows() (short []*cursor) {
+	for _, c := range s.all {
+		if !c.unread.IsEmpty() && (len(c.newest) == 0 || s.rowsUpTo(c.newest[len(c.newest)-1].Key) < s.query.Limit) {
+			short = append(short, c)
+		}
+	}
+	return short
 }
 
 // rowsUpTo is how many rows come before the next one after a key, in the order of the scan.
