@@ -130,7 +130,7 @@ func (a *attempt) refile(ctx context.Context, at Timestamp) {
 // expiryKeyspace is the index. It is made if there is none yet.
 func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 	q := &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{
-		Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt(), Retention: kv.RetentionMin,
+		Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt(),
 	}}
 	for failures := 0; ; failures++ {
 		ks, err := s.router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
