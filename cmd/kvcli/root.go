@@ -60,7 +60,7 @@ func newRoot(c *invocation) *cobra.Command {
 	addGroup(root, "coordination", "Leases, locks and groups of processes:", newLease(c), newLock(c), newElect(c), newMembers(c))
 	addGroup(root, "cluster", "The cluster:", newKeyspace(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c),
 		newMoveReplica(c), newSplit(c), newDrain(c), newDecommission(c), newOperators(c), newEvents(c))
-	addGroup(root, bulkGroup, "In bulk:", newImport(c), newVerify(c), newExport(c), newBench(c))
+	addGroup(root, bulkGroup, "In bulk:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newBench(c))
 	root.AddCommand(newSource(c), newVersion(c))
 	addHelp(root)
 	if c.app.mode == modeOnce {

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/cmd/kvcli/backup"
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+func newBackup(c *invocation) *cobra.Command {
+	b := &backupCommand{invocation: c}
+	var what backup.What
+	var at string
+	cmd := &cobra.Command{
+		Use:   "backup DIR",
+		Short: "Save all keyspaces, as of one moment, into a directory",
+		Long: `backup saves all keyspaces with their definitions, or the one that --keyspace names, while the cluster serves.
+DIR must be new or empty. If the backup is interrupted, the same command goes on with it.`,
+		Args: exactly("DIR"),
+	}
+	cmd.Flags().StringVar(&at, "at", "", "the state at a version `T` within the retention: a number, or a time in RFC 3339")
+	cmd.Flags().StringVar(&what.Since, "since", "", "only what has changed since the backup in `DIR`, which a restore needs as well")
+	cmd.Flags().BoolVar(&what.WithoutExpiry, "without-expiry", false, "do not save when keys expire: once restored, they stay")
+	return b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
+		if at != "" {
+			if what.At, err = parseTimestamp(at); err != nil {
+				return backup.Summary{}, err
+			}
+		}
+		r, err := b.router(ctx)
+		if err != nil {
+			return backup.Summary{}, err
+		}
+		what.Since, what.Keyspace = c.text(what.Since), b.only
+		return backup.Take(ctx, r, dir, what, b.options)
+	})
+}
+
+func newRestore(c *invocation) *cobra.Command {
+	b := &backupCommand{invocation: c}
+	var as string
+	var bases []string
+	var check bool
+	cmd := &cobra.Command{
+		Use:   "restore DIR",
+		Short: "Bring a backup back into new or empty keyspaces",
+		Long: `restore checks every file of the backup and of those that it builds on, writes all keyspaces or the one that
+--keyspace names, and reads them back. It refuses keyspaces that have data (exit code 4).
+If the restore is interrupted, the same command goes on with it.`,
+		Args: exactly("DIR"),
+	}
+	cmd.Flags().StringVar(&as, "as", "", "with --keyspace: restore that one under another `NAME`")
+	cmd.Flags().StringArrayVar(&bases, "base", nil, "where an earlier backup of the chain is, if its `DIR` has moved; may be repeated")
+	cmd.Flags().BoolVar(&check, "check", false, "only check the files: it needs no cluster, and writes nothing")
+	return b.runs(cmd, func(ctx context.Context, dir string) (backup.Summary, error) {
+		switch {
+		case as != "" && b.only == "":
+			return backup.Summary{}, usage("--as gives one keyspace another name: say which, with --keyspace K")
+		case strings.HasPrefix(as, "_"):
+			return backup.Summary{}, usage("--as %q: the name of a keyspace begins with a letter or a digit", as)
+		}
+		for i := range bases {
+			bases[i] = c.text(bases[i])
+		}
+		chain, err := backup.Open(ctx, dir, b.only, bases, b.options)
+		if err != nil {
+			return backup.Summary{}, err
+		}
+		if check {
+			return chain.Summary, nil
+		}
+		r, err := b.router(ctx)
+		if err != nil {
+			return backup.Summary{}, err
+		}
+		return chain.Restore(ctx, r, as, b.options)
+	})
+}
+
+// backupCommand is what backup and restore share.
+type backupCommand struct {
+	*invocation
+	options backup.Options
+	only    string // the keyspace that this very command names: the one in use narrows no backup
+	shown   time.Time
+}
+
+// backupWorkersMax bounds memory and open files.
+const backupWorkersMax = 256
+
+func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
+	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "ranges of keys that are worked on at once")
+	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long a request is tried again while the cluster does not answer")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		dir := b.text(args[0])
+		if err := b.begin(cmd, dir); err != nil {
+			return err
+		}
+		began := time.Now()
+		s, err := run(cmd.Context(), dir)
+		b.progressMeter("").clear()
+		if k := kv.KindOf(err); k == kv.Corruption || k == kv.TooOld { // they name their own remedy, which is not that of a read
+			return errors.New(kv.AsError(err).Message)
+		} else if err != nil {
+			return err
+		}
+		b.note = plural(s.Keys, "key")
+		return b.one(output.Record{
+			{Name: "timestamp", Value: s.Timestamp},
+			{Name: "keyspaces", Value: s.Keyspaces},
+			{Name: "files", Value: s.Files},
+			{Name: "keys", Value: s.Keys},
+			{Name: "bytes", Value: s.Bytes},
+			{Name: "seconds", Value: time.Since(began).Seconds()},
+		}, "timestamp")
+	}
+	return cmd
+}
+
+func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
+	for _, name := range []string{"at", "since", "keyspace", "as"} { // as from a variable that is not set
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
+			return usage("--%s is empty: give it a value, or leave it out", name)
+		}
+	}
+	switch {
+	case dir == "":
+		return usage("DIR is empty: name a directory")
+	case b.options.Workers < 1 || b.options.Workers > backupWorkersMax:
+		return usage("--workers %d: it is 1 to %d", b.options.Workers, backupWorkersMax)
+	case cmd.Flags().Changed("keyspace"):
+		b.only = b.globals.keyspace
+	}
+	b.options.Timeout = b.globals.timeout
+	b.options.Note = func(text string) {
+		b.progressMeter("").clear()
+		fmt.Fprintln(b.app.err, explain(errors.New(text)))
+	}
+	if b.app.ttErr {
+		b.options.Progress = b.show
+	}
+	return nil
+}
+
+func (b *backupCommand) show(p backup.Progress) {
+	if time.Since(b.shown) < 200*time.Millisecond {
+		return
+	}
+	b.shown = time.Now()
+	line := fmt.Sprintf("%s%s %d keys, %.1f MB", eraseLine, p.Phase, p.Keys, float64(p.Bytes)/1e6)
+	if p.Total > p.Bytes {
+		line += fmt.Sprintf(" of about %.1f", float64(p.Total)/1e6)
+	}
+	fmt.Fprintf(b.app.err, "%s, %v", line, p.Elapsed.Round(time.Second))
+}
+
+func (b *backupCommand) router(ctx context.Context) (*router.Router, error) {
+	ctx, cancel := b.within(ctx)
+	defer cancel()
+	s, err := b.store(ctx)
+	if err != nil {
+		return nil, cause(ctx, err)
+	}
+	if c, ok := s.(*store.Client); ok {
+		return c.Router(), nil
+	}
+	return nil, kv.Errorf(kv.Internal, "this store has no backups")
+}

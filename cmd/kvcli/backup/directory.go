@@ -1,0 +1,115 @@
+package backup
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"syscall"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// lockDirectory makes a directory and keeps other backups out of it, until the file is closed or the process ends.
+func lockDirectory(dir string) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	// Other errors come from file systems that have no locks: a backup must be possible there.
+	if errors.Is(syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		_ = d.Close()
+		return nil, kv.Errorf(kv.Exists, "another backup is being written into %s: wait for its end", dir)
+	}
+	return d, nil
+}
+
+// checkEmpty refuses a directory with anything that is somebody's.
+func checkEmpty(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if e.Name() != "lost+found" && e.Name() != planName+partial {
+			return kv.Errorf(kv.Exists, "%s is not empty, it has %q: name a new or empty directory", dir, e.Name())
+		}
+	}
+	return err
+}
+
+func exists(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return err == nil
+}
+
+func createPartial(path string) (*os.File, error) {
+	return os.OpenFile(path+partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+}
+
+// publish makes a file of createPartial durable, and then gives it its name.
+func publish(f *os.File, path string) error {
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
+}
+
+// ownName matches what a backup may leave behind.
+var ownName = regexp.MustCompile(`^(plan\.json|[0-9a-f]{8}-\d{6,}-\d{6,}\.kvb)(\.tmp)?$`)
+
+// strays are the names in the directory that are no part of the backup.
+func (m *manifest) strays() (names []string, err error) {
+	known := map[string]bool{manifestName: true, "lost+found": true}
+	for _, k := range m.Keyspaces {
+		for i := range k.Files {
+			known[k.fileName(&k.Files[i])] = true
+		}
+	}
+	entries, err := os.ReadDir(m.dir)
+	for _, e := range entries {
+		if !known[e.Name()] {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+// checkSizes is what an increment can afford to find out about its base.
+func (m *manifest) checkSizes() error {
+	for _, k := range m.Keyspaces {
+		for i := range k.Files {
+			path := layer{k, m}.path(&k.Files[i])
+			if info, err := os.Stat(path); err != nil || info.Size() != k.Files[i].Bytes {
+				return damaged(path, "is missing, or has not the size that it had: take a full backup, without --since")
+			}
+		}
+	}
+	return nil
+}
+
+// complete writes the manifest, and removes the plan and what earlier runs have left.
+func (m *manifest) complete(dir *os.File) error {
+	if err := dir.Sync(); err != nil { // the names of the files first
+		return err
+	}
+	if err := errors.Join(m.write(manifestName), dir.Sync()); err != nil {
+		return err
+	}
+	strays, err := m.strays()
+	for _, name := range strays {
+		if ownName.MatchString(name) {
+			err = errors.Join(err, os.Remove(filepath.Join(m.dir, name)))
+		}
+	}
+	return err
+}
+
+// realPath is absolute and without links, so that ".." leads where it seems to.
+func realPath(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(dir)
+}

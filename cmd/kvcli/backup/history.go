@@ -1,0 +1,132 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// A revisioned keyspace is saved with its history: the keys as of its last compaction, and every change from there on.
+
+// planHistory is nil for a keyspace that is left out. exact is its revision at the backup's timestamp; 0: not known.
+func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revision) (*history, error) {
+	a, err := t.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{}})
+	if err != nil {
+		return nil, err
+	}
+	if a.State.Importing {
+		t.notef("keyspace %q is left out: its import has not ended", k.Name)
+		return nil, nil
+	}
+	if a, err = t.revised(ctx, k, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}); err != nil {
+		return nil, err
+	}
+	h := &history{Revision: cmp.Or(exact, a.Revision), Exact: exact != 0, Leases: map[kv.LeaseID]time.Duration{}}
+	for _, l := range a.Leases {
+		h.Leases[l.ID] = l.TTL
+	}
+	if !h.Exact && !k.Own() {
+		t.notef("keyspace %q has revisions, not timestamps: the backup may also have what was written there in the second after its moment", k.Name)
+	}
+	return h, nil
+}
+
+// copyHistory begins again whenever a compaction has overtaken it.
+func (t *taker) copyHistory(ctx context.Context, x *task) error {
+	h, k := x.History, x.definition()
+	for tried := kv.RevisionBelowAll; ; tried = h.Compacted {
+		a, err := t.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{}})
+		if err != nil {
+			return err
+		}
+		if h.Compacted = a.Compacted; h.Compacted > kv.Revision(x.After)+1 {
+			x.After = 0 // changes since the base are gone: the keyspace is saved whole
+		}
+		if k.Own() && h.Compacted > h.Revision { // it compacts itself, and newer leases do no harm
+			h.Revision, h.Exact = a.Revision, false
+		}
+		if h.Compacted > h.Revision || h.Compacted == tried {
+			return kv.Errorf(kv.TooOld, "keyspace %q is compacted to revision %d, which came after %v: take a newer moment, or another keyspace alone with --keyspace",
+				x.Name, h.Compacted, x.backup.Timestamp)
+		}
+		if err := t.writeHistory(ctx, x); kv.KindOf(err) != kv.TooOld {
+			return err
+		}
+	}
+}
+
+func (t *taker) writeHistory(ctx context.Context, x *task) error {
+	w := &writer{layer: x.layer, limit: t.fileBytes}
+	defer func() { x.files = w.done; w.abandon() }()
+	q := historyQuery{keyspace: x.definition(), after: kv.Revision(x.After), compacted: x.History.Compacted, upTo: x.History.Revision}
+	if !x.History.Exact && !q.keyspace.Own() {
+		q.before = x.backup.Timestamp
+	}
+	reached, err := t.readHistory(ctx, q, w.add)
+	if err != nil {
+		return err
+	}
+	if x.After == 0 && reached < q.compacted {
+		return kv.Errorf(kv.TooOld, "revision %d is compacted", reached)
+	}
+	x.History.Revision = reached
+	return w.finish(nil)
+}
+
+// historyQuery asks for the changes after a revision; without one, for all that is not compacted.
+type historyQuery struct {
+	keyspace               kv.Keyspace
+	after, compacted, upTo kv.Revision
+	before                 kv.Timestamp // as in kv.Changes
+}
+
+// readHistory returns the revision that it has reached.
+func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*record) error) (kv.Revision, error) {
+	each := func(x record) error {
+		x.Key = bare(x.Key)
+		c.advance(1, x.size())
+		return take(&x)
+	}
+	all := kv.Keys{Key: q.keyspace.Span().Start, End: q.keyspace.Span().End}
+	if q.after == 0 {
+		if err := c.readCompacted(ctx, q, all, each); err != nil {
+			return 0, err
+		}
+		q.after = max(q.compacted, 2) - 1
+	}
+	for q.after < q.upTo {
+		a, err := c.revised(ctx, q.keyspace, &kv.Revised{Changes: &kv.Changes{Keys: all, After: q.after, Before: q.before}})
+		if err != nil || a.Revision == q.after {
+			return q.after, err
+		}
+		for i := 0; i < len(a.Changes) && a.Changes[i].ModRevision <= q.upTo; i++ {
+			if err := each(record{KeyValue: a.Changes[i].KeyValue, deleted: a.Changes[i].Deleted}); err != nil {
+				return 0, err
+			}
+		}
+		q.after = min(a.Revision, q.upTo)
+	}
+	return q.after, nil
+}
+
+// readCompacted reads the keys as of the compaction that were last changed before it.
+func (c cluster) readCompacted(ctx context.Context, q historyQuery, keys kv.Keys, each func(record) error) error {
+	for q.compacted > 1 && keys.Key != nil {
+		a, err := c.revised(ctx, q.keyspace, &kv.Revised{Range: &kv.Range{Keys: keys, Revision: q.compacted, Uncounted: true, Bytes: pageBytes}})
+		if err != nil {
+			return err
+		}
+		for _, row := range a.Result.Rows {
+			if row.ModRevision == q.compacted {
+				continue
+			}
+			if err := each(record{KeyValue: row}); err != nil {
+				return err
+			}
+		}
+		keys.Key = a.Result.Resume
+	}
+	return nil
+}

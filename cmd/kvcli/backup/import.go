@@ -1,0 +1,149 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// endedLeaseTTL is that of a lease which keys had at the backup's moment, and which had ended when the leases were listed.
+const endedLeaseTTL = time.Minute
+
+// historyState says whether a revisioned keyspace is being imported, or else has anything in it.
+func (r *restorer) historyState(ctx context.Context, t *target) (importing, used bool, err error) {
+	a, err := r.revised(ctx, t.Keyspace, &kv.Revised{State: &kv.StateQuery{}})
+	if err != nil || a.State.Importing {
+		return err == nil, false, err
+	}
+	if a.Revision > 1 || a.Compacted != 0 {
+		return false, true, nil
+	}
+	a, err = r.revised(ctx, t.Keyspace, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+	return false, err == nil && len(a.Leases) > 0, err
+}
+
+// eachChange goes over the history in a stack.
+func (s stack) eachChange(each func(*record) error) error {
+	for _, l := range s {
+		for x, err := range l.in(kv.Span{}) {
+			if err == nil {
+				err = each(&x)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// importer sends a history in pages. Every run makes the same ones, and a page may come twice.
+type importer struct {
+	*restorer
+	to          *target
+	page        kv.Import
+	keys, bytes int64 // of the page
+	leased      map[string]kv.LeaseID
+}
+
+func (r *restorer) importHistory(ctx context.Context, t *target) error {
+	if _, used, err := r.historyState(ctx, t); err != nil || used { // whether by an earlier run, the verification tells
+		return err
+	}
+	m := &importer{restorer: r, to: t, page: kv.Import{ID: t.from.top().backup.ID, First: true}, leased: map[string]kv.LeaseID{}}
+	if err := t.from.eachChange(func(x *record) error { return m.add(ctx, x) }); err != nil {
+		return err
+	}
+	if err := m.sendLeases(ctx); err != nil {
+		return err
+	}
+	m.page.Newest, m.page.Compacted = t.from.top().History.Revision, t.from[0].History.Compacted
+	if err := m.send(ctx); kv.KindOf(err) != kv.Exists { // which answers a second copy of the last page
+		return err
+	}
+	return nil
+}
+
+func (m *importer) add(ctx context.Context, x *record) error {
+	x.Key = kv.MakeKey(m.to.ID, x.Key)
+	// A revision is parted only if no page can take it.
+	full := (m.keys >= batchKeys || m.bytes >= pageBytes) && m.page.Changes[m.keys-1].ModRevision != x.ModRevision
+	if full || m.keys == kv.CommitKeysMax || m.bytes+x.size() > kv.CommitBytesMax {
+		if err := m.send(ctx); err != nil {
+			return err
+		}
+	}
+	m.page.Changes = append(m.page.Changes, kv.Change{KeyValue: x.KeyValue, Deleted: x.deleted})
+	m.keys++
+	m.bytes += x.size()
+	if x.Lease != 0 {
+		m.leased[string(x.Key)] = x.Lease
+	} else {
+		delete(m.leased, string(x.Key))
+	}
+	return nil
+}
+
+func (m *importer) sendLeases(ctx context.Context) error {
+	ttls := m.to.from.top().History.Leases
+	var all []kv.LeaseState
+	for _, id := range slices.Sorted(maps.Keys(ttls)) {
+		all = append(all, kv.LeaseState{ID: id, TTL: ttls[id]})
+	}
+	for _, key := range slices.Sorted(maps.Keys(m.leased)) {
+		id := m.leased[key]
+		all = append(all, kv.LeaseState{ID: id, TTL: cmp.Or(ttls[id], endedLeaseTTL), Keys: []kv.Key{kv.Key(key)}})
+	}
+	for leases := range slices.Chunk(all, batchKeys) {
+		if err := m.send(ctx); err != nil {
+			return err
+		}
+		m.page.Leases = leases
+	}
+	return m.send(ctx)
+}
+
+func (m *importer) send(ctx context.Context) error {
+	page := m.page
+	if _, err := m.revised(ctx, m.to.Keyspace, &kv.Revised{Import: &page}); err != nil {
+		return err
+	}
+	m.advance(m.keys, m.bytes)
+	m.page, m.keys, m.bytes = kv.Import{ID: page.ID}, 0, 0
+	return nil
+}
+
+// verifyHistory reads a keyspace as a backup would, and compares digests.
+func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
+	var want, got digest
+	if err := t.from.eachChange(want.add); err != nil {
+		return err
+	}
+	q := historyQuery{keyspace: t.Keyspace, compacted: t.from[0].History.Compacted, upTo: t.from.top().History.Revision}
+	reached, err := r.readHistory(ctx, q, got.add)
+	if err != nil {
+		return err
+	}
+	if reached != q.upTo || got.sum != want.sum {
+		return kv.Errorf(kv.Exists, "keyspace %q has another history than the backup: somebody else writes there; stop them, drop the keyspace, and restore again", t.Name)
+	}
+	return r.record(ctx, t, stateVerified)
+}
+
+// digest is that of a set of records.
+type digest struct {
+	sum     uint64
+	scratch []byte
+}
+
+func (d *digest) add(x *record) error {
+	d.scratch = x.append(d.scratch[:0])
+	d.sum += xxhash.Sum64(d.scratch)
+	return nil
+}

@@ -1,0 +1,143 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	batchKeys = 2000 // of one commit at most
+	loadTries = 3    // in a row that meet a key which was not there before, and write nothing
+)
+
+// piece is a span of a target that one worker loads.
+type piece struct {
+	*target
+	span kv.Span
+}
+
+// pieces cuts a target where partitions begin, and files of the whole copy.
+func (t *target) pieces() (all []piece) {
+	bounds := slices.Clone(t.from.top().Bounds)
+	for _, f := range t.from[0].Files[1:] {
+		bounds = append(bounds, f.Start)
+	}
+	slices.SortFunc(bounds, bytes.Compare)
+	for _, s := range between(slices.CompactFunc(bounds, bytes.Equal)) {
+		all = append(all, piece{t, s})
+	}
+	return all
+}
+
+// load writes what a piece lacks. A key may turn up meanwhile, from a commit whose answer was lost or from a run that was killed:
+// then the rest is compared again.
+func (r *restorer) load(ctx context.Context, p piece) (err error) {
+	for try := 0; try < loadTries; try++ {
+		err = r.compare(ctx, p, func(absent []record) error {
+			err := r.write(ctx, p.ID, absent)
+			if err == nil {
+				p.span.Start, try = absent[len(absent)-1].Key, 0
+			}
+			return err
+		})
+		if kv.KindOf(err) != kv.Expectation {
+			return err
+		}
+	}
+	return p.differs(bare(kv.AsError(err).Key), "comes and goes")
+}
+
+func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record) error {
+	entries, err := r.entries(to, records)
+	if err != nil {
+		return err
+	}
+	writes := make([]kv.Write, len(records))
+	var size int64
+	for i := range records {
+		x := &records[i]
+		writes[i] = kv.Write{Kind: kv.WritePut, Key: kv.MakeKey(to, x.Key), Value: x.Value, Expect: kv.Expect{Kind: kv.ExpectAbsent}}
+		size += x.size()
+	}
+	if err = r.commit(ctx, append(writes, entries...)); err == nil {
+		r.advance(int64(len(records)), size)
+	}
+	return err
+}
+
+func (r *restorer) verify(ctx context.Context, p piece) error {
+	return r.compare(ctx, p, func(absent []record) error { return p.differs(absent[0].Key, "is missing") })
+}
+
+func (t *target) differs(key kv.Key, how string) error {
+	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: somebody else writes there; stop them, drop the keyspace, and restore again",
+		literal.Format(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
+}
+
+// compare reads a piece from the backup and from the cluster. Keys that the cluster lacks, and that have not expired, go to lacks in
+// batches. Any other difference is an error.
+func (r *restorer) compare(ctx context.Context, p piece, lacks func([]record) error) (err error) {
+	stored := func(yield func(record, error) bool) {
+		for row, err := range r.rows(ctx, kv.Scan{Span: fullSpan(p.ID, p.span)}) {
+			if err == nil {
+				row.Key = bare(row.Key)
+			}
+			if !yield(record{KeyValue: kv.KeyValue{Key: row.Key, Value: row.Value}}, err) {
+				return
+			}
+		}
+	}
+	b := batch{restorer: r, lacks: lacks}
+	unread := join(p.from.merged(p.span), stored, func(want, got *record) bool {
+		switch {
+		case got == nil && want.deleted:
+		case want == nil || want.deleted:
+			err = p.differs(got.Key, "is not in the backup")
+		case got != nil && !bytes.Equal(want.Value, got.Value):
+			err = p.differs(got.Key, "has another value than in the backup")
+		default:
+			err = b.add(ctx, want, got != nil)
+		}
+		return err == nil
+	})
+	if err = cmp.Or(err, unread); err != nil {
+		return err
+	}
+	return b.flush(ctx)
+}
+
+// batch is the records that were compared last.
+type batch struct {
+	*restorer
+	lacks                        func([]record) error
+	absent                       []record
+	bytes, foundKeys, foundBytes int64
+}
+
+func (b *batch) add(ctx context.Context, x *record, found bool) error {
+	if found {
+		b.foundKeys++
+		b.foundBytes += x.size()
+	} else {
+		b.absent = append(b.absent, *x)
+	}
+	if b.bytes += x.size(); b.bytes < pageBytes && len(b.absent) < batchKeys {
+		return nil
+	}
+	return b.flush(ctx)
+}
+
+func (b *batch) flush(ctx context.Context) error {
+	b.advance(b.foundKeys, b.foundBytes)
+	absent, err := b.living(ctx, b.absent)
+	*b = batch{restorer: b.restorer, lacks: b.lacks, absent: b.absent[:0]}
+	if err != nil || len(absent) == 0 {
+		return err
+	}
+	return b.lacks(absent)
+}

@@ -1,0 +1,176 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// resume reads the plan of an earlier run; nil: there was none.
+func (t *taker) resume(dir string) (*manifest, error) {
+	if exists(dir, manifestName) {
+		return nil, kv.Errorf(kv.Exists, "%s has a complete backup already: name a new directory; with --since it gets only what has changed", dir)
+	}
+	m, err := readManifest(dir, planName)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, checkEmpty(dir)
+	case err != nil:
+		return nil, err
+	case m.Cluster != t.topology.ClusterID:
+		return nil, kv.Errorf(kv.Exists, "%s has an unfinished backup of another cluster: name a new directory", dir)
+	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry ||
+		(t.base == nil) != (m.Base == nil) || t.base != nil && t.base.ID != m.Base.ID:
+		return nil, kv.Errorf(kv.Exists, "%s has an unfinished backup that was begun with other flags: repeat those, or name a new directory", dir)
+	}
+	t.notef("going on with the backup at %v", m.Timestamp)
+	return m, nil
+}
+
+// plan decides what is copied, and as of when.
+func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
+	m := &manifest{ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace, WithoutExpiry: t.WithoutExpiry, dir: dir}
+	now, exact, err := t.moment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if m.Timestamp = now; t.At > now {
+		return nil, kv.Errorf(kv.Future, "--at %v is in the future: the cluster is at %v", t.At, now)
+	} else if t.At != 0 {
+		m.Timestamp = t.At
+	}
+	if err := t.link(m); err != nil {
+		return nil, err
+	}
+	if t.topology, err = t.cluster.topology(ctx, ""); err != nil { // again: all that was made before the timestamp
+		return nil, err
+	}
+	for _, d := range t.chosen() {
+		k := t.describe(d)
+		if d.Scheme == kv.SchemeRevisioned {
+			if k.History, err = t.planHistory(ctx, d, exact[d.ID]); err != nil {
+				return nil, err
+			}
+			if k.History == nil {
+				continue
+			}
+		}
+		m.Keyspaces = append(m.Keyspaces, k)
+	}
+	if t.Keyspace != "" && len(m.Keyspaces) == 0 {
+		return nil, kv.Errorf(kv.NotFound, "there is no keyspace %q to back up: kvcli keyspace list shows them", t.Keyspace)
+	}
+	return m, nil
+}
+
+// chosen are the keyspaces that are copied. What the index of keys that expire says goes with these keys.
+func (t *taker) chosen() []kv.Keyspace {
+	return slices.DeleteFunc(slices.Clone(t.topology.Keyspaces), func(k kv.Keyspace) bool {
+		return k.Name == kv.KeyspaceExpiry || journalName.MatchString(k.Name) || t.Keyspace != "" && k.Name != t.Keyspace
+	})
+}
+
+func (t *taker) describe(d kv.Keyspace) *keyspace {
+	k := &keyspace{ID: d.ID, Name: d.Name, Scheme: d.Scheme, Retention: d.Retention}
+	if d.Scheme == kv.SchemeHash {
+		k.Buckets = d.Partitions
+	}
+	for i := range t.topology.Partitions {
+		if p := t.topology.Partitions[i].Descriptor; p.Keyspace == d.ID {
+			k.Bounds = append(k.Bounds, bare(p.Span.Start))
+		}
+	}
+	k.Bounds = k.Bounds[min(1, len(k.Bounds)):]
+	if before := t.base.find(d.ID); before != nil && before.History != nil {
+		k.After = uint64(before.History.Revision)
+	} else if before != nil {
+		k.After = uint64(t.base.Timestamp)
+	}
+	return k
+}
+
+// link has an increment name its base.
+func (t *taker) link(m *manifest) error {
+	switch {
+	case t.base == nil:
+		return nil
+	case t.base.Cluster != m.Cluster:
+		return kv.Errorf(kv.Invalid, "%s is a backup of another cluster: take a full one, without --since", t.Since)
+	case t.base.Timestamp > m.Timestamp:
+		return kv.Errorf(kv.Invalid, "%s is of %v, which is after %v: name an older backup", t.Since, t.base.Timestamp, m.Timestamp)
+	case t.base.WithoutExpiry && !m.WithoutExpiry:
+		return kv.Errorf(kv.Invalid, "%s does not say when keys expire: take a full backup, or add --without-expiry", t.Since)
+	}
+	from, err := realPath(m.dir)
+	if err != nil {
+		return err
+	}
+	to, err := realPath(t.Since)
+	if err != nil {
+		return err
+	}
+	relative, err := filepath.Rel(from, to)
+	m.Base = &base{ID: t.base.ID, Paths: []string{relative, to}}
+	return err
+}
+
+// momentTries is how often a timestamp is drawn until all revisioned keyspaces have stood still meanwhile.
+const momentTries = 5
+
+// moment draws a timestamp, and says at which revisions keyspaces were then.
+func (t *taker) moment(ctx context.Context) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {
+	revisioned := slices.DeleteFunc(t.chosen(), func(k kv.Keyspace) bool { return k.Scheme != kv.SchemeRevisioned || t.At != 0 })
+	if now, err = t.draw(ctx); err != nil { // nobody is paused while a connection is made, or a leader found
+		return 0, nil, err
+	}
+	for try := 0; try < momentTries && len(exact) < len(revisioned) && err == nil; try++ {
+		before := t.revisions(ctx, revisioned, kv.StateQuery{Pause: true})
+		now, err = t.draw(ctx)
+		exact = t.revisions(ctx, revisioned, kv.StateQuery{Resume: true})
+		for id, r := range exact {
+			if r != before[id] {
+				delete(exact, id)
+			}
+		}
+	}
+	return now, exact, err
+}
+
+// revisions asks all keyspaces at once. Those that do not answer within a pause are left out.
+func (t *taker) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQuery) map[kv.KeyspaceID]kv.Revision {
+	ctx, cancel := context.WithTimeout(ctx, kv.PauseMax)
+	defer cancel()
+	found := map[kv.KeyspaceID]kv.Revision{}
+	_ = parallel(ctx, len(all), all, func(ctx context.Context, k kv.Keyspace) error {
+		if a, err := t.router.Revised(ctx, k, &kv.Revised{State: &q}); err == nil && !a.Revised.State.Importing {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			found[k.ID] = a.Revised.Revision
+		}
+		return nil
+	})
+	return found
+}
+
+// draw is a new timestamp. Where no keyspace has timestamps, the newest one that the core has given will do.
+func (t *taker) draw(ctx context.Context) (kv.Timestamp, error) {
+	for _, k := range append(t.chosen(), t.topology.Keyspaces...) {
+		if k.Scheme == kv.SchemeRevisioned {
+			continue
+		}
+		key := k.FullKey([]byte{0})
+		a, err := t.page(ctx, kv.Scan{Span: kv.Span{Start: key, End: key.Next()}, Keys: 1, KeysOnly: true})
+		if err == nil {
+			return a.Timestamp, nil
+		}
+		if kv.KindOf(err) != kv.NotFound {
+			return 0, err
+		}
+	}
+	return t.topology.Heard, nil
+}

@@ -1,0 +1,184 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// target is a keyspace that is restored.
+type target struct {
+	kv.Keyspace // in the cluster; only the name until it is made
+	from        stack
+}
+
+// journal is a keyspace that exists while a restore is not complete. It says which keyspaces were empty when that began: what they
+// hold is the restore's own. It lies in the cluster, so the backup may be read-only, and any machine can go on.
+type journal struct {
+	kv.Keyspace
+	states map[kv.KeyspaceID]string // as earlier runs have left them
+}
+
+// The values of a journal. Its keys are ids of keyspaces, in decimal.
+const (
+	stateClaimed  = "claimed"
+	stateVerified = "verified"
+)
+
+var journalName = regexp.MustCompile(`^kvd-restore-[0-9a-f]{16}$`)
+
+func (r *restorer) readJournal(ctx context.Context, t *kv.Topology, name string) error {
+	r.journal = journal{named(t, name), map[kv.KeyspaceID]string{}}
+	if r.journal.Name = name; r.journal.ID == 0 {
+		return nil
+	}
+	r.notef("going on with a restore that was not complete")
+	for row, err := range r.rows(ctx, kv.Scan{Span: r.journal.Span()}) {
+		if err != nil {
+			return err
+		}
+		if id, err := strconv.ParseUint(string(bare(row.Key)), 10, 32); err == nil {
+			r.journal.states[kv.KeyspaceID(id)] = string(row.Value)
+		}
+	}
+	return nil
+}
+
+func (r *restorer) record(ctx context.Context, t *target, state string) error {
+	return r.commit(ctx, []kv.Write{{Kind: kv.WritePut, Key: r.journal.FullKey(fmt.Append(nil, uint32(t.ID))), Value: []byte(state)}})
+}
+
+// choose finds the targets, and refuses all if one is in the way. It writes nothing.
+func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
+	topology, err := r.topology(ctx, "")
+	if err != nil {
+		return err
+	}
+	what := fmt.Sprintln(c.newest.ID, as)
+	for _, s := range c.stacks {
+		what += fmt.Sprintln(s.top().Name)
+	}
+	if err := r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
+		return err
+	}
+	r.leases = named(topology, kv.KeyspaceLeases)
+	var obstacles []string
+	for _, s := range c.stacks {
+		name := cmp.Or(as, s.top().Name)
+		t := &target{named(topology, name), s}
+		t.Name = name
+		switch why, err := r.obstacle(ctx, t); {
+		case err != nil:
+			return err
+		case why == "":
+			r.targets = append(r.targets, t)
+		case t.Own() && len(c.stacks) > 1:
+			r.notef("the cluster has leases and locks of its own: those of the backup are left out")
+		default:
+			obstacles = append(obstacles, fmt.Sprintf("keyspace %q %s", name, why))
+		}
+	}
+	if len(obstacles) > 0 {
+		return kv.Errorf(kv.Exists, "%s; nothing was written: drop what is in the way, or restore under another name with --keyspace K --as NAME", some(obstacles))
+	}
+	return nil
+}
+
+// obstacle is why a keyspace cannot be restored into; "": it can.
+func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
+	switch k := t.from.top(); {
+	case t.ID == 0 || r.journal.states[t.ID] != "":
+		return "", nil
+	case t.Scheme != k.Scheme:
+		return fmt.Sprintf("has the scheme %s, not %s", t.Scheme, k.Scheme), nil
+	case t.Scheme == kv.SchemeHash && t.Partitions != k.Buckets:
+		return fmt.Sprintf("is hashed into %d partitions, not %d", t.Partitions, k.Buckets), nil
+	case t.Scheme == kv.SchemeRevisioned:
+		importing, used, err := r.historyState(ctx, t)
+		if importing || used {
+			return "is not empty: it has a history", err
+		}
+		return "", err
+	}
+	for _, err := range r.rows(ctx, kv.Scan{Span: t.Span(), Keys: 1, KeysOnly: true}) {
+		return "is not empty", err
+	}
+	return "", nil
+}
+
+// prepare makes the keyspaces, and claims them.
+func (r *restorer) prepare(ctx context.Context) error {
+	err := parallel(ctx, r.Workers, r.targets, r.shape)
+	if err != nil {
+		return err
+	}
+	if r.journal.Keyspace, err = r.ensure(ctx, &kv.CreateKeyspace{Name: r.journal.Name, Scheme: kv.SchemeRange}); err != nil {
+		return err
+	}
+	return parallel(ctx, r.Workers, r.targets, func(ctx context.Context, t *target) error {
+		if t.Name == kv.KeyspaceLeases {
+			r.leases = t.Keyspace
+		}
+		if r.journal.states[t.ID] != "" {
+			return nil
+		}
+		why, err := r.obstacle(ctx, t) // somebody else may have made it meanwhile
+		if err == nil && why != "" {
+			err = kv.Errorf(kv.Exists, "keyspace %q %s: stop whoever uses it, drop it, and restore again", t.Name, why)
+		}
+		if err != nil {
+			return err
+		}
+		return r.record(ctx, t, stateClaimed)
+	})
+}
+
+// shape gives a keyspace the definition and the bounds that it has in the backup.
+func (r *restorer) shape(ctx context.Context, t *target) (err error) {
+	k := t.from.top()
+	q := &kv.CreateKeyspace{Name: t.Name, Scheme: k.Scheme, Partitions: max(k.Buckets, 1), Retention: k.Retention}
+	if k.Scheme == kv.SchemeRange {
+		q.SplitAt = thinned(k.Bounds)
+	}
+	if t.ID == 0 {
+		t.Keyspace, err = r.ensure(ctx, q)
+		return err
+	}
+	if r.journal.states[t.ID] != "" {
+		return nil
+	}
+	for _, key := range q.SplitAt {
+		if _, err := r.router.Admin(ctx, "", &kv.AdminRequest{Split: &kv.Split{Keyspace: t.Name, Key: key}}); err != nil {
+			r.notef("keyspace %q has fewer partitions than in the backup: %s", t.Name, err.Message)
+			break
+		}
+	}
+	if t.Retention == 0 && k.Retention != 0 { // one that was chosen for this keyspace stays
+		_, err = r.admin(ctx, &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: t.Name, Retention: k.Retention}})
+	}
+	return err
+}
+
+// thinned is as many bounds, evenly chosen, as a new keyspace can have. Its partitions split further as they fill.
+func thinned(bounds [][]byte) [][]byte {
+	for step := 1; ; step++ {
+		var kept [][]byte
+		size := 0
+		for i := step - 1; i < len(bounds); i += step {
+			kept = append(kept, bounds[i])
+			size += len(bounds[i])
+		}
+		if len(kept) < kv.HashPartitionsMax && size <= splitAtBytesMax {
+			return kept
+		}
+	}
+}
+
+// splitAtBytesMax is what the core takes of split keys for one new keyspace.
+const splitAtBytesMax = 1 << 20
