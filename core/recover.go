@@ -1,0 +1,79 @@
+package core
+
+import "github.com/kvd-db/kvd/kv"
+
+// Records is the part of the core's state that outlives a recovery from a lost majority (package recovery).
+// What was under way is not in it: creations, drops, splits, and the duties of nodes.
+type Records struct {
+	Cluster       uint64
+	Version       kv.Version
+	Revision      kv.Revision
+	Bound         kv.Timestamp
+	Replicas      int // wanted voters of a data partition
+	Voters        int // wanted voters of the system partition
+	NextNode      kv.NodeID
+	NextKeyspace  kv.KeyspaceID
+	NextPartition kv.PartitionID
+	Nodes         []kv.NodeInfo   // by id
+	Keyspaces     []kv.Keyspace   // by id, without those that are being dropped
+	Partitions    []kv.Descriptor `json:",omitempty"`
+}
+
+// Records is the applied state, nil if the cluster is not initialized.
+func (m *Machine) Records() *Records {
+	s := m.state
+	if s.cluster == nil {
+		return nil
+	}
+	r := &Records{
+		Cluster: s.cluster.ID, Version: s.version, Revision: s.revision, Bound: s.bound, Replicas: s.cluster.Replicas, Voters: s.cluster.Voters,
+		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.Nodes(),
+	}
+	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
+		if k.Phase != phaseDropping {
+			r.Keyspaces = append(r.Keyspaces, k.Keyspace)
+		}
+		return true
+	})
+	s.partitions.Ascend(func(d *kv.Descriptor) bool {
+		if s.phase(d) != phaseDropping {
+			r.Partitions = append(r.Partitions, *d)
+		}
+		return true
+	})
+	return r
+}
+
+// Keys is all system keys of a core that has these records and no others. It is an error if no node could load them.
+func (r *Records) Keys() ([]Write, error) {
+	s := newState()
+	s.putCluster(&clusterRecord{ID: r.Cluster, Replicas: r.Replicas, Voters: r.Voters})
+	s.put(keyIDs, appendIDs(nil, idsRecord{Node: r.NextNode, Keyspace: r.NextKeyspace, Partition: r.NextPartition}))
+	s.put(keyRevision, appendNumber(nil, uint64(r.Revision)))
+	s.putBound(r.Bound)
+	(&raiseVersion{Version: r.Version}).apply(s)
+	for _, n := range r.Nodes {
+		s.putNode(n)
+		if n.Replaced {
+			s.putReplaced(n.ID, r.Bound)
+		}
+	}
+	for _, k := range r.Keyspaces {
+		s.putKeyspace(keyspaceRecord{Keyspace: k, Phase: phaseReady})
+	}
+	for i := range r.Partitions {
+		s.putPartition(&r.Partitions[i])
+	}
+	return s.out, New(Options{}, nil).Load(func(yield func(string, []byte) bool) {
+		for _, w := range s.out {
+			if !yield(w.Key, w.Value) {
+				return
+			}
+		}
+	})
+}
+
+// Time is about when the applied state was the newest: the oracle keeps its bound that far ahead.
+func (m *Machine) Time() kv.Timestamp {
+	return kv.MakeTimestamp(max(m.state.bound.UnixMillis()-extendBy, 0), 0)
+}

@@ -1,0 +1,69 @@
+package recovery
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// A file is one line with its kind, its format and the checksum of the rest, and then JSON.
+const (
+	fileHead        = "kvd-recovery %s %d %016x\n"
+	fileFormat      = 1
+	kindDescription = "description"
+	kindPlan        = "plan"
+)
+
+// Encode is the description as a file.
+func (d *Description) Encode() []byte { return encode(kindDescription, d) }
+
+// Encode is the plan as a file.
+func (p *Plan) Encode() []byte { return encode(kindPlan, p) }
+
+// DecodeDescription reads a file. Its errors go on after the file's name.
+func DecodeDescription(b []byte) (*Description, error) {
+	d := &Description{}
+	return d, decode(kindDescription, b, d)
+}
+
+// DecodePlan reads a file. Its errors go on after the file's name.
+func DecodePlan(b []byte) (*Plan, error) {
+	p := &Plan{}
+	return p, decode(kindPlan, b, p)
+}
+
+func encode(kind string, v any) []byte {
+	body, err := json.Marshal(v)
+	invariant.Check(err == nil, "a %s has an encoding: %v", kind, err)
+	return withHead(kind, append(body, '\n'))
+}
+
+func withHead(kind string, body []byte) []byte {
+	return append(fmt.Appendf(nil, fileHead, kind, fileFormat, hash(body)), body...)
+}
+
+func decode(kind string, b []byte, v interface{ validate() error }) error {
+	head, body, _ := bytes.Cut(b, []byte("\n"))
+	var is string
+	var format int
+	var sum uint64
+	switch _, err := fmt.Sscanf(string(head)+"\n", fileHead, &is, &format, &sum); {
+	case err != nil || is != kind:
+		return kv.Errorf(kv.Invalid, "is no %s of kvd recover: see kvd recover --help", kind)
+	case format != fileFormat:
+		return kv.Errorf(kv.Denied, "has the format %d, and this kvd knows format %d: use the same kvd for all steps", format, fileFormat)
+	case sum != hash(body):
+		return kv.Errorf(kv.Corruption, "was cut short or changed: copy it again")
+	}
+	err := json.Unmarshal(body, v)
+	if err == nil {
+		err = v.validate()
+	}
+	if err != nil {
+		return kv.Errorf(kv.Corruption, "is no sound %s (%q): make it again", kind, err.Error())
+	}
+	return nil
+}

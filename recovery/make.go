@@ -1,0 +1,188 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// How far numbers jump beyond the highest that a survivor knows: the lost majority may have gone on without them, and
+// clients and locks remember what it gave.
+const (
+	nodeJump      = 100
+	keyspaceJump  = 10_000
+	partitionJump = core.PartitionsMax
+	groupJump     = 1_000_000 // terms, generations and replica ids
+	revisionJump  = 1_000_000_000
+)
+
+// ClockMarginDefault is more than the oracle reserves ahead of its clock.
+const ClockMarginDefault = 10 * time.Second
+
+// replicasDefault is what every cluster is founded with.
+const replicasDefault = 3
+
+// held is a replica and the store that has it.
+type held struct {
+	*Replica
+	store *Description
+}
+
+// planner is the state of one Make.
+type planner struct {
+	plan        Plan
+	stores      []*Description // by node
+	replicas    []held         // the best first
+	byPartition map[kv.PartitionID][]held
+	records     []kv.Descriptor // of the core
+	generation  kv.Generation   // of new groups
+	replica     kv.ReplicaID    // of new groups
+}
+
+// Make plans the recovery from the descriptions of all survivors, in any order. Every other node counts as lost.
+func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
+	stores = slices.SortedFunc(slices.Values(stores), func(a, b *Description) int { return cmp.Compare(a.Node.ID, b.Node.ID) })
+	if err := checkStores(stores); err != nil {
+		return nil, err
+	}
+	p := &planner{stores: stores, byPartition: map[kv.PartitionID][]held{}, plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin}}
+	for _, s := range stores {
+		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content()})
+		for i := range s.Replicas {
+			p.replicas = append(p.replicas, held{&s.Replicas[i], s})
+		}
+	}
+	slices.SortStableFunc(p.replicas, bestFirst)
+	for _, r := range p.replicas {
+		p.byPartition[r.Descriptor.Partition] = append(p.byPartition[r.Descriptor.Partition], r)
+	}
+	p.chooseCore()
+	p.adoptKeyspaces()
+	p.jump()
+	p.partitions()
+	p.nodes()
+	p.plan.Core.Cluster = hash(p.plan.Encode()) | 1 // stores that got different plans do not speak to each other
+	if err := p.plan.validate(); err != nil {
+		return nil, kv.Errorf(kv.Corruption, "these descriptions make no sound plan: %s: describe the stores again", kv.AsError(err).Message)
+	}
+	return &p.plan, nil
+}
+
+func checkStores(stores []*Description) error {
+	if len(stores) == 0 {
+		return kv.Errorf(kv.Invalid, "there is no survivor: found a new cluster, and restore a backup")
+	}
+	for i, s := range stores[1:] {
+		switch before := stores[i]; {
+		case s.Cluster != before.Cluster:
+			return kv.Errorf(kv.Denied, "node %d is of cluster %016x, node %d of cluster %016x: give the survivors of one cluster", before.Node.ID, before.Cluster, s.Node.ID, s.Cluster)
+		case s.Node.ID == before.Node.ID:
+			return kv.Errorf(kv.Invalid, "node %d is given twice: give each survivor once", s.Node.ID)
+		}
+	}
+	return nil
+}
+
+// chooseCore begins with the newest records that are left, or with none.
+func (p *planner) chooseCore() {
+	c := core.Records{Replicas: replicasDefault, Voters: replicasDefault, NextKeyspace: 1}
+	for _, r := range p.byPartition[kv.SystemPartition] {
+		if r.store.Core != nil {
+			c = *r.store.Core
+			break
+		}
+	}
+	c.Voters = min(c.Voters, replicasDefault) // the cluster may stay smaller than it was; the core grows by itself
+	c.Keyspaces = slices.Clone(c.Keyspaces)
+	p.records, c.Partitions = c.Partitions, nil
+	p.plan.Core = c
+}
+
+// adoptKeyspaces gives records to the keyspaces that are newer than what is left of the core. Older ones without a
+// record were dropped.
+func (p *planner) adoptKeyspaces() {
+	c := &p.plan.Core
+	var ids []kv.KeyspaceID
+	if c.NextKeyspace == 1 { // the default keyspace is made with the cluster
+		c.Keyspaces, c.NextKeyspace = []kv.Keyspace{{ID: 1, Name: core.DefaultKeyspace, Scheme: kv.SchemeRange, Partitions: 1}}, 2
+	}
+	for _, r := range p.replicas {
+		if id := r.Descriptor.Keyspace; serial(id) >= c.NextKeyspace {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	p.plan.Unnamed = slices.Compact(ids)
+	for _, id := range p.plan.Unnamed {
+		k := kv.Keyspace{ID: id, Name: fmt.Sprint("recovered-", serial(id)), Scheme: kv.SchemeRange, Partitions: 1}
+		if id.Revisioned() {
+			k.Scheme = kv.SchemeRevisioned
+		}
+		for slices.ContainsFunc(c.Keyspaces, func(o kv.Keyspace) bool { return o.Name == k.Name }) {
+			k.Name += "_"
+		}
+		c.Keyspaces, c.NextKeyspace = append(c.Keyspaces, k), max(c.NextKeyspace, serial(id)+1)
+	}
+	slices.SortFunc(c.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// serial is a keyspace's id without the bit that tells its scheme.
+func serial(id kv.KeyspaceID) kv.KeyspaceID { return id &^ kv.KeyspaceID(0).For(kv.SchemeRevisioned) }
+
+// jump takes all numbers beyond what may have been given.
+func (p *planner) jump() {
+	c := &p.plan.Core
+	see := func(d *kv.Descriptor) {
+		p.generation, p.replica = max(p.generation, d.Generation), max(p.replica, d.NextReplica)
+		c.NextPartition = max(c.NextPartition, d.Partition+1)
+		for _, r := range d.Replicas {
+			c.NextNode = max(c.NextNode, r.Node+1)
+		}
+	}
+	for i := range p.records {
+		see(&p.records[i])
+	}
+	for _, r := range p.replicas {
+		see(&r.Descriptor)
+		p.plan.Term = max(p.plan.Term, r.Term)
+		if !r.Descriptor.Keyspace.Revisioned() {
+			c.Bound = max(c.Bound, r.Newest)
+		}
+	}
+	for _, s := range p.stores {
+		c.Bound, c.Version = max(c.Bound, s.Clock), max(c.Version, s.Version)
+	}
+	p.generation += groupJump
+	p.replica += groupJump
+	p.plan.Term += groupJump
+	c.NextPartition += partitionJump
+	c.NextKeyspace += keyspaceJump
+	c.Revision += revisionJump
+}
+
+// nodes makes the registry: every node that anybody has heard of, and all but the survivors as never returning.
+func (p *planner) nodes() {
+	c := &p.plan.Core
+	var own, heard []kv.NodeInfo
+	for _, s := range p.stores {
+		own, heard = append(own, s.Node), append(heard, s.Peers...)
+	}
+	all := slices.Concat(own, c.Nodes, heard) // of a node's entries the first counts
+	slices.SortStableFunc(all, func(a, b kv.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
+	c.Nodes = slices.CompactFunc(all, func(a, b kv.NodeInfo) bool { return a.ID == b.ID })
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		_, survives := p.plan.Survivor(n.ID)
+		if !survives && !n.Replaced {
+			p.plan.Lost = append(p.plan.Lost, *n)
+		}
+		n.Replaced = !survives
+		_, n.Core = p.plan.Partitions[0].Descriptor.ReplicaOn(n.ID)
+		c.NextNode = max(c.NextNode, n.ID+1)
+	}
+	c.NextNode += nodeJump
+}

@@ -1,0 +1,175 @@
+package recovery
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// bestFirst orders replicas so that of those with a key the first knows most of it. A key only ever moves to a partition
+// with a higher id, and takes its history along. Within a partition it is the order of Raft's elections.
+func bestFirst(a, b held) int {
+	return cmp.Or(
+		cmp.Compare(b.End.Partition, a.End.Partition), cmp.Compare(b.End.Term, a.End.Term), cmp.Compare(b.End.Index, a.End.Index),
+		cmp.Compare(len(a.Damage), len(b.Damage)),
+	)
+}
+
+// piece is keys that become one partition.
+type piece struct {
+	id     kv.PartitionID // 0: nobody knows under which id they were served last
+	span   kv.Span
+	source held // zero: there is none
+}
+
+// partitions decides about all keys.
+func (p *planner) partitions() {
+	pieces := p.pieces()
+	exists := map[kv.PartitionID]bool{}
+	for _, x := range pieces {
+		exists[x.id] = true
+	}
+	for i := range pieces {
+		x := &pieces[i]
+		switch s := x.source; {
+		case x.id != 0:
+		case s.Replica != nil && !exists[s.Descriptor.Partition] && bytes.Equal(s.Descriptor.Span.Start, x.span.Start):
+			x.id = s.Descriptor.Partition // its split counts as committed now
+		default:
+			x.id = p.plan.Core.NextPartition
+			p.plan.Core.NextPartition++
+		}
+		exists[x.id] = true
+	}
+	recorded := map[kv.PartitionID]kv.Generation{}
+	for i := range p.records {
+		recorded[p.records[i].Partition] = p.records[i].Generation
+	}
+	for _, x := range pieces {
+		action := Regroup
+		switch {
+		case x.source.Replica == nil:
+			action = Empty
+		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
+			action = Salvage
+		case x.id != kv.SystemPartition && p.atRest(x.source, exists): // the core's state is always written anew
+			action = Keep
+		}
+		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))
+	}
+}
+
+// pieces gives each key to the best replica that has it, and cuts where that changes or a partition is known to begin.
+func (p *planner) pieces() (pieces []piece) {
+	starts := p.starts()
+	bounds := p.bounds()
+	index := func(k kv.Key) int {
+		i, _ := slices.BinarySearch(bounds, string(k))
+		return i
+	}
+	best := make([]held, len(bounds)) // for the keys from each bound to the next
+	for _, r := range slices.Backward(p.replicas) {
+		for i, end := index(r.Descriptor.Span.Start), index(r.Descriptor.Span.End); i < end && r.End.Index != 0; i++ {
+			best[i] = r
+		}
+	}
+	for _, k := range withSystem(p.plan.Core.Keyspaces) {
+		first, end := index(k.Span().Start), index(k.Span().End)
+		for i := first; i < end; i++ {
+			if id := starts[bounds[i]]; i == first || id != 0 || best[i] != best[i-1] {
+				pieces = append(pieces, piece{id: id, source: best[i], span: kv.Span{Start: kv.Key(bounds[i])}})
+			}
+			pieces[len(pieces)-1].span.End = kv.Key(bounds[i+1])
+		}
+	}
+	return pieces
+}
+
+// starts has the partitions that are known to exist by their first keys, which never change.
+func (p *planner) starts() map[string]kv.PartitionID {
+	starts := map[string]kv.PartitionID{string(kv.SystemSpan().Start): kv.SystemPartition}
+	for i := range p.records {
+		starts[string(p.records[i].Span.Start)] = p.records[i].Partition
+	}
+	for _, r := range p.replicas {
+		if !r.Tentative() {
+			starts[string(r.Descriptor.Span.Start)] = r.Descriptor.Partition
+		}
+	}
+	return starts
+}
+
+// bounds is every key at which a span begins or ends, in order.
+func (p *planner) bounds() (bounds []string) {
+	add := func(s kv.Span) { bounds = append(bounds, string(s.Start), string(s.End)) }
+	for _, k := range withSystem(p.plan.Core.Keyspaces) {
+		add(k.Span())
+	}
+	for i := range p.records {
+		add(p.records[i].Span)
+	}
+	for _, r := range p.replicas {
+		add(r.Descriptor.Span)
+	}
+	slices.Sort(bounds)
+	return slices.Compact(bounds)
+}
+
+// hasMajority reports whether nothing can have been committed without a survivor: then the best one has all of it.
+func (p *planner) hasMajority(x piece) bool {
+	if d := &x.source.Descriptor; d.Partition != x.id || !sameSpan(d.Span, x.span) || len(x.source.Voters) == 0 {
+		return false
+	}
+	for _, voters := range x.source.Voters {
+		sound := 0
+		for _, r := range p.byPartition[x.id] {
+			if r.Damage == "" && r.End.Index != 0 && slices.Contains(voters, r.ID) {
+				sound++
+			}
+		}
+		if sound <= len(voters)/2 {
+			return false
+		}
+	}
+	return true
+}
+
+// atRest reports whether a group with a majority can be left alone. Each surviving member must know the newest
+// descriptor: one that has yet to apply a split would make a replica that the plan does not have. And no transaction
+// may wait for a partition that does not exist.
+func (p *planner) atRest(best held, exists map[kv.PartitionID]bool) bool {
+	d := &best.Descriptor
+	for _, member := range d.Replicas {
+		if _, survives := p.plan.Survivor(member.Node); survives && !slices.ContainsFunc(p.byPartition[d.Partition], func(r held) bool {
+			return r.ID == member.ID && r.Descriptor.Generation == d.Generation && !r.Changing
+		}) {
+			return false
+		}
+	}
+	return !best.Changing && !slices.ContainsFunc(best.Awaits, func(id kv.PartitionID) bool { return !exists[id] })
+}
+
+func (p *planner) partition(x piece, action Action) Partition {
+	part := Partition{Action: action}
+	store := p.stores[len(p.plan.Partitions)%len(p.stores)] // empty ones go round
+	if s := x.source; s.Replica != nil {
+		store, part.Source, part.Newest, part.Damage = s.store, s.Descriptor.Partition, s.Newest, s.Damage
+	}
+	if action == Keep {
+		part.Descriptor = x.source.Descriptor
+		return part
+	}
+	part.Descriptor = kv.Descriptor{
+		Partition: x.id, Keyspace: x.span.Start.Keyspace(), Span: x.span, Generation: p.generation,
+		Replicas: []kv.Replica{{ID: p.replica, Node: store.Node.ID, Role: kv.RoleVoter}}, NextReplica: p.replica + 1,
+	}
+	if action.Loses() && part.Descriptor.Keyspace.Revisioned() {
+		// No keyspace makes a revision every microsecond: so the clock is ahead also of one of which nothing is left.
+		part.Revision = max(kv.Revision(part.Newest)+revisionJump, kv.Revision(p.plan.Core.Bound.UnixMillis()*1000))
+	}
+	return part
+}
+
+func sameSpan(a, b kv.Span) bool { return bytes.Equal(a.Start, b.Start) && bytes.Equal(a.End, b.End) }
