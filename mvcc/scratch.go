@@ -1,0 +1,47 @@
+package mvcc
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// WithScratch calls fn with a copy of a closed store, and throws the copy away. Tables and blob files never change, so
+// they are linked and take no space. The copy lies in the staging folder, which Open empties after a crash.
+func WithScratch(opts Options, fn func(*Engine) error) error {
+	opts.setDefaults()
+	fs, from := opts.FS, opts.Dir
+	opts.Dir = fs.PathJoin(from, stagingDirName, "scratch")
+	defer func() { _ = fs.RemoveAll(opts.Dir) }()
+	if err := linkStore(fs, from, opts.Dir); err != nil {
+		return wrapError("making a scratch copy in "+opts.Dir, err)
+	}
+	e, err := Open(opts)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(fn(e), e.Abandon())
+}
+
+func linkStore(fs FS, from, to string) error {
+	names, err := fs.List(from)
+	if err := cmp.Or(err, fs.RemoveAll(to), fs.MkdirAll(to, 0o755)); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if name == stagingDirName || kv.Litter(name) {
+			continue
+		}
+		take := vfs.Copy
+		if strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob") {
+			take = vfs.LinkOrCopy
+		}
+		if err := take(fs, fs.PathJoin(from, name), fs.PathJoin(to, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
