@@ -1,0 +1,211 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/recovery"
+	"github.com/kvd-db/kvd/revision"
+	"github.com/kvd-db/kvd/wal"
+)
+
+// recoveredKey is the system key with the cluster id of the newest plan that the engine has taken.
+const recoveredKey = "recovered"
+
+// Recover does this node's part of a plan: it applies the logs, changes the engine in one batch, and then makes the log
+// agree with the engine. After a crash it can be called again; the node must not run in between.
+func (s *Stopped) Recover(plan *recovery.Plan, now kv.Timestamp) error {
+	x := &rewrite{Stopped: s, plan: plan, parts: map[kv.PartitionID]*recovery.Partition{}}
+	for i := range plan.Partitions {
+		x.parts[plan.Partitions[i].Descriptor.Partition] = &plan.Partitions[i]
+	}
+	id := binary.BigEndian.AppendUint64(nil, plan.Core.Cluster)
+	taken, _, err := s.Engine.SystemGet(recoveredKey)
+	if err == nil && !bytes.Equal(taken, id) {
+		err = x.engine(id, plan.Records(now))
+	}
+	if err != nil {
+		return err
+	}
+	return x.log()
+}
+
+// rewrite is one Recover.
+type rewrite struct {
+	*Stopped
+	plan  *recovery.Plan
+	parts map[kv.PartitionID]*recovery.Partition
+	old   map[kv.PartitionID]*mvcc.ReplicaState // the replicas that go
+	batch *mvcc.Batch
+}
+
+// planned reports whether the recovered cluster has this replica here.
+func (x *rewrite) planned(p kv.PartitionID, id kv.ReplicaID) bool {
+	return x.parts[p] != nil && x.parts[p].Descriptor.NodeOf(id) == x.Node
+}
+
+// own is the partitions that have a replica here, in key order.
+func (x *rewrite) own() (own []*recovery.Partition) {
+	for i := range x.plan.Partitions {
+		if _, here := x.plan.Partitions[i].Descriptor.ReplicaOn(x.Node); here {
+			own = append(own, &x.plan.Partitions[i])
+		}
+	}
+	return own
+}
+
+func (x *rewrite) engine(id []byte, records *core.Records) error {
+	all, err := x.replayAll(func(s *mvcc.ReplicaState) bool { return x.planned(s.Descriptor.Partition, s.Replica) })
+	if err != nil {
+		return err
+	}
+	x.batch = x.Engine.NewBatch()
+	err = cmp.Or(x.removeReplicas(all), x.removeData(), x.writeCore(records), x.makeReplicas(), x.batch.PutSystem(recoveredKey, id))
+	if err != nil {
+		x.batch.Discard()
+		return err
+	}
+	if err := x.batch.Commit(); err != nil {
+		return err
+	}
+	return x.Engine.Flush()
+}
+
+// removeReplicas ends the replicas that the plan does not have. It leaves their data.
+func (x *rewrite) removeReplicas(all []*replay) error {
+	noKeys := kv.Span{Start: kv.Key{0}, End: kv.Key{0}}
+	x.old = map[kv.PartitionID]*mvcc.ReplicaState{}
+	for _, r := range all {
+		p := r.Descriptor.Partition
+		if x.planned(p, r.ID) {
+			continue
+		}
+		x.old[p] = &r.state
+		if err := cmp.Or(x.batch.DeleteReplica(p, noKeys), x.batch.PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(r.ID)))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeData deletes all keys that no replica here goes on with.
+func (x *rewrite) removeData() error {
+	const noPartition = 0
+	from := kv.SystemSpan().Start
+	for _, p := range x.own() {
+		if p.Action == recovery.Empty {
+			continue
+		}
+		if err := x.batch.DeleteReplica(noPartition, kv.Span{Start: from, End: p.Descriptor.Span.Start}); err != nil {
+			return err
+		}
+		from = p.Descriptor.Span.End
+	}
+	return x.batch.DeleteReplica(noPartition, kv.Span{Start: from})
+}
+
+// writeCore removes the core's state, and writes the new one if this node gets it.
+func (x *rewrite) writeCore(records *core.Records) error {
+	err := x.Engine.SystemScan(corePrefix, func(key string, _ []byte) error { return x.batch.DeleteSystem(key) })
+	if _, here := x.plan.Partitions[0].Descriptor.ReplicaOn(x.Node); err != nil || !here {
+		return err
+	}
+	keys, err := records.Keys()
+	for _, w := range keys {
+		err = cmp.Or(err, putSystem(x.batch, w))
+	}
+	return err
+}
+
+func (x *rewrite) makeReplicas() error {
+	for _, p := range x.own() {
+		if p.Action == recovery.Keep {
+			continue
+		}
+		if err := x.makeReplica(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// makeReplica writes the state of the one replica of a new group.
+func (x *rewrite) makeReplica(p *recovery.Partition) error {
+	d := &p.Descriptor
+	s := (&creation{desc: d, replica: d.Replicas[0].ID}).state()
+	s.Applied, s.AppliedTerm = firstIndex+1, x.plan.Term // at the first index it would pass for the half of a split
+	if p.Action != recovery.Empty {
+		from := x.old[p.Source]
+		if from == nil || !from.Descriptor.Span.ContainsSpan(d.Span) {
+			return kv.Errorf(kv.Corruption, "node %d does not have the replica of partition %d that it was described with: go back to copies of the data directories, and make a new plan", x.Node, p.Source)
+		}
+		s.Applied, s.GC, s.Horizon, s.Counters = from.Applied+1, from.GC, from.Horizon, from.Counters
+		// Damage has been reported, and must not keep the other partitions from coming back.
+		if err := x.endOrphans(d.Span); err != nil && kv.KindOf(err) != kv.Corruption {
+			return err
+		}
+	}
+	if p.Revision != 0 {
+		if err := revision.Jump(x.batch, s, p.Revision); err != nil {
+			return err
+		}
+	}
+	return x.batch.SetReplicaState(d.Partition, s)
+}
+
+// endOrphans ends the transactions that would wait for ever for a partition that does not exist. All others end by
+// themselves: an anchor without a record answers "aborted".
+func (x *rewrite) endOrphans(span kv.Span) error {
+	reader, err := x.Engine.NewReader()
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	return cmp.Or(reader.Locks(span, func(l *mvcc.Lock) (err error) {
+		if x.parts[l.Partition] == nil {
+			_, _, err = x.batch.TakeLock(l.Key, l.Strength, l.ID)
+		}
+		return err
+	}), reader.Records(span, func(r *mvcc.Record) error {
+		before := len(r.Participants)
+		r.Participants = slices.DeleteFunc(r.Participants, func(p mvcc.Participant) bool { return x.parts[p.Partition] == nil })
+		switch {
+		case len(r.Participants) == before:
+			return nil
+		case len(r.Participants) == 0 || r.State == mvcc.RecordStaging:
+			return x.batch.DeleteRecord(r.Anchor, r.ID)
+		}
+		return x.batch.ReplaceRecord(r)
+	}))
+}
+
+// log ends the logs of the replicas that have gone, and begins those of the new ones.
+func (x *rewrite) log() error {
+	var marks []wal.Append
+	for _, g := range x.Groups.Groups {
+		if id := g.View.ReplicaID(); id != 0 && !x.planned(g.Group, id) {
+			marks = append(marks, wal.Append{Group: g.Group, Mark: wal.Mark{Kind: wal.MarkTombstone, Replica: id}})
+		}
+	}
+	for _, p := range x.own() {
+		id := p.Descriptor.Partition
+		if g := x.Groups.Find(id); p.Action == recovery.Keep || g != nil && x.planned(id, g.View.ReplicaID()) {
+			continue
+		}
+		s, _, err := x.Engine.ReplicaState(id)
+		if err != nil {
+			return err
+		}
+		marks = append(marks, wal.Append{
+			Group: id, Mark: wal.Mark{Kind: wal.MarkCreate, Replica: s.Replica, Index: s.Applied, Term: s.AppliedTerm},
+			HardState: &wal.HardState{Term: s.AppliedTerm, Commit: s.Applied},
+		})
+	}
+	_, err := x.Log.Write(marks, true)
+	return err
+}

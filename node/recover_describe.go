@@ -1,0 +1,71 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/recovery"
+)
+
+// Describe adds the replicas and the core's records to a description. It applies entries that may never be
+// committed, so the engine must be a copy that is thrown away.
+func (s *Stopped) Describe(d *recovery.Description) error {
+	all, err := s.replayAll(func(*mvcc.ReplicaState) bool { return false })
+	if err != nil {
+		return err
+	}
+	for _, r := range all {
+		if err := r.noteDamage(r.inspect()); err != nil {
+			return err
+		}
+		if r.core != nil {
+			d.Core, r.Newest = r.core.machine.Records(), r.core.machine.Time()
+		}
+		d.Replicas = append(d.Replicas, r.Replica)
+	}
+	slices.SortFunc(d.Replicas, func(a, b recovery.Replica) int { return cmp.Compare(a.Descriptor.Partition, b.Descriptor.Partition) })
+	return nil
+}
+
+// inspect finds the replica's newest version, and the partitions that its transactions wait for.
+func (r *replay) inspect() error {
+	reader, err := r.store.Engine.NewReader()
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	span := r.Descriptor.Span
+	if r.Newest, err = newestVersion(reader, span); err != nil {
+		return err
+	}
+	err = cmp.Or(reader.Locks(span, func(l *mvcc.Lock) error {
+		r.Awaits = append(r.Awaits, l.Partition)
+		return nil
+	}), reader.Records(span, func(x *mvcc.Record) error {
+		for _, p := range x.Participants {
+			r.Awaits = append(r.Awaits, p.Partition)
+		}
+		return nil
+	}))
+	slices.Sort(r.Awaits)
+	r.Awaits = slices.Compact(r.Awaits)
+	return err
+}
+
+// newestVersion is the highest timestamp in a span. It bisects, since the engine passes over blocks that have nothing newer.
+func newestVersion(r *mvcc.Reader, span kv.Span) (newest kv.Timestamp, _ error) {
+	for atMost := mvcc.MaxTimestamp; newest < atMost; {
+		middle := newest + (atMost-newest)/2
+		switch key, ts, found, err := r.NewestIn(span, middle); {
+		case err != nil:
+			return newest, err
+		case found:
+			newest, span.Start = ts, key
+		default:
+			atMost = middle
+		}
+	}
+	return newest, nil
+}

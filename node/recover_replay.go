@@ -1,0 +1,234 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"go.etcd.io/raft/v3/confchange"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/machine"
+	"github.com/kvd-db/kvd/recovery"
+	"github.com/kvd-db/kvd/wal"
+)
+
+// Stopped is the log and the engine of a node that does not run, for a recovery from a lost majority.
+type Stopped struct {
+	Node   kv.NodeID
+	Log    *wal.Log
+	Groups *wal.Recovered
+	Engine *mvcc.Engine
+}
+
+// replay is one replica whose log is applied without its group.
+type replay struct {
+	recovery.Replica
+	store  *Stopped
+	state  mvcc.ReplicaState // as in the engine
+	core   *coreReplica      // nil but for the system partition
+	parent *replay           // whose log has made it, by a split that may not be committed
+	born   []*replay         // by the splits in its own log
+}
+
+// replayAll applies the logs of all replicas, and of those that splits make on the way, to their ends. Of a replica
+// that stays in its group it applies only what is committed.
+func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, error) {
+	states, err := s.Engine.Replicas()
+	if err != nil {
+		return nil, err
+	}
+	var all []*replay
+	for i := range states {
+		all = append(all, &replay{store: s, state: states[i]})
+	}
+	for i := 0; i < len(all); i++ {
+		r := all[i]
+		if err := r.noteDamage(r.run(stays(&r.state))); err != nil {
+			return nil, err
+		}
+		r.ID, r.Descriptor, r.Term = r.state.Replica, r.state.Descriptor, max(r.Term, r.state.AppliedTerm)
+		r.End = recovery.Position{Partition: r.Descriptor.Partition, Term: r.state.AppliedTerm, Index: r.state.Applied}
+		if r.parent != nil {
+			r.End, r.Voters = r.parent.End, r.parent.Voters
+		}
+		all = append(all, r.born...)
+	}
+	return all, nil
+}
+
+// noteDamage passes on all errors but corruption: what the engine has of a damaged replica is still a state that the
+// partition was in, and may be the best that is left.
+func (r *replay) noteDamage(err error) error {
+	if kv.KindOf(err) != kv.Corruption {
+		return err
+	}
+	r.Damage = kv.AsError(err).Message
+	return nil
+}
+
+func (r *replay) run(committedOnly bool) error {
+	if err := r.loadCore(); err != nil {
+		return err
+	}
+	g := r.store.Groups.Find(r.state.Descriptor.Partition)
+	switch {
+	case g == nil && r.state.Applied == firstIndex && !r.store.Groups.Unaccounted: // just made by a split
+		r.Changing = true
+		return r.noteVoters()
+	case g == nil:
+		return kv.Errorf(kv.Corruption, "its log is lost")
+	}
+	r.parent = nil // a log is only begun after a committed split
+	hard, reset, err := reconcile(g, &r.state)
+	r.Term = hard.Term
+	if err != nil {
+		return err
+	}
+	if reset {
+		return r.noteVoters()
+	}
+	if err := r.applyUpTo(g.View, hard.Commit, true); err != nil {
+		return err
+	}
+	if err := r.noteVoters(); err != nil || committedOnly {
+		return err
+	}
+	return r.applyUpTo(g.View, g.View.LastIndex(), false)
+}
+
+func (r *replay) loadCore() error {
+	if r.state.Descriptor.Partition != kv.SystemPartition {
+		return nil
+	}
+	r.core = &coreReplica{machine: core.New(core.Options{}, nil)}
+	a := &Apply{rep: &replica{decider: decider{resident: r.core}}}
+	if err := a.readSystem(r.store.Engine); err != nil {
+		return err
+	}
+	return r.core.load(a.system)
+}
+
+// noteVoters notes the applied configuration as one that may be in force.
+func (r *replay) noteVoters() error {
+	conf, err := confOf(&r.state)
+	for _, half := range [][]uint64{conf.GetVoters(), conf.GetVotersOutgoing()} {
+		var voters []kv.ReplicaID
+		for _, id := range half {
+			voters = append(voters, kv.ReplicaID(id))
+		}
+		if voters != nil {
+			r.Voters = append(r.Voters, voters)
+		}
+	}
+	return err
+}
+
+// applyUpTo applies entries in batches, each of which ends at a configuration change at the latest.
+func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error {
+	const readBytes = 1 << 20
+	for r.state.Applied < last {
+		entries, err := v.Entries(r.state.Applied+1, last+1, readBytes, r.store.Log.Read)
+		if err != nil {
+			return err
+		}
+		change := slices.IndexFunc(entries, func(e wal.Entry) bool { return raftpb.EntryType(e.Type) != raftpb.EntryNormal })
+		if change >= 0 {
+			entries = entries[:change+1]
+		}
+		end := r.state.Descriptor.Span.End
+		if err = r.apply(entries); err == nil && change >= 0 {
+			err = r.changed(end, committed)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// apply does what the event loop does with committed entries, and has the applier do the rest.
+func (r *replay) apply(entries []wal.Entry) (err error) {
+	a := &Apply{
+		kind: applyEntries, rep: &replica{applier: applier{machine: machine.New(&r.state)}}, summary: summaryOf(&r.state),
+		confs: make([]*raftpb.ConfState, len(entries)), writes: make([][]core.Write, len(entries)),
+	}
+	if r.core != nil {
+		a.rep.resident = r.core
+	}
+	for i, x := range entries {
+		e := &raftpb.Entry{Index: new(uint64(x.Index)), Term: new(uint64(x.Term)), Type: raftpb.EntryType(x.Type).Enum(), Data: x.Data}
+		a.entries = append(a.entries, e)
+		switch {
+		case e.GetType() != raftpb.EntryNormal:
+			a.confs[i], err = confAfter(&r.state, e)
+		case r.core != nil && len(x.Data) > 0:
+			a.writes[i], err = r.core.apply(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err = RunApplies(r.store.Engine, []*Apply{a}, nil)
+	for _, d := range a.digests {
+		d.reader.Close()
+	}
+	if err = cmp.Or(err, a.damage); err == nil {
+		r.state = *a.rep.machine.State()
+	}
+	return err
+}
+
+// changed follows a configuration change, before which the span ended at end.
+func (r *replay) changed(end kv.Key, committed bool) error {
+	var parent *replay
+	if !committed {
+		parent, r.Changing = r, true
+		if err := r.noteVoters(); err != nil {
+			return err
+		}
+	}
+	cut := r.state.Descriptor.Span.End
+	if bytes.Equal(cut, end) {
+		return nil
+	}
+	states, err := r.store.Engine.Replicas()
+	for i := range states {
+		if bytes.Equal(states[i].Descriptor.Span.Start, cut) {
+			r.born = append(r.born, &replay{store: r.store, state: states[i], parent: parent})
+		}
+	}
+	return err
+}
+
+// confAfter is the configuration that raft would bring into force by an entry.
+func confAfter(s *mvcc.ReplicaState, e *raftpb.Entry) (*raftpb.ConfState, error) {
+	before, err := confOf(s)
+	if err != nil {
+		return nil, err
+	}
+	cc := &raftpb.ConfChangeV2{}
+	c := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: e.GetIndex()}
+	t := &c.Tracker
+	if err = proto.Unmarshal(e.GetData(), cc); err == nil {
+		t.Config, t.Progress, err = confchange.Restore(c, before)
+	}
+	switch autoLeave, joint := cc.EnterJoint(); {
+	case err != nil:
+	case cc.LeaveJoint():
+		t.Config, t.Progress, err = c.LeaveJoint()
+	case joint:
+		t.Config, t.Progress, err = c.EnterJoint(autoLeave, cc.Changes...)
+	default:
+		t.Config, t.Progress, err = c.Simple(cc.Changes...)
+	}
+	if err != nil {
+		return nil, kv.Errorf(kv.Corruption, "the configuration change at log index %d cannot be applied: %v", e.GetIndex(), err)
+	}
+	return t.ConfState(), nil
+}
