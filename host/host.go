@@ -61,6 +61,10 @@ func Open(o Options) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := dir.refuseRecovering(); err != nil {
+		dir.close()
+		return nil, err
+	}
 	h.dir = dir
 	if err := h.listen(); err != nil {
 		dir.close()

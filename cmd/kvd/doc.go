@@ -5,6 +5,7 @@
 //	kvd demo            three such processes, a copy of Go's source tree, and a SIGKILL
 //	kvd sim             the same node code in a pretend world
 //	kvd config          the effective settings, and where each came from
+//	kvd recover         what is left after the loss of a majority
 //	kvd version
 //
 // It only assembles: settings.go is the one table of settings, config.go lays flags over

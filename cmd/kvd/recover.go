@@ -1,0 +1,244 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/recovery"
+)
+
+const recoverHelp = `Bring back what is left when a majority of some partition's replicas is lost for good.
+
+ACKNOWLEDGED WRITES MAY BE LOST, and every node that is not given can never return.
+If the missing nodes can be started again, do that instead.
+
+Stop all surviving nodes, and copy their data directories. If all directories are on
+this machine, give each with --data. If not, use describe, plan and apply.
+Without --confirm nothing is changed.`
+
+// recoverCommand has the flags of kvd recover and of its steps.
+type recoverCommand struct {
+	data        []string
+	out         string
+	confirm     string
+	clockMargin time.Duration
+	restarted   bool
+}
+
+func newRecover() *cobra.Command {
+	r := &recoverCommand{}
+	all := &cobra.Command{
+		Use: "recover --data DIR", Short: "Bring back what is left after the loss of a majority", Long: recoverHelp, Args: noArgs, RunE: r.withSurvivors(r.all),
+		Example: "  kvd recover --data /var/lib/kvd\n  kvd recover --data /var/lib/kvd --confirm CLUSTER",
+	}
+	describe := &cobra.Command{
+		Use: "describe --data DIR --out FILE", Short: "Step 1, at each survivor: write down what it holds", Args: noArgs, RunE: r.withSurvivors(r.describe),
+		Example: "  kvd recover describe --data /var/lib/kvd --out a.store",
+	}
+	plan := &cobra.Command{
+		Use: "plan DESCRIPTION... --out FILE", Short: "Step 2, once: make a plan from the descriptions of all survivors", RunE: r.plan,
+		Example: "  kvd recover plan a.store b.store --out recovery.plan",
+	}
+	apply := &cobra.Command{
+		Use: "apply PLAN --data DIR", Short: "Step 3, at each survivor: carry the plan out", RunE: r.withSurvivors(r.apply),
+		Example: "  kvd recover apply recovery.plan --data /var/lib/kvd --confirm CLUSTER",
+	}
+	for _, c := range []*cobra.Command{all, describe, apply} {
+		c.Flags().StringArrayVar(&r.data, "data", nil, "data `directory` of a stopped survivor")
+	}
+	for _, c := range []*cobra.Command{describe, plan} {
+		c.Flags().StringVar(&r.out, "out", "", "`file` to write; it must not exist")
+	}
+	for _, c := range []*cobra.Command{all, plan} {
+		c.Flags().DurationVar(&r.clockMargin, "clock-margin", recovery.ClockMarginDefault, "how far timestamps jump ahead; more if a lost node's clock was fast")
+	}
+	for _, c := range []*cobra.Command{all, apply} {
+		c.Flags().StringVar(&r.confirm, "confirm", "", "`id` of the cluster: accept the loss, and change the data")
+	}
+	apply.Flags().BoolVar(&r.restarted, "restarted", false, "accept a node that has run since it was described, if it still holds the same")
+	all.AddCommand(describe, plan, apply)
+	return all
+}
+
+// withSurvivors runs a step while it has the locks of all directories.
+func (r *recoverCommand) withSurvivors(step func(*cobra.Command, []string, []*host.Survivor) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		if len(r.data) == 0 {
+			return kv.Errorf(kv.Invalid, "--data is missing: see %s --help", c.CommandPath())
+		}
+		var survivors []*host.Survivor
+		for i, dir := range r.data {
+			for _, before := range r.data[:i] {
+				if sameFile(before, dir) {
+					return kv.Errorf(kv.Invalid, "%s is given twice: give each survivor once", dir)
+				}
+			}
+			s, err := host.OpenSurvivor(dir)
+			if err != nil {
+				return err
+			}
+			defer s.Close()
+			survivors = append(survivors, s)
+		}
+		return step(c, args, survivors)
+	}
+}
+
+func sameFile(a, b string) bool {
+	x, _ := os.Stat(a)
+	y, _ := os.Stat(b)
+	return os.SameFile(x, y)
+}
+
+// all does the three steps, or goes on with a plan that was cut short.
+func (r *recoverCommand) all(c *cobra.Command, _ []string, survivors []*host.Survivor) error {
+	for _, s := range survivors {
+		if begun, err := s.Begun(); err != nil {
+			return err
+		} else if begun != nil {
+			return r.carryOut(c, begun, survivors)
+		}
+	}
+	var stores []*recovery.Description
+	for _, s := range survivors {
+		d, err := s.Describe()
+		if err != nil {
+			return err
+		}
+		stores = append(stores, d)
+	}
+	plan, err := r.makePlan(c, stores)
+	if plan == nil {
+		return err
+	}
+	return r.carryOut(c, plan, survivors)
+}
+
+func (r *recoverCommand) describe(c *cobra.Command, _ []string, survivors []*host.Survivor) error {
+	if len(survivors) != 1 || r.out == "" {
+		return kv.Errorf(kv.Invalid, "give one --data and --out: see %s --help", c.CommandPath())
+	}
+	d, err := survivors[0].Describe()
+	if err != nil {
+		return err
+	}
+	if err := writeNewFile(r.out, d.Encode()); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.OutOrStdout(), "%s describes %v. Keep the node stopped. Next: kvd recover plan\n", r.out, survivors[0].Store())
+	return nil
+}
+
+func (r *recoverCommand) plan(c *cobra.Command, files []string) error {
+	if len(files) == 0 || r.out == "" {
+		return kv.Errorf(kv.Invalid, "give the descriptions of all survivors and --out: see %s --help", c.CommandPath())
+	}
+	var stores []*recovery.Description
+	for _, file := range files {
+		d, err := readRecoveryFile(file, recovery.DecodeDescription)
+		if err != nil {
+			return err
+		}
+		stores = append(stores, d)
+	}
+	plan, err := r.makePlan(c, stores)
+	if plan == nil {
+		return err
+	}
+	if err := writeNewFile(r.out, plan.Encode()); err != nil {
+		return err
+	}
+	printPlan(c.OutOrStdout(), plan)
+	fmt.Fprintf(c.OutOrStdout(), "Nothing was changed. Next, at each survivor: kvd recover apply %s --data DIR --confirm %016x\n", r.out, plan.Cluster)
+	return nil
+}
+
+// makePlan returns no plan if none is needed, and says so.
+func (r *recoverCommand) makePlan(c *cobra.Command, stores []*recovery.Description) (*recovery.Plan, error) {
+	const marginMax = 24 * time.Hour
+	if r.clockMargin < recovery.ClockMarginDefault || r.clockMargin > marginMax {
+		return nil, kv.Errorf(kv.Invalid, "--clock-margin is %v: give %v to %v", r.clockMargin, recovery.ClockMarginDefault, marginMax)
+	}
+	plan, err := recovery.Make(stores, r.clockMargin)
+	if err != nil || plan.Needed() {
+		return plan, err
+	}
+	fmt.Fprintf(c.OutOrStdout(), "Nothing to recover: every partition of cluster %016x has a majority on these nodes. Start them.\n", plan.Cluster)
+	return nil, nil
+}
+
+func (r *recoverCommand) apply(c *cobra.Command, files []string, survivors []*host.Survivor) error {
+	if len(files) != 1 {
+		return kv.Errorf(kv.Invalid, "give one plan: see %s --help", c.CommandPath())
+	}
+	plan, err := readRecoveryFile(files[0], recovery.DecodePlan)
+	if err != nil {
+		return err
+	}
+	return r.carryOut(c, plan, survivors)
+}
+
+// carryOut changes no store before all have accepted the plan, and are bound to it.
+func (r *recoverCommand) carryOut(c *cobra.Command, plan *recovery.Plan, survivors []*host.Survivor) error {
+	for _, s := range survivors {
+		if err := s.Check(plan, r.restarted); err != nil {
+			return err
+		}
+	}
+	if err := host.CheckLost(c.Context(), plan); err != nil {
+		return err
+	}
+	id, out := fmt.Sprintf("%016x", plan.Cluster), c.OutOrStdout()
+	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) { // kvcli status has it in decimal
+		return kv.Errorf(kv.Denied, "--confirm names %q, and this is cluster %s: nothing was changed; see that these are the right directories", r.confirm, id)
+	}
+	printPlan(out, plan)
+	if r.confirm == "" {
+		return kv.Errorf(kv.Invalid, "nothing was changed: to accept this loss, copy the data directories and run the command again with --confirm %s", id)
+	}
+	for _, s := range survivors {
+		if err := s.Begin(plan); err != nil {
+			return err
+		}
+	}
+	for _, s := range survivors {
+		if err := s.Apply(); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "Node %d is recovered.\n", s.Store().Node)
+	}
+	fmt.Fprintf(out, "The cluster's id is now %016x. Once every survivor is recovered, start them, and new nodes with empty directories.\n", plan.Core.Cluster)
+	return nil
+}
+
+func readRecoveryFile[T any](path string, decode func([]byte) (*T, error)) (*T, error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, kv.Errorf(kv.Invalid, "%v: give a file that kvd recover has written", err)
+	}
+	v, err := decode(b)
+	if err != nil {
+		return nil, kv.Errorf(kv.KindOf(err), "the file %s %s", path, sentence(err))
+	}
+	return v, nil
+}
+
+// writeNewFile overwrites nothing: an older plan may be applied at some survivors already.
+func writeNewFile(path string, content []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	if err != nil {
+		return kv.Errorf(kv.Invalid, "%v: give another --out", err)
+	}
+	_, err = f.Write(content)
+	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
+		_ = os.Remove(path)
+		return kv.Errorf(kv.Internal, "%v: free some space, or give another --out", err)
+	}
+	return nil
+}

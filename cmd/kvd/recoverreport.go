@@ -1,0 +1,115 @@
+package main
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"strconv"
+	"text/tabwriter"
+	"time"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/recovery"
+)
+
+// printPlan says what a recovery does, and which writes may be missing after it.
+func printPlan(w io.Writer, plan *recovery.Plan) {
+	fmt.Fprintf(w, "RECOVERY OF CLUSTER %016x: ACKNOWLEDGED WRITES MAY BE LOST\n\n", plan.Cluster)
+	for _, s := range plan.Survivors {
+		fmt.Fprintf(w, "node %d at %s survives\n", s.Node.ID, literal.Format([]byte(s.Node.Address)))
+	}
+	for _, n := range plan.Lost {
+		fmt.Fprintf(w, "node %d at %s is LOST, and can never return\n", n.ID, literal.Format([]byte(n.Address)))
+	}
+	keyspaces := map[kv.KeyspaceID]kv.Keyspace{0: {Name: core.SystemName}}
+	for _, k := range plan.Core.Keyspaces {
+		k.Name = literal.Format([]byte(k.Name))
+		keyspaces[k.ID] = k
+	}
+	count := map[recovery.Action]int{}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\nPARTITION\tKEYSPACE\tKEYS\tNODE\tNEWEST WRITE KEPT\tMAY BE MISSING")
+	for i := range plan.Partitions {
+		p := &plan.Partitions[i]
+		count[p.Action]++
+		if d := &p.Descriptor; p.Action != recovery.Keep {
+			k := keyspaces[d.Keyspace]
+			fmt.Fprintf(table, "%d\t%s\t%s\t%d\t%s\t%s\n", d.Partition, k.Name, keyRange(k, d.Span), d.Replicas[0].Node, newestKept(p), mayBeMissing(p))
+		}
+	}
+	_ = table.Flush()
+	fmt.Fprintf(w, "\nPartitions: %d may lack writes, %d empty, %d whole with one replica, %d whole and left alone.\n\n",
+		count[recovery.Salvage], count[recovery.Empty], count[recovery.Regroup], count[recovery.Keep])
+	printWarnings(w, plan, keyspaces)
+	fmt.Fprintln(w)
+}
+
+func mayBeMissing(p *recovery.Partition) string {
+	switch {
+	case !p.Action.Loses():
+		return "nothing"
+	case p.Action == recovery.Empty:
+		return "EVERYTHING: no replica is left"
+	case p.Newest == 0:
+		return "any write"
+	}
+	return "writes from about then on"
+}
+
+func printWarnings(w io.Writer, plan *recovery.Plan, keyspaces map[kv.KeyspaceID]kv.Keyspace) {
+	warn := func(format string, args ...any) { fmt.Fprintf(w, "! "+format+"\n", args...) }
+	warn("Transactions over several partitions may be half there, also in partitions that are whole.")
+	if a := plan.Partitions[0].Action; a == recovery.Empty {
+		warn("No replica of the core is left: the names and settings of all keyspaces are lost. Export what you need into a new cluster, or restore a backup there.")
+	} else if a == recovery.Salvage {
+		warn("Keyspaces that were created, changed or dropped after the system partition's newest write may be as they were before.")
+	}
+	for _, id := range plan.Unnamed {
+		if k := keyspaces[id]; id.Revisioned() {
+			warn("A revisioned keyspace whose name is lost comes back as %s.", k.Name)
+		} else {
+			warn("A keyspace whose name is lost comes back as %s, of scheme range. If it was of scheme hash, each key has 2 bytes in front.", k.Name)
+		}
+	}
+	for i := range plan.Partitions {
+		p := &plan.Partitions[i]
+		if p.Revision != 0 {
+			warn("Keyspace %s jumps to revision %d and is compacted there: watchers must read it anew.", keyspaces[p.Descriptor.Keyspace].Name, p.Revision)
+		}
+		if p.Damage != "" && p.Action != recovery.Keep {
+			warn("Partition %d goes on from a damaged replica: %s.", p.Descriptor.Partition, strconv.Quote(p.Damage))
+		}
+	}
+}
+
+func newestKept(p *recovery.Partition) string {
+	switch {
+	case p.Newest == 0:
+		return "none"
+	case p.Descriptor.Keyspace.Revisioned():
+		return fmt.Sprint("revision ", uint64(p.Newest))
+	}
+	return time.UnixMilli(p.Newest.UnixMillis()).UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// keyRange is a span in the words of the keyspace's users.
+func keyRange(k kv.Keyspace, s kv.Span) string {
+	bound := func(key, outer kv.Key, name string) string {
+		user := k.UserKey(key)
+		switch {
+		case bytes.Equal(key, outer):
+			return name
+		case k.Scheme != kv.SchemeHash || user == nil:
+			return literal.Quote(user)
+		}
+		bucket := fmt.Sprint("bucket ", binary.BigEndian.Uint16(key[kv.KeyspacePrefixBytes:]))
+		if len(user) == 0 {
+			return bucket
+		}
+		return bucket + " " + literal.Quote(user)
+	}
+	return "[" + bound(s.Start, k.Span().Start, "start") + ", " + bound(s.End, k.Span().End, "end") + ")"
+}

@@ -1,0 +1,214 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/proto/peerpb"
+	"github.com/kvd-db/kvd/recovery"
+	"github.com/kvd-db/kvd/wal"
+)
+
+// A data directory has the plan of a recovery under the first name while it is applied, and no node starts from it
+// then. Afterwards it has the second name, as a record of what may be missing.
+const (
+	recoveringName = "recovering.plan"
+	recoveredName  = "recovered.plan"
+)
+
+// refuseRecovering keeps a node from starting with half of a plan.
+func (d *directory) refuseRecovering() error {
+	if _, err := os.Stat(d.file(recoveringName)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was cut short: run the same kvd recover again; its plan is in %s", d.path, d.file(recoveringName))
+}
+
+// Survivor is the data directory of a stopped node, locked for a recovery: Describe, then Check, Begin and Apply.
+type Survivor struct{ dir *directory }
+
+// OpenSurvivor takes the lock of a data directory. Unlike a start it makes no new one.
+func OpenSurvivor(path string) (*Survivor, error) {
+	if _, err := os.Stat(filepath.Join(path, storeName)); err != nil {
+		return nil, kv.Errorf(kv.Invalid, "%s is no data directory of kvd (%v): give what the node had as --data", path, err)
+	}
+	d, err := openDirectory(path, 0)
+	if err != nil {
+		return nil, err
+	}
+	if !d.store.isMember() || !d.store.Formatted {
+		d.close()
+		return nil, kv.Errorf(kv.Invalid, "the data directory %s has never been part of a cluster: leave it out", path)
+	}
+	return &Survivor{d}, nil
+}
+
+// Close gives the lock back.
+func (s *Survivor) Close() { s.dir.close() }
+
+// Store is what the directory says of itself.
+func (s *Survivor) Store() *Store { return s.dir.current() }
+
+// Describe says what the store holds, and leaves it as it is.
+func (s *Survivor) Describe() (*recovery.Description, error) {
+	if err := s.dir.refuseRecovering(); err != nil {
+		return nil, err
+	}
+	st := s.Store()
+	d := &recovery.Description{
+		Cluster: st.Cluster, Incarnation: st.Incarnation, Version: st.Version(), Clock: wallTimestamp(), Peers: st.Peers,
+		Node: kv.NodeInfo{ID: st.Node, Address: st.Address, Nonce: st.Nonce},
+	}
+	if i := slices.IndexFunc(st.Peers, func(n kv.NodeInfo) bool { return n.ID == st.Node }); i >= 0 {
+		d.Node.Address, d.Node.Locality = st.Peers[i].Address, st.Peers[i].Locality
+	}
+	stopped, err := s.openLog(wal.DryFS{FS: wal.OSFS{}})
+	if err != nil {
+		return nil, err
+	}
+	defer stopped.Log.Close()
+	return d, mvcc.WithScratch(s.engineOptions(), func(e *mvcc.Engine) error {
+		stopped.Engine = e
+		return stopped.Describe(d)
+	})
+}
+
+func wallTimestamp() kv.Timestamp { return kv.MakeTimestamp(time.Now().UnixMilli(), 0) }
+
+func (s *Survivor) openLog(files wal.FS) (*node.Stopped, error) {
+	log, groups, err := wal.Open(wal.Options{
+		FS: files, Dir: s.dir.file(logDirName), StoreID: s.Store().StoreID, Run: func() uint64 { return s.Store().Incarnation },
+	})
+	return &node.Stopped{Node: s.Store().Node, Log: log, Groups: groups}, err
+}
+
+func (s *Survivor) engineOptions() mvcc.Options {
+	return mvcc.Options{Dir: s.dir.file(stateDirName), FilesMax: shareOut(filesMax()).engine}
+}
+
+// Begun is the plan that was begun here and not finished, nil if there is none.
+func (s *Survivor) Begun() (*recovery.Plan, error) {
+	path := s.dir.file(recoveringName)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, kv.Errorf(kv.Internal, "the plan of a recovery that was cut short cannot be read: %v", err)
+	}
+	plan, err := recovery.DecodePlan(b)
+	if err != nil {
+		return nil, kv.Errorf(kv.KindOf(err), "the file %s %s", path, kv.AsError(err).Message)
+	}
+	return plan, nil
+}
+
+// Has reports whether the store belongs to the cluster that a plan makes.
+func (s *Survivor) Has(plan *recovery.Plan) bool { return s.Store().Cluster == plan.Core.Cluster }
+
+// Check refuses a plan that was not made for this store as it is. With restarted, a node may have run since it was
+// described, if it still holds the same.
+func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
+	st, path := s.Store(), s.dir.path
+	described, ok := plan.Survivor(st.Node)
+	switch begun, err := s.Begun(); {
+	case err != nil:
+		return err
+	case begun != nil && begun.Core.Cluster != plan.Core.Cluster:
+		return s.dir.refuseRecovering()
+	case begun != nil || s.Has(plan):
+		return nil
+	case st.Cluster != plan.Cluster:
+		return kv.Errorf(kv.Denied, "the plan is for cluster %016x, and %s is %v: give the right plan or the right --data", plan.Cluster, path, st)
+	case !ok || described.Node.Nonce != st.Nonce:
+		return kv.Errorf(kv.Denied, "%s is %v, which the plan counts as lost: describe it too, and make a new plan", path, st)
+	case described.Incarnation != st.Incarnation && !restarted:
+		return kv.Errorf(kv.Denied, "node %d has run since %s was described: describe all survivors again, and make a new plan; if others have taken this plan already, add --restarted", st.Node, path)
+	}
+	now, err := s.Describe()
+	if err == nil && now.Content() != described.Content {
+		return kv.Errorf(kv.Denied, "%s holds other data than when it was described: describe all survivors again, and make a new plan; those that have taken this one must go back to copies of their directories", path)
+	}
+	return err
+}
+
+// Begin binds the store to a plan that Check has accepted.
+func (s *Survivor) Begin(plan *recovery.Plan) error {
+	if s.Has(plan) {
+		return nil
+	}
+	return s.cutShort(writeDurably(s.dir.file(recoveringName), plan.Encode()))
+}
+
+// Apply does what is left to do of the plan that was begun.
+func (s *Survivor) Apply() error {
+	plan, err := s.Begun()
+	if plan == nil {
+		return err
+	}
+	if err := s.rewrite(plan); err != nil {
+		return s.cutShort(err)
+	}
+	// A founder without a replica of the core would make its first one again.
+	err = s.dir.update(func(st *Store) {
+		st.Cluster, st.Founders, st.Peers = plan.Core.Cluster, nil, plan.Core.Nodes
+		st.Versions = st.Join(node.Versions{Reached: plan.Core.Version})
+	})
+	if err == nil {
+		err = cmp.Or(os.Rename(s.dir.file(recoveringName), s.dir.file(recoveredName)), syncDir(s.dir.path))
+	}
+	return s.cutShort(err)
+}
+
+func (s *Survivor) rewrite(plan *recovery.Plan) error {
+	stopped, err := s.openLog(wal.OSFS{})
+	if err != nil {
+		return err
+	}
+	if err = s.dir.update(func(st *Store) { st.Incarnation++ }); err == nil { // see wal.Options.Run
+		stopped.Engine, err = mvcc.Open(s.engineOptions())
+	}
+	if err == nil {
+		err = cmp.Or(stopped.Recover(plan, wallTimestamp()), stopped.Engine.Abandon())
+	}
+	return cmp.Or(err, stopped.Log.Close())
+}
+
+func (s *Survivor) cutShort(err error) error {
+	if err == nil {
+		return nil
+	}
+	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; once the cause is gone, run the same command again", s.dir.path, kv.AsError(err).Message)
+}
+
+// CheckLost refuses a plan if a node that it counts as lost answers at its address. Silence proves nothing.
+func CheckLost(ctx context.Context, plan *recovery.Plan) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
+	defer cancel()
+	alive := make([]error, len(plan.Lost))
+	var group sync.WaitGroup
+	for i, n := range plan.Lost {
+		group.Go(func() {
+			c, err := dialBootstrap(n.Address)
+			if err != nil {
+				return
+			}
+			defer c.Close()
+			if r, _ := c.Hello(ctx, &peerpb.HelloRequest{}); r.GetFrom().GetClusterId() == plan.Cluster {
+				alive[i] = kv.Errorf(kv.Denied, "node %d is not lost: it answers at %q; if the cluster needs a recovery, stop that node and give it as a survivor too", r.GetFrom().GetNodeId(), n.Address)
+			}
+		})
+	}
+	group.Wait()
+	return cmp.Or(alive...)
+}
