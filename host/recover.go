@@ -77,10 +77,14 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 		return nil, err
 	}
 	defer stopped.Log.Close()
-	return d, mvcc.WithScratch(s.engineOptions(), func(e *mvcc.Engine) error {
+	err = mvcc.WithScratch(s.engineOptions(), func(e *mvcc.Engine) error {
 		stopped.Engine = e
 		return stopped.Describe(d)
 	})
+	if err != nil {
+		return nil, kv.Errorf(kv.KindOf(err), "%s cannot be described: %s; if it is damaged, recover without it, or restore a backup", s.dir.path, kv.AsError(err).Message)
+	}
+	return d, nil
 }
 
 func wallTimestamp() kv.Timestamp { return kv.MakeTimestamp(time.Now().UnixMilli(), 0) }
