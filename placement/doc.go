@@ -1,9 +1,8 @@
 // Package placement says where partitions live, and where they should.
 //
-//	clients, nodes:   Map      key ──► newest descriptor known (a btree by span start)
-//	the core:         Choose   nodes that a partition does not have yet ──► the best n of them
-//	                  Place    a new keyspace's partitions ──► their nodes, first leaders rotated
-//	                  Plan     view of the cluster ──► operators: one step each, with its reason
+//	Choose   nodes that a partition does not have yet ──► the best n of them
+//	Place    a new keyspace's partitions ──► their nodes, first leaders rotated
+//	Plan     view of the cluster ──► operators: one step each, with its reason
 //
 // Domains. A node's locality ("region=x,zone=y") is a list of tiers, the coarsest first. Two
 // nodes whose whole localities are equal are in one failure domain; a node without locality is
@@ -33,8 +32,7 @@
 //   - No operator removes a sound voter while another replica of the partition is unsound, and
 //     none is made for a partition that has no leader or for which one is under way.
 //   - No leader moves to a node that could not take over a moment ago.
-//   - The map never holds two overlapping spans, and never goes back to an older generation.
 //
-// The package starts nothing, sends nothing, and remembers nothing but what a Map holds: to
+// The package starts nothing, sends nothing, and remembers nothing: to
 // order, repeat and give up operators is the business of package core.
 package placement

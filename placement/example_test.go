@@ -7,21 +7,6 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-func ExampleMap() {
-	m := placement.NewMap()
-	cut := kv.MakeKey(1, []byte("m"))
-	whole := kv.Keyspace{ID: 1}.Span()
-	m.Insert(&kv.Descriptor{Partition: 2, Generation: 1, Span: whole})
-	m.Insert(&kv.Descriptor{Partition: 3, Generation: 2, Span: kv.Span{Start: cut, End: whole.End}})
-	m.Insert(&kv.Descriptor{Partition: 2, Generation: 2, Span: kv.Span{Start: whole.Start, End: cut}})
-	m.Insert(&kv.Descriptor{Partition: 2, Generation: 1, Span: whole}) // old news
-
-	d, _ := m.Lookup(kv.MakeKey(1, []byte("apple")))
-	e, _ := m.Lookup(kv.MakeKey(1, []byte("pear")))
-	fmt.Println(d.Partition, e.Partition)
-	// Output: 2 3
-}
-
 func ExampleChoose() {
 	nodes := []placement.Candidate{
 		{Node: 1, Locality: "region=eu,zone=a", Replicas: 10},
