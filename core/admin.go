@@ -25,7 +25,7 @@ type waiting struct {
 // answers NotLeader to all but a Topology with Local.
 func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	if t := req.Topology; t != nil && (t.Local || m.lead != nil) {
-		m.answerTopology(id, t.Keyspace)
+		m.answerTopology(id, t)
 		return
 	}
 	if m.lead == nil {
@@ -55,6 +55,8 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.changeReplicas(id, req.ChangeReplicas)
 	case req.Split != nil:
 		m.split(id, req.Split)
+	case req.SetDuty != nil:
+		m.setDuty(id, req.SetDuty)
 	case req.Operators != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Operators: m.operators()}, nil)
 	case req.Events != nil:
@@ -154,7 +156,7 @@ func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error
 		return nil, err
 	}
 	nodes, live := m.candidates()
-	voters := placement.Voters(m.state.cluster.Replicas, len(nodes))
+	voters := min(m.state.dataVoters(), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable, "%d of %d nodes are live: the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
 	}
@@ -277,7 +279,7 @@ func (m *Machine) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 		return
 	}
 	w := m.await(&waiting{id: id, what: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
-	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, reason: reasonAdministrator, waiter: w}
+	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, cause: placement.ForBalance, reason: reasonAdministrator, waiter: w}
 	m.startOperator(w.operator)
 }
 
@@ -294,6 +296,9 @@ func (m *Machine) checkChange(r *kv.ChangeReplicas) *kv.Error {
 	}
 	if r.Add != 0 && m.liveness(r.Add) != kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not in the registry, or not live", r.Add)
+	}
+	if duty := m.state.duties[r.Add]; duty != kv.DutyActive {
+		return kv.Errorf(kv.Invalid, "node %d is %v and takes no replica: make it active first, or choose another one", r.Add, duty)
 	}
 	if _, has := d.ReplicaOn(r.Remove); r.Remove != 0 && !has {
 		return kv.Errorf(kv.NotFound, "partition %d has no replica on node %d", r.Partition, r.Remove)

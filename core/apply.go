@@ -65,6 +65,9 @@ func (c *join) apply(s *state) result {
 		same = sameAddress
 	}
 	switch {
+	case same != nil && s.duties[same.ID] == kv.DutyRemoved:
+		return result{err: kv.Errorf(kv.Denied,
+			"node %d was removed from the cluster and may not come back: remove its data directory, it then joins as a new node", same.ID)}
 	case same != nil && same.Replaced:
 		return result{err: kv.Errorf(kv.Denied,
 			"node %d was replaced by another at its address and may not come back: remove its data directory, it then joins as a new node", same.ID)}
@@ -76,6 +79,11 @@ func (c *join) apply(s *state) result {
 		}
 		return result{node: same.ID}
 	}
+	return c.register(s, sameAddress)
+}
+
+// register makes a new node, in the place of the one at its address, if any.
+func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	if s.nodes.Len() >= NodesMax {
 		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1, "this cluster takes no further node")}
 	}
@@ -87,6 +95,9 @@ func (c *join) apply(s *state) result {
 		sameAddress.Replaced = true
 		s.putNode(*sameAddress)
 		s.putReplaced(sameAddress.ID, s.bound)
+		if s.duties[sameAddress.ID] != kv.DutyActive {
+			s.putDuty(sameAddress.ID, kv.DutyRemoved)
+		}
 	}
 	s.putNode(kv.NodeInfo{ID: id, Address: c.Address, Locality: c.Locality, Nonce: c.Nonce})
 	return result{node: id}

@@ -2,10 +2,13 @@ package core
 
 import (
 	"fmt"
+	"runtime"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
 )
 
 // nobody takes a machine's decisions and forgets them, but for the last command.
@@ -60,17 +63,105 @@ func BenchmarkCreateKeyspace(b *testing.B) {
 	}
 }
 
-// BenchmarkPlan is a look at a whole cluster in which nothing is to be done, which the leader takes
-// once a second.
-func BenchmarkPlan(b *testing.B) {
-	f := newFakeCluster(b, Options{Self: 1})
-	f.found(3, 3, func(int) string { return "" })
-	for i := range 3 {
-		f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: fmt.Sprint("k", i), Scheme: kv.SchemeHash, Partitions: 3333}})
-		f.run(2 * time.Second)
+// largeCluster is the core's leader of an even cluster in three zones, and what each node reports: a complete report, and a load on
+// all that it leads.
+type largeCluster struct {
+	m       *Machine
+	reports []Report // of node i+1
+	loads   []LoadReport
+	now     kv.Instant
+}
+
+func newLargeCluster(b *testing.B, nodes int) *largeCluster {
+	sink := &nobody{}
+	c := &largeCluster{m: New(Options{Self: 1}, sink), reports: make([]Report, nodes), loads: make([]LoadReport, nodes)}
+	all := founders(nodes)
+	for i := range all {
+		all[i].Locality = fmt.Sprint("zone=", i%3)
 	}
-	b.ReportAllocs()
-	for b.Loop() {
-		f.m.plan()
+	cluster, err := newInitCluster(7, ChooseCore(all), 3)
+	if err != nil {
+		b.Fatal(err)
+	}
+	s := c.m.state
+	cluster.apply(s)
+	s.version = kv.VersionNewest
+	for placed := range slices.Chunk(placement.Place(asCandidates(all), PartitionsMax-2, 3), kv.HashPartitionsMax) {
+		res := (&createKeyspace{Name: fmt.Sprint("k", s.ids.Keyspace), Scheme: kv.SchemeHash, Placement: placed}).apply(s)
+		(&keyspaceReady{Keyspace: res.keyspace}).apply(s)
+	}
+	s.out = nil
+	s.partitions.Ascend(func(d *kv.Descriptor) bool {
+		for _, r := range d.Replicas {
+			c.reports[r.Node-1].Held = append(c.reports[r.Node-1].Held, ReplicaRef{d.Partition, r.ID})
+		}
+		r, l := &c.reports[d.Replicas[0].Node-1], &c.loads[d.Replicas[0].Node-1]
+		r.Complete, r.Leaders = true, append(r.Leaders, LeaderReport{Partition: d.Partition, Term: 2, Descriptor: d, Bytes: 300 << 20})
+		l.Partitions = append(l.Partitions, PartitionLoad{Partition: d.Partition, Requests: 10, Draws: 5})
+		return true
+	})
+	c.m.Lead(1)
+	c.report()
+	for range 15 { // until the nodes are steady
+		c.second()
+	}
+	return c
+}
+
+func (c *largeCluster) report() {
+	for i := range c.reports {
+		c.m.Report(kv.NodeID(i+1), &c.reports[i])
+	}
+}
+
+func (c *largeCluster) reportLoads() {
+	for i := range c.loads {
+		c.m.LoadReport(kv.NodeID(i+1), &c.loads[i])
+	}
+}
+
+// second is all that the loop does in one, but for complete reports and loads: ticks, short reports, and its part of a plan.
+func (c *largeCluster) second() {
+	for tick := range 20 {
+		c.now += kv.Instant(50 * time.Millisecond)
+		c.m.Tick(c.now, 1)
+		if t := c.m.TakePlan(); t != nil {
+			c.m.Planned(t)
+		}
+		for i := tick % 10; i < len(c.reports); i += 10 {
+			c.m.Report(kv.NodeID(i+1), &Report{})
+		}
+	}
+}
+
+// BenchmarkScale has the costs of docs/scale.md, at 100,000 partitions. All but the plan are on the loop that grants timestamps.
+func BenchmarkScale(b *testing.B) {
+	for _, nodes := range []int{100, 1000} {
+		var before, after runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&before)
+		c := newLargeCluster(b, nodes)
+		run := func(name string, do func()) {
+			b.Run(fmt.Sprintf("nodes=%d/%s", nodes, name), func(b *testing.B) {
+				for b.Loop() {
+					do()
+				}
+			})
+		}
+		run("second", c.second)
+		run("reports", c.report)
+		run("loads", c.reportLoads)
+		run("plan", func() { placement.Plan(c.m.view()) })
+		run("status", func() { c.m.status() })
+		run("topology", func() { c.m.Topology("") })
+		c.reports, c.loads = nil, nil
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		b.Logf("%d nodes: %d MB of memory", nodes, (after.HeapAlloc-before.HeapAlloc)/1e6)
+		run("lead", func() {
+			c.m.Unlead()
+			c.m.Lead(2)
+		})
+		c.m = nil
 	}
 }

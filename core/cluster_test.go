@@ -36,6 +36,9 @@ func (c *mayhem) alive() []kv.NodeID {
 func (c *mayhem) event() {
 	alive := c.alive()
 	victim := alive[c.rng.IntN(len(alive))]
+	if c.m.Version() >= kv.VersionSplits {
+		c.placementEvent(victim)
+	}
 	switch c.rng.IntN(11) {
 	case 0: // one node at a time is down, so that every partition keeps its quorum
 		if len(c.down) == 0 && len(alive) > 3 {
@@ -69,6 +72,21 @@ func (c *mayhem) event() {
 	}
 	c.run(time.Duration(c.rng.IntN(4000)) * time.Millisecond)
 	c.collectJoins()
+}
+
+// placementEvent splits, or changes the duty of a node.
+func (c *mayhem) placementEvent(n kv.NodeID) {
+	switch c.rng.IntN(6) {
+	case 0, 1:
+		c.split(fmt.Sprintf("k%d", c.created), fmt.Sprint(c.rng.IntN(100)))
+	case 2:
+		c.parts[2].bytes = PartitionBytesDefault + 1
+	case 3:
+		if duty := kv.Duty(c.rng.IntN(3)); duty != kv.DutyLeaving || c.m.state.staying() > 5 {
+			c.setDuty(n, duty)
+		}
+	}
+	c.run(time.Duration(c.rng.IntN(300)) * time.Millisecond)
 }
 
 func (c *mayhem) join(address string, nonce uint64) {
@@ -155,7 +173,7 @@ func (c *mayhem) redundant() bool {
 // number of sound voters in different domains as far as there are any, nothing is left of what was dropped, and
 // leaders are spread evenly.
 func TestClusterHeals(t *testing.T) {
-	seeds := 60
+	seeds := 80
 	if testing.Short() {
 		seeds = 10
 	}
@@ -166,12 +184,20 @@ func TestClusterHeals(t *testing.T) {
 			f := newFakeCluster(t, Options{Self: 1, DeadAfter: 20 * time.Second, OperatorMax: 30 * time.Second})
 			c := &mayhem{fakeCluster: f, rng: rng, joined: map[RequestID]bool{}, maxNodes: 16}
 			f.found(4+rng.IntN(3), 3, func(i int) string { return fmt.Sprintf("zone=%d", i%4) })
+			if seed%4 == 3 {
+				f.m.propose(&raiseVersion{Version: kv.VersionNewest})
+			}
 			f.run(3 * time.Second)
 			for range 40 {
 				c.event()
 			}
 			for _, n := range c.nodes {
 				n.alive, n.draining = true, false
+			}
+			for _, n := range sortedKeys(f.m.state.duties) {
+				if f.m.state.duties[n] == kv.DutyDrained {
+					f.setDuty(n, kv.DutyActive)
+				}
 			}
 			c.lossy = 0
 			c.run(4 * time.Minute)
@@ -238,6 +264,10 @@ func (c *mayhem) checkWhole(t *testing.T) {
 	if s := m.status(); len(s.Unhealthy) != 0 || s.Partitions.UnderReplicated+s.Partitions.Unavailable+s.Partitions.Unknown != 0 {
 		t.Errorf("status: %s", statusString(s))
 	}
+	if len(m.state.splits.newborn) != 0 || m.state.staying() != m.state.registered() {
+		t.Errorf("newborn %v, duties %v", m.state.splits.newborn, m.state.duties)
+	}
+	checkCovered(t, m.state)
 	c.checkVolatile(t)
 	c.checkReplay(t)
 }
@@ -246,11 +276,11 @@ func (c *mayhem) checkWhole(t *testing.T) {
 func (c *mayhem) checkVolatile(t *testing.T) {
 	d := &c.m.lead.driver
 	led := map[kv.NodeID]int{}
-	for _, p := range sortedKeys(d.parts) {
+	for _, p := range sortedKeys(d.parts.byID) {
 		if _, ok := c.m.Descriptor(p); !ok {
 			t.Errorf("partition %d is remembered, but has no record", p)
 		}
-		led[d.parts[p].leader]++
+		led[d.parts.byID[p].leader]++
 	}
 	for _, n := range sortedKeys(d.nodes) {
 		if len(d.nodes[n].leads) != led[n] {

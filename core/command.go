@@ -29,6 +29,8 @@ const (
 	kindRaiseVersion   kind = 13 // since version 8, as all that follow
 	kindPartitionBorn  kind = 14
 	kindAddEvents      kind = 15
+	kindSetDuty        kind = 16
+	kindRetireNode     kind = 17
 )
 
 // command is one change of the applied state.
@@ -104,6 +106,10 @@ func newCommand(k kind) command {
 		return &partitionBorn{}
 	case kindAddEvents:
 		return &addEvents{}
+	case kindSetDuty:
+		return &setDuty{}
+	case kindRetireNode:
+		return &retireNode{}
 	}
 	return nil
 }

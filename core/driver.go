@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -20,7 +19,7 @@ type driver struct {
 	founding    bool       // there was no cluster yet when this leader began, and no older program has been seen
 	growAt      kv.Instant // when more voters of the core may be proposed again
 	nodes       map[kv.NodeID]*nodeState
-	parts       map[kv.PartitionID]*partitionState
+	parts       partitionTable
 
 	fresh          []*order // not sent yet
 	sent           []*order // by due time; done ones are dropped when they come up
@@ -37,6 +36,7 @@ type nodeState struct {
 	loops []loopState // one at least
 
 	overload overload
+	dead     bool // by the newest event about it
 
 	ability               Ability // what it speaks, if that is newer than the cluster's version
 	reportsWithoutAbility int     // since the last Ability
@@ -47,45 +47,6 @@ type nodeState struct {
 	heardBound  kv.Timestamp // of a replaced node: the oracle's bound at its last report; 0 = none
 	forgetAt    kv.Instant   // of a replaced node: when its forgetting may be proposed again
 }
-
-// partitionState is one partition by what was reported and ordered.
-type partitionState struct {
-	leader            kv.NodeID // 0 = not known
-	term              kv.Term   // Invariant: the highest reported one
-	applied           kv.LogIndex
-	size              size
-	exist             []kv.ReplicaID // replicas that are known to exist
-	gone              []kv.ReplicaID // replicas that are known to be dropped
-	damaged           []kv.ReplicaID
-	orders            []*order
-	operator          *operator
-	failure           failure
-	pendingDescriptor pendingDescriptor
-	place             leaderPlace
-	split             splitHistory
-	reason            string // the newest decision about it
-}
-
-// size is how much a partition holds, by its leader's last measurement.
-type size struct{ keys, bytes, garbage int64 }
-
-// pendingDescriptor is a descriptor under way to the applied state.
-type pendingDescriptor struct {
-	generation kv.Generation
-	at         kv.Instant
-}
-
-// failure is what failed last.
-type failure struct {
-	why      string     // for people; "" = nothing
-	at       kv.Instant // Status reports it for as long as OperatorPause
-	until    kv.Instant // no operators before
-	count    int        // of operators that failed in a row
-	optional bool       // the operator was: it is no complaint, and repairs do not wait
-}
-
-// note keeps an error that is not that of an operator.
-func (f *failure) note(why string, now kv.Instant) { f.why, f.at, f.optional = why, now, false }
 
 // order is one that is repeated until it is done.
 type order struct {
@@ -103,7 +64,7 @@ const (
 
 func newDriver() driver {
 	return driver{
-		nodes: map[kv.NodeID]*nodeState{}, parts: map[kv.PartitionID]*partitionState{},
+		nodes: map[kv.NodeID]*nodeState{}, parts: newPartitionTable(),
 		awaitingLeader: map[kv.PartitionID]*waiting{}, finishing: map[kv.KeyspaceID]kv.Instant{},
 	}
 }
@@ -119,6 +80,7 @@ func (m *Machine) startDriver() {
 		m.syncOrders(d)
 		return true
 	})
+	m.recallEvents()
 }
 
 // advance moves the clocks.
@@ -134,23 +96,6 @@ func (m *Machine) advance(now kv.Instant) {
 		}
 	}
 	l.now, l.ticked = now, true
-}
-
-func (m *Machine) part(p kv.PartitionID) *partitionState {
-	ps := m.lead.driver.parts[p]
-	if ps == nil {
-		ps = &partitionState{}
-		m.lead.driver.parts[p] = ps
-	}
-	return ps
-}
-
-// unheard is a partition of which nothing is known. It is never changed.
-var unheard partitionState
-
-// peek is part for reading only.
-func (m *Machine) peek(p kv.PartitionID) *partitionState {
-	return cmp.Or(m.lead.driver.parts[p], &unheard)
 }
 
 func (m *Machine) nodeState(n kv.NodeID) *nodeState {
@@ -186,7 +131,6 @@ func (m *Machine) silence(n kv.NodeID) time.Duration {
 // and how many of them are live. Nodes that are silent or draining come last, but they do come: a partition that
 // lacks one replica for a while is better off than one that was made with fewer.
 func (m *Machine) candidates() (all []placement.Candidate, live int) {
-	replicas := m.replicaCounts()
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Replaced {
 			return true
@@ -197,24 +141,12 @@ func (m *Machine) candidates() (all []placement.Candidate, live int) {
 			live++
 		}
 		all = append(all, placement.Candidate{
-			Node: n.ID, Locality: n.Locality, Replicas: replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
-			Avoid: !isLive || ns.draining() || ns.full(),
+			Node: n.ID, Locality: n.Locality, Replicas: m.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
+			Avoid: !isLive || m.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
 		})
 		return true
 	})
 	return all, live
-}
-
-// replicaCounts is by descriptors, not by reports: what is ordered counts at once.
-func (m *Machine) replicaCounts() map[kv.NodeID]int {
-	n := map[kv.NodeID]int{}
-	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
-		for _, r := range d.Replicas {
-			n[r.Node]++
-		}
-		return true
-	})
-	return n
 }
 
 // stateChanged follows a change of the applied state.
@@ -246,29 +178,22 @@ func (m *Machine) stopAwaiting(p kv.PartitionID) {
 
 // forgetPartition drops what is known of a partition whose record is gone.
 func (m *Machine) forgetPartition(p kv.PartitionID) {
-	d := &m.lead.driver
-	ps := d.parts[p]
-	if ps == nil {
-		return
-	}
+	ps := m.part(p)
 	for _, o := range ps.orders {
 		o.done = true
 	}
 	m.setLeader(p, ps, 0)
-	delete(d.parts, p)
+	m.lead.driver.parts.delete(ps)
 }
 
 // syncOrders makes the orders of a partition those that its descriptor and its keyspace's
 // phase ask for. An order that was sent already and is still right goes on.
 func (m *Machine) syncOrders(d *kv.Descriptor) {
-	ps := m.lead.driver.parts[d.Partition]
-	wanted := m.wantedOrders(d, ps)
-	if ps == nil {
-		if len(wanted) == 0 {
-			return
-		}
-		ps = m.part(d.Partition)
+	wanted := m.wantedOrders(d, m.peek(d.Partition))
+	if len(wanted) == 0 && m.peek(d.Partition) == &unheard {
+		return
 	}
+	ps := m.part(d.Partition)
 	isMember := func(r kv.ReplicaID) bool { return d.NodeOf(r) != 0 }
 	ps.exist = slices.DeleteFunc(ps.exist, func(r kv.ReplicaID) bool { return !isMember(r) })
 	ps.gone = slices.DeleteFunc(ps.gone, func(r kv.ReplicaID) bool { return !isMember(r) })
@@ -296,11 +221,8 @@ func (o *order) same(p *order) bool {
 		(o.order.Join == nil || o.order.Join.Descriptor == p.order.Join.Descriptor)
 }
 
-// wantedOrders may be called with nil for a partition of which nothing is known yet.
+// wantedOrders are those for the replicas that are still to be made or dropped.
 func (m *Machine) wantedOrders(d *kv.Descriptor, ps *partitionState) []*order {
-	if ps == nil {
-		ps = &partitionState{}
-	}
 	phase := m.state.phase(d)
 	var wanted []*order
 	for _, r := range d.Replicas {
@@ -438,8 +360,8 @@ func (m *Machine) finishKeyspaces() {
 func (m *Machine) ordersLeft(k keyspaceRecord) bool {
 	left := false
 	m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
-		ps := m.lead.driver.parts[d.Partition]
-		if ps == nil {
+		ps := m.peek(d.Partition)
+		if ps == &unheard {
 			left = true
 			return false
 		}

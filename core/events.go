@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,15 @@ const (
 	eventKindBytesMax = 32
 	eventTextBytesMax = 512
 	eventBytesMin     = 5 // encoded
+)
+
+// Kinds of events that are named in more than one place.
+const (
+	eventSkew        = "skew"
+	eventGivenUp     = "given-up"
+	eventNodeDead    = "node-dead"
+	eventNodeBack    = "node-back"
+	eventNodeRemoved = "node-removed"
 )
 
 // addEvents numbers events, keeps them, and removes the oldest ones.
@@ -94,6 +104,50 @@ func (m *Machine) event(e kv.Event) {
 func (m *Machine) decided(p kv.PartitionID, kind string, n kv.NodeID, text string) {
 	m.part(p).reason = text
 	m.event(kv.Event{Kind: kind, Partition: p, Node: n, Text: text})
+}
+
+// recallEvents lets a new leader go on where the events end.
+func (m *Machine) recallEvents() {
+	for _, e := range m.state.events {
+		if _, ok := m.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
+			m.part(e.Partition).reason = e.Text
+		}
+		if ns := m.lead.driver.nodes[e.Node]; ns != nil && (e.Kind == eventNodeDead || e.Kind == eventNodeBack) {
+			ns.dead = e.Kind == eventNodeDead
+		}
+	}
+}
+
+// nodeEvent notes what a command has changed about a node.
+func (m *Machine) nodeEvent(c command, res result) {
+	switch c := c.(type) {
+	case *join:
+		m.event(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d has joined at %s", res.node, c.Address)})
+	case *retireNode:
+		m.event(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d is removed: all its replicas have moved", c.Node)})
+	case *setDuty:
+		kind, duty := "node-duty", m.state.duties[c.Node]
+		if duty == kv.DutyRemoved {
+			kind = eventNodeRemoved
+		}
+		m.event(kv.Event{Kind: kind, Node: c.Node, Text: fmt.Sprintf("node %d is %v: %s", c.Node, duty, reasonAdministrator)})
+	}
+}
+
+// watchDeaths notes the nodes that have died or come back.
+func (m *Machine) watchDeaths() {
+	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		switch ns, liveness := m.nodeState(n.ID), m.liveness(n.ID); {
+		case n.Replaced:
+		case !ns.dead && liveness == kv.NodeDead:
+			ns.dead = true
+			m.event(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.opts.DeadAfter)})
+		case ns.dead && liveness == kv.NodeLive && ns.known():
+			ns.dead = false
+			m.event(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was dead, is live again", n.ID)})
+		}
+		return true
+	})
 }
 
 // shorten cuts a text to so many bytes of valid UTF-8.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
 )
 
 // fakeCluster plays everything around a machine: its log, the nodes that do its orders, and
@@ -219,6 +220,7 @@ func (f *fakeCluster) step() {
 	f.wall += 50
 	f.commit()
 	f.m.Tick(f.now, f.wall)
+	f.plan()
 	orders := f.orders
 	f.orders = nil
 	for _, o := range orders {
@@ -237,6 +239,21 @@ func (f *fakeCluster) step() {
 			}
 		}
 	}
+}
+
+func (f *fakeCluster) plan() {
+	if t := f.m.TakePlan(); t != nil {
+		t.Run()
+		f.m.Planned(t)
+	}
+}
+
+// view is what a plan would see now.
+func (m *Machine) view() *placement.View {
+	m.lead.planning.due = true
+	t := m.TakePlan()
+	defer m.Planned(t)
+	return t.wholeView()
 }
 
 func (f *fakeCluster) run(d time.Duration) {
@@ -320,6 +337,8 @@ func (f *fakeCluster) change(id kv.NodeID, c *ReplicaChange) {
 	case c.Add != 0 && !has:
 		d.Replicas = append(d.Replicas, kv.Replica{ID: d.NextReplica, Node: c.Add, Role: kv.RoleLearner})
 		d.NextReplica++
+	case c.Remove == id && f.handOver(p):
+		return
 	case c.Add != 0 && r.Role == kv.RoleLearner:
 		n := f.nodes[c.Add]
 		if n == nil || !n.alive || !n.held[ReplicaRef{c.Partition, r.ID}] {
@@ -344,6 +363,18 @@ func (f *fakeCluster) change(id kv.NodeID, c *ReplicaChange) {
 	if f.nodes[p.leader] != nil {
 		f.report(p.leader)
 	}
+}
+
+// handOver is what a leader does whose own replica is to go: its change ends with an error.
+func (f *fakeCluster) handOver(p *fakePart) bool {
+	for _, r := range p.desc.Replicas {
+		if r.Node != p.leader && r.Role == kv.RoleVoter && f.sound(p.desc.Partition, r) {
+			f.m.OrderDone(p.leader, OrderDone{Partition: p.desc.Partition, Err: "does not lead it any more"})
+			p.leader, p.term = r.Node, p.term+1
+			return true
+		}
+	}
+	return false
 }
 
 // sound reports whether a replica can vote.

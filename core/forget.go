@@ -16,21 +16,11 @@ func (c *forgetNode) decodeBody(d *kv.Decoder)   { c.Node = kv.NodeID(d.Uvarint(
 
 func (c *forgetNode) apply(s *state) result {
 	n, ok := s.node(c.Node)
-	if !ok || !n.Replaced || s.hasReplicas(c.Node) {
+	if !ok || !n.Replaced || s.replicas[c.Node] > 0 {
 		return result{}
 	}
 	s.deleteNode(n)
 	return result{}
-}
-
-// hasReplicas reports whether a descriptor gives a node a replica.
-func (s *state) hasReplicas(n kv.NodeID) bool {
-	found := false
-	s.partitions.Ascend(func(d *kv.Descriptor) bool {
-		_, found = d.ReplicaOn(n)
-		return !found
-	})
-	return found
 }
 
 // forgetReplaced proposes to forget the nodes that were replaced, and silent, for long enough. Time
@@ -48,12 +38,8 @@ func (m *Machine) forgetReplaced() {
 		}
 		return true
 	})
-	if len(old) == 0 {
-		return
-	}
-	replicas := m.replicaCounts()
 	for _, n := range old {
-		if ns := m.nodeState(n); replicas[n] == 0 && len(ns.leads) == 0 {
+		if ns := m.nodeState(n); m.state.replicas[n] == 0 && len(ns.leads) == 0 {
 			ns.forgetAt = m.lead.now.Add(m.opts.OperatorPause)
 			m.propose(&forgetNode{Node: n})
 		}

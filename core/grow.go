@@ -24,6 +24,8 @@ func (c *setVoters) apply(s *state) result {
 		return result{err: kv.Errorf(kv.Invalid, "the core has an odd number of voters, at most %d, not %d", CoreVotersMax, c.Voters)}
 	case c.Voters <= s.cluster.Voters:
 		return result{}
+	case len(s.duties) > 0 && c.Voters > s.staying(): // a node was taken out since this was proposed
+		return result{}
 	}
 	cluster := *s.cluster
 	cluster.Voters = c.Voters
@@ -32,8 +34,12 @@ func (c *setVoters) apply(s *state) result {
 }
 
 // steadyIntervals is how many times SuspectAfter a node must be live without a break to count as a
-// place for one more voter of the core.
+// place for one more voter of the core, or for replicas that move for balance.
 const steadyIntervals = 3
+
+func (m *Machine) steady(ns *nodeState) bool {
+	return ns.steady && m.lead.driver.listened >= ns.steadySince.Add(steadyIntervals*m.opts.SuspectAfter)
+}
 
 // growCore wants as many voters of the core as there are steady nodes for them: 1 of one or two
 // nodes, 3 of three or four, 5 of more. Two nodes keep one voter: two voters need both of
@@ -47,11 +53,11 @@ func (m *Machine) growCore() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		ns := m.nodeState(n.ID)
 		switch {
-		case m.liveness(n.ID) != kv.NodeLive || ns.draining() || ns.full():
+		case m.liveness(n.ID) != kv.NodeLive || m.draining(n.ID) || ns.full():
 			ns.steady = false
 		case !ns.steady:
 			ns.steady, ns.steadySince = true, l.driver.listened
-		case l.driver.listened >= ns.steadySince.Add(steadyIntervals*m.opts.SuspectAfter):
+		case m.steady(ns):
 			steady++
 		}
 		return true

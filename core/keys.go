@@ -18,6 +18,7 @@ const (
 	keyIDs          = "meta/ids"
 	keyRevision     = "meta/revision"
 	keyVersion      = "meta/version" // of the cluster; absent: kv.VersionOldest
+	keyVotersMin    = "meta/replicas"
 	keyBound        = "oracle/bound"
 	prefixKeyspace  = "keyspace/"
 	prefixNode      = "node/"
@@ -26,11 +27,12 @@ const (
 	prefixSplit     = "split/"
 	prefixNewborn   = "newborn/"
 	prefixEvent     = "event/"
+	prefixDuty      = "duty/"
 	idDigits        = 20
 )
 
 // prefixes are those of the keys that end in an id.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -106,6 +108,9 @@ func (s *state) load(key string, value []byte) error {
 	case keyVersion:
 		d.Format(valueFormat)
 		s.version = decodeVersion(d)
+	case keyVotersMin:
+		d.Format(valueFormat)
+		s.votersMin = int(d.Uvarint(kv.ReplicasMax))
 	case keyBound:
 		d.Format(valueFormat)
 		s.bound = kv.Timestamp(d.Uvarint(maxUint64))
@@ -170,6 +175,8 @@ func (s *state) loadNote(prefix string, id uint64, d *kv.Decoder) {
 		s.splits.next[kv.PartitionID(id)], s.splits.reserved[next] = next, true
 	case prefixNewborn:
 		s.splits.newborn[kv.PartitionID(id)] = kv.ReplicaID(d.Uvarint(maxUint64))
+	case prefixDuty:
+		s.duties[kv.NodeID(id)] = decodeDuty(d)
 	case prefixEvent:
 		s.events = append(s.events, decodeEvent(d, id))
 	}
@@ -207,7 +214,7 @@ func (s *state) verify() error {
 	if s.cluster == nil && s.revision != 0 {
 		err = kv.Errorf(kv.Corruption, "the state is at revision %d, but has no cluster record", s.revision)
 	}
-	return cmp.Or(err, s.verifySplits())
+	return cmp.Or(err, s.verifySplits(), s.verifyDuties())
 }
 
 func asCorruption(err error) error {

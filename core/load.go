@@ -31,8 +31,9 @@ type PartitionLoad struct {
 type LeaderMoved struct{ Partition kv.PartitionID }
 
 const (
-	leaderRest    = kv.Instant(time.Minute)     // for so long a leader stays that was moved, unless its node is to stop
-	drewLately    = kv.Instant(5 * time.Minute) // for so long after its last draw a partition is not moved away from the oracle for an even number of leaders
+	leaderRest    = kv.Instant(time.Minute)             // for so long a leader stays that was moved, unless its node is to stop
+	drewLately    = kv.Instant(5 * time.Minute)         // for so long after its last draw a partition is not moved away from the oracle for an even number of leaders
+	demandLasts   = kv.Instant(1500 * time.Millisecond) // three reports
 	drawsPause    = kv.Instant(3 * time.Second)
 	drawsSteadily = kv.Instant(2 * time.Second)
 	workSettles   = kv.Instant(5 * time.Second)  // then nodes report the work that came or went with a leader
@@ -49,11 +50,19 @@ type overload struct {
 
 // leaderPlace is what keeps the leader of a partition where it is.
 type leaderPlace struct {
+	demand    demand
 	refused   []refusedNode
 	drewAt    kv.Instant             // when it was last reported to draw timestamps; 0 = never
 	drawsFrom kv.Instant             // when it began to, without a pause
 	writers   []placement.WriteShare // where its writes came from then
 	restUntil kv.Instant
+}
+
+// demand is a partition's last PartitionLoad.
+type demand struct {
+	requests, draws int
+	written         int64
+	until           kv.Instant
 }
 
 // refusedNode is one that could not take a partition's leadership over: its replica lacks too much, or it did not answer.
@@ -80,9 +89,14 @@ func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 		return // its first report comes first
 	}
 	ns.loops[r.Loop].load = *r
+	ns.loops[r.Loop].load.Partitions = nil
 	for _, x := range r.Partitions {
-		if _, ok := m.state.partition(x.Partition); ok && x.Draws > 0 {
-			p := &m.part(x.Partition).place
+		if m.peek(x.Partition).leader != from {
+			continue
+		}
+		p := &m.part(x.Partition).place
+		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.lead.now + demandLasts}
+		if x.Draws > 0 {
 			p.draws(max(m.lead.now, 1))
 			p.writers = x.Writers
 		}
@@ -183,40 +197,31 @@ func (m *Machine) workOf(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 	return l
 }
 
-// partitionLoads are what the leaders of partitions were asked for, by partition.
-func (m *Machine) partitionLoads() map[kv.PartitionID]PartitionLoad {
-	all := map[kv.PartitionID]PartitionLoad{}
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		ns := m.nodeState(n.ID)
-		for i := range ns.loops {
-			for _, x := range ns.loops[i].load.Partitions {
-				if _, leads := ns.leads[x.Partition]; leads {
-					all[x.Partition] = x
-				}
-			}
-		}
-		return true
-	})
-	return all
+// asked is what a partition is asked for now: reports leave idle ones out.
+func (p *leaderPlace) asked(now kv.Instant) demand {
+	if now >= p.demand.until {
+		return demand{}
+	}
+	return p.demand
 }
 
-// loadOf is the load of a partition for the planner.
-func (m *Machine) loadOf(ps *partitionState, l PartitionLoad) placement.PartitionLoad {
-	now := m.lead.now
-	if !ps.place.drawing(now) {
-		l.Draws = 0
+// load is that of a partition for the planner.
+func (p *leaderPlace) load(now kv.Instant) placement.PartitionLoad {
+	load := placement.PartitionLoad{Requests: p.asked(now).requests, Rests: now < p.restUntil}
+	if p.drawing(now) {
+		load.Draws = p.asked(now).draws
 	}
-	load := placement.PartitionLoad{Requests: l.Requests, Draws: l.Draws, Rests: now < ps.place.restUntil}
-	if load.Drew = ps.place.drewAt != 0 && now-ps.place.drewAt < drewLately; load.Drew {
-		load.Writers = ps.place.writers
+	if load.Drew = p.drewAt != 0 && now-p.drewAt < drewLately; load.Drew {
+		load.Writers = p.writers
 	}
 	return load
 }
 
 // moveWork notes what an operator moves along with a leader.
 func (m *Machine) moveWork(x *placement.Operator) {
-	d := &m.lead.driver
-	d.workMoves = append(d.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.lead.now + workSettles})
+	if d := &m.lead.driver; x.Work > 0 {
+		d.workMoves = append(d.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.lead.now + workSettles})
+	}
 }
 
 // settleWork forgets the moves that the reports show by now.

@@ -31,6 +31,7 @@ type leadership struct {
 	holds      holds
 	splitting  splitting
 	events     eventBatch
+	planning   planning
 }
 
 // New is a machine without any state; see Load.
@@ -73,6 +74,7 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, 
 func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed bool) {
 	if changed {
 		m.stateChanged(res)
+		m.nodeEvent(p.command, res)
 	}
 	if c, ok := p.command.(*forgetNode); ok && changed {
 		delete(m.lead.driver.nodes, c.Node)
@@ -136,14 +138,22 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.tickOperators()
 	m.tickSplitRequests()
 	m.proposeEvents()
+	if t := m.TakePlan(); t != nil { // nobody has taken it since the last tick
+		t.Run()
+		m.Planned(t)
+	}
 	if d := &m.lead.driver; m.lead.now >= d.planAt {
 		d.planAt = m.lead.now.Add(m.opts.PlanEvery)
 		m.finishKeyspaces()
 		m.finishSplits()
+		m.retireNodes()
 		m.forgetReplaced()
 		m.growCore()
 		m.raise()
-		m.plan()
+		m.watchDeaths()
+		m.watchOverload()
+		m.settleWork()
+		m.lead.planning.due = true
 	}
 }
 

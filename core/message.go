@@ -45,7 +45,7 @@ type Order struct {
 	// same empty state at (index 1, term 1). Done when it is durable. An id that was dropped is
 	// never made again: that is answered with Err.
 	Create *kv.Descriptor
-	// Join: make an empty replica, a learner, that waits for a snapshot.
+	// Join: make an empty replica that waits for a snapshot: a learner, or a first voter that has missed its partition's beginning.
 	Join *JoinOrder
 	// Drop: the replica is no member any more, or its partition is gone; remove it for ever.
 	Drop *DropOrder

@@ -87,9 +87,10 @@ func (o *operator) done(d *kv.Descriptor, leader kv.NodeID) bool {
 const (
 	operatorRetry = kv.Instant(2 * time.Second)
 	leaderMoveMax = kv.Instant(10 * time.Second)
+	replicaRest   = kv.Instant(time.Hour) // for so long balance leaves a partition alone whose replica an administrator has moved
 	setbacksMax   = 3
 	// A pause doubles with each failure in a row, so often; less often where somebody waits for the step.
-	doublingsMax, doublingsUrgentMax = 6, 3
+	doublingsMax, doublingsUrgentMax = 5, 3
 )
 
 func (m *Machine) startOperator(o *operator) {
@@ -163,13 +164,7 @@ func (m *Machine) needless(o *operator, d *kv.Descriptor) bool {
 	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.liveness(o.remove) != kv.NodeLive || slices.Contains(m.part(d.Partition).damaged, r.ID) {
 		return false
 	}
-	voters := 0
-	for _, r := range d.Replicas {
-		if r.Role == kv.RoleVoter {
-			voters++
-		}
-	}
-	return voters <= m.want(d)
+	return voters(d) <= m.want(d)
 }
 
 func (m *Machine) orderOf(o *operator) Order {
@@ -186,7 +181,7 @@ func (m *Machine) orderOf(o *operator) Order {
 // orderFailed learns of an error from the leader that had the order. A leader ends its change of replicas with one when it hands
 // over, as it must if its own replica goes. The next leader goes on with the copy that is there.
 func (m *Machine) orderFailed(o *operator, why string) {
-	if o.add != 0 && (o.planned || o.sent.to == o.remove) && o.setbacks < setbacksMax {
+	if (o.planned && o.add != 0 || o.sent.to == o.remove) && o.setbacks < setbacksMax {
 		o.setbacks++
 		return
 	}
@@ -198,7 +193,7 @@ func (m *Machine) orderFailed(o *operator, why string) {
 func (m *Machine) failOperator(o *operator, why string) {
 	now, ps := m.lead.now, m.part(o.partition)
 	f := &ps.failure
-	f.why, f.at, f.optional = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
+	f.why, f.at, f.quiet = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
 	if o.moveTo != 0 {
 		ps.place.refuse(o.moveTo, now, m.opts.OperatorPause)
 	} else {
@@ -207,9 +202,9 @@ func (m *Machine) failOperator(o *operator, why string) {
 			doublings = doublingsMax
 		}
 		f.until = now.Add(m.opts.OperatorPause << min(f.count, doublings))
-		f.count++
+		f.count, f.optional = f.count+1, o.optional()
 	}
-	m.event(kv.Event{Kind: "given-up", Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
+	m.event(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
 	m.endOperator(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
 }
 
@@ -219,6 +214,9 @@ func (m *Machine) completeOperator(o *operator) {
 	ps.failure.why = ""
 	if o.add != 0 { // not after a removal, which clears up after each failed copy
 		ps.failure = failure{}
+	}
+	if !o.planned {
+		ps.pinnedUntil = m.lead.now + replicaRest
 	}
 	if o.rests {
 		ps.place.restUntil = m.lead.now + leaderRest

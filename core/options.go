@@ -52,16 +52,16 @@ type Options struct {
 	// OperatorMax is how long an operator may go without any change of its partition's
 	// descriptor before it is given up. Default 10 min: a snapshot may be large.
 	OperatorMax time.Duration
-	// OperatorPause is how long a partition is left alone after an operator failed. Default 10 s.
+	// OperatorPause is how long a partition is left alone after an operator failed; it doubles with each failure in a row. Default 10 s.
 	OperatorPause time.Duration
-	// RepairsMax is how many partitions change their replicas at once. Default 4.
+	// RepairsMax is how many partitions are repaired, or move off leaving nodes, at once. Default: one for each node, at least 4.
 	RepairsMax int
-	// LeaderMovesMax is how many leaders move at once, and per PlanEvery. Default 1;
+	// LeaderMovesMax is how many leaders move at once, and per PlanEvery. Default as for RepairsMax;
 	// negative: none, leaders are not balanced.
 	LeaderMovesMax int
 	// Spread keeps leaders from gathering where timestamps come quickly: only their numbers count.
 	Spread bool
-	// LoadMovesMax is how many leaders move for their load at once, and per PlanEvery. Default 4.
+	// LoadMovesMax is how many leaders move for their load at once, and per PlanEvery. Default as for RepairsMax.
 	LoadMovesMax int
 	// DrainMovesMax is how many leaders move away from draining nodes at once. Default 32.
 	DrainMovesMax int
@@ -73,7 +73,7 @@ type Options struct {
 	// PartitionBytes is the size above which a partition is split. Default PartitionBytesDefault; negative: none is
 	// split, neither for its size nor for its load, unless an administrator asks for it.
 	PartitionBytes int64
-	// ReplicaMovesMax is how many replicas move for balance at once. Default: by the number of nodes; negative: none.
+	// ReplicaMovesMax is how many replicas move for balance at once. Default: two for each node; negative: none.
 	ReplicaMovesMax int
 }
 
@@ -98,17 +98,12 @@ func (o Options) withDefaults() Options {
 		}
 	}
 	o.DeadAfter = max(o.DeadAfter, o.SuspectAfter)
-	if o.RepairsMax <= 0 {
-		o.RepairsMax = 4
-	}
+	o.RepairsMax, o.LoadMovesMax = max(o.RepairsMax, 0), max(o.LoadMovesMax, 0) // 0: by the number of nodes, see Machine.limits
 	if o.DrainMovesMax <= 0 {
 		o.DrainMovesMax = 32
 	}
-	if o.LoadMovesMax <= 0 {
-		o.LoadMovesMax = 4
-	}
-	if o.LeaderMovesMax == 0 {
-		o.LeaderMovesMax = 1
+	if o.PartitionBytes == 0 {
+		o.PartitionBytes = PartitionBytesDefault
 	}
 	return o
 }

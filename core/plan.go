@@ -1,116 +1,205 @@
 package core
 
 import (
+	"cmp"
+	"slices"
+
+	"github.com/google/btree"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
 )
 
-// PlanTask is one plan to be made off the loop.
-type PlanTask struct{}
+// splitsMax is how many planned splits run or wait for their turn.
+const splitsMax = 32
 
-// TakePlan hands out the plan that is due, nil if none is. The next one comes only after Planned.
-func (m *Machine) TakePlan() *PlanTask { return nil }
-
-// Run makes the plan. It may run on any goroutine, while the machine goes on.
-func (t *PlanTask) Run() {}
-
-// Planned starts the steps of a plan that has run.
-func (m *Machine) Planned(*PlanTask) {}
-
-// plan starts new operators as far as the limits allow.
-func (m *Machine) plan() {
-	if m.state.cluster == nil {
-		return
-	}
-	m.watchOverload()
-	m.settleWork()
-	v := m.view()
-	for _, o := range m.lead.driver.operators {
-		switch {
-		case o.split != nil:
-		case o.cause == placement.ForDrain:
-			v.DrainMovesMax--
-		case o.cause == placement.ForLoad:
-			v.LoadMovesMax--
-		case o.moveTo != 0:
-			v.LeaderMovesMax--
-		default:
-			v.RepairsMax--
-		}
-	}
-	for _, x := range placement.Plan(v) {
-		o := &operator{partition: x.Partition, cause: x.Cause, reason: x.Reason, planned: true}
-		switch x.Kind {
-		case placement.AddReplica:
-			o.add = x.Node
-		case placement.ReplaceReplica:
-			o.add, o.remove = x.Node, x.Old
-		case placement.RemoveReplica:
-			o.remove = x.Node
-		case placement.MoveLeader:
-			o.moveTo, o.rests = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
-			m.moveWork(&x)
-		}
-		m.startOperator(o)
-	}
+// planning is the leader's side of plans.
+type planning struct {
+	due    bool
+	task   *PlanTask // that is out
+	rounds int
 }
 
-// view is the cluster for the planner.
-func (m *Machine) view() *placement.View {
-	v := &placement.View{RepairsMax: m.opts.RepairsMax, LeaderMovesMax: m.opts.LeaderMovesMax, DrainMovesMax: m.opts.DrainMovesMax}
-	v.Gather, v.LoadMovesMax = !m.opts.Spread && m.opts.LeaderMovesMax > 0, m.opts.LoadMovesMax
-	loads := m.partitionLoads()
-	replicas, live := m.replicaCounts(), map[kv.NodeID]bool{}
-	data := placement.Voters(m.state.cluster.Replicas, m.registered())
+// PlanTask is one plan to be made off the loop, from snapshots that cost the same for any number of partitions.
+type PlanTask struct {
+	view         placement.View // without partitions
+	now          kv.Instant
+	version      kv.Version
+	data, system int // wanted voters
+	keyspaces    *btree.BTreeG[keyspaceRecord]
+	descriptors  *btree.BTreeG[*kv.Descriptor]
+	parts        *btree.BTreeG[*partitionState]
+	steps        []placement.Operator
+}
+
+// TakePlan hands out the plan that is due, nil if none is. The next one of a term comes only after Planned.
+func (m *Machine) TakePlan() *PlanTask {
+	if m.lead == nil || m.state.cluster == nil || !m.lead.planning.due || m.lead.planning.task != nil {
+		return nil
+	}
+	t := &PlanTask{
+		view: m.limits(), now: m.lead.now, version: m.state.version, data: m.state.dataVoters(), system: m.state.cluster.Voters,
+		keyspaces: m.state.keyspaces.Clone(), descriptors: m.state.partitions.Clone(), parts: m.lead.driver.parts.snapshot(),
+	}
+	t.view.Round, t.view.Nodes = m.lead.planning.rounds, make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		ns := m.nodeState(n.ID)
-		live[n.ID] = m.liveness(n.ID) == kv.NodeLive
-		v.Nodes = append(v.Nodes, placement.Node{
-			Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Replicas: replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes()},
-			Liveness:  m.liveness(n.ID), Draining: ns.draining(), Replaced: n.Replaced, Full: ns.full(), Load: m.workOf(n.ID, ns),
-		})
+		t.view.Nodes = append(t.view.Nodes, m.nodeView(n))
 		return true
 	})
-	v.Partitions = make([]placement.Partition, 0, m.state.partitions.Len())
-	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
-		if m.state.phase(d) == phaseDropping {
-			return true
-		}
-		p := placement.Partition{Descriptor: d, Want: data}
-		if d.Partition == kv.SystemPartition {
-			p.Want = m.state.cluster.Voters
-		}
-		if ps := m.lead.driver.parts[d.Partition]; ps != nil {
-			p.Damaged = ps.damaged
-			p.Busy = ps.operator != nil || m.lead.now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
-			if live[ps.leader] {
-				p.Leader = ps.leader
-			}
-			p.Load, p.Unready = m.loadOf(ps, loads[d.Partition]), ps.place.refusedBy(m.lead.now)
-		}
-		v.Partitions = append(v.Partitions, p)
-		return true
-	})
+	for _, o := range m.lead.driver.operators {
+		t.view.Running = append(t.view.Running, o.view())
+	}
+	m.lead.planning = planning{task: t, rounds: t.view.Round + 1}
+	return t
+}
+
+// limits is a view that has nothing else yet.
+func (m *Machine) limits() placement.View {
+	o, nodes := &m.opts, m.state.registered()
+	v := placement.View{
+		RepairsMax: cmp.Or(o.RepairsMax, max(4, nodes)), DrainMovesMax: o.DrainMovesMax,
+		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
+		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
+	}
+	if m.state.version >= kv.VersionSplits { // older programs cut their logs under a copy, and report no disks
+		v.ReplicaMovesMax = cmp.Or(o.ReplicaMovesMax, 2*nodes)
+	}
 	return v
 }
 
-// want is how many voters a partition shall have: nodes that will not return do not count,
-// dead ones do, so that what is missing is seen.
-func (m *Machine) want(d *kv.Descriptor) int {
-	if d.Partition == kv.SystemPartition {
-		return m.state.cluster.Voters
+func (m *Machine) nodeView(n kv.NodeInfo) placement.Node {
+	ns, duty := m.nodeState(n.ID), m.state.duties[n.ID]
+	return placement.Node{
+		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
+		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns),
+		Full: ns.full(), Disk: ns.disk(), Load: m.workOf(n.ID, ns),
 	}
-	return placement.Voters(m.state.cluster.Replicas, m.registered())
 }
 
-// registered counts the nodes that were not replaced.
-func (m *Machine) registered() int {
-	n := 0
-	m.state.nodes.Ascend(func(i kv.NodeInfo) bool {
-		if !i.Replaced {
-			n++
+func (o *operator) view() placement.Operator {
+	x := placement.Operator{Kind: placement.ReplaceReplica, Partition: o.partition, Cause: o.cause, Node: o.add, Old: o.remove}
+	switch {
+	case o.split != nil:
+		x.Kind = placement.Split
+	case o.moveTo != 0:
+		x.Kind, x.Node = placement.MoveLeader, o.moveTo
+	}
+	return x
+}
+
+// Run makes the plan. It may run on any goroutine, while the machine goes on.
+func (t *PlanTask) Run() { t.steps = placement.Plan(t.wholeView()) }
+
+func (t *PlanTask) wholeView() *placement.View {
+	v := t.view
+	live := map[kv.NodeID]bool{}
+	for i := range v.Nodes {
+		live[v.Nodes[i].Node] = v.Nodes[i].Liveness == kv.NodeLive
+	}
+	known := make([]*partitionState, 0, t.parts.Len()) // by id, and each has a descriptor
+	t.parts.Ascend(func(ps *partitionState) bool {
+		known = append(known, ps)
+		return true
+	})
+	v.Partitions = make([]placement.Partition, 0, t.descriptors.Len())
+	var k keyspaceRecord // the system partition, which comes first, has none
+	t.descriptors.Ascend(func(d *kv.Descriptor) bool {
+		ps := &unheard
+		for ; len(known) > 0 && known[0].id <= d.Partition; known = known[1:] {
+			ps = known[0]
+		}
+		if k.ID != d.Keyspace {
+			k, _ = t.keyspaces.Get(keyspaceRecord{Keyspace: kv.Keyspace{ID: d.Keyspace}})
+		}
+		if k.Phase != phaseDropping {
+			v.Partitions = append(v.Partitions, t.partitionView(k, d, ps, live[ps.leader]))
 		}
 		return true
 	})
-	return n
+	v.Count()
+	return &v
+}
+
+func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partitionState, led bool) placement.Partition {
+	p := placement.Partition{
+		Descriptor: d, Want: t.data, Bytes: ps.size.bytes, Damaged: ps.damaged, Unready: ps.place.refusedBy(t.now), Load: ps.place.load(t.now),
+		Busy: ps.busy(d, t.now), Paused: t.now < ps.failure.until, Pinned: t.now < ps.pinnedUntil,
+	}
+	if d.Partition == kv.SystemPartition {
+		p.Want = t.system
+	}
+	if led {
+		p.Leader = ps.leader
+	}
+	if h := &ps.split; t.version >= kv.VersionSplits && k.splittable() {
+		p.Split = placement.SplitRights{BySize: h.whole == 0 && t.now >= h.sizeAfter, ByLoad: t.now >= max(h.loadAfter, h.sampleEnd), Sample: t.now >= h.sampleAt}
+	}
+	return p
+}
+
+func (ps *partitionState) busy(d *kv.Descriptor, now kv.Instant) bool {
+	return ps.operator != nil || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
+}
+
+// Planned starts the steps of a plan that has run, but for those whose premises have changed meanwhile.
+func (m *Machine) Planned(t *PlanTask) {
+	if m.lead == nil || m.lead.planning.task != t {
+		return // of another term
+	}
+	m.lead.planning.task = nil
+	m.lead.driver.parts.release()
+	if len(t.steps) == 0 || t.data != m.state.dataVoters() || t.system != m.state.cluster.Voters {
+		return
+	}
+	changed := m.changedNodes(t)
+	for i := range t.steps {
+		if x := &t.steps[i]; !changed[x.Node] && m.unchanged(t, x.Partition, changed) {
+			m.startStep(x)
+		}
+	}
+}
+
+// changedNodes are those that are not fit for the same as when a plan began.
+func (m *Machine) changedNodes(t *PlanTask) map[kv.NodeID]bool {
+	changed := map[kv.NodeID]bool{}
+	for i := range t.view.Nodes {
+		was := &t.view.Nodes[i]
+		if info, ok := m.state.node(was.Node); ok { // one that is forgotten had nothing
+			is := m.nodeView(info)
+			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full
+		}
+	}
+	return changed
+}
+
+// unchanged reports whether a partition and its nodes are as a plan saw them.
+func (m *Machine) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]bool) bool {
+	d, ok := m.state.partition(p)
+	if !ok || m.state.phase(d) == phaseDropping {
+		return false
+	}
+	is := m.peek(p)
+	was, _ := t.parts.Get(is)
+	old, _ := t.descriptors.Get(d)
+	return d == old && !is.busy(d, m.lead.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
+		is.place.restUntil == was.place.restUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
+}
+
+func (m *Machine) startStep(x *placement.Operator) {
+	o := &operator{partition: x.Partition, cause: x.Cause, reason: x.Reason, planned: true}
+	switch x.Kind {
+	case placement.AddReplica, placement.ReplaceReplica:
+		o.add, o.remove = x.Node, x.Old
+	case placement.RemoveReplica:
+		o.remove = x.Node
+	case placement.MoveLeader:
+		o.moveTo, o.rests = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
+		m.moveWork(x)
+	case placement.Split:
+		o.split = &splitStep{}
+	case placement.Sample:
+		m.sample(x.Partition)
+		return
+	}
+	m.startOperator(o)
 }

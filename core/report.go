@@ -1,7 +1,9 @@
 package core
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -79,8 +81,24 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 		ps.failure.note(err.Message, m.lead.now)
 		return
 	}
+	m.noticeMove(ps, d, n)
 	ps.pendingDescriptor.generation, ps.pendingDescriptor.at = n.Generation, m.lead.now
 	m.propose(&putDescriptor{Descriptor: n})
+}
+
+// noticeMove pins a partition that has got a replica which no operator has ordered: an administrator has asked its leader.
+// The pause keeps the learner from being taken for a stray one at once.
+func (m *Machine) noticeMove(ps *partitionState, old, d *kv.Descriptor) {
+	r := d.Replicas[len(d.Replicas)-1]
+	if r.ID < old.NextReplica || ps.operator != nil && ps.operator.add == r.Node || ps.pendingDescriptor.generation > old.Generation {
+		return
+	}
+	if time.Duration(m.lead.driver.listened) < m.opts.SuspectAfter {
+		return // the leader before this one may have ordered it
+	}
+	ps.pinnedUntil = m.lead.now + replicaRest
+	ps.failure = failure{optional: true, until: m.lead.now.Add(m.opts.OperatorPause)}
+	m.decided(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
 }
 
 // setLeader keeps nodeState.leads and partitionState.leader the same.
@@ -103,7 +121,9 @@ func (m *Machine) reportHeld(from kv.NodeID, r *Report) {
 	for _, h := range r.Held {
 		switch m.classifyReplica(from, h) {
 		case replicaMember:
-			m.markExists(m.part(h.Partition), h.Replica)
+			if !slices.Contains(m.peek(h.Partition).exist, h.Replica) {
+				m.markExists(m.part(h.Partition), h.Replica)
+			}
 		case replicaOrphan:
 			if drops++; drops <= ordersPerTickMax {
 				m.sink.Order(from, Order{Drop: &DropOrder{Partition: h.Partition, Replica: h.Replica}})
@@ -145,12 +165,14 @@ func (m *Machine) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 // dropsSeen: an ordered drop is done as well if a complete report does not name the replica.
 func (m *Machine) dropsSeen(from kv.NodeID, r *Report) {
 	held := map[ReplicaRef]struct{}{}
-	for _, h := range r.Held {
-		held[h] = struct{}{}
-	}
 	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Phase != phaseDropping {
 			return true
+		}
+		if len(held) == 0 {
+			for _, h := range r.Held {
+				held[h] = struct{}{}
+			}
 		}
 		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
 			if rep, ok := d.ReplicaOn(from); ok && r.covers(d.Partition) {
@@ -186,7 +208,7 @@ func (m *Machine) refreshDamaged(touched []kv.PartitionID) {
 				damaged = append(damaged, r.ID)
 			}
 		}
-		if ps := m.lead.driver.parts[p]; ps != nil || damaged != nil {
+		if !slices.Equal(m.peek(p).damaged, damaged) {
 			m.part(p).damaged = damaged
 		}
 	}

@@ -13,8 +13,9 @@ type loopState struct {
 	bytes    int64
 	damaged  []ReplicaRef
 	draining bool
-	full     bool // the node's disk
-	load     LoadReport
+	full     bool       // the node's disk
+	known    bool       // a complete report has come
+	load     LoadReport // without its partitions
 }
 
 func newLoops(n int, heard kv.Instant) []loopState {
@@ -32,7 +33,8 @@ func (ns *nodeState) report(now kv.Instant, r *Report) {
 	if n != len(ns.loops) {
 		ns.loops = newLoops(n, now)
 	}
-	ns.loops[r.Loop] = loopState{heard: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, load: ns.loops[r.Loop].load}
+	l := &ns.loops[r.Loop]
+	*l = loopState{heard: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, known: l.known || r.Complete, load: l.load}
 }
 
 // heard is the time of the last report of the loop that is silent for longest: a loop that hangs makes its whole node
@@ -73,3 +75,11 @@ func (ns *nodeState) draining() bool {
 func (ns *nodeState) full() bool {
 	return slices.ContainsFunc(ns.loops, func(l loopState) bool { return l.full })
 }
+
+// known reports whether every loop has said all that it leads.
+func (ns *nodeState) known() bool {
+	return !slices.ContainsFunc(ns.loops, func(l loopState) bool { return !l.known })
+}
+
+// disk is the same for all loops.
+func (ns *nodeState) disk() kv.DiskSpace { return ns.loops[0].load.Disk }

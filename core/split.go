@@ -182,7 +182,8 @@ func (m *Machine) splitApplied(p, born kv.PartitionID) {
 	now, lower, upper := m.lead.now, m.part(p), m.part(born)
 	lower.split = splitHistory{cutAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2}
-	upper.split, upper.size = lower.split, lower.size
+	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
+	upper.place = leaderPlace{drewAt: lower.place.drewAt, drawsFrom: now, writers: lower.place.writers} // its leader is as well placed
 	reason := "it was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
@@ -227,6 +228,14 @@ func (m *Machine) finishSplits() {
 	}
 }
 
+// sample asks a leader to look for a skew. That is no operator: nothing waits for it, and it is not repeated.
+func (m *Machine) sample(p kv.PartitionID) {
+	d, _ := m.state.partition(p)
+	ps := m.part(p)
+	ps.split.sampleEnd, ps.split.sampleAt = m.lead.now+sampleTakes, m.lead.now+splitPause
+	m.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
+}
+
 // SplitDeclined learns that a leader has found no key at which a split would help.
 func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 	if m.lead == nil || from == 0 || m.peek(x.Partition).leader != from {
@@ -237,15 +246,18 @@ func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 	sampled := x.Skew != kv.SkewLargeKey && now < h.sampleEnd
 	h.sampleEnd = 0
 	if o := ps.operator; o != nil && o.split != nil && o.planned && !sampled {
-		if o.cause == placement.ForLoad {
-			h.loadAfter = now + splitPause
-		} else {
+		switch {
+		case o.cause == placement.ForLoad:
+			h.loadAfter, h.sampleAt = now+splitPause, now+splitPause
+		case x.Skew == kv.SkewNone: // the size was out of date
+			h.sizeAfter = now + sizeSettles
+		default:
 			h.sizeAfter = now + splitPause
 		}
 		m.endOperator(o, nil)
 	}
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
-		m.event(kv.Event{Kind: "skew", Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.quote(x.Key))})
+		m.event(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.quote(x.Key))})
 	}
 	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewLasts
 }

@@ -19,15 +19,23 @@ type state struct {
 	partitions *btree.BTreeG[*kv.Descriptor] // by id
 	bySpan     *btree.BTreeG[*kv.Descriptor] // by span start, then id; without the system partition
 	names      map[string]kv.KeyspaceID      // of keyspaces that are not being dropped
-	replaced   map[kv.NodeID]kv.Timestamp    // when each node was that is Replaced and not forgotten: the bound at that time
 	ids        idsRecord
 	bound      kv.Timestamp // the oracle's: no leader granted at or above it
 	revision   kv.Revision
 	version    kv.Version // of the cluster
 	splits     splitRecords
 	events     []kv.Event // the newest ones, by Seq
+	departures
+	replicas map[kv.NodeID]int // how many the descriptors give each node
 
 	out []Write // of the entry being applied
+}
+
+// departures is what is kept of nodes that go or have gone.
+type departures struct {
+	duties    map[kv.NodeID]kv.Duty      // of the nodes that are not active
+	replaced  map[kv.NodeID]kv.Timestamp // when each node was that is Replaced and not forgotten: the bound at that time
+	votersMin int                        // of a data partition: what was wanted when a node was last removed
 }
 
 // Write is one change of a system key.
@@ -36,7 +44,7 @@ type Write struct {
 	Value []byte // nil = delete
 }
 
-// clusterRecord is written once, but for Voters, which grows.
+// clusterRecord is written once, but for Voters.
 type clusterRecord struct {
 	ID       uint64
 	Replicas int // wanted voters of a data partition, odd
@@ -73,10 +81,11 @@ func newState() *state {
 		partitions: btree.NewG(treeDegree, func(a, b *kv.Descriptor) bool { return a.Partition < b.Partition }),
 		bySpan:     btree.NewG(treeDegree, spanLess),
 		names:      map[string]kv.KeyspaceID{},
-		replaced:   map[kv.NodeID]kv.Timestamp{},
 		ids:        idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
 		version:    kv.VersionOldest,
 		splits:     newSplitRecords(),
+		departures: departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}},
+		replicas:   map[kv.NodeID]int{},
 	}
 }
 
@@ -134,6 +143,8 @@ func (s *state) putReplaced(n kv.NodeID, at kv.Timestamp) {
 func (s *state) deleteNode(n kv.NodeInfo) {
 	s.nodes.Delete(n)
 	s.del(nodeKey(n.ID))
+	s.putDuty(n.ID, kv.DutyActive)
+	delete(s.replicas, n.ID)
 	if _, had := s.replaced[n.ID]; had {
 		delete(s.replaced, n.ID)
 		s.del(replacedKey(n.ID))
@@ -162,15 +173,24 @@ func (s *state) putPartition(d *kv.Descriptor) {
 }
 
 func (s *state) indexPartition(d *kv.Descriptor) {
-	if old, had := s.partitions.ReplaceOrInsert(d); had && d.Partition != kv.SystemPartition {
+	if old, had := s.partitions.ReplaceOrInsert(d); had {
 		s.bySpan.Delete(old)
+		s.countReplicas(old, -1)
 	}
+	s.countReplicas(d, 1)
 	if d.Partition != kv.SystemPartition {
 		s.bySpan.ReplaceOrInsert(d)
 	}
 }
 
+func (s *state) countReplicas(d *kv.Descriptor, by int) {
+	for _, r := range d.Replicas {
+		s.replicas[r.Node] += by
+	}
+}
+
 func (s *state) deletePartition(d *kv.Descriptor) {
+	s.countReplicas(d, -1)
 	s.partitions.Delete(d)
 	s.bySpan.Delete(d)
 	s.del(partitionKey(d.Partition))

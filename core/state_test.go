@@ -16,7 +16,11 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(18) {
+	switch rng.IntN(20) {
+	case 16:
+		return &setDuty{Node: kv.NodeID(1 + rng.IntN(8)), Duty: kv.Duty(rng.IntN(4))}
+	case 17:
+		return &retireNode{Node: kv.NodeID(1 + rng.IntN(8))}
 	case 10, 11:
 		return &reserveSplit{Partition: partition}
 	case 12, 13:
@@ -154,6 +158,12 @@ func dump(s *state) map[string]string {
 	for p, next := range s.splits.newborn {
 		keys[idKey(prefixNewborn, p)] = string(appendNumber(nil, uint64(next)))
 	}
+	for n, duty := range s.duties {
+		keys[idKey(prefixDuty, n)] = string(appendNumber(nil, uint64(duty)))
+	}
+	if s.votersMin != 0 {
+		keys[keyVotersMin] = string(appendNumber(nil, uint64(s.votersMin)))
+	}
 	for _, e := range s.events {
 		keys[idKey(prefixEvent, e.Seq)] = string(appendEvent([]byte{valueFormat}, e))
 	}
@@ -216,6 +226,7 @@ func sampleCommands() []command {
 		&extendBound{Bound: kv.MakeTimestamp(1_700_000_000_000, 0)},
 		&forgetNode{Node: 300}, &setVoters{Voters: 5}, &setKeyspace{Keyspace: 300, Retention: 10 * time.Minute},
 		&reserveSplit{Partition: 2}, &partitionBorn{Partition: 300}, &addEvents{Events: []kv.Event{{At: 5, Kind: "k", Partition: 2, Node: 3, Text: "why"}}},
+		&setDuty{Node: 3, Duty: kv.DutyLeaving}, &retireNode{Node: 3},
 	}
 }
 
@@ -246,7 +257,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x04\x03\xac\x02", "\x05\x04\x01", "\x06\x05\x02",
 		"\a\x06\x01\x01\x00\x04\x00\x00\x00\x00\x04\x00\x00\x00\x01\x01\x04\x03\x01\x01\x01\x02\x02\x01\x03\x03\x01",
 		"\b\a\x80\x80\x80\x80\xda\xf2ϗ\x06", "\n\b\xac\x02", "\v\t\x05", "\f\n\xac\x02\x80ॖ\xbb\x11",
-		"\t\v\x02", "\x0e\f\xac\x02", "\x0f\r\x01\x05\x02\x03\x01k\x03why",
+		"\t\v\x02", "\x0e\f\xac\x02", "\x0f\r\x01\x05\x02\x03\x01k\x03why", "\x10\x0e\x03\x02", "\x11\x0f\x03",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {
@@ -337,6 +348,7 @@ func TestLoadRefuses(t *testing.T) {
 		"format":                  {Key: keyBound, Value: []byte{2, 2}},
 		"reserved id in use":      {Key: idKey(prefixSplit, uint64(2)), Value: appendNumber(nil, 1)},
 		"newborn without record":  {Key: idKey(prefixNewborn, uint64(7)), Value: appendNumber(nil, 4)},
+		"removed, not replaced":   {Key: idKey(prefixDuty, uint64(1)), Value: appendNumber(nil, uint64(kv.DutyRemoved))},
 		"no cluster":              {Key: keyCluster},
 	}
 	for name, w := range bad {

@@ -2,10 +2,11 @@ package core
 
 import (
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
 )
 
 // Topology is what this node knows of a keyspace ("" = all of them), its partitions and all
@@ -44,19 +45,24 @@ func (m *Machine) addPartitions(t *kv.Topology, k kv.Keyspace) {
 func (m *Machine) partitionInfo(d *kv.Descriptor) kv.PartitionInfo {
 	info := kv.PartitionInfo{Descriptor: d}
 	if m.lead != nil {
-		if ps := m.lead.driver.parts[d.Partition]; ps != nil {
-			info.Leader, info.Term, info.Applied = ps.leader, ps.term, ps.applied
-			info.Keys, info.Bytes, info.Garbage = ps.size.keys, ps.size.bytes, ps.size.garbage
-		}
+		ps := m.peek(d.Partition)
+		info.Leader, info.Term, info.Applied = ps.leader, ps.term, ps.applied
+		info.Keys, info.Bytes, info.Garbage = ps.size.keys, ps.size.bytes, ps.size.garbage
 	}
 	return info
 }
 
-func (m *Machine) answerTopology(id RequestID, keyspace string) {
-	t := m.Topology(keyspace)
+func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
+	t := m.Topology(q.Keyspace)
 	if t == nil {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", keyspace))
+		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", q.Keyspace))
 		return
+	}
+	if q.Detail && m.lead != nil && m.state.cluster != nil {
+		survey := m.survey()
+		for i := range t.Partitions {
+			t.Partitions[i].Detail = survey.detail(t.Partitions[i].Descriptor)
+		}
 	}
 	m.sink.Reply(id, &kv.AdminResponse{Topology: t}, nil)
 }
@@ -69,12 +75,18 @@ func (m *Machine) status() *kv.Status {
 		m.nodeStatus(s, n, problems)
 		return true
 	})
+	survey := m.survey()
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
+		ps := m.peek(d.Partition)
+		survey.noteLeft(d, ps)
 		if m.state.phase(d) != phaseDropping {
-			m.partitionStatus(s, d, problems)
+			survey.partitionStatus(d, ps, problems)
 		}
 		return true
 	})
+	for i := range s.Nodes {
+		s.Nodes[i].Left = survey.leftOf(s.Nodes[i].Info.ID)
+	}
 	problems.end()
 	for _, o := range m.lead.driver.operators {
 		if o.moveTo == 0 && !o.optional() {
@@ -92,7 +104,10 @@ func (m *Machine) status() *kv.Status {
 func (m *Machine) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
 	ns := m.nodeState(n.ID)
 	r := kv.NodeReport{Info: n, Liveness: m.liveness(n.ID), LastHeard: m.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
-	if n.Replaced {
+	r.Duty, r.Disk, r.CPU = m.state.duties[n.ID], ns.disk(), ns.load().CPU
+	if r.Duty == kv.DutyRemoved { // its last report says nothing any more
+		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: m.state.replicas[n.ID]}
+	} else if n.Replaced {
 		r.Liveness = kv.NodeReplaced
 	}
 	s.Nodes = append(s.Nodes, r)
@@ -102,43 +117,60 @@ func (m *Machine) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 		problems.add("nodes", fmt.Sprintf("node %d at %s is %v: silent for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
 	case ns.full():
 		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is full: free some space there", n.ID, n.Address))
+	case placement.NearlyFull(r.Disk):
+		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is nearly full, %d MiB are free: free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
 	case ns.draining():
 		problems.add("nodes", fmt.Sprintf("node %d at %s is draining; partitions that it leads still: %d", n.ID, n.Address, len(ns.leads)))
 	}
 }
 
-func (m *Machine) partitionStatus(s *kv.Status, d *kv.Descriptor, problems *problemList) {
-	s.Partitions.Total++
-	ps := m.lead.driver.parts[d.Partition]
-	if ps == nil {
-		ps = &partitionState{}
-	}
-	led := ps.leader != 0 && m.liveness(ps.leader) == kv.NodeLive
-	if ps.term == 0 && ps.split.cutAt != 0 && m.lead.now < ps.split.cutAt.Add(m.opts.SuspectAfter) {
-		led = true // its first election is part of the split
-	}
+func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems *problemList) {
+	counts, now := &problems.status.Partitions, s.lead.now
+	counts.Total++
+	// The first election of a new half is part of the split.
+	led := s.live(ps.leader) || ps.term == 0 && ps.split.cutAt != 0 && now < ps.split.cutAt.Add(s.opts.SuspectAfter)
 	sound := 0
 	for _, r := range d.Replicas {
-		if r.Role == kv.RoleVoter && m.liveness(r.Node) == kv.NodeLive && !slices.Contains(ps.damaged, r.ID) {
+		if s.sound(ps, r) {
 			sound++
 		}
 	}
-	switch young := time.Duration(m.lead.driver.listened) < m.opts.SuspectAfter; {
+	switch young := time.Duration(s.lead.driver.listened) < s.opts.SuspectAfter; {
 	case !led && young:
-		s.Partitions.Unknown++
+		counts.Unknown++
 	case !led:
-		s.Partitions.Unavailable++
+		counts.Unavailable++
 		problems.add("unavailable partitions", fmt.Sprintf("partition %d has no leader", d.Partition))
-	case sound < m.want(d):
-		s.Partitions.UnderReplicated++
-		problems.add("under-replicated partitions", fmt.Sprintf("partition %d has %d sound voters, %d are wanted", d.Partition, sound, m.want(d)))
+	case sound < s.wanted(d):
+		counts.UnderReplicated++
+		problems.add("under-replicated partitions", fmt.Sprintf("partition %d has %d sound voters, %d are wanted", d.Partition, sound, s.wanted(d)))
 	}
 	for _, r := range ps.damaged {
 		problems.add("damaged replicas", fmt.Sprintf("replica %d of partition %d on node %d is damaged", r, d.Partition, d.NodeOf(r)))
 	}
-	if ps.failure.why != "" && !ps.failure.optional && m.lead.now < ps.failure.at.Add(m.opts.OperatorPause) {
+	if ps.failure.why != "" && !ps.failure.quiet && now < ps.failure.at.Add(s.opts.OperatorPause) {
 		problems.add("troubles", fmt.Sprintf("partition %d: %s", d.Partition, ps.failure.why))
 	}
+}
+
+func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
+	ps, now := s.peek(d.Partition), s.lead.now
+	var own kv.Status
+	s.partitionStatus(d, ps, &problemList{status: &own})
+	asked := ps.place.asked(now)
+	x := &kv.PartitionDetail{Requests: asked.requests, Written: asked.written, Trouble: strings.Join(own.Unhealthy, "; "), Reason: ps.reason}
+	if now < ps.split.skewUntil && ps.split.skew != kv.SkewNone {
+		x.Skew, x.SkewKey = ps.split.skew, ps.split.skewKey
+	}
+	switch {
+	case ps.operator != nil:
+		x.Reason = ps.operator.String()
+	case now < ps.failure.until && ps.failure.why != "":
+		x.Reason = ps.failure.why
+	case x.Reason == "" && d.Generation == 1:
+		x.Reason = "it was placed there at its creation, by failure domains and the number of replicas"
+	}
+	return x
 }
 
 // problemList keeps the sentences of one sort from filling a status.

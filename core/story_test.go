@@ -51,6 +51,7 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 		f.now += kv.Instant(ms) * kv.Instant(time.Millisecond)
 		f.wall += int64(intArg(t, d, "wall", ms))
 		f.m.Tick(f.now, f.wall)
+		f.plan()
 	case "commit":
 		f.commit()
 	case "elect":

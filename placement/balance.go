@@ -3,113 +3,121 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
-// drain moves leaders away from nodes that are about to stop.
-func (p *planner) drain() {
-	for _, part := range p.parts {
-		if p.drains >= p.view.DrainMovesMax {
-			return
+// A node carries a number of replicas, and bytes, which are counted in partitions of the mean size. Every move for balance
+// lowers the sum of the squares of both over all nodes, by a margin. So moves come to an end, number and bytes cannot undo
+// each other, and no replica goes back unless sizes have changed by more than the margin.
+
+const (
+	// one is a replica, or the bytes of a mean partition, in fixed point.
+	one = 256
+	// meanBytesMin keeps the bytes of nearly empty partitions from counting.
+	meanBytesMin = 1 << 20
+	// Two nodes are even unless one lacks a 20th of the other's replicas or leaders, or a 10th of its bytes.
+	numberTolerance, bytesTolerance = 20, 10
+	// sampleMax is how many replicas of a node are considered for one move. The next plan looks at others.
+	sampleMax = 64
+	// pairsMax bounds the time of a plan where many nodes are uneven and failure domains keep them so.
+	pairsMax = 4096
+)
+
+func (p *planner) scaled(bytes int64) int64 { return bytes / (p.meanBytes / one) }
+
+func (p *planner) weight(n *Node) int64 { return int64(n.Replicas)*one + p.scaled(n.Bytes) }
+
+// balanceReplicas fills the lightest nodes from the heaviest ones.
+func (p *planner) balanceReplicas() {
+	var givers, takers []*Node
+	var sum int64
+	for i := range p.nodes {
+		if n := &p.nodes[i]; n.eligible() {
+			givers, sum = append(givers, n), sum+p.weight(n)
+			if !n.Unsteady && !n.Full {
+				takers, n.refused = append(takers, n), map[*Node]bool{}
+			}
 		}
-		from := p.node(part.Leader)
-		if from == nil || !from.Draining || p.touched[part.Descriptor.Partition] {
+	}
+	lighter := func(a, b *Node) int {
+		return cmp.Or(cmp.Compare(p.weight(a), p.weight(b)), cmp.Compare(a.Node, b.Node))
+	}
+	filling := false // a lighter node has more to get than it can take now
+	for pairs := max(pairsMax/max(len(takers), 1), 2); len(takers) > 0 && p.mayMove(); {
+		to := slices.MinFunc(takers, lighter)
+		if filling && (p.weight(to)+one)*int64(len(givers)) > sum {
+			return // what this node got now it would have to pass on
+		}
+		slices.SortFunc(givers, lighter)
+		part, from := p.bestGiver(givers, to, pairs)
+		if part == nil || p.saturated(to, ForBalance) {
+			filling = filling || part != nil
+			takers = slices.DeleteFunc(takers, func(n *Node) bool { return n == to })
 			continue
 		}
-		if to := p.successor(part); to != nil {
-			p.moveLeader(part, from, to, Operator{Cause: ForDrain, Reason: fmt.Sprintf("node %d, which leads it, is draining", from.Node)})
-		}
+		p.moveReplica(part, from, to, fmt.Sprintf("node %d holds %d replicas with %s, node %d holds %d with %s",
+			from.Node, from.Replicas, bytesString(from.Bytes), to.Node, to.Replicas, bytesString(to.Bytes)))
 	}
 }
 
-// balanceLeaders moves leaders of healthy partitions from the node with the most to those
-// with the fewest, as long as that makes two nodes more equal. The core's own leader stays:
-// every write of the cluster waits while it moves.
-func (p *planner) balanceLeaders() {
-	for len(p.nodes) > 1 && p.moves < p.view.LeaderMovesMax {
-		part, to := p.bestMove()
-		if part == nil {
-			return
+// bestGiver is the heaviest node that has a replica for another one, and that replica. Of the nodes in other failure domains,
+// which often have none, it asks about as many as pairs: the heaviest ones, and others in turn.
+func (p *planner) bestGiver(lightestFirst []*Node, to *Node, pairs int) (*partition, *Node) {
+	asked, stride := 0, 1+2*len(lightestFirst)/pairs
+	for i, from := range slices.Backward(lightestFirst) {
+		if from.Replicas-to.Replicas <= max(1, from.Replicas/numberTolerance) && from.Bytes-to.Bytes <= from.Bytes/bytesTolerance {
+			continue
 		}
-		from := p.node(part.Leader)
-		p.moveLeader(part, from, to, Operator{Cause: ForBalance, Reason: fmt.Sprintf("node %d leads %d partitions, node %d %d", from.Node, from.Leaders, to.Node, to.Leaders)})
-	}
-}
-
-// bestMove is the move between the two nodes that differ most; nil if none differ by two.
-func (p *planner) bestMove() (*Partition, *Node) {
-	givers := make([]*Node, 0, len(p.nodes))
-	for i := range p.nodes {
-		givers = append(givers, &p.nodes[i])
-	}
-	slices.SortStableFunc(givers, func(a, b *Node) int { return cmp.Compare(b.Leaders, a.Leaders) })
-	least := slices.MinFunc(givers, func(a, b *Node) int { return cmp.Compare(a.Leaders, b.Leaders) })
-	for _, from := range givers {
-		if from.Leaders-least.Leaders < leadersDifferMin {
-			return nil, nil
+		if !sameDomain(from, to) && asked >= pairs/2 && (i+p.view.Round)%stride != 0 {
+			continue
 		}
-		if part, to := p.bestMoveFrom(from); part != nil {
-			return part, to
+		if asked++; to.refused[from] {
+			continue
 		}
+		if part := p.bestReplica(from, to); part != nil {
+			return part, from
+		}
+		to.refused[from] = true
 	}
 	return nil, nil
 }
 
-// leadersDifferMin is the smallest difference at which moving a leader helps.
-const leadersDifferMin = 2
-
-func (p *planner) bestMoveFrom(from *Node) (best *Partition, to *Node) {
-	for _, part := range p.parts {
-		d := part.Descriptor
-		if part.Leader != from.Node || d.Partition == kv.SystemPartition || p.touched[d.Partition] {
+// bestReplica is the replica whose move evens two nodes out most for its size; nil if none helps clearly. That of a leader goes last:
+// the leader may be there for a reason, and requests wait while it moves.
+func (p *planner) bestReplica(from, to *Node) (best *partition) {
+	number, bytes := int64(from.Replicas-to.Replicas)*one, p.scaled(from.Bytes-to.Bytes)
+	most := 0.0
+	for part := range window(from.holds, p.view.Round+from.outgoing+int(to.Node), sampleMax) {
+		size := p.scaled(part.Bytes)
+		step := one*one + size*size
+		gain := one*number + size*bytes - step // half of what the sum of squares loses
+		if 2*gain < step || !part.keepsSpread(from, to) || !part.free() || part.Pinned || !to.Takes(part.Partition, ForBalance) {
 			continue
 		}
-		next := p.successor(part)
-		if next == nil || from.Leaders-next.Leaders < leadersDifferMin || to != nil && next.Leaders >= to.Leaders {
-			continue
-		}
-		if p.healthy(part) && !p.undoes(part, from, next) {
-			best, to = part, next
+		score := float64(gain) / math.Sqrt(float64(step))
+		if best == nil || cmp.Or(cmp.Compare(best.disturbance(from), part.disturbance(from)), cmp.Compare(score, most)) > 0 {
+			best, most = part, score
 		}
 	}
-	return best, to
+	return best
 }
 
-// successor is the node of the voter that should lead instead, nil if none can: the one that leads
-// the fewest.
-func (p *planner) successor(part *Partition) *Node {
-	var next *Node
-	for _, r := range part.Descriptor.Replicas {
-		n := p.node(r.Node)
-		if !p.mayLead(part, r) {
-			continue
-		}
-		if next == nil || n.Leaders < next.Leaders || n.Leaders == next.Leaders && n.Node < next.Node {
-			next = n
-		}
+// disturbance ranks how much clients notice if a node's replica moves.
+func (part *partition) disturbance(from *Node) int {
+	switch {
+	case part.leader != from:
+		return 0
+	case part.Load.Requests == 0 && !part.Load.Drew && !part.Load.Rests:
+		return 1
 	}
-	return next
+	return 2
 }
 
-// mayLead reports whether a replica could lead its partition instead of the one that does.
-func (p *planner) mayLead(part *Partition, r kv.Replica) bool {
-	if r.Role != kv.RoleVoter || r.Node == part.Leader || p.isLost(part, r) || slices.Contains(part.Unready, r.Node) {
-		return false
+func bytesString(n int64) string {
+	units, x := "KMGTPE", float64(n)/1024
+	for ; x >= 1024; x /= 1024 {
+		units = units[1:]
 	}
-	n := p.node(r.Node)
-	return n.eligible() && !n.Full
-}
-
-// moveLeader completes an operator that moves a leader. The work goes along with it.
-func (p *planner) moveLeader(part *Partition, from, to *Node, o Operator) {
-	o.Kind, o.Partition, o.Node, o.Old, o.Work = MoveLeader, part.Descriptor.Partition, to.Node, from.Node, p.work(part)
-	from.Leaders--
-	from.Load.CPU -= o.Work
-	to.Load.CPU += o.Work
-	to.Load.Coming += o.Work
-	from.requests -= part.Load.Requests
-	to.requests += part.Load.Requests
-	p.emit(o)
+	return fmt.Sprintf("%.1f %ciB", x, units[0])
 }

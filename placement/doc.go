@@ -12,26 +12,31 @@
 // The preferred first leader of a new partition is its first replica (see PreferredLeader):
 // Place rotates it, so that the leaders of a new keyspace are spread from the start.
 //
-// Plan is stateless. Repair comes before balance, and per partition one step at a time:
+// Plan is stateless. It gives a partition one step at a time, in this order:
 //
-//	a learner on a live node     ──► Add the same node again, or Replace by it: the leader promotes it when it has caught up
-//	a learner on a lost node     ──► Remove it
-//	too few sound voters         ──► Replace an unsound one, or else Add, on the best live node;
-//	                                 if there is none and an unsound replica sits on a live
-//	                                 node (damaged): Remove that one first
-//	an unsound voter too much    ──► Remove it
-//	a sound voter too much       ──► Remove the one that spreads least and is loaded most
-//	a leader on a draining node  ──► MoveLeader
-//	a leader on a busy node      ──► MoveLeader, if leaders have gathered there and others have room
-//	a leader that waits for the  ──► MoveLeader, to the oracle's node, or to the region of its clients, as long as
-//	oracle or is far from clients    there is room (gather.go)
-//	leaders spread unevenly      ──► MoveLeader, if two nodes differ by at least two
+//	repair.go    a learner                    ──► promote it if a voter is missing or leaving, else Remove it
+//	             too few sound voters         ──► Replace an unsound one, or else Add, on the best node (target.go);
+//	                                              if there is none and a replica is damaged: Remove that one first
+//	             a voter too many             ──► Remove an unsound one, a leaving one, or the one that spreads least
+//	leaders.go   a leader on a draining node  ──► MoveLeader
+//	split.go     too many bytes               ──► Split
+//	gather.go    a leader on a busy node      ──► MoveLeader, if another node has clearly less to do
+//	             a leader that waits for the  ──► MoveLeader, to the oracle's node, or to the region of its clients,
+//	             oracle or is far from clients    as long as there is room
+//	split.go     hot, on a node still busy    ──► Split, if another node has room
+//	moves.go     a replica on a leaving node  ──► Replace; this and the next three only while no repair runs
+//	             a disk that is nearly full   ──► Replace
+//	             replicas share a domain      ──► Replace, if another one is free
+//	balance.go   replicas spread unevenly     ──► Replace, from the heaviest node to the lightest
+//	leaders.go   leaders spread unevenly      ──► MoveLeader
+//	split.go     hot                          ──► Sample
 //
 // Invariants:
 //   - The output depends on the arguments only: no clock, no randomness, no map order.
 //   - No operator removes a sound voter while another replica of the partition is unsound, and
 //     none is made for a partition that has no leader or for which one is under way.
 //   - No leader moves to a node that could not take over a moment ago.
+//   - Only a repair or a leaving node brings a partition's replicas closer together, if there is no other way.
 //
 // The package starts nothing, sends nothing, and remembers nothing: to
 // order, repeat and give up operators is the business of package core.

@@ -56,18 +56,20 @@ const (
 // gather moves leaders to the region in which their clients wait least, and within that of the oracle to where timestamps come
 // quickly, those first that draw most. All writes wait for a draw, so one client that writes now and then is worth a move, too.
 func (p *planner) gather() {
-	var drawing []*Partition
+	var drawing []*partition
 	for _, part := range p.parts {
 		if part.Load.Draws > 0 && p.movable(part) {
 			drawing = append(drawing, part)
 		}
 	}
-	slices.SortStableFunc(drawing, func(a, b *Partition) int { return cmp.Compare(b.Load.Draws, a.Load.Draws) })
+	slices.SortFunc(drawing, func(a, b *partition) int {
+		return cmp.Or(cmp.Compare(b.Load.Draws, a.Load.Draws), cmp.Compare(a.id, b.id))
+	})
 	for _, part := range drawing {
-		if p.loadMoves >= p.view.LoadMovesMax {
+		if p.used.loadMoves >= p.view.LoadMovesMax {
 			return
 		}
-		from := p.node(part.Leader)
+		from := part.leader
 		to, why := p.nearWriters(part, from), "its clients wait for fewer round trips between regions then"
 		if to == nil && !from.far() {
 			if to = p.quickest(part, from); to != nil {
@@ -76,30 +78,30 @@ func (p *planner) gather() {
 			}
 		}
 		if to != nil && p.isReady(to, part) {
-			p.moveForLoad(part, from, to, why)
+			p.moveLeader(part, to, ForLoad, why)
 		}
 	}
 }
 
-// relieve takes leaders from overloaded nodes at which they have gathered: those that ask for the most work for each
+// relieve takes leaders from overloaded nodes: those that ask for the most work for each
 // timestamp lose the least.
 func (p *planner) relieve() {
 	for i := range p.nodes {
 		from := &p.nodes[i]
-		if !from.Load.Overloaded || from.far() || !p.gathersAt(from) {
+		if !from.Load.Overloaded || from.far() {
 			continue
 		}
-		var leads []*Partition
-		for _, part := range p.parts {
-			if part.Leader == from.Node && part.Load.Requests > 0 && p.movable(part) {
+		var leads []*partition
+		for _, part := range from.leads {
+			if part.Load.Requests > 0 && p.movable(part) {
 				leads = append(leads, part)
 			}
 		}
-		slices.SortStableFunc(leads, func(a, b *Partition) int {
+		slices.SortStableFunc(leads, func(a, b *partition) int {
 			return cmp.Compare(b.Load.Requests*(a.Load.Draws+1), a.Load.Requests*(b.Load.Draws+1))
 		})
 		for _, part := range leads {
-			if from.Load.CPU < cpuFull || p.loadMoves >= p.view.LoadMovesMax {
+			if from.Load.CPU < cpuFull || p.used.loadMoves >= p.view.LoadMovesMax {
 				break
 			}
 			to := p.best(part, func(n *Node) bool { return p.relieves(n, from, part) && !n.far() }, func(a, b *Node) int {
@@ -109,7 +111,7 @@ func (p *planner) relieve() {
 				return cmp.Compare(a.Load.CPU, b.Load.CPU)
 			})
 			if to != nil {
-				p.moveForLoad(part, from, to, fmt.Sprintf("node %d is in use to %d%%, node %d to %d%%", from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10))
+				p.moveLeader(part, to, ForLoad, fmt.Sprintf("node %d is in use to %d%%, node %d to %d%%", from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10))
 			}
 		}
 	}
@@ -117,7 +119,7 @@ func (p *planner) relieve() {
 
 // quickest is where the timestamps for a partition come quickest, of the nodes that have room; nil if that would not be worth
 // a move from a node.
-func (p *planner) quickest(part *Partition, from *Node) *Node {
+func (p *planner) quickest(part *partition, from *Node) *Node {
 	return p.best(part, func(n *Node) bool { return p.hasRoom(n, part) && n.quicker(from) }, func(a, b *Node) int {
 		return cmp.Compare(a.Load.Draw, b.Load.Draw)
 	})
@@ -125,7 +127,7 @@ func (p *planner) quickest(part *Partition, from *Node) *Node {
 
 // nearWriters is where a partition waits for the fewest round trips between regions; nil if a move would not spare much, or it is
 // not known where the writers are.
-func (p *planner) nearWriters(part *Partition, from *Node) *Node {
+func (p *planner) nearWriters(part *partition, from *Node) *Node {
 	writers := p.writers(part)
 	if writers == nil {
 		return nil
@@ -171,7 +173,7 @@ type writer struct {
 }
 
 // writers are the places from which a partition is written to; nil if that is not known of most writes, or no node is near.
-func (p *planner) writers(part *Partition) (all []writer) {
+func (p *planner) writers(part *partition) (all []writer) {
 	known := 0
 	for _, x := range part.Load.Writers {
 		if place := p.place(x.Locality); place.nearest != nil {
@@ -188,7 +190,7 @@ func (p *planner) writers(part *Partition) (all []writer) {
 // waits counts the round trips between regions for which the requests of a second wait if a node leads the partition, in
 // thousandths. All have the way from the client to the leader; those that draw also have that to the oracle, and that to a
 // majority. Reads are taken to come from where the writes come from.
-func (p *planner) waits(part *Partition, writers []writer, leader *Node) int {
+func (p *planner) waits(part *partition, writers []writer, leader *Node) int {
 	clients, write := 0, 0
 	for _, w := range writers {
 		if !leader.sameRegion(w.nearest) {
@@ -240,16 +242,14 @@ func (n *Node) sameRegion(o *Node) bool {
 func (n *Node) far() bool { return n.Load.Draw > drawFar }
 
 // movable reports whether the leader of a partition may go for its load.
-func (p *planner) movable(part *Partition) bool {
-	id, from := part.Descriptor.Partition, p.node(part.Leader)
-	return id != kv.SystemPartition && !p.touched[id] && !part.Load.Rests && from != nil && from.Load.Draw != 0
+func (p *planner) movable(part *partition) bool {
+	return !part.system() && !part.touched && !part.Load.Rests && part.leader.Load.Draw != 0
 }
 
 // best is the best node, by an order, among those that could lead the partition instead and are wanted.
-func (p *planner) best(part *Partition, wanted func(*Node) bool, compare func(a, b *Node) int) (best *Node) {
-	for _, r := range part.Descriptor.Replicas {
-		n := p.node(r.Node)
-		if !p.mayLead(part, r) || n.Load.Draw == 0 || !wanted(n) {
+func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a, b *Node) int) (best *Node) {
+	for _, n := range part.voters {
+		if !part.mayLead(n) || n.Load.Draw == 0 || !wanted(n) {
 			continue
 		}
 		if best == nil || cmp.Or(compare(n, best), cmp.Compare(n.Node, best.Node)) < 0 {
@@ -268,26 +268,26 @@ func (p *planner) gathersAt(n *Node) bool {
 }
 
 // hasRoom reports whether a node has CPUs to spare for the work of a partition's leader.
-func (p *planner) hasRoom(n *Node, part *Partition) bool {
+func (p *planner) hasRoom(n *Node, part *partition) bool {
 	return n.Load.CPU < cpuRoom && n.Load.CPU+p.work(part) <= cpuFull
 }
 
 // relieves reports whether a node still has clearly less to do with a partition's leader than the one that gives it away has
 // now. It need not have room: where all nodes are busy, the busiest one is helped nevertheless.
-func (p *planner) relieves(n, from *Node, part *Partition) bool {
+func (p *planner) relieves(n, from *Node, part *partition) bool {
 	return n.Load.CPU+p.work(part)+cpuGain <= from.Load.CPU
 }
 
 // isReady reports whether a node has seen enough of the work that came last to get that of a partition's leader.
-func (p *planner) isReady(n *Node, part *Partition) bool {
+func (p *planner) isReady(n *Node, part *partition) bool {
 	return n.Load.Coming == 0 || n.Load.Coming+p.work(part) <= comingMax
 }
 
 // work is what the leader of a partition takes of its node, in thousandths: its share of all requests there. That is
 // more than will come along with it, since part of the node's work is to follow other leaders.
-func (p *planner) work(part *Partition) int {
-	from := p.node(part.Leader)
-	if from == nil || part.Load.Requests == 0 {
+func (p *planner) work(part *partition) int {
+	from := part.leader
+	if part.Load.Requests == 0 {
 		return 0
 	}
 	return max(1, from.Load.CPU*part.Load.Requests/max(from.requests, part.Load.Requests))
@@ -295,7 +295,7 @@ func (p *planner) work(part *Partition) int {
 
 // undoes reports whether a move that evens out numbers goes against what an administrator, or the load, has decided or is
 // about to.
-func (p *planner) undoes(part *Partition, from, to *Node) bool {
+func (p *planner) undoes(part *partition, from, to *Node) bool {
 	switch {
 	case part.Load.Rests:
 		return true
@@ -306,15 +306,11 @@ func (p *planner) undoes(part *Partition, from, to *Node) bool {
 	case part.Load.Drew && !to.far() && (from.quicker(to) || p.quickest(part, to) != nil):
 		return true
 	}
-	return part.Load.Requests > 0 && p.gathersAt(to) && !p.hasRoom(to, part) && !p.relieves(to, from, part)
+	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasRoom(to, part) && !p.relieves(to, from, part)
 }
 
 // movesAway reports whether requests would wait for more round trips between regions after a move.
-func (p *planner) movesAway(part *Partition, from, to *Node) bool {
+func (p *planner) movesAway(part *partition, from, to *Node) bool {
 	writers := p.writers(part)
 	return writers != nil && p.waits(part, writers, to) > p.waits(part, writers, from)
-}
-
-func (p *planner) moveForLoad(part *Partition, from, to *Node, why string) {
-	p.moveLeader(part, from, to, Operator{Cause: ForLoad, Reason: why})
 }

@@ -113,3 +113,14 @@ func BenchmarkPlace(b *testing.B) {
 		}
 	}
 }
+
+// sharing counts the places that agree with one on its first depth tiers.
+func sharing(others [][]int, place []int, depth int) int {
+	n := 0
+	for _, o := range others {
+		if len(o) >= depth && o[depth-1] == place[depth-1] {
+			n++
+		}
+	}
+	return n
+}

@@ -15,12 +15,15 @@ import (
 
 // TestScripts runs the scripts in testdata. A cluster is written as lines:
 //
-//	node ID [LOCALITY] [replicas=N] [leaders=N] [draw=DURATION] [cpu=N] [suspected|dead|replaced|draining|reluctant|full|overloaded]
-//	part ID want=N leader=NODE [busy] [damaged=REPLICA] [unready=NODE] [requests=N] [draws=N] [drew] [rests] [writers=LOCALITY[:SHARE];...] replicas=REPLICA@NODE[L],...
+//	node ID [LOCALITY] [replicas=N] [leaders=N] [draw=DURATION] [cpu=N] [free=MIB of 10,000] [leaving|unsteady|suspected|dead|replaced|draining|reluctant|full|overloaded]
+//	part ID want=N leader=NODE [mib=N] [busy] [paused] [pinned] [splits] [damaged=REPLICA] [unready=NODE] [requests=N] [draws=N] [drew] [rests] [writers=LOCALITY[:SHARE];...] replicas=REPLICA@NODE[L],...
+//	moving PARTITION FROM TO
 //
 // and asked by
 //
-//	choose n=N [existing=(NODE,...)]    place count=N voters=N    plan [repairs=N] [moves=N] [drains=N] [gather=N]
+//	choose n=N [existing=(NODE,...)]    place count=N voters=N    plan [repairs=N] [moves=N] [drains=N] [gather=N] [balance=N] [mib=N]
+//
+// With balance, what nodes hold is counted from the partitions.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -45,6 +48,10 @@ func TestScripts(t *testing.T) {
 			case "plan":
 				v.RepairsMax, v.LeaderMovesMax, v.DrainMovesMax = argument(t, d, "repairs", 4), argument(t, d, "moves", 1), argument(t, d, "drains", 4)
 				v.LoadMovesMax = argument(t, d, "gather", 0)
+				v.ReplicaMovesMax, v.SplitsMax, v.PartitionBytes = argument(t, d, "balance", 0), 2, int64(argument(t, d, "mib", 0))<<20
+				if d.HasArg("balance") {
+					v.Count()
+				}
 				v.Gather = d.HasArg("gather")
 				var b strings.Builder
 				for _, o := range Plan(v) {
@@ -84,6 +91,10 @@ func parseView(t *testing.T, d *datadriven.TestData) *View {
 		switch f[0] {
 		case "node":
 			v.Nodes = append(v.Nodes, parseNode(t, f[1:]))
+		case "moving":
+			v.Running = append(v.Running, Operator{
+				Kind: ReplaceReplica, Cause: ForBalance, Partition: kv.PartitionID(number(t, f[1])), Old: kv.NodeID(number(t, f[2])), Node: kv.NodeID(number(t, f[3])),
+			})
 		case "part":
 			v.Partitions = append(v.Partitions, parsePartition(t, f[1:]))
 		}
@@ -108,6 +119,12 @@ func parseNode(t *testing.T, f []string) Node {
 			n.Replaced = true
 		case "draining":
 			n.Draining = true
+		case "leaving":
+			n.Leaving = true
+		case "unsteady":
+			n.Unsteady = true
+		case "free":
+			n.Disk = kv.DiskSpace{Free: int64(number(t, value)) << 20, Total: 10_000 << 20}
 		case "reluctant":
 			n.Avoid = true
 		case "full":
@@ -138,6 +155,14 @@ func parsePartition(t *testing.T, f []string) Partition {
 			p.Want = int(number(t, value))
 		case "leader":
 			p.Leader = kv.NodeID(number(t, value))
+		case "mib":
+			p.Bytes = int64(number(t, value)) << 20
+		case "paused":
+			p.Paused = true
+		case "pinned":
+			p.Pinned = true
+		case "splits":
+			p.Split = SplitRights{BySize: true, ByLoad: true, Sample: true}
 		case "busy":
 			p.Busy = true
 		case "requests":
@@ -269,27 +294,6 @@ func TestVoters(t *testing.T) {
 	for _, c := range [][3]int{{3, 0, 0}, {3, 1, 1}, {3, 2, 1}, {3, 3, 3}, {3, 9, 3}, {5, 4, 3}, {5, 5, 5}} {
 		if got := Voters(c[0], c[1]); got != c[2] {
 			t.Errorf("%d wanted, %d nodes: %d voters, want %d", c[0], c[1], got, c[2])
-		}
-	}
-}
-
-func BenchmarkPlan(b *testing.B) {
-	v := &View{RepairsMax: 4, LeaderMovesMax: 1, DrainMovesMax: 32}
-	for i := range 30 {
-		v.Nodes = append(v.Nodes, Node{Candidate: Candidate{Node: kv.NodeID(i + 1), Locality: fmt.Sprintf("zone=%d", i%3), Leaders: 333}, Liveness: kv.NodeLive})
-	}
-	v.Nodes[7].Liveness = kv.NodeDead
-	for i := range 10_000 {
-		d := &kv.Descriptor{Partition: kv.PartitionID(i + 2), Generation: 1}
-		for j := range 3 {
-			d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(j + 1), Node: kv.NodeID(1 + (i+j)%30), Role: kv.RoleVoter})
-		}
-		v.Partitions = append(v.Partitions, Partition{Descriptor: d, Leader: kv.NodeID(1 + i%30), Want: 3})
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		if len(Plan(v)) == 0 {
-			b.Fatal("nothing to do")
 		}
 	}
 }

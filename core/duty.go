@@ -1,0 +1,218 @@
+package core
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// coreVotersKept is how far the core shrinks when nodes are taken out: with fewer voters it would survive no failure.
+const coreVotersKept = 3
+
+// setDuty gives a node the duty that an administrator wants.
+type setDuty struct {
+	Node kv.NodeID
+	Duty kv.Duty
+}
+
+func (*setDuty) kind() kind { return kindSetDuty }
+
+func (c *setDuty) appendBody(b []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(c.Node)), uint64(c.Duty))
+}
+
+func (c *setDuty) decodeBody(d *kv.Decoder) {
+	c.Node, c.Duty = kv.NodeID(d.Uvarint(maxUint64)), decodeDuty(d)
+}
+
+func decodeDuty(d *kv.Decoder) kv.Duty {
+	duty := kv.Duty(d.Uvarint(1<<8 - 1))
+	if duty > kv.DutyRemoved {
+		d.Newer("duty %d is not known", duty)
+	}
+	return duty
+}
+
+func (c *setDuty) apply(s *state) result {
+	n, ok := s.node(c.Node)
+	out := c.Duty == kv.DutyLeaving || c.Duty == kv.DutyRemoved
+	switch {
+	case !ok:
+		return result{err: kv.Errorf(kv.NotFound, "node %d is not in the cluster: kvcli nodes shows those that are", c.Node)}
+	case n.Replaced && !out:
+		return result{err: kv.Errorf(kv.Invalid, "node %d has left the cluster for ever: start it with an empty data directory, it then joins as a new node", n.ID)}
+	case n.Replaced:
+		s.putDuty(n.ID, kv.DutyRemoved)
+		return result{}
+	case c.Duty == kv.DutyRemoved:
+		if err := s.mayLose(n.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
+			return result{err: err}
+		}
+		s.removeNode(n)
+	default:
+		s.putDuty(n.ID, c.Duty)
+	}
+	if cluster := *s.cluster; out && cluster.Voters > max(s.staying(), coreVotersKept) {
+		cluster.Voters = coreVotersKept
+		s.putCluster(&cluster)
+	}
+	return result{}
+}
+
+// retireNode removes a leaving node that has become empty.
+type retireNode struct{ Node kv.NodeID }
+
+func (*retireNode) kind() kind { return kindRetireNode }
+
+func (c *retireNode) appendBody(b []byte) []byte { return binary.AppendUvarint(b, uint64(c.Node)) }
+func (c *retireNode) decodeBody(d *kv.Decoder)   { c.Node = kv.NodeID(d.Uvarint(maxUint64)) }
+
+func (c *retireNode) apply(s *state) result {
+	if n, ok := s.node(c.Node); ok && s.duties[n.ID] == kv.DutyLeaving && s.replicas[n.ID] == 0 {
+		s.removeNode(n)
+	}
+	return result{}
+}
+
+func (s *state) putDuty(n kv.NodeID, duty kv.Duty) {
+	switch duty {
+	case s.duties[n]:
+	case kv.DutyActive:
+		delete(s.duties, n)
+		s.del(idKey(prefixDuty, n))
+	default:
+		s.duties[n] = duty
+		s.put(idKey(prefixDuty, n), appendNumber(nil, uint64(duty)))
+	}
+}
+
+// removeNode keeps the wanted number of voters, so that a cluster that has become too small says so.
+func (s *state) removeNode(n kv.NodeInfo) {
+	s.votersMin = s.dataVoters()
+	s.put(keyVotersMin, appendNumber(nil, uint64(s.votersMin)))
+	n.Replaced = true
+	s.putNode(n)
+	s.putReplaced(n.ID, s.bound)
+	s.putDuty(n.ID, kv.DutyRemoved)
+}
+
+// mayLose refuses to give up a node without which a partition could never have a quorum again.
+func (s *state) mayLose(n kv.NodeID, damaged func(kv.PartitionID) []kv.ReplicaID) (err *kv.Error) {
+	s.partitions.Ascend(func(d *kv.Descriptor) bool {
+		if r, _ := d.ReplicaOn(n); r.Role != kv.RoleVoter || s.phase(d) == phaseDropping {
+			return true
+		}
+		left := 0
+		for _, r := range d.Replicas {
+			if o, ok := s.node(r.Node); ok && r.Role == kv.RoleVoter && o.ID != n && !o.Replaced && !slices.Contains(damaged(d.Partition), r.ID) {
+				left++
+			}
+		}
+		if left <= voters(d)/2 {
+			err = kv.Errorf(kv.Invalid, "without node %d, partition %d has %d of %d voters and never a quorum again: start the node; if its data is lost for good, see kvd recover",
+				n, d.Partition, left, voters(d))
+		}
+		return err == nil
+	})
+	return err
+}
+
+func voters(d *kv.Descriptor) (n int) {
+	for _, r := range d.Replicas {
+		if r.Role == kv.RoleVoter {
+			n++
+		}
+	}
+	return n
+}
+
+// registered counts the nodes that were neither replaced nor removed.
+func (s *state) registered() (n int) {
+	s.nodes.Ascend(func(i kv.NodeInfo) bool {
+		if !i.Replaced {
+			n++
+		}
+		return true
+	})
+	return n
+}
+
+// staying counts the registered nodes that are not leaving.
+func (s *state) staying() int {
+	n := s.registered()
+	for _, duty := range s.duties {
+		if duty == kv.DutyLeaving {
+			n--
+		}
+	}
+	return n
+}
+
+// dataVoters is how many voters a partition of data shall have. Dead and leaving nodes count, so that what is missing is seen.
+func (s *state) dataVoters() int {
+	return max(placement.Voters(s.cluster.Replicas, s.registered()), s.votersMin)
+}
+
+// want is how many voters a partition shall have.
+func (m *Machine) want(d *kv.Descriptor) int {
+	if d.Partition == kv.SystemPartition {
+		return m.state.cluster.Voters
+	}
+	return m.state.dataVoters()
+}
+
+func (s *state) verifyDuties() error {
+	for _, id := range sortedKeys(s.duties) {
+		if n, ok := s.node(id); !ok || n.Replaced != (s.duties[id] == kv.DutyRemoved) {
+			return kv.Errorf(kv.Corruption, "node %d is %v, which does not fit its record", id, s.duties[id])
+		}
+	}
+	return nil
+}
+
+func (m *Machine) setDuty(id RequestID, r *kv.SetDuty) {
+	if err := m.checkDuty(r); err != nil {
+		m.sink.Reply(id, nil, err)
+		return
+	}
+	w := m.await(&waiting{id: id, what: fmt.Sprintf("mark node %d as %v", r.Node, r.Duty)})
+	m.proposeFor(w, &setDuty{Node: r.Node, Duty: r.Duty})
+}
+
+// checkDuty checks what the applied state cannot tell.
+func (m *Machine) checkDuty(r *kv.SetDuty) *kv.Error {
+	if r.Duty > kv.DutyRemoved {
+		return kv.Errorf(kv.Invalid, "there is no duty %d: a node is active, drained, leaving or removed", r.Duty)
+	}
+	if err := m.mayHave("drains and removals of nodes", kv.VersionSplits); err != nil {
+		return err
+	}
+	if n, ok := m.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {
+		return nil
+	}
+	if m.liveness(r.Node) == kv.NodeLive {
+		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, m.opts.SuspectAfter)
+	}
+	return m.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return m.peek(p).damaged })
+}
+
+// draining reports whether a node is to lead nothing and to get nothing: by its duty, or since it is about to stop.
+func (m *Machine) draining(n kv.NodeID) bool {
+	return m.state.duties[n] != kv.DutyActive || m.nodeState(n).draining()
+}
+
+// retireNodes removes the leaving nodes that are empty. A live one deletes its data first: afterwards nobody speaks to it.
+func (m *Machine) retireNodes() {
+	for _, n := range sortedKeys(m.state.duties) {
+		if m.state.duties[n] != kv.DutyLeaving || m.state.replicas[n] > 0 {
+			continue
+		}
+		deleting := m.liveness(n) == kv.NodeLive && m.nodeState(n).replicas() > 0
+		if !deleting && !slices.ContainsFunc(m.lead.driver.operators, func(o *operator) bool { return o.add == n }) {
+			m.propose(&retireNode{Node: n})
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// survey is the cluster's nodes at one moment, for an answer that goes through all partitions.
+type survey struct {
+	*Machine
+	nodes     map[kv.NodeID]*placement.Node
+	all       []*placement.Node // by id
+	data      int               // wanted voters
+	repairing bool
+	left      map[kv.NodeID][]leftover
+}
+
+// leftover are the partitions that keep a node from its duty for one reason.
+type leftover struct {
+	why   string
+	first kv.PartitionID
+	count int
+}
+
+func (m *Machine) survey() *survey {
+	s := &survey{Machine: m, nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]leftover{}}
+	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
+		n := m.nodeView(info)
+		s.nodes[info.ID], s.all = &n, append(s.all, &n)
+		return true
+	})
+	s.repairing = slices.ContainsFunc(m.lead.driver.operators, func(o *operator) bool { return o.moveTo == 0 && !o.optional() })
+	return s
+}
+
+func (s *survey) live(n kv.NodeID) bool {
+	x := s.nodes[n]
+	return x != nil && x.Liveness == kv.NodeLive
+}
+
+func (s *survey) sound(ps *partitionState, r kv.Replica) bool {
+	return r.Role == kv.RoleVoter && s.live(r.Node) && !slices.Contains(ps.damaged, r.ID)
+}
+
+func (s *survey) wanted(d *kv.Descriptor) int {
+	if d.Partition == kv.SystemPartition {
+		return s.state.cluster.Voters
+	}
+	return s.data
+}
+
+// noteLeft notes what a partition has on nodes that should be rid of it.
+func (s *survey) noteLeft(d *kv.Descriptor, ps *partitionState) {
+	for _, r := range d.Replicas {
+		var why string
+		switch duty := s.state.duties[r.Node]; {
+		case duty == kv.DutyLeaving || duty == kv.DutyRemoved:
+			why = s.whyHeld(d, ps, r.Node)
+		case duty == kv.DutyDrained && ps.leader == r.Node && s.live(r.Node):
+			why = s.whyLed(d, ps)
+		default:
+			continue
+		}
+		if i := slices.IndexFunc(s.left[r.Node], func(l leftover) bool { return l.why == why }); i >= 0 {
+			s.left[r.Node][i].count++
+		} else {
+			s.left[r.Node] = append(s.left[r.Node], leftover{why, d.Partition, 1})
+		}
+	}
+}
+
+func (s *survey) whyLed(d *kv.Descriptor, ps *partitionState) string {
+	mayLead := func(r kv.Replica) bool { return s.sound(ps, r) && !s.nodes[r.Node].Draining && !s.nodes[r.Node].Full }
+	switch {
+	case !slices.ContainsFunc(d.Replicas, mayLead):
+		return "no other replica can lead it: that needs a node that is live, active and has room on its disk"
+	case ps.operator != nil && ps.operator.moveTo == 0:
+		return "its leader moves when the running operator has ended"
+	case ps.operator == nil && len(ps.place.refusedBy(s.lead.now)) > 0:
+		return "another node did not take over; it is tried again (kvcli events says why)"
+	}
+	return "its leader is moving"
+}
+
+func (s *survey) whyHeld(d *kv.Descriptor, ps *partitionState, n kv.NodeID) string {
+	part := &placement.Partition{Descriptor: d, Bytes: ps.size.bytes}
+	lost := s.nodes[n].Liveness == kv.NodeDead
+	switch {
+	case s.state.phase(d) == phaseDropping:
+		return "its keyspace is being dropped"
+	case !s.live(ps.leader):
+		return "it has no leader: start its other nodes; if they are lost for good, see kvd recover"
+	case ps.operator != nil && ps.operator.remove == n:
+		return "its replica is moving"
+	case len(d.Replicas) <= s.wanted(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
+		return "no other node can take it: start one"
+	case s.lead.now < ps.failure.until:
+		return "a step has failed; it is tried again (kvcli events says why)"
+	case lost:
+	case !s.live(n):
+		return "this node is silent: start it, or declare it lost"
+	case slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleVoter && !s.sound(ps, r) }):
+		return "one of its replicas is silent or damaged, and must be back or replaced first"
+	case s.repairing:
+		return "repairs come first"
+	}
+	return "it waits for its turn"
+}
+
+// leftOf is NodeReport.Left, once all partitions are noted.
+func (s *survey) leftOf(n kv.NodeID) (all []string) {
+	for _, l := range s.left[n] {
+		if l.count == 1 {
+			all = append(all, fmt.Sprintf("partition %d: %s", l.first, l.why))
+		} else {
+			all = append(all, fmt.Sprintf("partition %d and %d more: %s", l.first, l.count-1, l.why))
+		}
+	}
+	switch duty := s.state.duties[n]; {
+	case all != nil:
+	case duty == kv.DutyLeaving:
+		return []string{"it deletes the replicas that have moved, and is removed then"}
+	case duty == kv.DutyDrained && s.live(n) && !s.nodeState(n).known():
+		return []string{"the core has a new leader, which has not heard yet what the node leads"}
+	}
+	return all
+}

@@ -1,0 +1,85 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// drain moves leaders away from nodes that are to lead nothing.
+func (p *planner) drain() {
+	for _, part := range p.parts {
+		if p.used.drains >= p.view.DrainMovesMax {
+			return
+		}
+		from := part.leader
+		if !from.Draining && !from.Leaving || part.touched {
+			continue
+		}
+		if to := p.successor(part); to != nil {
+			p.moveLeader(part, to, ForDrain, fmt.Sprintf("node %d, which leads it, is draining", from.Node))
+		}
+	}
+}
+
+// balanceLeaders moves leaders of healthy partitions from the node with the most to those
+// with the fewest, as long as that makes two nodes more equal. The core's own leader stays:
+// every write of the cluster waits while it moves.
+func (p *planner) balanceLeaders() {
+	var givers []*Node
+	for i := range p.nodes {
+		givers = append(givers, &p.nodes[i])
+	}
+	for len(givers) > 0 && p.used.leaderMoves < p.view.LeaderMovesMax {
+		from := slices.MaxFunc(givers, func(a, b *Node) int { return cmp.Compare(a.Leaders, b.Leaders) })
+		if part, to := p.bestMoveFrom(from); part != nil {
+			p.moveLeader(part, to, ForBalance, fmt.Sprintf("node %d leads %d partitions, node %d %d", from.Node, from.Leaders, to.Node, to.Leaders))
+		} else {
+			givers = slices.DeleteFunc(givers, func(n *Node) bool { return n == from })
+		}
+	}
+}
+
+func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
+	for part := range window(from.leads, p.view.Round, triesMax) {
+		if part.system() || part.touched || !part.healthy {
+			continue
+		}
+		next := p.successor(part)
+		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) || to != nil && next.Leaders >= to.Leaders {
+			continue
+		}
+		if !p.undoes(part, from, next) {
+			best, to = part, next
+		}
+	}
+	return best, to
+}
+
+// successor is the node of the voter that should lead instead, nil if none can: the one that leads
+// the fewest.
+func (p *planner) successor(part *partition) *Node {
+	var next *Node
+	for _, n := range part.voters {
+		if part.mayLead(n) && (next == nil || n.Leaders < next.Leaders || n.Leaders == next.Leaders && n.Node < next.Node) {
+			next = n
+		}
+	}
+	return next
+}
+
+// mayLead reports whether one of a partition's voters could lead it instead of the one that does.
+func (part *partition) mayLead(n *Node) bool {
+	return n != part.leader && n.eligible() && !n.Full && !slices.Contains(part.Unready, n.Node)
+}
+
+// moveLeader moves a leader. The work goes along with it.
+func (p *planner) moveLeader(part *partition, to *Node, cause Cause, why string) {
+	from, work := part.leader, p.work(part)
+	from.Load.CPU -= work
+	to.Load.CPU += work
+	to.Load.Coming += work
+	from.requests -= part.Load.Requests
+	to.requests += part.Load.Requests
+	p.emit(part, Operator{Kind: MoveLeader, Cause: cause, Node: to.Node, Old: from.Node, Work: work, Reason: why})
+}

@@ -1,0 +1,143 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// triesMax is for how many partitions one pass of a plan looks for a node in vain. The next plan looks at others.
+const triesMax = 1024
+
+// evacuate moves the replicas of leaving nodes. A leader goes first, by drain, if another voter can lead.
+func (p *planner) evacuate() {
+	var all []*partition
+	for _, part := range p.parts {
+		if part.leaving() != nil && part.healthy && part.free() && (!part.leader.Leaving || p.successor(part) == nil) {
+			all = append(all, part)
+		}
+	}
+	for part := range window(all, p.view.Round, p.view.RepairsMax+triesMax) {
+		if p.used.evacuations >= p.view.RepairsMax {
+			return
+		}
+		from := part.leaving()
+		if to := p.target(part, from, ForLeaving); to != nil && !p.saturated(to, ForLeaving) {
+			p.emit(part, evacuation(from, to.Node))
+		}
+	}
+}
+
+func evacuation(from *Node, to kv.NodeID) Operator {
+	return Operator{Kind: ReplaceReplica, Cause: ForLeaving, Old: from.Node, Node: to, Reason: fmt.Sprintf("node %d is leaving", from.Node)}
+}
+
+// leaving is a node with a voter that is to leave, nil if there is none.
+func (part *partition) leaving() *Node {
+	for _, n := range part.voters {
+		if n.Leaving {
+			return n
+		}
+	}
+	return nil
+}
+
+// mayMove reports whether the plan has room for one more move for balance.
+func (p *planner) mayMove() bool { return p.used.replicaMoves < p.view.ReplicaMovesMax }
+
+func (p *planner) moveReplica(part *partition, from, to *Node, why string) {
+	p.emit(part, Operator{Kind: ReplaceReplica, Cause: ForBalance, Old: from.Node, Node: to.Node, Reason: why})
+}
+
+// freeDisks moves replicas off disks that are nearly full, if that costs no failure domain. One goes at a time: the room that it
+// leaves shows late.
+func (p *planner) freeDisks() {
+	for i := range p.nodes {
+		from := &p.nodes[i]
+		if !from.Full && !NearlyFull(from.Disk) || from.outgoing > 0 || !p.mayMove() {
+			continue
+		}
+		largestFirst := func(a, b *partition) int { return cmp.Compare(b.Bytes, a.Bytes) }
+		for _, part := range slices.SortedStableFunc(window(from.holds, p.view.Round, sampleMax), largestFirst) {
+			if !part.free() || part.Bytes == 0 {
+				continue
+			}
+			if to := p.target(part, from, ForBalance); to != nil && !p.saturated(to, ForBalance) && part.keepsSpread(from, to) {
+				p.moveReplica(part, from, to, fmt.Sprintf("the disk of node %d has only %s free", from.Node, bytesString(from.Disk.Free)))
+				break
+			}
+		}
+	}
+}
+
+func (part *partition) keepsSpread(from, to *Node) bool {
+	return crowding(to, part.voters, from) <= crowding(from, part.voters, from)
+}
+
+// spread moves replicas out of failure domains that have more than their share. It reports whether any are to move.
+func (p *planner) spread() (found bool) {
+	for part := range window(p.crowded(), p.view.Round, p.view.ReplicaMovesMax+triesMax) {
+		if !p.mayMove() {
+			break
+		}
+		from := slices.MaxFunc(part.voters, func(a, b *Node) int {
+			return cmp.Or(
+				cmp.Compare(crowding(a, part.voters, a), crowding(b, part.voters, b)),
+				compareFlags(!part.leadsCore(a), !part.leadsCore(b)),
+				cmp.Compare(p.weight(a), p.weight(b)),
+				cmp.Compare(part.disturbance(b), part.disturbance(a)),
+			)
+		})
+		to := p.target(part, from, ForBalance)
+		if to == nil || crowding(to, part.voters, from) >= crowding(from, part.voters, from) {
+			continue
+		}
+		if found = true; !p.saturated(to, ForBalance) {
+			p.moveReplica(part, from, to, fmt.Sprintf("node %d shares a failure domain with more of its other replicas than node %d", from.Node, to.Node))
+		}
+	}
+	return found
+}
+
+func (part *partition) leadsCore(n *Node) bool { return n == part.leader && part.system() }
+
+// crowded are the partitions whose voters are closer to each other than those of a new one would be.
+func (p *planner) crowded() (all []*partition) {
+	best := map[int]uint64{} // by the number of voters
+	for _, part := range p.parts {
+		c := totalCrowding(part.voters)
+		if c == 0 || !part.healthy || !part.free() || part.Pinned {
+			continue
+		}
+		if _, known := best[part.Want]; !known {
+			best[part.Want] = p.leastCrowding(part.Want)
+		}
+		if c > best[part.Want] {
+			all = append(all, part)
+		}
+	}
+	return all
+}
+
+func (p *planner) leastCrowding(voters int) uint64 {
+	var usable []choice
+	for i := range p.nodes {
+		if n := &p.nodes[i]; !n.lost() {
+			usable = append(usable, choice{n.Candidate, n.place})
+		}
+	}
+	var chosen []*Node
+	for _, n := range choose(usable, nil, voters) {
+		chosen = append(chosen, p.node(n))
+	}
+	return totalCrowding(chosen)
+}
+
+func totalCrowding(nodes []*Node) (sum uint64) {
+	for i, n := range nodes {
+		sum += crowding(n, nodes[:i], nil)
+	}
+	return sum
+}

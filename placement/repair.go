@@ -1,0 +1,152 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// lost reports whether a replica, on its node, will not come back, or holds damaged data.
+func (part *partition) lost(r kv.Replica, n *Node) bool {
+	return n == nil || n.lost() || slices.Contains(part.Damaged, r.ID)
+}
+
+// members counts the voters, lost ones included.
+func (part *partition) members() int { return len(part.Descriptor.Replicas) - part.learners }
+
+func (p *planner) lostVoters(part *partition) (lost []kv.Replica) {
+	for _, r := range part.Descriptor.Replicas {
+		if r.Role == kv.RoleVoter && part.lost(r, p.node(r.Node)) {
+			lost = append(lost, r)
+		}
+	}
+	return lost
+}
+
+// repair begins with the partitions that have the fewest sound voters above their quorum.
+func (p *planner) repair() {
+	var unhealthy []*partition
+	for _, part := range p.parts {
+		if !part.healthy {
+			unhealthy = append(unhealthy, part)
+		}
+	}
+	slices.SortFunc(unhealthy, func(a, b *partition) int {
+		return cmp.Or(cmp.Compare(a.sound-a.members()/2, b.sound-b.members()/2), cmp.Compare(a.id, b.id))
+	})
+	waiting := 0
+	for _, part := range unhealthy {
+		if p.used.repairs >= p.view.RepairsMax || waiting >= triesMax {
+			return
+		}
+		switch o, ok := p.repairStep(part); {
+		case !ok || o.Cause == ForSurplus && p.used.surplus >= p.view.RepairsMax:
+		case o.Kind != RemoveReplica && p.saturated(p.node(o.Node), ForRepair):
+			waiting++
+		default:
+			p.emit(part, o)
+		}
+	}
+}
+
+// repairStep counts voters on suspected nodes as present: they may return.
+func (p *planner) repairStep(part *partition) (Operator, bool) {
+	switch present := len(part.voters); {
+	case part.learners > 0:
+		return p.learnerStep(part)
+	case present < part.Want:
+		if to := p.target(part, nil, ForRepair); to != nil {
+			return p.add(part, to.Node, fmt.Sprintf("it has %d of %d voters", present, part.Want)), true
+		}
+		return p.makeRoom(part)
+	case present < part.members():
+		r := p.lostVoters(part)[0]
+		return remove(r.Node, ForRepair, p.whyLost(part, r)), true
+	case present > part.Want && part.sound == present:
+		return p.shrinkStep(part)
+	}
+	return Operator{}, false
+}
+
+// learnerStep ends what an earlier operator began.
+func (p *planner) learnerStep(part *partition) (Operator, bool) {
+	present := len(part.voters)
+	for _, r := range part.Descriptor.Replicas {
+		switch n := p.node(r.Node); {
+		case r.Role != kv.RoleLearner:
+		case part.lost(r, n) && present < part.Want:
+			return remove(r.Node, ForRepair, p.whyLost(part, r)), true
+		case part.Paused && part.Pinned && present >= part.Want: // an administrator is moving it
+		case part.lost(r, n):
+			return remove(r.Node, ForSurplus, p.whyLost(part, r)), true
+		case n.Liveness != kv.NodeLive:
+		case present < part.Want:
+			return p.add(part, r.Node, fmt.Sprintf("replica %d is a learner still, and %d of %d voters are there", r.ID, present, part.Want)), true
+		case part.leaving() != nil && part.sound == part.members() && part.free() && n.eligible() && !n.Full:
+			return evacuation(part.leaving(), r.Node), true
+		default:
+			return remove(r.Node, ForSurplus, fmt.Sprintf("replica %d is a learner that is not needed any more", r.ID)), true
+		}
+	}
+	return Operator{}, false
+}
+
+// add makes a voter on a node; if there is a lost one it goes in the same change: a partition that
+// counts it beside the new one needs more sound voters for a quorum, not fewer.
+func (p *planner) add(part *partition, n kv.NodeID, why string) Operator {
+	if lost := p.lostVoters(part); len(lost) > 0 {
+		return Operator{Kind: ReplaceReplica, Node: n, Old: lost[0].Node, Reason: p.whyLost(part, lost[0])}
+	}
+	return Operator{Kind: AddReplica, Node: n, Reason: why}
+}
+
+// makeRoom removes a damaged replica from a live node, so that a new one can be made there:
+// the only way when no other node is free. What is left must have a quorum of sound voters.
+func (p *planner) makeRoom(part *partition) (Operator, bool) {
+	left := part.members() - 1
+	if left < 1 || part.sound < left/2+1 {
+		return Operator{}, false
+	}
+	for _, r := range p.lostVoters(part) {
+		if n := p.node(r.Node); n != nil && n.eligible() {
+			return remove(r.Node, ForRepair, p.whyLost(part, r)+", and no other node is free: its place is taken by a new one"), true
+		}
+	}
+	return Operator{}, false
+}
+
+// shrinkStep removes one sound voter too many: one that is leaving, or else the one that adds least to the spread. It is never the
+// leader's; a leader that is leaving hands over first.
+func (p *planner) shrinkStep(part *partition) (Operator, bool) {
+	worst := slices.MaxFunc(part.voters, func(a, b *Node) int {
+		return cmp.Or(
+			compareFlags(a.Leaving, b.Leaving),
+			compareFlags(a != part.leader, b != part.leader),
+			cmp.Compare(crowding(a, part.voters, a), crowding(b, part.voters, b)),
+			compareFlags(a.Draining, b.Draining),
+			cmp.Compare(p.weight(a), p.weight(b)),
+		)
+	})
+	return remove(worst.Node, ForSurplus, fmt.Sprintf("it has %d voters, %d are wanted", part.members(), part.Want)), worst != part.leader && !part.Paused
+}
+
+func (p *planner) whyLost(part *partition, r kv.Replica) string {
+	n := p.node(r.Node)
+	switch {
+	case n == nil:
+		return fmt.Sprintf("replica %d is on node %d, which is not in the registry", r.ID, r.Node)
+	case n.Replaced && n.Leaving:
+		return fmt.Sprintf("replica %d is on node %d, which was declared lost", r.ID, r.Node)
+	case n.Replaced:
+		return fmt.Sprintf("replica %d is on node %d, which came back wiped", r.ID, r.Node)
+	case slices.Contains(part.Damaged, r.ID):
+		return fmt.Sprintf("replica %d on node %d is damaged", r.ID, r.Node)
+	}
+	return fmt.Sprintf("replica %d is on node %d, which is dead", r.ID, r.Node)
+}
+
+func remove(n kv.NodeID, cause Cause, why string) Operator {
+	return Operator{Kind: RemoveReplica, Cause: cause, Node: n, Reason: why}
+}

@@ -1,0 +1,66 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// SplitRights say what a partition's leader may be asked for now.
+type SplitRights struct{ BySize, ByLoad, Sample bool }
+
+// A partition is hot from 100 requests a second on, if they are a quarter of its node's or more.
+const hotRequests, hotShare = 100, 4
+
+func (part *partition) hot() bool {
+	return part.Load.Requests >= hotRequests && part.Load.Requests*hotShare >= part.leader.requests
+}
+
+// splits reports whether a partition can be split now. A voter may be silent: partitions grow while a node is down, too.
+func (p *planner) splits(part *partition) bool {
+	return p.view.PartitionBytes > 0 && p.used.splits < p.view.SplitsMax && part.free() && part.learners == 0
+}
+
+// splitBySize begins with the largest partitions.
+func (p *planner) splitBySize() {
+	var large []*partition
+	for _, part := range p.parts {
+		if part.Split.BySize && part.Bytes > p.view.PartitionBytes && p.splits(part) {
+			large = append(large, part)
+		}
+	}
+	slices.SortFunc(large, func(a, b *partition) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.id, b.id)) })
+	for _, part := range large {
+		if p.splits(part) {
+			why := fmt.Sprintf("it holds %s, more than %s", bytesString(part.Bytes), bytesString(p.view.PartitionBytes))
+			p.emit(part, Operator{Kind: Split, Cause: ForSize, Node: part.Leader, Reason: why})
+		}
+	}
+}
+
+// splitByLoad splits a hot partition of a node that moves of leaders have not relieved, if another node has room to lead one half.
+// Otherwise two partitions only cost more than one.
+func (p *planner) splitByLoad() {
+	for _, part := range p.parts {
+		from := part.leader
+		if !part.Split.ByLoad || !part.hot() || !from.Load.Overloaded || from.Load.CPU < cpuFull || !p.splits(part) {
+			continue
+		}
+		for _, to := range part.voters {
+			if part.mayLead(to) && to.Load.CPU < cpuRoom {
+				p.emit(part, Operator{Kind: Split, Cause: ForLoad, Node: from.Node, Reason: fmt.Sprintf(
+					"it gets %d requests a second; node %d is in use to %d%%, node %d to %d%%", part.Load.Requests, from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10)})
+				break
+			}
+		}
+	}
+}
+
+// sample has the leaders of the other hot partitions look for a skew, so that people learn of it before it hurts.
+func (p *planner) sample() {
+	for _, part := range p.parts {
+		if part.Split.Sample && part.hot() && !part.touched {
+			p.emit(part, Operator{Kind: Sample, Cause: ForLoad, Node: part.Leader, Reason: "it is hot"})
+		}
+	}
+}
