@@ -29,7 +29,7 @@ type Logger interface {
 type Options struct {
 	Dir           string
 	FS            FS    // nil: the operating system's
-	CacheBytes    int64 // a quarter for newest versions that were read lately, the rest for blocks
+	CacheBytes    int64 // a quarter for newest versions that were read lately, an eighth for short scans, the rest for blocks
 	MemTableBytes int
 	// BlobValueBytes is the length from which values go to blob files; negative: never.
 	BlobValueBytes int
@@ -106,7 +106,7 @@ const pebbleFormat = pebble.FormatValueSeparation
 func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	h.waits = o.Waits
 	p := &pebble.Options{
-		Cache:                       pebble.NewCache(o.CacheBytes - o.versionCacheBytes()),
+		Cache:                       pebble.NewCache(o.CacheBytes - o.versionCacheBytes() - o.versionCacheBytes()/scanCacheShare),
 		Comparer:                    &comparer,
 		FormatMajorVersion:          pebbleFormat,
 		DisableWAL:                  true,

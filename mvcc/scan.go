@@ -47,6 +47,7 @@ const (
 // Scan reads the rows of a span as of a timestamp. resume is where to go on, nil when the
 // span is done: forward the first key not looked at, in reverse the exclusive upper bound of
 // what is left. The first row is returned even if it alone is above the limit of bytes.
+// Keys and values must not be changed: other scans may get the same memory.
 func (r *Reader) Scan(a ScanArgs) (rows []kv.Row, resume kv.Key, count int64, err error) {
 	return r.scan(a, ScanExaminedMax)
 }
@@ -65,7 +66,18 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if s.a.Bytes <= 0 || s.a.Bytes > kv.ScanPageBytesMax {
 		s.a.Bytes = kv.ScanPageBytesMax
 	}
-	if lo, hi := spanBounds(kindData, a.Span); a.After == 0 {
+	cache := &r.e.versionCache.scans
+	if cache.serves(&s.a) {
+		if done, err := s.fromCache(cache, r.lastBatch); done {
+			return s.rows, s.resume, s.count, err
+		}
+	}
+	if s.gap != nil {
+		room := stretchRoom.Get().(*[stretchBytesMax]byte)
+		defer stretchRoom.Put(room)
+		s.gap.rows = room[:0]
+	}
+	if lo, hi := spanBounds(kindData, s.a.Span); a.After == 0 {
 		r.setBounds(lo, hi)
 	} else { // blocks that hold nothing newer are not read
 		if s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: filters(newerThan(a.After))}); err != nil {
@@ -84,6 +96,9 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if err != nil {
 		return nil, nil, 0, err
 	}
+	if s.gap != nil {
+		s.fillGap(cache)
+	}
 	return s.rows, s.resume, s.count, nil
 }
 
@@ -99,6 +114,9 @@ type scan struct {
 	prefix []byte // engine key of the current key, without suffix
 	stored []byte // a candidate in reverse: a stored value
 	arena  []byte // what rows are copied into
+
+	gap    *stretch // what the cache lacks, as far as it was read; nil: it gets nothing
+	shared bool     // rows come from memory that never changes, and are not copied
 
 	yield   func()
 	yieldAt int // value of left
@@ -118,6 +136,7 @@ func (s *scan) forward() error {
 		if err != nil {
 			return err
 		}
+		s.note(k, ts)
 		if s.left--; s.left < 0 {
 			s.resume = slices.Clone(k)
 			return nil
@@ -253,6 +272,9 @@ const (
 )
 
 func (s *scan) copy(b []byte) []byte {
+	if s.shared {
+		return slices.Clip(b)
+	}
 	if len(b) > cap(s.arena)-len(s.arena) {
 		n := min(max(2*cap(s.arena), arenaBytesMin), arenaBytesMax)
 		s.arena = make([]byte, 0, max(n, len(b)))

@@ -29,6 +29,7 @@ type versionCache struct {
 	commits sync.Mutex   // one batch at a time is on its way
 	visible atomic.Uint64
 	counts  rememberedCounts // forgotten with the versions when a replica's data are replaced or deleted
+	scans   scanCache
 
 	hits, misses atomic.Int64 // keys that were read from here, or from the engine
 }
@@ -50,6 +51,7 @@ func newVersionCache(maxBytes int64) *versionCache {
 	if maxBytes <= 0 {
 		return c
 	}
+	c.scans.max = int(maxBytes / scanCacheShare)
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
 		n *= 2
@@ -173,6 +175,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 		if err != nil {
 			return false
 		}
+		c.scans.write(n, k)
 		hash := hashKey(k)
 		c.shard(hash).write(n, hash, k, ts, stored, kind == pebble.InternalKeyKindSet, k.Keyspace().Revisioned() && !late)
 	}
@@ -181,6 +184,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 // clear empties the cache, before batch n can be seen.
 func (c *versionCache) clear(n uint64) {
 	c.counts.forget(n)
+	c.scans.clear(n)
 	for i := range c.shards {
 		c.shards[i].clear(n)
 	}

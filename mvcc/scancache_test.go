@@ -1,0 +1,127 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"sync"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+func cacheTestKey(i int) kv.Key { return kv.MakeKey(2, fmt.Appendf(nil, "%06d", i)) }
+
+func writeAtRandom(t testing.TB, e *Engine, rng *rand.Rand, ts kv.Timestamp) {
+	b, k := e.NewBatch(), cacheTestKey(rng.IntN(300))
+	if rng.IntN(3) == 0 {
+		must(t, b.Delete(k, ts, kv.TxID{}))
+	} else {
+		must(t, b.Put(k, ts, kv.TxID{}, fmt.Appendf(nil, "%*d", []int{0, 0, 50, 500, stretchBytesMax}[min(rng.IntN(5), rng.IntN(5))], ts)))
+	}
+	must(t, b.Commit())
+}
+
+// scanBothWays compares a short scan with the engine's own. It reports whether the engine was left alone.
+func scanBothWays(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) (hit bool) {
+	from := rng.IntN(300)
+	var got, want kv.Timestamp
+	a := ScanArgs{Span: kv.Span{Start: cacheTestKey(from), End: cacheTestKey(from + 1 + rng.IntN(30))}, Timestamp: ts, Keys: 1 + rng.IntN(12), Bytes: 1 + rng.IntN(40_000), Newest: &got}
+	r.bounded = false
+	rows, resume, _, err := r.Scan(a)
+	hit, a.Newest = !r.bounded, &want
+	plain := scan{it: r.it, a: a, left: ScanExaminedMax}
+	r.setBounds(spanBounds(kindData, a.Span))
+	if bad := plain.forward(); err != nil || bad != nil || got != want || !reflect.DeepEqual(rows, plain.rows) || !bytes.Equal(resume, plain.resume) {
+		t.Errorf("%+v: %d rows up to %q, newest %d, %v; want %d up to %q, newest %d, %v", a, len(rows), resume, got, err, len(plain.rows), plain.resume, want, bad)
+	}
+	return hit
+}
+
+// Old readers and new ones take turns with writes, in a cache that is too small and in one that is not.
+func TestScanCacheShowsWhatTheEngineHas(t *testing.T) {
+	for _, size := range []int64{256 << 10, 8 << 20} {
+		rng, e := rand.New(rand.NewPCG(3, 4)), openTest(t, Options{FS: NewMemFS(), Deterministic: true, CacheBytes: size})
+		var readers []*Reader
+		hits := 0
+		for ts := kv.Timestamp(1); ts < 1000 && !t.Failed(); ts++ {
+			writeAtRandom(t, e, rng, ts)
+			r, err := e.NewReader()
+			must(t, err)
+			if readers = append(readers, r); len(readers) > 3 {
+				readers[0].Close()
+				readers = readers[1:]
+			}
+			for range 20 {
+				if scanBothWays(t, readers[rng.IntN(len(readers))], rng, []kv.Timestamp{MaxTimestamp, ts - ts/20}[rng.IntN(2)]) {
+					hits++
+				}
+			}
+		}
+		for _, r := range readers {
+			r.Close()
+		}
+		if c := &e.versionCache.scans; hits < 1000 || c.bytes > c.max {
+			t.Errorf("%d hits, %d bytes of %d", hits, c.bytes, c.max)
+		}
+	}
+}
+
+func TestScanCacheBesideWrites(t *testing.T) {
+	e, done := openTest(t, Options{FS: NewMemFS()}), make(chan struct{})
+	var scanners sync.WaitGroup
+	defer scanners.Wait()
+	defer close(done)
+	for i := range uint64(3) {
+		scanners.Go(func() {
+			for rng := rand.New(rand.NewPCG(i, 5)); !t.Failed(); runtime.Gosched() {
+				select {
+				case <-done:
+					return
+				default:
+				}
+				r, err := e.NewReader()
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				scanBothWays(t, r, rng, MaxTimestamp)
+				r.Close()
+			}
+		})
+	}
+	rng := rand.New(rand.NewPCG(6, 7))
+	for ts := range kv.Timestamp(5000) {
+		writeAtRandom(t, e, rng, ts+1)
+		runtime.Gosched()
+	}
+}
+
+// BenchmarkShortScan reads 12 of 100,000 keys with 5 versions each: without the cache, with one that they do not fit into, and from it.
+func BenchmarkShortScan(b *testing.B) {
+	const keys = 100_000
+	e := openTest(b, Options{FS: NewMemFS(), Deterministic: true})
+	for ts := range kv.Timestamp(5) {
+		batch := e.NewBatch()
+		for i := range keys {
+			must(b, batch.Put(cacheTestKey(i), ts+1, kv.TxID{}, make([]byte, 100)))
+		}
+		must(b, batch.Commit())
+		must(b, e.Flush())
+	}
+	for _, size := range []int{0, 256 << 10, 32 << 20} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			e.versionCache.scans.max = size
+			for b.Loop() {
+				r, err := e.NewReader()
+				must(b, err)
+				i := rand.IntN(keys)
+				_, _, _, err = r.Scan(ScanArgs{Span: kv.Span{Start: cacheTestKey(i), End: cacheTestKey(i + 12)}, Timestamp: MaxTimestamp, Keys: 22})
+				must(b, err)
+				r.Close()
+			}
+		})
+	}
+}
