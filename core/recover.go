@@ -3,13 +3,14 @@ package core
 import "github.com/kvd-db/kvd/kv"
 
 // Records is the part of the core's state that outlives a recovery from a lost majority (package recovery).
-// What was under way is not in it: creations, drops, splits, and the duties of nodes.
+// What was under way is not in it: creations, drops, splits, and the duties of nodes. Nor are events.
 type Records struct {
 	Cluster       uint64
 	Version       kv.Version
 	Revision      kv.Revision
 	Bound         kv.Timestamp
 	Replicas      int // wanted voters of a data partition
+	VotersMin     int // of a data partition, however few nodes are left
 	Voters        int // wanted voters of the system partition
 	NextNode      kv.NodeID
 	NextKeyspace  kv.KeyspaceID
@@ -27,7 +28,7 @@ func (m *Machine) Records() *Records {
 	}
 	r := &Records{
 		Cluster: s.cluster.ID, Version: s.version, Revision: s.revision, Bound: s.bound, Replicas: s.cluster.Replicas, Voters: s.cluster.Voters,
-		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.Nodes(),
+		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.Nodes(), VotersMin: s.dataVoters(),
 	}
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Phase != phaseDropping {
@@ -52,6 +53,9 @@ func (r *Records) Keys() ([]Write, error) {
 	s.put(keyRevision, appendNumber(nil, uint64(r.Revision)))
 	s.putBound(r.Bound)
 	(&raiseVersion{Version: r.Version}).apply(s)
+	if r.Version >= kv.VersionSplits { // or two survivors would give up one of their two copies
+		s.put(keyVotersMin, appendNumber(nil, uint64(r.VotersMin)))
+	}
 	for _, n := range r.Nodes {
 		s.putNode(n)
 		if n.Replaced {

@@ -182,6 +182,12 @@ func TestRecoverOneOfThree(t *testing.T) {
 	kvdRecover(t, c, 0, "Nothing to recover", confirmed...)
 
 	left.Restart(t)
+	c.Eventually(t, "a status that misses replicas", func() error {
+		if s, err := c.Status(t); err != nil || s.Partitions.UnderReplicated != s.Partitions.Total {
+			return errors.Join(err, fmt.Errorf("%+v", s))
+		}
+		return nil
+	})
 	everything := func(string, client.Timestamp) bool { return true }
 	load.verify(t, db.In("pairs"), everything)
 	if next := fencingToken(t, c); next < token+1e9 {
@@ -217,7 +223,7 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	for _, n := range left {
 		kvdRecover(t, c, 0, "describes", "describe", "--data", n.Data, "--out", n.Data+".store")
 	}
-	t.Log(kvdRecover(t, c, 0, "EVERYTHING", "plan", left[0].Data+".store", left[1].Data+".store", "--out", file))
+	t.Log(kvdRecover(t, c, 0, "half there", "plan", left[0].Data+".store", left[1].Data+".store", "--out", file))
 	kvdRecover(t, c, 2, "exists", "plan", left[0].Data+".store", "--out", file)
 	kvdRecover(t, c, 2, "is no plan", "apply", left[0].Data+".store", "--data", left[0].Data)
 	apply := func(n *Node, more ...string) []string {
@@ -248,7 +254,7 @@ func loseOnePartition(t *testing.T, c *Cluster) (left, lost []*Node) {
 	all, err := c.Partitions(t)
 	noError(t, err)
 	left = slices.Clone(c.Nodes)
-	for _, r := range all[len(all)-1].Replicas {
+	for _, r := range all[len(all)-1].Replicas[:3] { // a fourth may be on its way
 		i := slices.IndexFunc(left, func(n *Node) bool { return n.ID == r.Node })
 		lost = append(lost, left[i])
 		left = slices.Delete(left, i, i+1)
@@ -297,6 +303,9 @@ func TestRecoverWithoutCore(t *testing.T) {
 	c.KillAll(t)
 	left := c.Nodes[slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.ID != before.CoreLeader })]
 	report := kvdRecover(t, c, 0, "No replica of the core is left", "--data", left.Data, "--confirm", before.ClusterID)
+	if !strings.Contains(report, "EVERYTHING") {
+		t.Errorf("no partition is called empty:\n%s", report)
+	}
 	left.Restart(t)
 	if n, err := c.Client(t).In("recovered-2").Count(t.Context(), client.All()); err != nil || n == 0 || !strings.Contains(report, fmt.Sprint(n, " whole and left alone")) {
 		t.Errorf("%d keys, %v, after\n%s", n, err, report)
