@@ -18,7 +18,7 @@ const (
 	meanBytesMin = 1 << 20
 	// Two nodes are even unless one lacks a 20th of the other's replicas or leaders, or a 10th of its bytes.
 	numberTolerance, bytesTolerance = 20, 10
-	// sampleMax is how many replicas of a node are considered for one move. The next plan looks at others.
+	// sampleMax is how many replicas or leaders of a node are considered for one move. The next plan looks at others.
 	sampleMax = 64
 	// pairsMax bounds the time of a plan where many nodes are uneven and failure domains keep them so.
 	pairsMax = 4096

@@ -40,10 +40,15 @@ func (p *planner) balanceLeaders() {
 	}
 }
 
+// bestMoveFrom looks beyond a sample only while it has found nothing.
 func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
-	for part := range window(from.leads, p.view.Round, triesMax) {
+	seen := 0
+	for _, part := range from.leads {
 		if part.system() || part.touched || !part.healthy {
 			continue
+		}
+		if seen++; seen > sampleMax && best != nil {
+			break
 		}
 		next := p.successor(part)
 		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) || to != nil && next.Leaders >= to.Leaders {

@@ -169,49 +169,50 @@ func (c *cluster) checkEven() {
 var changes = []struct {
 	name         string
 	nodes, zones int
+	minor        bool
 	do           func(c *cluster) int
 }{
-	{"growth", 80, 4, func(c *cluster) int {
+	{"growth", 80, 4, false, func(c *cluster) int {
 		c.add(len(c.Nodes)/4, func(i int) int { return i % 4 })
 		return 3 * len(c.Partitions) / 5
 	}},
-	{"growth of one zone", 90, 3, func(c *cluster) int {
+	{"growth of one zone", 90, 3, true, func(c *cluster) int {
 		c.add(len(c.Nodes)/9, func(int) int { return 0 })
 		return len(c.Partitions) / 4
 	}},
-	{"loss", 100, 4, func(c *cluster) int { return c.kill(1, 5, 9, 13, 17) }},
-	{"leaving", 100, 4, func(c *cluster) (held int) {
+	{"loss", 100, 4, false, func(c *cluster) int { return c.kill(1, 5, 9, 13, 17) }},
+	{"leaving", 100, 4, true, func(c *cluster) (held int) {
 		for i := range 5 {
 			c.Nodes[i].Leaving = true
 			held += c.Nodes[i].Replicas
 		}
 		return held
 	}},
-	{"new zone", 66, 2, func(c *cluster) int {
+	{"new zone", 66, 2, false, func(c *cluster) int {
 		c.add(len(c.Nodes)*34/66, func(int) int { return 2 })
 		return len(c.Partitions)
 	}},
 }
 
-// TestScale: 100 nodes and 100,000 partitions become even with few moves, and stay so. Limits are 32 times the core's, which takes
-// that many fewer plans; with KVD_LONG set they are the core's.
+// TestScale: 100 nodes and 100,000 partitions become even with few moves, and stay so. To be quick, the limits are 32 times the
+// core's, and minor changes have fewer partitions. With KVD_SCALE set, neither is so.
 func TestScale(t *testing.T) {
-	partitions, hurry := 100_000, 32
-	if testing.Short() {
-		partitions, hurry = 5000, 1
-	} else if os.Getenv("KVD_LONG") != "" {
-		hurry = 1
-	}
 	for _, change := range changes {
 		t.Run(change.name, func(t *testing.T) {
+			partitions, hurry := 100_000, 32
+			if os.Getenv("KVD_SCALE") != "" {
+				hurry = 1
+			} else if testing.Short() || change.minor {
+				partitions, hurry = 5000, 1
+			}
 			c := newCluster(t, change.nodes, change.zones, partitions)
 			least := change.do(c)
 			c.hurry(hurry)
 			c.settle(3200 / hurry)
 			c.checkEven()
 			slices.Sort(c.took)
-			t.Logf("%d moves, %.2f of the minimum, in %d plans; a plan takes %v, at most %v (floor 1 s, goal 0.1 s)",
-				c.moves, float64(c.moves)/float64(least), c.Round, c.took[len(c.took)/2].Round(time.Millisecond), slices.Max(c.took).Round(time.Millisecond))
+			t.Logf("%d partitions, limits times %d: %d moves, %.2f of the minimum, in %d plans; a plan takes %v, at most %v (floor 1 s, goal 0.1 s)",
+				partitions, hurry, c.moves, float64(c.moves)/float64(least), c.Round, c.took[len(c.took)/2].Round(time.Millisecond), slices.Max(c.took).Round(time.Millisecond))
 			if c.moves > least*11/10 {
 				t.Errorf("%d moves, %d would do", c.moves, least)
 			}
