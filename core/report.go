@@ -33,7 +33,7 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 }
 
 func (m *Machine) reportLeaders(from kv.NodeID, ns *nodeState, r *Report) {
-	named := map[kv.PartitionID]struct{}{}
+	named := make(map[kv.PartitionID]struct{}, len(r.Leaders))
 	for i := range r.Leaders {
 		named[r.Leaders[i].Partition] = struct{}{}
 		m.reportLeader(from, &r.Leaders[i])

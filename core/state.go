@@ -16,9 +16,10 @@ type state struct {
 	cluster    *clusterRecord // nil: not initialized
 	nodes      *btree.BTreeG[kv.NodeInfo]
 	keyspaces  *btree.BTreeG[keyspaceRecord]
-	partitions *btree.BTreeG[*kv.Descriptor] // by id
-	bySpan     *btree.BTreeG[*kv.Descriptor] // by span start, then id; without the system partition
-	names      map[string]kv.KeyspaceID      // of keyspaces that are not being dropped
+	partitions *btree.BTreeG[*kv.Descriptor]     // by id
+	byID       map[kv.PartitionID]*kv.Descriptor // the same: reports look up every replica
+	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start, then id; without the system partition
+	names      map[string]kv.KeyspaceID          // of keyspaces that are not being dropped
 	ids        idsRecord
 	bound      kv.Timestamp // the oracle's: no leader granted at or above it
 	revision   kv.Revision
@@ -80,6 +81,7 @@ func newState() *state {
 		keyspaces:  btree.NewG(treeDegree, func(a, b keyspaceRecord) bool { return a.ID < b.ID }),
 		partitions: btree.NewG(treeDegree, func(a, b *kv.Descriptor) bool { return a.Partition < b.Partition }),
 		bySpan:     btree.NewG(treeDegree, spanLess),
+		byID:       map[kv.PartitionID]*kv.Descriptor{},
 		names:      map[string]kv.KeyspaceID{},
 		ids:        idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
 		version:    kv.VersionOldest,
@@ -96,7 +98,8 @@ func spanLess(a, b *kv.Descriptor) bool {
 func (s *state) node(id kv.NodeID) (kv.NodeInfo, bool) { return s.nodes.Get(kv.NodeInfo{ID: id}) }
 
 func (s *state) partition(id kv.PartitionID) (*kv.Descriptor, bool) {
-	return s.partitions.Get(&kv.Descriptor{Partition: id})
+	d, ok := s.byID[id]
+	return d, ok
 }
 
 func (s *state) keyspace(id kv.KeyspaceID) (keyspaceRecord, bool) {
@@ -177,6 +180,7 @@ func (s *state) indexPartition(d *kv.Descriptor) {
 		s.bySpan.Delete(old)
 		s.countReplicas(old, -1)
 	}
+	s.byID[d.Partition] = d
 	s.countReplicas(d, 1)
 	if d.Partition != kv.SystemPartition {
 		s.bySpan.ReplaceOrInsert(d)
@@ -191,6 +195,7 @@ func (s *state) countReplicas(d *kv.Descriptor, by int) {
 
 func (s *state) deletePartition(d *kv.Descriptor) {
 	s.countReplicas(d, -1)
+	delete(s.byID, d.Partition)
 	s.partitions.Delete(d)
 	s.bySpan.Delete(d)
 	s.del(partitionKey(d.Partition))

@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ func (m *Machine) Topology(keyspace string) *kv.Topology {
 		m.addPartitions(t, k)
 		return t
 	}
+	t.Partitions = slices.Grow(t.Partitions, m.state.partitions.Len())
 	if d, ok := m.state.partition(kv.SystemPartition); ok {
 		t.Partitions = append(t.Partitions, m.partitionInfo(d))
 	}
