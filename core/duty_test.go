@@ -173,3 +173,22 @@ func TestEventsAreBounded(t *testing.T) {
 		}
 	}
 }
+
+// The only voter of the core is drained before the core has grown.
+func TestFounderIsDrainedEarly(t *testing.T) {
+	f := newest(t, 1, Options{})
+	f.joinNode(2)
+	f.joinNode(3)
+	f.must(f.setDuty(1, kv.DutyDrained))
+	f.until(20*time.Second, "it leads nothing", func() bool { return f.nodeReport(1).Leaders == 0 })
+}
+
+func TestCoreHandsOverBeforeReplicasMove(t *testing.T) {
+	f := newest(t, 4, Options{})
+	f.create("k", 8)
+	f.setDuty(f.parts[kv.SystemPartition].leader, kv.DutyLeaving)
+	f.until(2*time.Second, "the core's leader moves", func() bool { return f.said("move leader of p1 ") })
+	if f.said("is leaving") {
+		t.Errorf("%q", f.trace)
+	}
+}

@@ -52,8 +52,10 @@ func (m *Machine) growCore() {
 	steady := 0
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		ns := m.nodeState(n.ID)
+		duty := m.state.duties[n.ID]
+		votes := duty == kv.DutyActive || duty == kv.DutyDrained && n.Core // a drained node keeps its voter, but gets none
 		switch {
-		case m.liveness(n.ID) != kv.NodeLive || m.draining(n.ID) || ns.full():
+		case m.liveness(n.ID) != kv.NodeLive || !votes || ns.draining() || ns.full():
 			ns.steady = false
 		case !ns.steady:
 			ns.steady, ns.steadySince = true, l.driver.listened

@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/google/btree"
 
@@ -12,6 +13,10 @@ import (
 
 // splitsMax is how many planned splits run or wait for their turn.
 const splitsMax = 32
+
+// reportsMissed is after how much silence nothing moves to a node for balance. One that has just died is not suspected yet, but leads
+// nothing any more, which would draw leaders to it.
+const reportsMissed = time.Second
 
 // planning is the leader's side of plans.
 type planning struct {
@@ -152,8 +157,20 @@ func (m *Machine) Planned(t *PlanTask) {
 		return
 	}
 	changed := m.changedNodes(t)
+	// Operators and events that are not proposed yet end with this leadership: moves of replicas are left to the next leader.
+	handsOver := slices.ContainsFunc(t.steps, func(x placement.Operator) bool {
+		return x.Kind == placement.MoveLeader && x.Partition == kv.SystemPartition
+	})
+	if handsOver {
+		m.lead.events.due = 0
+		m.proposeEvents()
+	}
 	for i := range t.steps {
-		if x := &t.steps[i]; !changed[x.Node] && m.unchanged(t, x.Partition, changed) {
+		x := &t.steps[i]
+		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && m.silence(x.Node) > reportsMissed {
+			continue
+		}
+		if !changed[x.Node] && m.unchanged(t, x.Partition, changed) {
 			m.startStep(x)
 		}
 	}
@@ -179,7 +196,7 @@ func (m *Machine) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID
 		return false
 	}
 	is := m.peek(p)
-	was, _ := t.parts.Get(is)
+	was, _ := t.parts.Get(is) // it had a leader
 	old, _ := t.descriptors.Get(d)
 	return d == old && !is.busy(d, m.lead.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
 		is.place.restUntil == was.place.restUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })

@@ -196,3 +196,14 @@ func TestPlanIsOvertaken(t *testing.T) {
 		}
 	}
 }
+
+func TestNoLeaderMovesToASilentNode(t *testing.T) {
+	f := newest(t, 3, Options{})
+	f.create("k", 30)
+	f.nodes[3].alive = false
+	f.run(reportsMissed)
+	f.trace = nil
+	if f.run(5 * time.Second); f.said("to 3: node") {
+		t.Errorf("%q", f.trace)
+	}
+}
