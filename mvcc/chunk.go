@@ -146,11 +146,10 @@ func (a *SnapshotArgs) sections() []section {
 
 // section is a range of engine keys of one kind.
 type section struct {
-	kind     byte
-	lo, hi   []byte // what a snapshot holds
-	from, to []byte // what it replaces: as much, or more
+	kind   byte
+	lo, hi []byte
 }
 
 func newSection(kind byte, lo, hi []byte) section {
-	return section{kind: kind, lo: lo, hi: hi, from: lo, to: hi}
+	return section{kind: kind, lo: lo, hi: hi}
 }

@@ -23,6 +23,7 @@ type SnapshotSink struct {
 	last   []byte // the last engine key
 	ended  bool
 	excise pebble.KeyRange // data removed on Ingest
+	beyond kv.Span         // of the old replica, above the copy; without a Start there is nothing
 }
 
 // NewSnapshotSink begins to take in a copy; chunks of another partition, span or prefix
@@ -38,23 +39,18 @@ func (e *Engine) NewSnapshotSink(a SnapshotArgs) (*SnapshotSink, error) {
 	}, nil
 }
 
-// Replaces widens what Ingest removes to the span of the replica that the copy replaces: an old
-// one that has missed splits holds more than its successor. It comes before the first chunk.
-func (s *SnapshotSink) Replaces(old kv.Span) {
-	for i := range s.tables.sections {
-		if t := &s.tables.sections[i]; t.kind != kindSystem && !old.IsEmpty() {
-			from, to := spanBounds(t.kind, old)
-			if compareKeys(from, t.from) < 0 {
-				t.from = from
-			}
-			if compareKeys(to, t.to) > 0 {
-				t.to = to
-			}
-			if t.kind == kindData {
-				s.excise = pebble.KeyRange{Start: t.from, End: t.to}
-			}
-		}
+// Span is that of the keys in the copy.
+func (s *SnapshotSink) Span() kv.Span { return s.args.Span }
+
+// widen has Ingest remove as well what the old replica holds beyond the copy: it has missed splits. That is known only now, when it
+// applies nothing any more.
+func (s *SnapshotSink) widen() {
+	old, ok := s.e.retained.get(s.args.Partition)
+	if !ok || len(s.args.Span.End) == 0 || !old.Descriptor.Span.Contains(s.args.Span.End) {
+		return
 	}
+	s.beyond = kv.Span{Start: s.args.Span.End, End: old.Descriptor.Span.End}
+	_, s.excise.End = spanBounds(kindData, s.beyond)
 }
 
 // Add takes the next chunk, and reports whether it was the last.
@@ -139,8 +135,8 @@ func (s *SnapshotSink) end(body []byte) error {
 // State is the state of the copied replica, without replica id: valid after the first chunk.
 func (s *SnapshotSink) State() ReplicaState { return s.state }
 
-// Ingest replaces everything that the store holds of the span (see Replaces), and the state of
-// the replica, by the copy and the given state: in one atomic step, durable when it returns (rule
+// Ingest replaces everything that the store holds of the replica, with its
+// state, by the copy and the given state: in one atomic step, durable when it returns (rule
 // 50). The sink must have seen its last chunk. With DiskFull nothing is done, and Ingest can be called again.
 func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if !s.ended {
@@ -154,7 +150,11 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		return err
 	}
 	was := s.tables.received()
+	s.widen()
 	err := s.tables.finish(state)
+	if err == nil && len(s.beyond.Start) > 0 {
+		err = s.tables.clear(s.beyond)
+	}
 	if err == nil {
 		err = s.e.checkExcise(s.excise)
 	}
@@ -174,6 +174,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		return err
 	}
 	s.tables.paths = nil
+	s.e.HoldSpan(s.args.Partition, s.args.Span)
 	return nil
 }
 

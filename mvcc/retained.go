@@ -43,6 +43,9 @@ func (t *retained) remove(p kv.PartitionID) {
 // Reader's state, or of a newer one: its GC threshold may refuse a little more, never less.
 func (r *Reader) Replica(p kv.PartitionID) (Retained, bool) { return r.e.retained.get(p) }
 
+// Replica is what is retained of the replica of a partition now, false if there is none.
+func (e *Engine) Replica(p kv.PartitionID) (Retained, bool) { return e.retained.get(p) }
+
 // GCThreshold is the GC threshold of a partition's replica, false if there is no replica.
 func (r *Reader) GCThreshold(p kv.PartitionID) (kv.Timestamp, bool) {
 	x, ok := r.Replica(p)

@@ -165,7 +165,6 @@ func TestCopyReplacesAnOldWiderReplica(t *testing.T) {
 	sink, err := e.NewSnapshotSink(a)
 	must(t, err)
 	defer sink.Close()
-	sink.Replaces(wide.Span)
 	for _, c := range chunks {
 		_, err := sink.Add(c)
 		must(t, err)

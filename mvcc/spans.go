@@ -58,6 +58,14 @@ func (e *Engine) ReleaseSpan(p kv.PartitionID) {
 	}
 }
 
+// HoldSpan notes which keys a replica has after a split: they were claimed before, by it or by the one that it is split from.
+func (e *Engine) HoldSpan(p kv.PartitionID, span kv.Span) {
+	if e.spans != nil {
+		e.ReleaseSpan(p)
+		e.spans.put(p, span)
+	}
+}
+
 func (x *spans) put(p kv.PartitionID, span kv.Span) {
 	x.bySpan.ReplaceOrInsert(claimedSpan{span, p})
 	x.byID[p] = span

@@ -94,11 +94,12 @@ func (t *tables) openTable() error {
 	if err != nil {
 		return wrapError("creating "+path, err)
 	}
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10}) // one sync of a whole table would hold up those of the log
 	t.paths = append(t.paths, path)
 	t.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.e.pebble.MakeWriterOptions(0, t.e.db.TableFormat()))
 	t.bytes = 0
 	if t.from == nil && len(t.sections) > 0 {
-		t.from = t.sections[0].from
+		t.from = t.sections[0].lo
 	}
 	return nil
 }
@@ -136,7 +137,7 @@ func (t *tables) passSection() error {
 func (t *tables) finishSection() error {
 	s := t.sections[0]
 	if t.w == nil && s.kind != kindData {
-		old, err := t.e.holds(s.from, s.to)
+		old, err := t.e.holds(s.lo, s.hi)
 		if err != nil {
 			return err
 		}
@@ -147,7 +148,7 @@ func (t *tables) finishSection() error {
 		}
 	}
 	if t.w != nil {
-		if err := t.closeTable(s.to); err != nil {
+		if err := t.closeTable(s.hi); err != nil {
 			return err
 		}
 	}
@@ -203,6 +204,25 @@ func (t *tables) finish(s *ReplicaState) error {
 		}
 	}
 	return t.closeWriter()
+}
+
+// clear adds tables that delete what a span has beside its data, which is excised.
+func (t *tables) clear(s kv.Span) error {
+	for _, kind := range spanKinds {
+		if kind == kindData {
+			continue
+		}
+		if err := t.openTable(); err != nil {
+			return err
+		}
+		if err := t.w.DeleteRange(spanBounds(kind, s)); err != nil {
+			return wrapError("writing a table", err)
+		}
+		if err := t.closeWriter(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // remove deletes the tables that were not ingested.

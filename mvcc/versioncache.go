@@ -355,3 +355,6 @@ func (n Newest) GCThreshold(p kv.PartitionID) (kv.Timestamp, bool) {
 	x, ok := n.e.retained.get(p)
 	return x.GC, ok
 }
+
+// Replica is Reader.Replica.
+func (n Newest) Replica(p kv.PartitionID) (Retained, bool) { return n.e.retained.get(p) }
