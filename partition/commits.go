@@ -75,6 +75,10 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 			return
 		}
 	}
+	if q.Term == 0 && req.Generation > cs.desc.Generation { // only who has applied the cut knows all from before it (rule X9)
+		cs.sink.Reply(id, nil, cs.partition.notLeader(0, 0))
+		return
+	}
 	k := &lookup{in: cs.outcomes, id: q.ID, term: q.Term, asOf: q.AsOf, commit: q}
 	if len(q.Writes) > 0 {
 		k.anchor = q.Writes[0].Key

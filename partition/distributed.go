@@ -1,8 +1,12 @@
 package partition
 
 import (
+	"fmt"
+
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/lead"
+	"github.com/kvd-db/kvd/txn"
 )
 
 // New makes a partition that does not lead.
@@ -80,6 +84,25 @@ func (ds *distributed) answered(token uint64, resp *kv.Response, err *kv.Error) 
 
 func (ds *distributed) len() int {
 	return len(ds.participant.byID) + len(ds.resolver.records) + len(ds.coordinator.undecided)
+}
+
+func (ds *distributed) anchoredIn(s kv.Span) string {
+	var first string // the least, so that the order of the maps does not show
+	note := func(a *kv.Attempt, where []mvcc.Participant, acks *txn.AckSet) {
+		if !s.Contains(a.Anchor) {
+			return
+		}
+		if x := fmt.Sprintf("transaction %v, which waits for the partitions %v", a.ID, missing(where, acks)); first == "" || x < first {
+			first = x
+		}
+	}
+	for _, r := range ds.resolver.records {
+		note(&r.attempt, r.where, r.acks)
+	}
+	for _, r := range ds.recoverer.recoveries {
+		note(&r.attempt, r.where, r.acks)
+	}
+	return first
 }
 
 func (ds *distributed) outcome(id RequestID, q *kv.OutcomeOf) bool {

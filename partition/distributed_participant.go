@@ -101,6 +101,10 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.prepareAgain(p, id)
 		return
 	}
+	if pa.gate.refuses(req) {
+		pa.sink.Reply(id, nil, pa.aborted(q.ID))
+		return
+	}
 	if q.InMemory && pa.promisedNever(q) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return

@@ -159,12 +159,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 		}
 		x.in.resolver.add(&record{in: x.in.resolver, attempt: k.Attempt, timestamp: k.Timestamp, where: k.Participants, acks: txn.NewAckSet(len(k.Participants))})
 	}
-	for t := range x.in.requests.All() {
-		if p, ok := t.Work.(*parked); ok {
-			x.in.requests.Remove(t)
-			x.in.partition.lead.admit(t.ID, p.req)
-		}
-	}
+	x.in.partition.lead.unpark()
 }
 
 func (x restoring) retry(_ int) { x.in.distributed.restore() }

@@ -17,6 +17,7 @@ type distributedLayer interface {
 	cancelRead(r *read)                                                   // nobody waits for it any more
 	outcome(id RequestID, q *kv.OutcomeOf) bool                           // false: nothing is known of it here
 	join(id kv.TxID, t *lead.Ticket) bool                                 // false: nobody is finding out what became of it
+	anchoredIn(s kv.Span) string                                          // names a transaction whose record lies there; "": there is none
 	lockedBelow(g kv.Timestamp) bool
 	stay(closing uint64) int // locks in memory for which a closing waits
 	len() int

@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"slices"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/lead"
 )
@@ -54,7 +56,22 @@ func (l *leader) run() {
 	}
 }
 
-// parked is a request that waits for that.
+func (l *leader) park(id RequestID, req *kv.Request) {
+	k := &parked{in: l.services, req: req}
+	l.requests.Add(&k.ticket, id, k)
+}
+
+// unpark admits the parked requests that need not wait any more.
+func (l *leader) unpark() {
+	for _, t := range slices.Collect(l.requests.All()) { // to admit one may answer others
+		if p, ok := t.Work.(*parked); ok && !l.restoring && !l.holdsBack(p.req) {
+			l.requests.Remove(t)
+			l.admit(t.ID, p.req)
+		}
+	}
+}
+
+// parked is a request that is not admitted yet: the leader does not know what is locked, or a split holds it back.
 type parked struct {
 	in     *services
 	ticket lead.Ticket

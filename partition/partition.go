@@ -82,9 +82,8 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 		p.sink.Reply(id, nil, l.overloaded("requests without answer", p.opts.RequestsMax))
 		return
 	}
-	if l.restoring {
-		k := &parked{in: l.services, req: req}
-		l.requests.Add(&k.ticket, id, k)
+	if l.restoring || l.holdsBack(req) {
+		l.park(id, req)
 		return
 	}
 	l.admit(id, req)

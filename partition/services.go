@@ -27,6 +27,7 @@ type services struct {
 	proposals   lead.Proposals
 	timestamps  timestamps
 	distributed distributedLayer
+	gate        gate
 
 	admitted  int  // bytes of the keys and values of the commits that run and of the locks that are not applied
 	restoring bool // what is locked is not known yet
@@ -53,7 +54,7 @@ func (r *retained) applied(gc, horizon kv.Timestamp) {
 }
 
 func (s *services) limits() limits.Limits {
-	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc}
+	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.gate.gone}
 }
 
 func (s *services) overloaded(what string, limit int) *kv.Error {

@@ -9,7 +9,8 @@ import (
 type Limits struct {
 	Partition  kv.PartitionID
 	Descriptor *kv.Descriptor
-	GC         kv.Timestamp // below it nothing is retained
+	GC         kv.Timestamp     // below it nothing is retained
+	SplitOff   []*kv.Descriptor // some of the partitions that have what were its keys
 }
 
 // FullKeyBytesMax is the longest full key of any scheme.
@@ -26,7 +27,18 @@ func (l Limits) checkKey(k kv.Key) *kv.Error {
 	return nil
 }
 
-func (l Limits) checkSpan(s kv.Span) *kv.Error {
+// CheckKeys insists on keys that lie here.
+func (l Limits) CheckKeys(keys ...kv.Key) *kv.Error {
+	for _, k := range keys {
+		if err := l.checkKey(k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckSpan insists on a span that lies here.
+func (l Limits) CheckSpan(s kv.Span) *kv.Error {
 	if !l.Descriptor.Span.ContainsSpan(s) {
 		if !l.Descriptor.Span.Contains(s.Start) {
 			return l.wrongPartition(s.Start)
@@ -41,7 +53,7 @@ func (l Limits) checkSpan(s kv.Span) *kv.Error {
 
 func (l Limits) wrongPartition(k kv.Key) *kv.Error {
 	e := KeyError(kv.WrongPartition, k, "not in partition %d: look it up again", l.Partition)
-	e.Partition, e.Descriptors = l.Partition, []*kv.Descriptor{l.Descriptor}
+	e.Partition, e.Descriptors = l.Partition, append([]*kv.Descriptor{l.Descriptor}, l.SplitOff...)
 	return e
 }
 
@@ -158,7 +170,7 @@ func (l Limits) checkReads(id kv.TxID, reads []kv.ReadMark, spans []kv.Span) *kv
 		if s.IsEmpty() {
 			return kv.Errorf(kv.Invalid, "commit %v names a read span that holds no key", id)
 		}
-		if err := l.checkSpan(s); err != nil {
+		if err := l.CheckSpan(s); err != nil {
 			return err
 		}
 	}
@@ -191,7 +203,7 @@ func (l Limits) CheckScan(q *kv.Scan) *kv.Error {
 	if q.Bytes > kv.ScanPageBytesMax {
 		return kv.LimitError("the size of one scan answer in bytes", kv.ScanPageBytesMax, int64(q.Bytes), "go on from its resume key")
 	}
-	if err := l.checkSpan(q.Span); err != nil {
+	if err := l.CheckSpan(q.Span); err != nil {
 		return err
 	}
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0) {
@@ -236,10 +248,8 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 	if len(q.Keys) > kv.GetManyKeysMax {
 		return kv.LimitError("the number of keys of one read", kv.GetManyKeysMax, int64(len(q.Keys)), "split the read")
 	}
-	for _, k := range q.Keys {
-		if err := l.checkKey(k); err != nil {
-			return err
-		}
+	if err := l.CheckKeys(q.Keys...); err != nil {
+		return err
 	}
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0 || !q.Claim.IsZero() || q.Unchanged != 0) {
 		return kv.Errorf(kv.Invalid, "a read of the newest versions has neither a timestamp, nor a bound, nor a claim")

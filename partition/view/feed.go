@@ -25,7 +25,7 @@ type Written struct {
 // ever be committed there by then.
 func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	f := t.Scan.Feed
-	if err := retained(r, t.Partition, f.After); err != nil { // what was overwritten before may be gone
+	if err := t.checkRetained(r, f.After); err != nil { // what was overwritten before may be gone
 		return &Result{Err: err}
 	}
 	changes, complete, err := t.changes(r)

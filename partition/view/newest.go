@@ -8,19 +8,19 @@ import (
 // holds completes the answer to a read of newest versions: it is the state from the newest version that the read met until
 // what the node had observed when the read arrived (rule D11).
 func (t *Task) holds(resp *kv.Response, newest kv.Timestamp, view versions) *Result {
-	gc, ok := view.GCThreshold(t.Partition)
+	kept, ok := view.Replica(t.Partition)
 	if !ok {
 		return Failed(leftNode(t.Partition))
 	}
 	// A deletion below the GC threshold may be gone. Since is never 0, so that nothing holds at a node that has observed nothing.
-	resp.Since, resp.Timestamp = max(newest, gc, 1), t.Until
+	resp.Since, resp.Timestamp = max(newest, kept.GC, 1), t.Until
 	return &Result{Response: resp}
 }
 
 // executeUnchanged finds out until when keys stayed as they were at the timestamp at which they were read before (rule D12).
 func (t *Task) executeUnchanged(r *mvcc.Reader) *Result {
 	before, until := t.Read.Unchanged, t.At
-	if err := retained(r, t.Partition, before); err != nil {
+	if err := t.checkRetained(r, before); err != nil {
 		return &Result{Err: err}
 	}
 	for _, k := range t.Read.Keys {

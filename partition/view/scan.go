@@ -27,7 +27,7 @@ type committedLock struct {
 // read reads the page in pieces between the keys with committed locks.
 func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
 	if p.args.After = t.Scan.After; p.args.After != 0 {
-		if err := retained(r, t.Partition, p.args.After); err != nil { // older deletions may be gone
+		if err := t.checkRetained(r, p.args.After); err != nil { // older deletions may be gone
 			return err
 		}
 	}

@@ -189,7 +189,7 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 // versions is what a task needs of a view that looks up keys only.
 type versions interface {
 	Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error)
-	GCThreshold(p kv.PartitionID) (kv.Timestamp, bool)
+	Replica(p kv.PartitionID) (mvcc.Retained, bool)
 }
 
 // atHand notes whether something was not at hand.
@@ -213,7 +213,7 @@ func (a *atHand) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error) {
 
 // executeRead reads keys. r is needed for Candidates only.
 func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
-	if err := t.checkRetained(view); err != nil {
+	if err := t.checkRetained(view, t.At); err != nil {
 		return &Result{Err: err}
 	}
 	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Heard: t.Heard}
@@ -247,7 +247,7 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 }
 
 func (t *Task) executeScan(r *mvcc.Reader) *Result {
-	if err := t.checkRetained(r); err != nil {
+	if err := t.checkRetained(r, t.At); err != nil {
 		return &Result{Err: err}
 	}
 	if t.Scan.Feed != nil {
@@ -273,23 +273,21 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	return &Result{Response: resp}
 }
 
-// checkRetained compares r with the GC threshold of the state that is read, or a newer one (rule D6).
-func (t *Task) checkRetained(r versions) *kv.Error {
-	if t.At == txn.Strong {
-		return nil
-	}
-	return retained(r, t.Partition, t.At)
-}
-
-func retained(r versions, p kv.PartitionID, at kv.Timestamp) *kv.Error {
-	gc, ok := r.GCThreshold(p)
+// checkRetained compares a timestamp with the GC threshold of the state that is read, or a newer one (rule D6), and the keys with its span:
+// those that were split off since the read was admitted may have been collected or deleted here.
+func (t *Task) checkRetained(r versions, at kv.Timestamp) *kv.Error {
+	kept, ok := r.Replica(t.Partition)
 	switch {
 	case !ok:
-		return leftNode(p)
-	case at < gc:
-		return limits.TooOld(p, at, gc)
+		return leftNode(t.Partition)
+	case at < kept.GC:
+		return limits.TooOld(t.Partition, at, kept.GC)
 	}
-	return nil
+	applied := limits.Limits{Partition: t.Partition, Descriptor: kept.Descriptor}
+	if t.Scan != nil {
+		return applied.CheckSpan(t.Scan.Span)
+	}
+	return applied.CheckKeys(t.Read.Keys...)
 }
 
 func leftNode(p kv.PartitionID) *kv.Error {
@@ -343,8 +341,12 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 	if err != nil {
 		return Failed(err)
 	}
-	if !ok {
+	kept, still := r.Replica(p)
+	if !ok || !still {
 		return Failed(leftNode(p))
+	}
+	if err := (limits.Limits{Partition: p, Descriptor: kept.Descriptor}).CheckKeys(append([]kv.Key{l.Anchor}, l.Sums...)...); err != nil {
+		return Failed(err)
 	}
 	res := &Result{Horizon: horizon}
 	c, ok, err := r.FindOutcome(l.Anchor, l.ID, l.AsOf)
