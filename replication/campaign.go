@@ -18,6 +18,7 @@ type election struct {
 	at     kv.Instant // of the next campaign; 0 = none planned
 	listed bool       // in the Set's list of campaigns
 	wanted bool       // a request waits for a leader: goes ahead of others
+	eager  uint8      // campaigns that are still to follow each other quickly
 	after  string     // what became of the last leader, for the operator
 }
 
@@ -125,6 +126,10 @@ func (g *Group) campaign() {
 	g.elect.wanted = false
 	_ = g.rn.Campaign()
 	g.elect.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
+	if g.elect.eager > 0 {
+		g.elect.eager--
+		g.elect.at = env.Now().Add(eagerRetry)
+	}
 	g.refresh()
 	g.touch()
 }

@@ -58,6 +58,8 @@ type Group struct {
 type lifecycle struct {
 	applied      kv.LogIndex   // by the state machine, as reported to Set.Applied
 	appliedTerm  kv.Term       // of the entry at applied
+	replayTo     kv.LogIndex   // known to be committed when it was opened
+	cut          kv.LogIndex   // of the newest split since then
 	listed       bool          // in the Set's awake list
 	dirty        bool          // in the Set's list of groups whose raft may have something to say
 	gone         bool          // stopped; whatever still arrives for it is dropped
@@ -83,7 +85,7 @@ type OpenGroup struct {
 // Open starts a replica and adds it to the Set.
 func (s *Set) Open(o OpenGroup) (*Group, error) {
 	g := &Group{id: o.Descriptor.Partition, replica: o.Replica, set: s, desc: o.Descriptor, conf: o.Conf}
-	g.state.applied, g.state.appliedTerm = o.Applied, o.AppliedTerm
+	g.state.applied, g.state.appliedTerm, g.state.replayTo = o.Applied, o.AppliedTerm, o.HardState.Commit
 	g.log = newLogStore(g, o)
 	p, f := s.params, s.flow
 	g.rn.group = g
@@ -233,6 +235,9 @@ func (g *Group) refresh() {
 		return
 	}
 	g.last = now
+	if now.term != was.term {
+		g.elect.eager = 0
+	}
 	g.noteLeaderChange(was, now)
 	if was.role == Leader && (now.role != Leader || now.term != was.term) {
 		g.sendDeferred()

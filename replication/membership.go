@@ -18,7 +18,7 @@ func NextDescriptor(d *kv.Descriptor, cc *raftpb.ConfChangeV2, conf *raftpb.Conf
 	named := false
 	next := d.Clone()
 	if len(cc.GetContext()) > 0 {
-		if c, err := kv.DecodeDescriptor(cc.GetContext()); err == nil && c.Partition == d.Partition {
+		if c, _, err := decodeContext(cc); err == nil && c.Partition == d.Partition {
 			next, named = c, true
 		}
 	}
@@ -42,7 +42,7 @@ func checkContext(e *raftpb.Entry, cc *raftpb.ConfChangeV2) error {
 	if len(cc.GetContext()) == 0 {
 		return nil
 	}
-	if _, err := kv.DecodeDescriptor(cc.GetContext()); err != nil {
+	if _, _, err := decodeContext(cc); err != nil {
 		return kv.Newer("the configuration change at log index %d says more than this program knows: %v", e.GetIndex(), err)
 	}
 	return nil

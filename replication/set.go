@@ -224,6 +224,9 @@ func (g *Group) apply(m *raftpb.Message) {
 		if confs[i] = g.reconfigure(cc); confs[i] == nil {
 			return // it does not fit, and the replica has stopped
 		}
+		if SplitOff(cc) != nil {
+			g.cutCommitted(kv.LogIndex(e.GetIndex()))
+		}
 	}
 	if g.lead.oldest != 0 {
 		g.lead.oldest = g.set.env.Now() // progress
