@@ -110,7 +110,13 @@ func (c *Retrier) learnLeader(e *kv.Error) bool {
 func (c *Retrier) wrongPartition(e *kv.Error) Action {
 	news := false
 	for _, d := range e.Descriptors {
-		news = c.s.Map.LearnDescriptor(d) || news
+		if !c.s.Map.LearnDescriptor(d) {
+			continue
+		}
+		news = true
+		if _, here := d.ReplicaOn(c.node); here && e.Partition == c.req.Partition && d.Partition != e.Partition {
+			c.s.Map.LearnLeader(d.Partition, c.node, 0) // what is split off is led by the same node at first
+		}
 	}
 	c.splitAgain()
 	if news {

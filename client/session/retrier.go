@@ -172,6 +172,9 @@ func (c *Retrier) route() Action {
 	if !ok {
 		return c.noPartition(c.op.Key)
 	}
+	if c.name.anchor > location.Descriptor.Partition { // it was split off this one, which knows nothing of the name
+		return c.lost(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.name.anchor))
+	}
 	if c.anchorWasSplit(location) && !c.name.unsure && !c.op.Named {
 		c.forgetName() // every copy was refused, so nothing was done under it
 	}
@@ -253,7 +256,7 @@ func (c *Retrier) fits(p *Location) bool {
 	q := &c.op.Request
 	switch {
 	case c.op.Split:
-		return !c.anchorWasSplit(p)
+		return true
 	case q.Commit != nil:
 		return holds(p.Descriptor.Span, q.Commit)
 	case q.Read != nil:
@@ -297,7 +300,8 @@ func (c *Retrier) addressTo(p *Location) {
 // commitFor is the commit as it is sent to a partition: under its name, which is drawn if
 // it has none. A name is tied to the partition that it was drawn for: terms of two
 // partitions are not comparable. To another one goes a copy that names term 0, which is
-// nobody's: it finds the outcome, or proof that there will be none, and is never executed.
+// nobody's: it finds the outcome, or proof that there will be none, and is never executed. So it
+// goes to its own partition, once that has lost some of its keys by a split.
 func (c *Retrier) commitFor(p *Location) *kv.Commit {
 	if c.name.commit == nil {
 		m := &c.first.commit
@@ -311,7 +315,7 @@ func (c *Retrier) commitFor(p *Location) *kv.Commit {
 	if c.name.anchor == 0 {
 		c.name.anchor = p.Descriptor.Partition
 	}
-	if c.name.anchor == p.Descriptor.Partition {
+	if c.name.anchor == p.Descriptor.Partition && !c.anchorWasSplit(p) {
 		return c.name.commit
 	}
 	question := *c.name.commit

@@ -188,13 +188,16 @@ func TestSplitMoved(t *testing.T) {
 		t.Errorf("first %+v, then %+v", first, next)
 	}
 
-	// One copy was lost: it may be executed yet, so only its own name may go on, which has no location now.
+	// One copy was lost: it may have been executed before the split, so the anchor is asked what became of it.
 	s = knowing(cut(1, "f"))
 	sent(t, c.Begin(s, commit()))
 	c.Lost(kv.Errorf(kv.Unavailable, "cut"))
 	first = sent(t, c.Woke())
-	if a := c.Refused(wrong); a.Kind != session.Done || a.Err.Kind != kv.Ambiguous || a.Err.ID != first.ID {
-		t.Errorf("%+v, %v", a, a.Err)
+	if q := sent(t, c.Refused(wrong)); q.ID != first.ID || q.Term != 0 || len(q.Writes) != 1 || len(q.Parts) != 0 {
+		t.Errorf("first %+v, then %+v", first, q)
+	}
+	if next = sent(t, c.Refused(&kv.Error{Kind: kv.StaleTerm, Term: first.Term})); next.ID == first.ID || len(next.Parts) != 2 {
+		t.Errorf("first %+v, at last %+v", first, next)
 	}
 
 	// So does one that a partition is nowhere to be found.
