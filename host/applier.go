@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -27,6 +28,10 @@ type applier struct {
 	collects  *queue[*node.CollectTask] // old versions to be deleted, a bounded step each
 	collected func(*node.CollectTask)
 
+	plans       *queue[*core.PlanTask] // apart from those: a repair waits for no disk
+	planned     func(*core.PlanTask)
+	measureDisk func() // every second
+
 	waits  atomic.Bool   // for an error to pass, and the node knows it
 	wanted chan struct{} // a flush is asked for; has room for one
 	end    chan struct{}
@@ -40,7 +45,9 @@ func startApplier(a *applier) {
 	a.work = newSizedQueue((*node.Apply).Bytes, applyBytesMax)
 	a.wanted, a.end = make(chan struct{}, 1), make(chan struct{})
 	a.collects = newQueue[*node.CollectTask]()
+	a.plans = newQueue[*core.PlanTask]()
 	a.group.Go(a.run)
+	a.group.Go(a.planner)
 	a.group.Go(a.flusher)
 	a.group.Go(a.collector)
 }
@@ -49,6 +56,7 @@ func startApplier(a *applier) {
 func (a *applier) close() {
 	a.work.close()
 	a.collects.close()
+	a.plans.close()
 	close(a.end) // also ends a wait for space
 	a.group.Wait()
 }
@@ -126,6 +134,20 @@ func (a *applier) collector() {
 	}
 }
 
+// planner makes the plans of the core, while this node leads it.
+func (a *applier) planner() {
+	for {
+		tasks, ok := a.plans.take(nil)
+		if !ok {
+			return
+		}
+		for _, t := range tasks {
+			t.Run()
+			a.planned(t)
+		}
+	}
+}
+
 // flush asks for a flush of the engine, in the background.
 func (a *applier) flush() {
 	select {
@@ -152,6 +174,7 @@ func (a *applier) flusher() {
 				a.logger.Error("flushing the engine", "error", err)
 			}
 		case <-tick.C:
+			a.measureDisk()
 		}
 		if !a.usable() {
 			return

@@ -21,7 +21,8 @@ func newTestApplier(t *testing.T) (a *applier, faults *mvcc.Faults, full chan bo
 	full, failed = make(chan bool, 10), make(chan error, 10)
 	m := newMetrics()
 	a = &applier{
-		engine: e, logger: hclog.NewNullLogger(), metrics: &m.apply, applied: func([]*node.Apply) {}, flushed: func([]node.Flushed) {},
+		measureDisk: func() {},
+		engine:      e, logger: hclog.NewNullLogger(), metrics: &m.apply, applied: func([]*node.Apply) {}, flushed: func([]node.Flushed) {},
 		full: func(f bool) { full <- f }, fail: func(err error) { failed <- err }, collected: func(*node.CollectTask) {},
 	}
 	startApplier(a)

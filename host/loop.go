@@ -277,6 +277,9 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	if len(e.Collects) > 0 {
 		l.executors.applier.collects.put(e.Collects...)
 	}
+	if e.Plan != nil {
+		l.executors.applier.plans.put(e.Plan)
+	}
 	if e.FlushEngine {
 		l.executors.applier.flush()
 	}

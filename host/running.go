@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -220,6 +221,12 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 		engine: r.engine, applied: ls.applied, fail: h.fail, logger: log.Named("engine"), metrics: &h.metrics.apply,
 		flushed: func(f []node.Flushed) { ls.every(func(n *node.Node, now kv.Instant) { n.Flushed(now, f) }) },
 		full:    func(full bool) { ls.every(func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) }) },
+		planned: func(t *core.PlanTask) { ls[0].do(func(n *node.Node, now kv.Instant) { n.Planned(now, t) }) },
+		measureDisk: func() {
+			if free, total, known := diskRoom(h.dir.file(stateDirName)); known {
+				ls.every(func(n *node.Node, now kv.Instant) { n.DiskSpace(now, kv.DiskSpace{Free: free, Total: total}) })
+			}
+		},
 		collected: func(t *node.CollectTask) {
 			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.Collected(now, t) })
 		},

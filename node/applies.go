@@ -26,6 +26,7 @@ type applies struct {
 	leaderships *leaderships
 	tombstones  *tombstones
 	damage      *damage
+	splits      *splits
 	deferred    lead.Deferred[*Apply]
 }
 
@@ -129,6 +130,7 @@ func (s *applies) applyResident(a *Apply, i int) {
 
 func (s *applies) applied(a *Apply) {
 	r := a.rep
+	s.splits.announce(r, a.born) // whatever has become of the replica
 	if a.damage != nil && s.loop.replicas[r.group.Partition()] == r {
 		s.damage.stop(r.group, a.damage)
 	}
@@ -142,7 +144,7 @@ func (s *applies) applied(a *Apply) {
 	was := r.applied
 	r.applied = a.summary
 	r.applied.flushed, r.applied.Counters = was.flushed, was.Counters // newer than the apply
-	s.sizes.changed(r)
+	s.sizes.grew(r, a.Bytes())
 	s.loop.groups.Applied(r.group, a.reached.index, a.reached.term, a.done)
 	s.loop.out.Digests = append(s.loop.out.Digests, a.digests...)
 	if s.loop.replicas[r.group.Partition()] != r {
@@ -157,6 +159,7 @@ func (s *applies) applied(a *Apply) {
 	if r.leading && r.server != nil {
 		r.server.Applied(a.reached.index, a.summary.gc, a.summary.horizon)
 	}
+	s.splits.applied(r, a.born)
 	s.reads.applied(r)
 	if r.removed {
 		s.tombstones.destroy(r)

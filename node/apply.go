@@ -1,7 +1,6 @@
 package node
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -22,6 +21,8 @@ const (
 	applyInstall           // a snapshot takes the place of what is there
 	applyDestroy           // the replica's data and state go
 	applyClaim             // a new replica's keys, before anything of it is made
+	applyAdopt             // the state that a split has left for a new replica is read
+	applyFlush             // what a replica has applied becomes durable, before it is destroyed
 )
 
 // Apply is work against the engine. While it is under way the replica's machine belongs to
@@ -35,18 +36,29 @@ type Apply struct {
 	done    replication.Responses
 
 	state    *mvcc.ReplicaState // claim, create, install: the state to begin with
-	holder   kv.PartitionID     // claim: the partition that has some of the keys, 0 = none
+	making   making             // claim, adopt
 	snapshot *Snapshot          // install
 	keys     systemKeys         // of the system partition, after its install
 	digests  []*DigestTask      // found among the entries
+	born     []*kv.Descriptor   // the partitions that the entries have split off
 	summary  applied            // of the applied state, after the run; before it only its Counters, newly measured
 	reached  reached
 	damage   error // why the replica cannot be applied to
 	deferred bool
 }
 
+// making is what concerns a replica that is about to be made.
+type making struct {
+	creation *creation      // claim
+	holder   kv.PartitionID // claim: the partition that has some of the keys, 0 = none
+	birth    *Birth         // adopt
+}
+
 // Deferred reports whether nobody waits for the end of the work: the next turn will do.
 func (a *Apply) Deferred() bool { return a.deferred }
+
+// ChangesSpans tells the simulator whether the work, once done, may have changed which keys the engine's replicas have.
+func (a *Apply) ChangesSpans() bool { return a.kind != applyEntries || len(a.born) > 0 }
 
 // Partition is the partition that the work is for.
 func (a *Apply) Partition() kv.PartitionID {
@@ -187,13 +199,12 @@ func (r *runner) commit() error {
 func (r *runner) run(a *Apply) error {
 	switch a.kind {
 	case applyClaim:
-		if err := r.commit(); err != nil { // what is made or deleted by now counts
-			return err
-		}
-		return r.patiently(func() (err error) {
-			a.holder, err = r.engine.ClaimSpan(a.state.Descriptor.Partition, a.state.Descriptor.Span)
-			return err
-		})
+		return r.claim(a)
+	case applyAdopt:
+		return r.adopt(a)
+	case applyFlush:
+		r.flush = true
+		return nil
 	case applyCreate:
 		r.flush = true
 		return r.open().SetReplicaState(a.state.Descriptor.Partition, a.state)
@@ -207,17 +218,7 @@ func (r *runner) run(a *Apply) error {
 		r.from = r.at + 1
 		return a.readSystem(r.engine)
 	case applyDestroy:
-		p := a.state.Descriptor.Partition
-		if err := r.open().PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(a.state.Replica))); err != nil {
-			return err
-		}
-		if p == kv.SystemPartition {
-			if err := r.deleteCore(); err != nil {
-				return err
-			}
-		}
-		r.engine.ReleaseSpan(p)
-		return r.open().DeleteReplica(p, a.state.Descriptor.Span)
+		return r.destroy(a)
 	}
 	return r.entries(a)
 }
@@ -238,6 +239,12 @@ func (r *runner) entries(a *Apply) error {
 		index := kv.LogIndex(e.GetIndex())
 		if index <= m.State().Applied {
 			continue // handed out again after a restart (rule 49)
+		}
+		if upper := splitOff(e); upper != nil {
+			if err := r.cut(a, i, upper); err != nil {
+				return err
+			}
+			continue
 		}
 		checks, err := a.entry(i, e, r.open())
 		switch kv.KindOf(err) {
@@ -287,12 +294,6 @@ func (a *Apply) readSystem(e *mvcc.Engine) error {
 	})
 }
 
-// deleteCore removes the state of the system partition, whose replica goes.
-func (r *runner) deleteCore() error {
-	b := r.open()
-	return r.engine.SystemScan(corePrefix, func(key string, _ []byte) error { return b.DeleteSystem(key) })
-}
-
 // upToHere commits what was applied, with how far the replica under way has come.
 func (r *runner) upToHere(m *machine.Machine) error {
 	if err := m.Finish(r.open()); err != nil {
@@ -340,12 +341,6 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 		err = reconfigure(m, a.confs[i], e)
 	}
 	return res.Digests, err
-}
-
-// tombstoneKey is the system key under which the store remembers the newest destroyed replica
-// id of a partition.
-func tombstoneKey(p kv.PartitionID) string {
-	return tombstonePrefix + string(binary.BigEndian.AppendUint64(nil, uint64(p)))
 }
 
 // The kinds of system keys: those of the system partition's state, which travel with its

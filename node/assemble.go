@@ -17,9 +17,9 @@ func (n *Node) assemble() {
 	n.health = health{loop: l}
 	*replica = coreReplica{loop: l, locator: locator, health: &n.health, reads: leads}
 	*locator = coreLocator{loop: l, draws: &n.draws}
-	*reports = coreReports{loop: l, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
+	*reports = coreReports{loop: l, unborn: &n.lifecycle.creations.unborn, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
 	n.core.load = loadReports{loop: l, locator: locator, draws: &n.draws}
-	n.core.orders = coreOrders{loop: l, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
+	n.core.orders = coreOrders{loop: l, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
 	n.draws = draws{loop: l, locator: locator, closedSender: closing}
 	*closing = closedSender{loop: l, proposer: &n.leading.proposer, draws: &n.draws, epoch: first}
 	*closed = closedReceiver{loop: l, sources: map[closedLoop]*closedSource{}, partitions: map[kv.PartitionID]*closedPartition{}}
@@ -41,7 +41,7 @@ func (n *Node) assemble() {
 	*follows = followerReads{loop: l, closedReceiver: closed, outbound: out, requests: &n.requests, open: map[RequestID]*followerRead{}}
 
 	n.applies = applies{
-		loop: l, reads: leads, reports: reports, sizes: &n.maintenance.sizes,
+		loop: l, reads: leads, reports: reports, splits: &n.leading.splits, sizes: &n.maintenance.sizes,
 		leaderships: &n.leading.terms, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage,
 	}
 	n.maintenance.assemble(n)
@@ -56,6 +56,7 @@ func (x *leading) assemble(n *Node) {
 		reads: &n.reads.leader, outbound: &n.remote.outbound, draws: &n.draws, closedSender: &n.closed.sender,
 		followers: &n.reads.follower, snapshots: &n.lifecycle.snapshots, closedReceiver: &n.closed.receiver,
 	}
+	x.splits = splits{loop: l, sizes: &n.maintenance.sizes}
 	x.changes = replicaChanges{loop: l, admin: &n.admin, locator: &n.core.locator, reports: &n.core.reports, snapshots: &n.lifecycle.snapshots}
 }
 

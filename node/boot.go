@@ -40,6 +40,7 @@ func (x *creations) boot(b Boot) error {
 	if b.Log == nil {
 		b.Log = &wal.Recovered{}
 	}
+	x.unborn = unborn{groups: map[kv.PartitionID]*wal.GroupState{}, unsure: b.Log.Unaccounted}
 	known := map[kv.PartitionID]bool{}
 	for i := range b.Replicas {
 		s := &b.Replicas[i]
@@ -47,7 +48,7 @@ func (x *creations) boot(b Boot) error {
 			continue
 		}
 		known[s.Descriptor.Partition] = true
-		if err := x.bootReplica(b.Log, s); err != nil {
+		if err := x.bootReplica(b.Log.Find(s.Descriptor.Partition), s, &Birth{Again: true}); err != nil {
 			return err
 		}
 	}
@@ -61,23 +62,32 @@ func (x *creations) boot(b Boot) error {
 		if x.loop.replicas[g.Group] == nil && x.resetting[g.Group] == nil {
 			x.stopped[g.Group] = g.View
 		}
-		if !known[g.Group] && g.View.ReplicaID() == 0 {
-			x.tombstones.keep(g.Group, g.View.Tombstone()) // the engine has forgotten it already
+		switch {
+		case known[g.Group]:
+		case g.View.ReplicaID() == 0: // the engine gets the tombstone before the log forgets it: a cut may bring the replica back
+			x.applies.add(&Apply{kind: applyDestroy, state: nameless(g.Group, x.tombstones.of(g.Group))})
+		case g.View.HardState().Term > firstTerm || g.Fault != nil:
+			x.unborn.groups[g.Group] = g
 		}
 	}
 	return nil
 }
 
-func (x *creations) bootReplica(log *wal.Recovered, s *mvcc.ReplicaState) error {
+// bootReplica goes on with a replica that the engine has. g is what the log has of it, nil if nothing.
+func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birth) error {
 	p := s.Descriptor.Partition
-	g := log.Find(p)
-	if g == nil {
-		x.damage.add(s, kv.Errorf(kv.Corruption, "the engine has replica %d, and the log has no record of it: log records are lost", s.Replica))
-		return nil
-	}
-	if g.View.Tombstone() >= s.Replica { // its removal was cut short
+	if g != nil && g.View.Tombstone() != 0 {
 		x.tombstones.add(p, g.View.Tombstone())
-		x.applies.add(&Apply{kind: applyDestroy, state: s})
+	}
+	switch {
+	case x.tombstones.of(p) >= s.Replica: // its removal was cut short
+		x.applies.add(&Apply{kind: applyDestroy, state: nameless(p, x.tombstones.of(p))})
+		return nil
+	case g == nil && newborn(s) && !(b.Again && x.unborn.unsure):
+		x.bear(s, b.First)
+		return nil
+	case g == nil:
+		x.damage.add(s, kv.Errorf(kv.Corruption, "the engine has replica %d, and the log has no record of it: log records are lost", s.Replica))
 		return nil
 	}
 	g.View.UseCache(x.loop.groups.Cache())

@@ -100,6 +100,9 @@ func (c *coreReplica) descriptor(p kv.PartitionID) (*kv.Descriptor, bool) {
 	return c.machine.Descriptor(p)
 }
 
+// locate is that of the partition with a key, likewise.
+func (c *coreReplica) locate(key kv.Key) (*kv.Descriptor, bool) { return c.machine.Locate(key) }
+
 func (c *coreReplica) topology(keyspace string) *kv.Topology { return c.machine.Topology(keyspace) }
 
 func (c *coreReplica) admin(id RequestID, req *kv.AdminRequest) {
@@ -112,6 +115,9 @@ func (c *coreReplica) cancel(id RequestID) { c.machine.Cancel(core.RequestID(id)
 func (c *coreReplica) tick(wallMillis int64) {
 	if r := c.loop.replicas[kv.SystemPartition]; r != nil && r.leading {
 		c.machine.Tick(c.loop.now, wallMillis)
+		if c.loop.out.Plan == nil {
+			c.loop.out.Plan = c.machine.TakePlan()
+		}
 	}
 }
 

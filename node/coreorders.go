@@ -9,6 +9,7 @@ import (
 type coreOrders struct {
 	loop       *loop
 	changes    *replicaChanges
+	splits     *splits
 	creations  *creations
 	tombstones *tombstones
 	damage     *damage
@@ -24,10 +25,9 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 	case o.Drop != nil:
 		k.drop(from, o.Drop)
 	case o.ChangeReplicas != nil:
-		c := o.ChangeReplicas
-		if r := k.loop.replicas[c.Partition]; r != nil && r.leading && r.change == nil && r.group.Descriptor().Generation <= c.Generation {
-			k.changes.begin(r, changeRequester{node: from}, c.Add, c.Remove)
-		}
+		k.change(from, o.ChangeReplicas)
+	case o.Split != nil:
+		k.splits.begin(from, o.Split)
 	case o.MoveLeader != nil:
 		if r := k.loop.replicas[o.MoveLeader.Partition]; r != nil && r.leading {
 			to, _ := r.group.Descriptor().ReplicaOn(o.MoveLeader.To)
@@ -35,6 +35,19 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 				k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: o.MoveLeader.Partition, Err: err.Message}})
 			}
 		}
+	}
+}
+
+// change begins a change of replicas, unless one is under way. The core may take its own back, by having the new replica removed: else
+// a node that died under its copy would hold up all repairs of the partition.
+func (k *coreOrders) change(from kv.NodeID, c *core.ReplicaChange) {
+	r := k.loop.replicas[c.Partition]
+	if r == nil || !r.leading || r.group.Descriptor().Generation > c.Generation {
+		return
+	}
+	if x := r.change; x == nil || x.requester.request == 0 && x.add != 0 && x.add == c.Remove {
+		r.change = nil
+		k.changes.begin(r, changeRequester{node: from}, c.Add, c.Remove)
 	}
 }
 
@@ -51,7 +64,7 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		}
 		return // an older replica must be dropped first
 	}
-	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) {
+	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) || k.tombstones.destroys(p) || k.creations.unborn.of(p) != 0 {
 		return
 	}
 	k.creations.claim(&creation{desc: d, replica: rep.ID, from: from, learner: learner != 0})
@@ -60,11 +73,17 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 	r := k.loop.replicas[o.Partition]
 	if r != nil && r.group.Replica() == o.Replica {
-		k.tombstones.destroy(r)
+		if !r.group.Replaying() { // a cut may be among it; the order comes again
+			k.tombstones.destroy(r)
+		}
 		return
 	}
 	if s := k.damage.of(o.Partition); s != nil && s.Replica == o.Replica {
 		k.damage.replace(s)
+		return
+	}
+	if k.creations.unborn.of(o.Partition) == o.Replica {
+		k.tombstones.begin(nameless(o.Partition, o.Replica), false)
 		return
 	}
 	if !k.creations.making(o.Partition) {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/core"
@@ -18,6 +19,7 @@ const (
 type coreReports struct {
 	loop       *loop
 	damage     *damage
+	unborn     *unborn
 	locator    *coreLocator
 	health     *health
 	load       *loadReports
@@ -65,7 +67,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 			p.add(rep, r)
 		}
 		rep.Bytes = p.bytes
-		rep.Held = append(rep.Held, rep.Damaged...)
+		rep.Held = slices.Concat(rep.Held, rep.Damaged, p.unborn.refs())
 	} else {
 		for _, r := range p.unreported {
 			if p.loop.replicas[r.group.Partition()] == r {

@@ -36,6 +36,7 @@ type creations struct {
 	resetting  map[kv.PartitionID]*resetting
 	// stopped are groups that the log knows and that do not run. What the log holds of them must stay as well.
 	stopped map[kv.PartitionID]*wal.View
+	unborn  unborn
 }
 
 // creation is a replica that the core ordered and that is on its way to the disk: first its keys are
@@ -46,7 +47,10 @@ type creation struct {
 	learner bool // begins empty and waits for a snapshot
 	from    kv.NodeID
 	mark    *replication.Append
-	view    *wal.View // once the mark is stored
+	view    *wal.View          // once the mark is stored
+	claims  bool               // it waits for its keys
+	born    *mvcc.ReplicaState // by a split: the engine has it already
+	first   bool               // born: it is the first to campaign
 }
 
 // formCore makes this founder's replica of the system partition.
@@ -63,25 +67,30 @@ func (x *creations) formCore(founders []kv.NodeInfo) {
 // claim asks the applier, which sees the replicas of all loops, for the keys of a new replica: one is
 // never made over another one's keys. Nothing is on the disk before they are free.
 func (x *creations) claim(c *creation) {
-	x.creating[c.desc.Partition] = c
-	x.applies.add(&Apply{kind: applyClaim, state: c.state()})
+	x.creating[c.desc.Partition], c.claims = c, true
+	x.applies.add(&Apply{kind: applyClaim, state: c.state(), making: making{creation: c}})
 }
 
 // claimed goes on with the creation, or says who has the keys: the order comes again.
 func (x *creations) claimed(a *Apply) {
 	p := a.state.Descriptor.Partition
-	c := x.creating[p]
-	if c == nil {
+	c, holder := a.making.creation, a.making.holder
+	if x.creating[p] != c {
 		return
 	}
-	if a.holder == 0 {
+	if c.claims = false; holder == 0 {
 		x.create(c)
 		return
 	}
 	delete(x.creating, p)
+	x.damage.replicaMade(p) // it is not missing, but to come
+	if holder == p {
+		x.birth(&Birth{Partition: p})
+		return
+	}
 	x.loop.send(c.from, Message{OrderDone: &core.OrderDone{
 		Partition: p, Replica: c.replica,
-		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, which holds some of the same keys", x.loop.id.Node, a.holder).Message,
+		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, which holds some of the same keys", x.loop.id.Node, holder).Message,
 	}})
 }
 
@@ -114,6 +123,10 @@ func (x *creations) markStored(a *replication.Append, pos []wal.Position) {
 	if c := x.creating[p]; c != nil && c.mark == a {
 		c.view = wal.NewView(p, x.loop.groups.Cache())
 		c.view.Stored(&a.Log, pos)
+		if c.born != nil {
+			x.created(c.born)
+			return
+		}
 		x.applies.add(&Apply{kind: applyCreate, state: c.state()})
 	}
 }
@@ -134,8 +147,8 @@ func (c *creation) state() *mvcc.ReplicaState {
 }
 
 // created opens the replica that is now on the disk.
-func (x *creations) created(a *Apply) {
-	p := a.state.Descriptor.Partition
+func (x *creations) created(s *mvcc.ReplicaState) {
+	p := s.Descriptor.Partition
 	c := x.creating[p]
 	if c == nil {
 		return
@@ -144,11 +157,14 @@ func (x *creations) created(a *Apply) {
 	delete(x.creating, p)
 	delete(x.stopped, p)
 	c.view.UseCache(x.loop.groups.Cache())
-	if _, err := x.open(a.state, c.view, c.view.HardState()); err != nil {
+	if _, err := x.open(s, c.view, c.view.HardState()); err != nil {
 		x.health.fault(p, err)
 		return
 	}
-	x.loop.replicas[p].applied.flushed = a.state.Applied
+	x.loop.replicas[p].applied.flushed = s.Applied
+	if c.born != nil {
+		x.loop.replicas[p].group.Born(c.first)
+	}
 	if c.from != 0 {
 		x.loop.send(c.from, Message{OrderDone: &core.OrderDone{Partition: p, Replica: c.replica}})
 	}

@@ -74,7 +74,7 @@ func (d *damage) refs() (refs []core.ReplicaRef) {
 // replace makes room for a new replica in place of a damaged one.
 func (d *damage) replace(s *mvcc.ReplicaState) {
 	d.replicas = slices.DeleteFunc(d.replicas, func(d *mvcc.ReplicaState) bool { return d == s })
-	d.tombstones.write(s)
+	d.tombstones.begin(s, true)
 }
 
 // handover is a leader that was stopped as damaged and whose followers are asked to take over: one after the other, again

@@ -19,12 +19,15 @@
 //	│ leading.terms      leadership.go     begins and ends leaderships          │
 //	│ leading.proposer   leadership.go     what leaders decide, into the log    │
 //	│ leading.changes    changes.go        one replica more, one less           │
+//	│ leading.splits     splits.go         one partition becomes two            │
+//	│                    keysample.go      at the key that halves its load      │
 //	│ draws              draws.go          timestamps from the oracle           │
 //	│ closed.sender      closedsender.go   closes timestamps as a leader        │
 //	│ closed.receiver    closedreceiver.go what other leaders have closed       │
 //	│ applies            applies.go        what is committed, to the engine     │
 //	│                                                                           │
 //	│ lifecycle          creations.go      replicas are made                    │
+//	│                    births.go         or born by a split                   │
 //	│                    boot.go           and opened after a restart           │
 //	│                    snapshots.go      copied from node to node             │
 //	│                    damage.go         stopped when damaged                 │
@@ -51,7 +54,7 @@
 //
 // What nobody waits for is deferred (deferred.go; lead.Deferred): it goes together with other work.
 //
-// Off the loop run Apply (apply.go), Read (effect.go), DigestTask and CollectTask. Messages between nodes are in
+// Off the loop run Apply (apply.go, applyreplica.go), Read (effect.go), DigestTask and CollectTask. Messages between nodes are in
 // message.go, their encoding in wire.go and bulk.go. What falls to which loop of a server is in loops.go.
 //
 // The real world (host) and the pretend world (sim) drive the same Node. Invariants:
@@ -60,7 +63,7 @@
 //   - The node starts no goroutine, reads no clock, opens nothing, and draws randomness from its
 //     own seeded source only; no map order reaches an effect.
 //   - What a replica decides is bound to the term in which it was decided.
-//   - A replica is created by the core's order and by nothing else, over keys that it has claimed.
+//   - A replica is created by the core's order, over keys that it has claimed, or by a split, and by nothing else.
 //   - A loop holds the replicas of the partitions that fall to it, and nothing of another loop's; loop 0 has
 //     the core and asks other nodes for support.
 package node

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/view"
@@ -29,6 +30,8 @@ type Effects struct {
 	Digests []*DigestTask
 	// Collects delete old versions, or measure a replica: Run off the loop, at low priority, then Collected.
 	Collects []*CollectTask
+	// Plan decides where partitions go: Run off the loop, which grants all timestamps, then Planned. Loop 0 only.
+	Plan *core.PlanTask
 	// Replies to clients.
 	Replies      []Reply
 	AdminReplies []AdminReply

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
@@ -29,6 +30,8 @@ import (
 //	Damaged(now, partition, error)     the engine cannot read a replica
 //	Marked(now, Versions)              what Effects.Versions asked for is durable
 //	InUse(now, thousandths)            of the CPUs, every half a second or so
+//	DiskSpace(now, kv.DiskSpace)       every second or so
+//	Planned(now, *core.PlanTask)
 //	Flush(now) *Effects
 //
 // Of a node with several loops:
@@ -108,6 +111,10 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.LoadReport(from, m.LoadReport)
 	case m.LeaderMoved != nil:
 		n.core.replica.machine.LeaderMoved(*m.LeaderMoved)
+	case m.SplitDeclined != nil:
+		n.core.replica.machine.SplitDeclined(from, *m.SplitDeclined)
+	case m.Birth != nil && from == n.loop.id.Node:
+		n.lifecycle.creations.birth(m.Birth)
 	}
 }
 
@@ -149,7 +156,11 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 		case applyClaim:
 			n.lifecycle.creations.claimed(a)
 		case applyCreate:
-			n.lifecycle.creations.created(a)
+			n.lifecycle.creations.created(a.state)
+		case applyAdopt:
+			n.lifecycle.creations.adopted(a)
+		case applyFlush:
+			n.lifecycle.tombstones.write(a.state)
 		case applyInstall:
 			n.lifecycle.snapshots.installed(a)
 		case applyDestroy:
@@ -197,6 +208,10 @@ func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 	n.at(now)
 	r := n.loop.replicas[t.partition]
 	if r != t.rep {
+		return
+	}
+	if t.middle != nil {
+		n.leading.splits.measured(t.middle, t.err)
 		return
 	}
 	if t.measure {
@@ -276,6 +291,18 @@ func (n *Node) Marked(now kv.Instant, v Versions) {
 func (n *Node) InUse(now kv.Instant, thousandths int) {
 	n.at(now)
 	n.core.load.inUse(thousandths)
+}
+
+// DiskSpace says how much room the disk of the engine has.
+func (n *Node) DiskSpace(now kv.Instant, d kv.DiskSpace) {
+	n.at(now)
+	n.core.load.disk = d
+}
+
+// Planned takes back a plan of the core.
+func (n *Node) Planned(now kv.Instant, t *core.PlanTask) {
+	n.at(now)
+	n.core.replica.machine.Planned(t)
 }
 
 // CoreLeader says to a loop other than 0 who leads the core.

@@ -68,6 +68,7 @@ type CollectTask struct {
 	measure   bool
 	review    bool // of a measurement: of what the last pass has left
 	size      mvcc.Measured
+	middle    *middle // instead: where it can be split
 	err       error
 }
 
@@ -76,6 +77,10 @@ func (t *CollectTask) Partition() kv.PartitionID { return t.partition }
 
 // Run does one step, off the loop.
 func (t *CollectTask) Run(e *mvcc.Engine) {
+	if m := t.middle; m != nil {
+		m.key, m.lone, t.err = e.MiddleKey(t.args.Span)
+		return
+	}
 	if t.measure {
 		t.runMeasure(e)
 		return
@@ -187,8 +192,8 @@ func (c *collecting) reviewed(t *CollectTask) {
 
 // collected takes a step back; the next one follows until the span is done.
 func (k *garbageCollection) collected(r *replica, t *CollectTask) (failed bool) {
-	if t.err == nil && len(t.result.Resume) > 0 {
-		t.args.Span.Start = t.result.Resume
+	if own := r.group.Descriptor().Span; t.err == nil && len(t.result.Resume) > 0 && own.Contains(t.result.Resume) {
+		t.args.Span = kv.Span{Start: t.result.Resume, End: own.End} // it may have been split meanwhile
 		k.loop.out.Collects = append(k.loop.out.Collects, t)
 		return false
 	}

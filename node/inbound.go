@@ -34,7 +34,7 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	w := inboundRequest{node: from, number: c.Number, loop: c.Loop, deferred: c.Request != nil && c.Request.Resolve != nil}
 	switch q := c.Request; {
 	case c.Find != 0:
-		b.respond(w, nil, b.locate(c.Find))
+		b.respond(w, nil, b.locate(c.Find, c.Key))
 	case q == nil || q.Prepare == nil && q.Stage == nil && q.Resolve == nil && q.Outcome == nil:
 		b.respond(w, nil, kv.Errorf(kv.Invalid, "a call of node %d asks neither for a prepare, nor a stage, nor a resolve, nor an outcome", from))
 	case len(b.open) >= inboundMax:
@@ -66,11 +66,14 @@ func (b *inboundRequests) respond(w inboundRequest, resp *kv.Response, err *kv.E
 	b.loop.send(w.node, m)
 }
 
-// locate says which replicas a partition has, as far as the core's state is here. That there is no such
+// locate says which replicas a partition has, or the one with a key, as far as the core's state is here. That there is no such
 // partition only the core's leader can say.
-func (b *inboundRequests) locate(p kv.PartitionID) *kv.Error {
+func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 	e := kv.Errorf(kv.WrongPartition, "the core knows no partition %d", p)
 	d, ok := b.core.descriptor(p)
+	if key != nil {
+		d, ok = b.core.locate(key)
+	}
 	switch to := b.locator.leader(); {
 	case ok:
 		e = kv.Errorf(kv.WrongPartition, "the core knows who has partition %d: ask there", p)

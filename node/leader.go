@@ -49,6 +49,10 @@ type timestamped interface {
 	// ProposeGC and ProposeHorizon raise the GC threshold and the outcome horizon.
 	ProposeGC(t kv.Timestamp) bool
 	ProposeHorizon(t kv.Timestamp) bool
+	// Drain, Shut and Reopen are the gate of a split.
+	Drain(from kv.Key)
+	Shut() (left string)
+	Reopen(upper *kv.Descriptor)
 	Restoring() bool
 	Transactions(most int) (list []kv.TransactionStatus, more int)
 }

@@ -86,7 +86,7 @@ func (l *leaderships) begin(r *replica) {
 func (l *leaderships) end(r *replica) {
 	r.leading, r.refused, r.demand = false, nil, demand{}
 	l.changes.abandon(r.change)
-	r.change = nil
+	r.change, r.split = nil, nil
 	l.reads.drop(r)
 	if r.timestamped != nil {
 		l.draws.forget(r)
@@ -177,6 +177,7 @@ func (p *proposer) proposeFrom(r *replica) {
 			p.queue(r)
 			return
 		}
+		r.demand.bytes.count += int64(len(r.refused))
 		r.refused = nil
 	}
 }

@@ -17,6 +17,7 @@ type loadReports struct {
 	latest  int  // CPU in use, in thousandths
 	usual   int  // the same, smoothed
 	known   bool // the world measures it
+	disk    kv.DiskSpace
 	at      kv.Instant
 }
 
@@ -48,14 +49,16 @@ func (x *loadReports) send(to kv.NodeID) {
 	}
 	x.at = x.loop.now
 	// Work that comes shows at once, so that no leader is sent where there is no room any more.
-	rep := &core.LoadReport{Loop: x.loop.id.Loop, CPU: max(x.latest, x.usual), Draw: time.Duration(x.draws.took.least())}
+	rep := &core.LoadReport{Loop: x.loop.id.Loop, CPU: max(x.latest, x.usual), Draw: time.Duration(x.draws.took.least()), Disk: x.disk}
 	for _, r := range x.loop.active {
 		if !r.leading {
 			continue
 		}
 		r.demand.measure(span)
 		if requests, draws := r.demand.requests.perSecond(), r.demand.draws.perSecond(); requests > 0 {
-			rep.Partitions = append(rep.Partitions, core.PartitionLoad{Partition: r.group.Partition(), Requests: requests, Draws: draws, Writers: r.demand.writers.shares(r.demand.writes)})
+			rep.Partitions = append(rep.Partitions, core.PartitionLoad{
+				Partition: r.group.Partition(), Requests: requests, Written: int64(r.demand.bytes.perSecond()), Draws: draws, Writers: r.demand.writers.shares(r.demand.writes),
+			})
 		}
 	}
 	x.loop.send(to, Message{LoadReport: rep})
@@ -64,6 +67,7 @@ func (x *loadReports) send(to kv.NodeID) {
 // demand is what the leader of a partition is asked for. Whoever counts only adds one.
 type demand struct {
 	requests, draws, writes rate
+	bytes                   rate // of what it has proposed
 	writers                 writers
 }
 
@@ -89,6 +93,7 @@ func (d *demand) measure(span kv.Instant) {
 	d.requests.measure(span)
 	d.draws.measure(span)
 	d.writes.measure(span)
+	d.bytes.measure(span)
 	d.writers.measure(span)
 }
 
@@ -99,7 +104,7 @@ type rate struct {
 }
 
 func (r *rate) measure(span kv.Instant) {
-	now := r.count * int64(time.Second) / max(int64(span)/1000, 1)
+	now := min(r.count, 1<<33) * int64(time.Second) / max(int64(span)/1000, 1)
 	r.milli += (now - r.milli) / 4 // about half of it is news of the last second
 	r.count = 0
 }
@@ -131,9 +136,9 @@ func (q *quickest) least() kv.Instant {
 }
 
 func appendLoadReport(b []byte, r *core.LoadReport) []byte {
-	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.Draw), uint64(len(r.Partitions)))
+	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.Draw), uint64(r.Disk.Free), uint64(r.Disk.Total), uint64(len(r.Partitions)))
 	for _, x := range r.Partitions {
-		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Draws), uint64(len(x.Writers)))
+		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Written), uint64(x.Draws), uint64(len(x.Writers)))
 		for _, w := range x.Writers {
 			b = words(kv.AppendString(b, w.Locality), uint64(w.Share))
 		}
@@ -143,10 +148,11 @@ func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 
 // decodeLoadReport refuses figures with which the planner could not count.
 func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
-	const most = 1 << 30
+	const most, mostBytes = 1 << 30, 1<<63 - 1
 	r := &core.LoadReport{Loop: loopNumber(d), CPU: int(d.Uvarint(most)), Draw: time.Duration(d.Uvarint(uint64(time.Hour)))}
-	for range d.Count(reportEntriesMax, 4) {
-		x := core.PartitionLoad{Partition: kv.PartitionID(word(d)), Requests: int(d.Uvarint(most)), Draws: int(d.Uvarint(most))}
+	r.Disk = kv.DiskSpace{Free: int64(d.Uvarint(mostBytes)), Total: int64(d.Uvarint(mostBytes))}
+	for range d.Count(reportEntriesMax, 5) {
+		x := core.PartitionLoad{Partition: kv.PartitionID(word(d)), Requests: int(d.Uvarint(most)), Written: int64(d.Uvarint(mostBytes)), Draws: int(d.Uvarint(most))}
 		for range d.Count(writersMax, 2) {
 			x.Writers = append(x.Writers, placement.WriteShare{Locality: d.String(kv.LocalityBytesMax), Share: int(d.Uvarint(1000))})
 		}

@@ -26,6 +26,8 @@ func (m *Message) Loop(loops int) int {
 		return m.Grant.Loop
 	case m.Order != nil:
 		return m.Order.Partition().Loop(loops)
+	case m.Birth != nil:
+		return m.Birth.Partition.Loop(loops)
 	case m.Digest != nil:
 		return m.Digest.Partition.Loop(loops)
 	case m.RemoteRequest != nil && m.RemoteRequest.Request != nil:

@@ -32,12 +32,17 @@ type Message struct {
 	Advance        *core.Advance
 	LoadReport     *core.LoadReport
 	LeaderMoved    *core.LeaderMoved
+	SplitDeclined  *core.SplitDeclined
+	Birth          *Birth
 }
 
 // Since is the version of the cluster's language that has the message: it is not sent to who speaks an older one.
 func (m *Message) Since() kv.Version {
 	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
 		return 8
+	}
+	if m.SplitDeclined != nil || m.Birth != nil || m.Order != nil && m.Order.Split != nil || m.RemoteRequest != nil && m.RemoteRequest.Key != nil {
+		return kv.VersionSplits
 	}
 	return kv.VersionOldest
 }

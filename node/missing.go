@@ -6,7 +6,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/replication"
 )
 
@@ -43,7 +42,7 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 	}
 	x.last = d.loop.now
 	d.missing[p] = x
-	if f.Message.GetCommit() == 0 && d.loop.now-x.since < missingAfter {
+	if (f.Message.GetCommit() == 0 || d.creations.unborn.of(p) == id) && d.loop.now-x.since < missingAfter {
 		return
 	}
 	if r := d.loop.replicas[p]; r != nil {
@@ -51,8 +50,7 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		return
 	}
 	delete(d.missing, p)
-	none := kv.Span{Start: kv.Key{0}, End: kv.Key{0}} // it has no keys here to be deleted with it
-	d.add(&mvcc.ReplicaState{Replica: id, Descriptor: kv.Descriptor{Partition: p, Span: none}},
+	d.add(nameless(p, id),
 		kv.Errorf(kv.Corruption, "its leader counts on this replica, and nothing of it is here: the disks of this node are an older image of themselves"))
 }
 

@@ -68,6 +68,7 @@ type leading struct {
 	terms    leaderships
 	proposer proposer
 	changes  replicaChanges
+	splits   splits
 }
 
 // lifecycle is how replicas come and go.
@@ -167,6 +168,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 // that the turn caused is returned.
 func (n *Node) Flush(now kv.Instant) *Effects {
 	n.at(now)
+	n.leading.splits.advance()
 	n.leading.proposer.propose()
 	n.loop.groups.Drain()
 	n.leading.proposer.propose() // what committed entries let go on

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -16,6 +17,7 @@ type RemoteRequest struct {
 	Observed kv.Timestamp   // the newest that the asking node has observed
 	Request  *kv.Request    // a Prepare, a Stage, a Resolve or an Outcome
 	Find     kv.PartitionID // instead: who has this partition? Loop 0 answers WrongPartition, with the descriptor that the core knows
+	Key      kv.Key         // with Find: or rather the one that has this key, which was split off
 }
 
 // RemoteResponse answers the RemoteRequest of the same Number. Exactly one of Response and Err is set.
@@ -57,6 +59,7 @@ type outboundRequest struct {
 	number uint64
 	node   kv.NodeID // that was asked last
 	find   bool      // that one was asked where the partition is
+	moved  kv.Key    // an anchor that was split off its partition, and is looked for
 	hops   int
 	err    *kv.Error // why it has failed
 }
@@ -166,7 +169,7 @@ func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find boo
 	c.add(x)
 	m := &RemoteRequest{Number: x.number, Loop: c.loop.id.Loop, Observed: c.loop.observed, Request: x.req}
 	if find {
-		m.Request, m.Find = nil, x.req.Partition
+		m.Request, m.Find, m.Key = nil, x.req.Partition, x.moved
 	}
 	if q := x.req.Resolve; q != nil && q.Commit != 0 && c.awaited[node] >= deferFrom {
 		c.loop.sendDeferred(node, Message{RemoteRequest: m})
@@ -334,6 +337,8 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 			c.learn(p, e.Leader)
 		}
 		return e.Leader, x.find, nil
+	case e.Kind == kv.WrongPartition && x.req.Outcome != nil && (len(e.Key) > 0 || x.moved != nil):
+		return c.followAnchor(x, e)
 	case e.Kind != kv.WrongPartition || len(e.Key) > 0:
 		return 0, false, e
 	}
@@ -357,6 +362,24 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 		err = outboundError(kv.Unavailable, p, "no node is known that could say who leads it")
 	}
 	return node, find, err
+}
+
+// followAnchor sends the question for an outcome to the partition that has its anchor after a split, under a term that is
+// nobody's. The answer is final: nothing undecided was split off (rule X9). Ids only grow on that way, so it ends.
+func (c *outboundRequests) followAnchor(x *outboundRequest, e *kv.Error) (node kv.NodeID, find bool, err *kv.Error) {
+	q := *x.req.Outcome
+	for _, d := range e.Descriptors {
+		if d != nil && d.Partition > x.req.Partition && d.Span.Contains(q.Anchor) {
+			q.Term = 0
+			x.req, x.moved, x.hops = &kv.Request{Partition: d.Partition, Outcome: &q}, nil, 0
+			return cmp.Or(c.leaders[d.Partition], c.voterOf(d, 0)), false, nil
+		}
+	}
+	if x.moved != nil {
+		return 0, false, outboundError(kv.Unavailable, x.req.Partition, "it was split, and the core does not know that yet")
+	}
+	x.moved, x.hops = q.Anchor, 0
+	return c.locator.leader(), true, nil
 }
 
 // learn notes who leads a partition; when there are too many notes, all are thrown away.

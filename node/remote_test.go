@@ -127,7 +127,7 @@ func TestOutboundReachesTheLeader(t *testing.T) {
 		}
 		for a.deliver() {
 		}
-		if x := a.only(token); x.err == nil || x.err.Kind != kv.WrongPartition || len(x.err.Key) == 0 { // the anchor is not there
+		if x := a.only(token); x.err == nil || x.err.Kind != kv.Unavailable || !strings.Contains(x.err.Message, "was split") { // the anchor is not there, and nowhere else
 			t.Errorf("led by node %d: %+v, %v", i+1, x.resp, x.err)
 		}
 		q := outcomeOf(token)

@@ -39,6 +39,7 @@ type leadership struct {
 	term    kv.Term
 	waiting waitingList    // requests that came between election and readiness
 	change  *replicaChange // of the replicas, under way
+	split   *split         // under way
 	demand  demand
 
 	queued  bool   // in the list of those with commands for the next entry

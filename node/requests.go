@@ -45,6 +45,9 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request) {
 	q.loop.activate(r)
 	r.usedAt = q.loop.now
 	r.demand.request(req)
+	if x := r.split; x != nil && x.phase == splitSampling {
+		x.sample.add(req, q.loop.rng)
+	}
 	if req.Commit != nil || req.Prepare != nil || req.Stage != nil || req.Resolve != nil {
 		r.wrote = max(r.wrote, q.loop.observed, 1)
 	}
@@ -129,6 +132,11 @@ func notLeader(g *replication.Group) *kv.Error {
 func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 	if s := q.damage.of(p); s != nil {
 		e := kv.Errorf(kv.Unavailable, "the replica of partition %d on node %d is damaged and stays stopped: it is replaced from its peers, or, if it is the only one, restored by hand; kvcli status shows what is wrong", p, q.loop.id.Node)
+		e.Partition = p
+		return e
+	}
+	if q.damage.awaited(p) {
+		e := kv.Errorf(kv.Unavailable, "node %d is making its replica of partition %d: try again at once", q.loop.id.Node, p)
 		e.Partition = p
 		return e
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 )
@@ -30,7 +31,8 @@ type sizing struct {
 	stale    bool // in the list of those that changed since they were measured
 	busy     bool
 	due      kv.Instant
-	examined int // versions that the last measurement looked at
+	written  int64 // bytes applied since then
+	examined int   // versions that the last measurement looked at
 
 	known     bool // measured since the process began
 	threshold kv.Timestamp
@@ -43,6 +45,22 @@ func (m *sizes) changed(r *replica) {
 		r.sizing.stale = true
 		m.stale = append(m.stale, r)
 	}
+}
+
+// grew notes what was applied. A replica that may have become too large by that is measured soon, so that it is split soon.
+func (m *sizes) grew(r *replica, bytes int64) {
+	s, limit := &r.sizing, cmp.Or(m.loop.cfg.Core.PartitionBytes, core.PartitionBytesDefault)
+	s.written += bytes
+	if r.leading && r.timestamped != nil && limit > 0 && s.written > max(limit/8, limit-r.applied.Bytes) {
+		s.due = 0
+	}
+	m.changed(r)
+}
+
+// halve guesses what a split has left of a replica, and has that measured.
+func (m *sizes) halve(r *replica) {
+	r.applied.Counters, r.sizing.due = halved(r.applied.Counters), 0
+	m.changed(r)
 }
 
 // tick has the replicas measured that are due, in the order in which they changed.
@@ -61,7 +79,7 @@ func (m *sizes) tick() {
 			kept = append(kept, r)
 		default:
 			left -= 1 + max(s.examined, int(min(r.applied.Keys, measureVersionsMax)))
-			s.stale, s.busy = false, true
+			s.stale, s.busy, s.written = false, true, 0
 			m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{
 				partition: r.group.Partition(), rep: r, measure: true, review: r.garbage.review != 0,
 				args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: cmp.Or(r.garbage.review, r.applied.gc)},
@@ -85,6 +103,10 @@ func (t *CollectTask) runMeasure(e *mvcc.Engine) {
 func (m *sizes) measured(r *replica, t *CollectTask) {
 	s := &r.sizing
 	s.busy, s.examined = false, t.size.Examined
+	if !r.group.Descriptor().Span.ContainsSpan(t.args.Span) { // it was split meanwhile
+		m.changed(r)
+		return
+	}
 	s.due = m.loop.now + min(measureInterval+kv.Instant(t.size.Examined)*measurePerVersion, measureIntervalMax)
 	if t.err != nil {
 		m.changed(r)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"slices"
 	"time"
 
@@ -111,7 +112,7 @@ func (s *snapshots) receive(from kv.NodeID, in *Snapshot) {
 	r := s.loop.replicas[in.Partition]
 	st := in.Sink.State()
 	if r == nil || r.inbound != nil || r.group.Installing() || uint64(r.group.Replica()) != in.Message.GetTo() ||
-		uint64(st.Applied) != in.Message.GetSnapshot().GetMetadata().GetIndex() {
+		uint64(st.Applied) != in.Message.GetSnapshot().GetMetadata().GetIndex() || !fits(r.group, in.Sink) {
 		s.loop.out.Discards = append(s.loop.out.Discards, in)
 		return
 	}
@@ -122,6 +123,14 @@ func (s *snapshots) receive(from kv.NodeID, in *Snapshot) {
 		r.inbound = nil
 		s.loop.out.Discards = append(s.loop.out.Discards, in)
 	}
+}
+
+// fits reports whether a copy may take the place of a replica as far as splits are concerned (rule X7). One that has other keys than
+// its state says, or more than the replica, was taken around a cut. And what was applied in an earlier life is not skipped: a replica
+// that a cut has made then may have voted.
+func fits(g *replication.Group, in *mvcc.SnapshotSink) bool {
+	keys, own := in.Span(), in.State().Descriptor.Span
+	return bytes.Equal(keys.End, own.End) && g.Descriptor().Span.ContainsSpan(keys) && !g.Replaying()
 }
 
 // install hands a received snapshot to the engine (rule 50, step 2).

@@ -32,8 +32,28 @@ type tombstone struct {
 
 // destroy removes a replica for ever: first its tombstone goes to the log, then its data go.
 func (t *tombstones) destroy(r *replica) {
+	g := r.group
 	t.leaderships.retire(r, nil)
-	t.write(&mvcc.ReplicaState{Replica: r.group.Replica(), Descriptor: *r.group.Descriptor().Clone()})
+	t.creations.keepLog(g.Partition(), g.View())
+	t.begin(nameless(g.Partition(), g.Replica()), g.LastCut() > r.applied.flushed)
+}
+
+// begin destroys a replica that does not run. If it may have applied a cut that is not flushed, that is made durable first: once the
+// tombstone is in the log the cut is never applied again, and a crash would take the other half along (rule X6).
+func (t *tombstones) begin(s *mvcc.ReplicaState, flush bool) {
+	t.add(s.Descriptor.Partition, s.Replica)
+	delete(t.creations.unborn.groups, s.Descriptor.Partition)
+	t.destroying = append(t.destroying, s)
+	if flush {
+		t.applies.add(&Apply{kind: applyFlush, state: s})
+		return
+	}
+	t.write(s)
+}
+
+// destroys reports whether the tombstone of a replica of the partition is on its way to the log.
+func (t *tombstones) destroys(p kv.PartitionID) bool {
+	return slices.ContainsFunc(t.destroying, func(s *mvcc.ReplicaState) bool { return s.Descriptor.Partition == p })
 }
 
 // add notes that a replica is destroyed.
@@ -45,9 +65,7 @@ func (t *tombstones) of(p kv.PartitionID) kv.ReplicaID { return t.newest[p] }
 // write writes the tombstone of a replica; its data go once that is durable.
 func (t *tombstones) write(s *mvcc.ReplicaState) {
 	p := s.Descriptor.Partition
-	t.add(p, s.Replica)
 	t.loop.out.Appends = append(t.loop.out.Appends, replication.MarkAppend(p, wal.Mark{Kind: wal.MarkTombstone, Replica: s.Replica}, nil))
-	t.destroying = append(t.destroying, s)
 }
 
 // stored goes on when the tombstone is durable.
@@ -65,13 +83,9 @@ func (t *tombstones) stored(a *replication.Append, pos []wal.Position) {
 	t.destroying = slices.Delete(t.destroying, i, i+1)
 }
 
-// keep has a tombstone stay in the log until the engine has flushed its own.
-func (t *tombstones) keep(p kv.PartitionID, id kv.ReplicaID) {
-	t.unflushed = append(t.unflushed, tombstone{p, id})
-}
-
+// destroyed has a tombstone stay in the log until the engine has flushed its own.
 func (t *tombstones) destroyed(a *Apply) {
-	t.keep(a.state.Descriptor.Partition, a.state.Replica)
+	t.unflushed = append(t.unflushed, tombstone{a.Partition(), a.state.Replica})
 	t.log.flushEngine()
 	t.loop.send(t.locator.leader(), Message{OrderDone: &core.OrderDone{Partition: a.state.Descriptor.Partition, Replica: a.state.Replica, Dropped: true}})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/kv/codec"
+	"github.com/kvd-db/kvd/partition/limits"
 	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/replication"
 )
@@ -36,6 +37,8 @@ const (
 	wireAdvance        byte = 18
 	wireLoadReport     byte = 19
 	wireLeaderMoved    byte = 20
+	wireSplitDeclined  byte = 21
+	wireBirth          byte = 22
 )
 
 // What the first byte of an encoded order says.
@@ -45,6 +48,7 @@ const (
 	orderDrop   byte = 3
 	orderChange byte = 4
 	orderMove   byte = 5
+	orderSplit  byte = 6 // since version 8
 )
 
 const (
@@ -106,6 +110,11 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return appendLoadReport(append(b, wireLoadReport), m.LoadReport)
 	case m.LeaderMoved != nil:
 		return words(append(b, wireLeaderMoved), uint64(m.LeaderMoved.Partition))
+	case m.SplitDeclined != nil:
+		d := m.SplitDeclined
+		return kv.AppendBytes(words(append(b, wireSplitDeclined), uint64(d.Partition), uint64(d.Skew)), d.Key)
+	case m.Birth != nil:
+		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
 	}
 	return b
 }
@@ -136,7 +145,7 @@ func appendFrame(b []byte, f *replication.Frame, heard kv.Timestamp) []byte {
 func appendRemoteRequest(b []byte, c *RemoteRequest) []byte {
 	b = words(b, c.Number, uint64(c.Loop), uint64(c.Observed), uint64(c.Find))
 	if c.Request == nil {
-		return b
+		return append(b, c.Key...)
 	}
 	return wire.AppendCall(b, c.Request)
 }
@@ -176,6 +185,9 @@ func appendOrder(b []byte, o *core.Order) []byte {
 		return kv.AppendString(words(append(b, orderChange), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
 	case o.MoveLeader != nil:
 		return kv.AppendString(words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To)), o.MoveLeader.Reason)
+	case o.Split != nil:
+		s := o.Split
+		return append(kv.AppendBytes(words(append(b, orderSplit), uint64(s.Partition), uint64(s.Generation), uint64(s.New)), s.At), flag(s.ByLoad))
 	}
 	return b
 }
@@ -234,6 +246,10 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.LoadReport = decodeLoadReport(d)
 	case wireLeaderMoved:
 		m.LeaderMoved = &core.LeaderMoved{Partition: kv.PartitionID(word(d))}
+	case wireSplitDeclined:
+		m.SplitDeclined = &core.SplitDeclined{Partition: kv.PartitionID(word(d)), Skew: kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))), Key: d.Bytes(limits.FullKeyBytesMax)}
+	case wireBirth:
+		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
 	default:
 		d.Fail("kind %d is not known", kind)
 	}
@@ -292,8 +308,8 @@ func decodeRemoteRequest(b []byte) (Message, error) {
 		return Message{}, err
 	}
 	c := &RemoteRequest{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2]), Find: kv.PartitionID(ws[3])}
-	if ws[1] >= kv.LoopsMax || (c.Find != 0) != (len(b) == 0) {
-		return Message{}, kv.Errorf(kv.Corruption, "a call between nodes that comes from loop %d, or asks for two things, or for none", ws[1])
+	if ws[1] >= kv.LoopsMax || c.Find == 0 && len(b) == 0 {
+		return Message{}, kv.Errorf(kv.Corruption, "a call between nodes that comes from loop %d, or asks for nothing", ws[1])
 	}
 	if c.Find == 0 {
 		q, bad := wire.DecodeCall(bytes.Clone(b))
@@ -301,6 +317,8 @@ func decodeRemoteRequest(b []byte) (Message, error) {
 			return Message{}, kv.Errorf(kv.Corruption, "a call between nodes cannot be read: %v", bad)
 		}
 		c.Request = q
+	} else if len(b) > 0 {
+		c.Key = bytes.Clone(b)
 	}
 	return Message{RemoteRequest: c}, nil
 }
@@ -376,6 +394,9 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.ChangeReplicas.Reason = d.String(kv.LocalityBytesMax)
 	case orderMove:
 		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
+	case orderSplit:
+		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
+		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), d.Byte() == 1
 	default:
 		d.Fail("order %d is not known", kind)
 	}

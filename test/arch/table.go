@@ -33,7 +33,7 @@ var floors = []struct {
 	{3, "revision", []string{"kv", "kv/codec", "invariant", "mvcc", "txn", "partition/command", "partition/lead", "partition/view"}, true},
 	{3, "expiry/sweep", []string{"kv"}, true},
 	{3, "recovery", []string{"kv", "invariant", "core"}, true},
-	{4, "node", []string{"kv", "kv/codec", "proto/wire", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/lead", "partition/machine", "partition/view", "recovery", "revision", "txn"}, true},
+	{4, "node", []string{"kv", "kv/codec", "proto/wire", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view", "recovery", "revision", "txn"}, true},
 	{4, "host/mux", nil, false},
 	{4, "host/child", []string{"kv"}, false},
 	{4, "host/logging", []string{"kv"}, false},

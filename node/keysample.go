@@ -1,0 +1,76 @@
+package node
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition/limits"
+)
+
+// keySample is a uniform sample of the keys that requests ask for.
+type keySample struct {
+	keys []sampledKey
+	seen int
+}
+
+type sampledKey struct {
+	key    kv.Key
+	number int // of its request
+}
+
+const (
+	sampleKeysMax = 512
+	sampleKeysMin = 32 // fewer say nothing
+)
+
+// add may note one of the keys of a request.
+func (s *keySample) add(q *kv.Request, rng *rand.Rand) {
+	key := someKey(q, rng)
+	if key == nil || len(key) > limits.FullKeyBytesMax {
+		return
+	}
+	s.seen++
+	if len(s.keys) < sampleKeysMax {
+		s.keys = append(s.keys, sampledKey{slices.Clone(key), s.seen})
+	} else if i := rng.IntN(s.seen); i < sampleKeysMax {
+		s.keys[i] = sampledKey{slices.Clone(key), s.seen}
+	}
+}
+
+func someKey(q *kv.Request, rng *rand.Rand) kv.Key {
+	switch {
+	case q.Commit != nil && len(q.Commit.Writes) > 0:
+		return q.Commit.Writes[rng.IntN(len(q.Commit.Writes))].Key
+	case q.Prepare != nil && len(q.Prepare.Writes) > 0:
+		return q.Prepare.Writes[rng.IntN(len(q.Prepare.Writes))].Key
+	case q.Read != nil && len(q.Read.Keys) > 0:
+		return q.Read.Keys[rng.IntN(len(q.Read.Keys))]
+	case q.Scan != nil && q.Scan.Feed == nil:
+		return q.Scan.Span.Start
+	}
+	return nil
+}
+
+// judge is the key that halves the requests, nil if they are too few. Or it says why no key does, and which one shows that.
+func (s *keySample) judge() (kv.Key, kv.Skew) {
+	n := len(s.keys)
+	if n < sampleKeysMin {
+		return nil, kv.SkewNone
+	}
+	slices.SortStableFunc(s.keys, func(a, b sampledKey) int { return bytes.Compare(a.key, b.key) })
+	ascending := 0 // early and low, or late and high
+	for i, k := range s.keys {
+		if last := i + n/3; last < n && bytes.Equal(k.key, s.keys[last].key) {
+			return k.key, kv.SkewHotKey
+		}
+		if (i < n/2) == (k.number <= s.seen/2) {
+			ascending++
+		}
+	}
+	if 10*max(ascending, n-ascending) >= 9*n {
+		return s.keys[n/2].key, kv.SkewSequential
+	}
+	return s.keys[n/2].key, kv.SkewNone
+}
