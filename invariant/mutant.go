@@ -222,3 +222,18 @@ const (
 	FeedParts       Mutant = "FeedParts"       // a page ends within a transaction
 	FeedMergedEarly Mutant = "FeedMergedEarly" // a client does not wait for all partitions
 )
+
+// The mutants of splits (rules X).
+const (
+	SplitServesOn  Mutant = "SplitServesOn"  // the old leader answers reads of the upper half until it has applied the cut
+	SplitLateDraw  Mutant = "SplitLateDraw"  // or those that waited for their timestamp when it was proposed
+	SplitNoDrain   Mutant = "SplitNoDrain"   // the cut is proposed whatever is latched or locked
+	SplitAskOld    Mutant = "SplitAskOld"    // a partition takes a commit for aborted whose anchor was split off
+	SplitTwice     Mutant = "SplitTwice"     // a client gives a commit a new name after a split, though a copy was lost
+	SplitLockStays Mutant = "SplitLockStays" // the question for an anchor does not follow it
+	SplitWideCopy  Mutant = "SplitWideCopy"  // a copy counts whose span was chosen on the other side of a cut
+	SplitKeepsRows Mutant = "SplitKeepsRows" // a copy leaves what the old replica had beyond it
+	SplitForgotten Mutant = "SplitForgotten" // the core takes the replicas of a reserved id for orphans
+	SplitReborn    Mutant = "SplitReborn"    // a replica begins anew under an id that has answered
+	SplitStillborn Mutant = "SplitStillborn" // a birth that a crash cut short is taken for damage
+)

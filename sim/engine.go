@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -15,6 +17,7 @@ type applier struct {
 	run      *applyRun
 	flushing bool
 	again    bool // another flush was asked for meanwhile
+	stalled  ns   // nothing is applied before
 	full     bool // as the node was told
 }
 
@@ -31,7 +34,7 @@ func (t *applier) pump() {
 	t.busy = true
 	batch := t.queue
 	t.queue = nil
-	p.later(p.m.disk.applyTime(), func() { t.applied(batch) })
+	p.later(max(p.m.disk.applyTime(), t.stalled-p.w.now), func() { t.applied(batch) })
 }
 
 // applied is when the engine has taken a batch; the node hears of it later, and readers may
@@ -60,6 +63,9 @@ func (t *applier) goOn(batch []*node.Apply) {
 		return
 	}
 	t.tellFull(false)
+	if p.w.splits() && slices.ContainsFunc(batch, (*node.Apply).ChangesSpans) {
+		p.noStrayRows()
+	}
 	p.w.trace.note(5, uint64(p.m.id), uint64(len(batch)))
 	p.later(p.w.between(us, 100*us), func() {
 		for i, part := range byLoop(p, batch, (*node.Apply).Partition) {

@@ -31,6 +31,8 @@ func (w *World) injectFaults() {
 	w.injectEngineFaults(end)
 	w.every(f.Transfer, end, func() { w.transfer(w.somePartition(), kv.NodeID(1+w.rng.IntN(len(w.machines)))) })
 	w.every(f.Move, end, w.moveReplica)
+	w.every(f.Split, end, w.splitSomewhere)
+	w.every(f.Duty, end, w.relieve)
 	w.every(f.WallJump, end, func() {
 		w.machines[w.rng.IntN(len(w.machines))].clock.wall = w.between(-3600*s, 3600*s)
 	})

@@ -261,6 +261,12 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 			l.post(fromAnywhere, func(now kv.Instant) { l.node.Collected(now, c) })
 		})
 	}
+	if t := fx.Plan; t != nil {
+		p.later(p.w.between(us, 50*ms), func() {
+			t.Run()
+			l.post(fromAnywhere, func(now kv.Instant) { l.node.Planned(now, t) })
+		})
+	}
 	if fx.ReleaseLog != 0 {
 		p.log.release(p.low.Raise(l.index, fx.ReleaseLog))
 	}

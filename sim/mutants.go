@@ -23,6 +23,7 @@ func Mutants() []MutantCase {
 	all := append(livenessMutants(), transactionMutants()...)
 	all = append(append(all, twoPhaseMutants()...), append(parallelMutants(), closedMutants()...)...)
 	all = append(append(append(all, storageMutants()...), limitMutants()...), append(newestMutants(), feedMutants()...)...)
+	all = append(all, splitMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)
 }
 

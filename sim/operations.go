@@ -229,15 +229,13 @@ func (c *client) commit(x change, then func(*check.Op)) {
 		}
 		then(op)
 	}
-	c.do(session.Op{Key: x.writes[0].Key, Request: kv.Request{Commit: q}}, k, c.timeout(x.timeout))
+	c.do(session.Op{Key: x.writes[0].Key, Split: c.w.splits(), Request: kv.Request{Commit: q}}, k, c.timeout(x.timeout))
 }
 
-// anchor is the partition that the call's commit was last sent to.
+// anchor is the partition that the name of the call's commit was drawn for.
 func (k *clientCall) anchor() kv.PartitionID {
-	if r := k.machine.Request(); r != nil {
-		return r.Partition
-	}
-	return 0
+	_, p := k.machine.Commit()
+	return p
 }
 
 // resolve finds out what became of a commit.

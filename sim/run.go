@@ -116,6 +116,7 @@ func (w *World) live() {
 	w.settleRevised()
 	w.settleExpiring()
 	w.upgraded()
+	w.placed()
 	w.drained()
 	w.resolved()
 	w.repaired()

@@ -70,6 +70,8 @@ type ProcessFaults struct {
 	Flush    time.Duration // of an engine, beside those that the node asks for
 	Transfer time.Duration // of a leadership to a random voter
 	Move     time.Duration // of a replica to another node
+	Split    time.Duration // of a partition, at any key
+	Duty     time.Duration // a node is drained, or begins to leave, for a while
 	WallJump time.Duration // of a wall clock, to anywhere within an hour
 }
 

@@ -35,7 +35,11 @@ func (p *process) sendSnapshot(s *node.SendSnapshot) {
 	if x.to != nil {
 		x.to.snapshots.open = append(x.to.snapshots.open, x)
 	}
-	p.later(p.m.disk.readTime(), x.begin)
+	wait := p.m.disk.readTime()
+	if p.w.splits() {
+		wait += p.w.upTo(1500 * ms) // behind other copies: a cut may come meanwhile
+	}
+	p.later(wait, x.begin)
 }
 
 // begin takes the copy that is sent.

@@ -258,7 +258,7 @@ func (c *client) parted(x *change) *kv.Commit {
 	anchor, known := c.s.Map.Find(x.writes[0].Key, false)
 	part := func(k kv.Key) *kv.Part {
 		p, ok := c.s.Map.Find(k, false)
-		if !known || !ok || p == anchor {
+		if !known || !ok || p == anchor || c.w.splits() { // then the session parts it, again and again
 			return nil
 		}
 		id := p.Descriptor.Partition

@@ -101,6 +101,7 @@ func (w *World) elected(l *eventLoop) {
 	p := l.p
 	for _, e := range l.node.Elections() {
 		w.hist.counts["election"]++
+		w.noteBorn(e.Partition)
 		w.trace.note(50, uint64(p.m.id), uint64(e.Partition), uint64(e.Term))
 		w.trace.line("node %d leads p%d in term %d", p.m.id, e.Partition, e.Term)
 		for _, m := range w.machines {

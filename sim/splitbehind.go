@@ -1,0 +1,55 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/sim/check"
+)
+
+// splitBehind is a leader that is the last to apply its own cut, and has its lease all the while.
+func splitBehind() *Scenario {
+	c := splitting("split-behind", "the new partition takes writes while the old leader has not applied the cut", trapped("", "", Trap{}))
+	c.Process.Split, c.Duration = time.Hour, 24*time.Second
+	c.Load.Clients, c.Load.Mix, c.Load.Think = 1, []Share{{"reader", 1}}, 200*ms
+	c.Network.Spike, c.Network.Break, c.Network.Drop = 0, 0, 0
+	c.Script.Act = func(w *World) {
+		for at := 6 * s; at < ns(c.Duration)-3*s; at += 5 * s {
+			w.after(at, func() {
+				c := newClient(w, 2000+int(at/s), w.rng.Uint64())
+				c.refresh("", 0, func(*kv.Error) { c.splitBehind(w.key(0, "hot", 0)) })
+			})
+		}
+	}
+	return c
+}
+
+// splitBehind has a key split off while its leader neither applies anything nor reaches the oracle. One read waits there for its
+// timestamp from before the cut, another one comes after a write in the new partition.
+func (c *client) splitBehind(key kv.Key) {
+	w := c.w
+	old, ok := c.s.Map.Find(key, false)
+	oracle, _ := w.leader(kv.SystemPartition)
+	if !ok || oracle == nil {
+		return
+	}
+	x := w.machine(oracle.m.id%3 + 1).alive()
+	w.transfer(old.Descriptor.Partition, x.m.id)
+	w.after(300*ms, func() {
+		x.applier.stalled = w.now + 3*s
+		w.net.cut(x.m.id, oracle.m.id, 1200*ms, true)
+		c.read([]kv.Key{key, key.Next()}, readOpts{node: x.m.id, timeout: 4 * s}, func(*check.Op) {})
+	})
+	w.after(320*ms, func() { w.splitAt(w.spaces.ranges, w.spaces.ranges.UserKey(key)) })
+	w.after(s, func() {
+		writer := newClient(w, c.id+1000, w.rng.Uint64())
+		all, _ := oracle.applier.engine.Replicas()
+		for i := range all {
+			writer.s.Map.LearnDescriptor(&all[i].Descriptor) // sooner than anybody would tell it
+		}
+		writer.s.Observe(oracle.heard())
+		writer.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value()}}, timeout: 4 * s}, func(*check.Op) {
+			c.ask(x.m.id, key, 4*s, func(*check.Op) {})
+		})
+	})
+}

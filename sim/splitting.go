@@ -1,0 +1,142 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+)
+
+// splitScenarios are other scenarios, with partitions that split all the time.
+func splitScenarios() []*Scenario {
+	all := splitting("splitting", "splits, moves, drains and repairs all the time, under all other faults and workloads", moving())
+	all.HashPartitions, all.Revisioned, all.Load.Cross, all.Load.Ahead, all.Load.Clients = 2, 1, 0.7, true, 28
+	all.Load.Mix = append(all.Load.Mix, Share{"append", 2}, Share{"transfer", 2}, Share{"feed", 2}, Share{"follow", 1}, Share{"stale", 1}, Share{"objects", 1}, Share{"watch", 1})
+	all.Process.Duty, all.Process.CrashAll, all.Process.DownMax, all.Duration = 6*time.Second, 25*time.Second, 6*time.Second, 30*time.Second
+	all.configure(func(n *node.Config) { n.Core.DeadAfter = 4 * time.Second })
+
+	crashes := splitting("split-crashes", "splits between crashes, with logs so short that replicas miss them", storage())
+	crashes.LoopsMax, crashes.Process.Flush, crashes.Process.DownMax = 3, 2*time.Second, 3*time.Second
+
+	sizes := splitting("split-sizes", "partitions that split because they grow, on nodes that come and go", moving())
+	sizes.Process.Split, sizes.Process.Move, sizes.Duration = time.Hour, 0, 30*time.Second
+	sizes.Load.Keys, sizes.Load.ValueBytes = 40, 1000
+	sizes.configure(func(n *node.Config) { n.Core.PartitionBytes = 8 << 10 })
+
+	births := splitting("split-births", "crashes while the engine has a new replica, and the slow log has not", storage())
+	births.Disk.SyncTime, births.Process.Flush, births.Process.Split = 30*ms, 20*time.Millisecond, 300*time.Millisecond
+	births.Process.LogDiskFaults, births.Process.CrashAll, births.Process.DownMax, births.Links.Cut = LogDiskFaults{}, 0, 60*time.Millisecond, 0
+
+	missed := splitting("split-missed", "nodes that are away for so long that they miss splits, and replicas that move", moving())
+	missed.Process.DownMax, missed.Links.CutMax, missed.Links.Cut, missed.Process.Move = 8*time.Second, 8*time.Second, 3*time.Second, 300*time.Millisecond
+	missed.Load.ValueBytes, missed.Duration = 2000, 20*time.Second
+	missed.configure(smallLog)
+
+	lost := splitting("split-lost", "splits between a commit and the question what became of it", twoPhase("crossing"))
+	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
+
+	return []*Scenario{
+		all, crashes, births, missed, lost, sizes, splitBehind(),
+		splitting("split-crossing", "splits under transactions over several partitions, and feeds", feedScenarios()[0]),
+		splitting("split-parallel", "splits under transactions that commit in parallel, and feeds", feedScenarios()[2]),
+		splitting("split-followers", "splits under reads at any replica", followers()),
+		splitting("split-rot", "splits, and a disk that damages what it holds", bitrot()),
+	}
+}
+
+// splitting adds splits to a scenario.
+func splitting(name, about string, c *Scenario) *Scenario {
+	c.Name, c.About = name, about
+	c.Process.Split = 700 * time.Millisecond
+	c.Clients.Double = 0 // a commit that a split has turned away goes on under another name: no network brings it twice
+	c.configure(func(n *node.Config) { n.Core.OperatorPause = time.Second })
+	return c
+}
+
+// configure adds to what a scenario sets on all nodes.
+func (c *Scenario) configure(more func(*node.Config)) {
+	before := c.Node
+	c.Node = func(n *node.Config) {
+		if before != nil {
+			before(n)
+		}
+		more(n)
+	}
+}
+
+// splits reports whether partitions split in this run.
+func (w *World) splits() bool { return w.cfg.Process.Split != 0 }
+
+// askCore gives a request to whoever leads the core, once.
+func (w *World) askCore(req *kv.AdminRequest) {
+	if p, _ := w.leader(kv.SystemPartition); p != nil {
+		p.admin(req, ignoreAnswer)
+	}
+}
+
+// splitSomewhere asks for a split at a key that was written a moment ago, or just before it.
+func (w *World) splitSomewhere() {
+	ops := w.hist.ops.Ops
+	for i := len(ops) - 1 - w.rng.IntN(50); i >= 0; i-- {
+		c := ops[i].Change
+		if c == nil || len(c.Writes) == 0 {
+			continue
+		}
+		key := c.Writes[w.rng.IntN(len(c.Writes))].Key
+		for _, k := range []kv.Keyspace{w.spaces.ranges, w.spaces.hash} {
+			if k.ID == key.Keyspace() {
+				w.splitAt(k, k.UserKey(key))
+			}
+		}
+		return
+	}
+}
+
+// splitAt goes a little nearer to the key each time: so keys in use change their partition again and again.
+func (w *World) splitAt(k kv.Keyspace, key []byte) {
+	if last := len(key) - 1; k.Scheme == kv.SchemeRange {
+		key = fmt.Appendf(slices.Clone(key[:last]), "%c~%06d", key[last]-1, w.now/ms)
+	}
+	w.trace.line("split %s at %q", k.Name, key)
+	w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: k.Name, Key: key}})
+}
+
+// noteBorn learns of a partition that was split off, when it has its first leader: from then on faults aim at it, too.
+func (w *World) noteBorn(id kv.PartitionID) {
+	if w.splits() && w.phase.endOf != 0 && id > w.traps.partitions[0] && !slices.Contains(w.traps.partitions, id) {
+		w.traps.partitions = append(w.traps.partitions, id)
+		w.hist.counts["split"]++
+	}
+}
+
+// relieve drains a node for a while. The last one is taken out instead: it may be gone before that is taken back.
+func (w *World) relieve() {
+	id, duty := w.anyMachine(false).id, kv.DutyDrained
+	if int(id) == len(w.machines) {
+		duty = kv.DutyLeaving
+	}
+	w.trace.line("node %d is %v", id, duty)
+	w.hist.counts["node "+duty.String()]++
+	w.askCore(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: id, Duty: duty}})
+	w.after(w.upTo(10*s), func() { w.askCore(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: id, Duty: kv.DutyActive}}) })
+}
+
+// splitMutants are those of splits.
+func splitMutants() []MutantCase {
+	return []MutantCase{
+		{Mutant: invariant.SplitServesOn, Scenarios: []string{"split-behind"}, Seeds: 3},
+		{Mutant: invariant.SplitLateDraw, Scenarios: []string{"split-behind"}, Seeds: 5},
+		{Mutant: invariant.SplitNoDrain, Scenarios: []string{"split-crossing"}, Seeds: 5},
+		{Mutant: invariant.SplitAskOld, Scenarios: []string{"split-lost"}, Seeds: 10},
+		{Mutant: invariant.SplitTwice, Scenarios: []string{"split-lost"}, Seeds: 10},
+		{Mutant: invariant.SplitLockStays, Scenarios: []string{"split-lost"}, Seeds: 10},
+		{Mutant: invariant.SplitWideCopy, Scenarios: []string{"split-crashes"}, Seeds: 30},
+		{Mutant: invariant.SplitKeepsRows, Scenarios: []string{"split-missed"}, Seeds: 10},
+		{Mutant: invariant.SplitForgotten, Scenarios: []string{"split-behind"}, Seeds: 3},
+		{Mutant: invariant.SplitReborn, Scenarios: []string{"split-crashes"}, Seeds: 5},
+		{Mutant: invariant.SplitStillborn, Scenarios: []string{"split-births"}, Seeds: 10},
+	}
+}
