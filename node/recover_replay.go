@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
@@ -78,7 +77,7 @@ func (r *replay) run(committedOnly bool) error {
 	}
 	g := r.store.Groups.Find(r.state.Descriptor.Partition)
 	switch {
-	case g == nil && r.state.Applied == firstIndex && !r.store.Groups.Unaccounted: // just made by a split
+	case g == nil && newborn(&r.state) && !r.store.Groups.Unaccounted:
 		r.Changing = true
 		return r.noteVoters()
 	case g == nil:
@@ -141,9 +140,12 @@ func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error 
 		if change >= 0 {
 			entries = entries[:change+1]
 		}
-		end := r.state.Descriptor.Span.End
-		if err = r.apply(entries); err == nil && change >= 0 {
-			err = r.changed(end, committed)
+		var parent *replay
+		if change >= 0 && !committed {
+			parent, r.Changing = r, true
+		}
+		if err = r.apply(entries, parent); err == nil && parent != nil {
+			err = r.noteVoters()
 		}
 		if err != nil {
 			return err
@@ -152,8 +154,9 @@ func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error 
 	return nil
 }
 
-// apply does what the event loop does with committed entries, and has the applier do the rest.
-func (r *replay) apply(entries []wal.Entry) (err error) {
+// apply does what the event loop does with committed entries, and has the applier do the rest. What they
+// split off gets the parent.
+func (r *replay) apply(entries []wal.Entry, parent *replay) (err error) {
 	a := &Apply{
 		kind: applyEntries, rep: &replica{applier: applier{machine: machine.New(&r.state)}}, summary: summaryOf(&r.state),
 		confs: make([]*raftpb.ConfState, len(entries)), writes: make([][]core.Write, len(entries)),
@@ -178,32 +181,18 @@ func (r *replay) apply(entries []wal.Entry) (err error) {
 	for _, d := range a.digests {
 		d.reader.Close()
 	}
-	if err = cmp.Or(err, a.damage); err == nil {
-		r.state = *a.rep.machine.State()
+	if err = cmp.Or(err, a.damage); err != nil {
+		return err
 	}
-	return err
-}
-
-// changed follows a configuration change, before which the span ended at end.
-func (r *replay) changed(end kv.Key, committed bool) error {
-	var parent *replay
-	if !committed {
-		parent, r.Changing = r, true
-		if err := r.noteVoters(); err != nil {
+	r.state = *a.rep.machine.State()
+	for _, d := range a.born {
+		s, _, err := r.store.Engine.ReplicaState(d.Partition)
+		if err != nil {
 			return err
 		}
+		r.born = append(r.born, &replay{store: r.store, state: s, parent: parent})
 	}
-	cut := r.state.Descriptor.Span.End
-	if bytes.Equal(cut, end) {
-		return nil
-	}
-	states, err := r.store.Engine.Replicas()
-	for i := range states {
-		if bytes.Equal(states[i].Descriptor.Span.Start, cut) {
-			r.born = append(r.born, &replay{store: r.store, state: states[i], parent: parent})
-		}
-	}
-	return err
+	return nil
 }
 
 // confAfter is the configuration that raft would bring into force by an entry.

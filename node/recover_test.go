@@ -167,7 +167,7 @@ func TestRecoverStores(t *testing.T) {
 	grown := wholeKeyspace()
 	grown.Replicas, grown.NextReplica, grown.Generation = append(grown.Replicas, kv.Replica{ID: 4, Node: 4, Role: kv.RoleLearner}), 5, 2
 	add, swap, leave := changeEntry(replication.AddLearner(4, grown)), changeEntry(replication.Swap(4, 1, grown)), changeEntry(&raftpb.ConfChangeV2{})
-	// CUT
+	cut := changeEntry(replication.Cut(wholeKeyspace().Split(userKey('m'), 3)))
 	type logs = [][]wal.Append // by node
 	for _, c := range []struct {
 		name   string
@@ -186,7 +186,11 @@ func TestRecoverStores(t *testing.T) {
 			logs{{groupLog(2, 1, lockEntry('k', 2), lockEntry('l', 77), recordEntry('r', 77), recordEntry('s', 2, 77))}},
 			's', "2x1 lock-k r s record-of-1",
 		},
-		// CASES
+		{"a split at the end of the log", logs{{groupLog(2, 1, a, x, cut)}}, 'a', "2x1 3x1 a x"},
+		{"the new half has a log and no state yet", logs{{groupLog(2, 1, x, cut, b), groupLog(3, 1, y)}}, 'b', "2x1 3x1 b x y"},
+		{"a survivor has missed the split", logs{{groupLog(2, 2, x)}, {groupLog(2, 3, x, cut), groupLog(3, 1, y)}}, 0, "|2x1 3x1 x y"},
+		{"each has the better log of one half", logs{{groupLog(2, 1, x, cut, b)}, {groupLog(2, 3, x, cut), groupLog(3, 1, y)}}, 'b', "2x1 b|3x1 x y"},
+		{"both halves have a majority", logs{{groupLog(2, 3, x, cut), groupLog(3, 1)}, {groupLog(2, 3, x, cut), groupLog(3, 2, y)}}, 0, "2x3 3x3 x|2x3 3x3 x y"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var disks []*survivorDisk

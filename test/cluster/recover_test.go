@@ -161,7 +161,9 @@ func TestRecoverOneOfThree(t *testing.T) {
 	kvdRecover(t, c, 7, "is not lost", "--data", lost[1].Data, "--confirm", before.ClusterID)
 	db := c.Client(t)
 	load := startPairLoad(t, db.In("pairs"))
-	load.await(t, c, 500)
+	load.await(t, c, 300)
+	c.MustCLI(t, "--keyspace", "pairs", "split", "d", "t", "w")
+	load.await(t, c, 200)
 	c.KillAll(t)
 	load.stop()
 
@@ -213,8 +215,10 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	early, err := db.Put(t.Context(), []byte("early"), nil)
 	noError(t, err)
 	c.Check(t) // all replicas have what is older
-	// SPLITS
 	left, lost := loseOnePartition(t, c)
+	c.MustCLI(t, "--keyspace", "pairs", "split", "b", "d", "f", "h", "j")
+	left[0].Kill(t) // so the survivors disagree on spans
+	c.MustCLI(t, "--keyspace", "pairs", "split", "l", "n", "p", "r", "t", "v")
 	load.await(t, c, 100)
 	c.KillAll(t)
 	load.stop()
