@@ -138,10 +138,6 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.tickOperators()
 	m.tickSplitRequests()
 	m.proposeEvents()
-	if t := m.TakePlan(); t != nil { // nobody has taken it since the last tick
-		t.Run()
-		m.Planned(t)
-	}
 	if d := &m.lead.driver; m.lead.now >= d.planAt {
 		d.planAt = m.lead.now.Add(m.opts.PlanEvery)
 		m.finishKeyspaces()
