@@ -56,7 +56,7 @@ type Options struct {
 	OperatorPause time.Duration
 	// RepairsMax is how many partitions are repaired, or move off leaving nodes, at once. Default: one for each node, at least 4.
 	RepairsMax int
-	// LeaderMovesMax is how many leaders move at once, and per PlanEvery. Default as for RepairsMax;
+	// LeaderMovesMax is how many leaders move at once, and per PlanEvery. Default as for RepairsMax, or up to 32 with many partitions;
 	// negative: none, leaders are not balanced.
 	LeaderMovesMax int
 	// Spread keeps leaders from gathering where timestamps come quickly: only their numbers count.

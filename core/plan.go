@@ -61,9 +61,10 @@ func (m *Machine) TakePlan() *PlanTask {
 // limits is a view that has nothing else yet.
 func (m *Machine) limits() placement.View {
 	o, nodes := &m.opts, m.state.registered()
+	leaders := min(m.state.partitions.Len()/32, splitsMax) // both halves of a split are led by one node: balance has to keep up
 	v := placement.View{
 		RepairsMax: cmp.Or(o.RepairsMax, max(4, nodes)), DrainMovesMax: o.DrainMovesMax,
-		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
+		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
 		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
 	}
 	if m.state.version >= kv.VersionSplits { // older programs cut their logs under a copy, and report no disks
