@@ -40,6 +40,9 @@ func (w *World) form() {
 	if w.cfg.Revisioned > 0 {
 		w.run(w.now + 500*ms) // all nodes know the keyspaces: what is not found from then on is a key
 	}
+	if w.splits() {
+		w.run(w.now + 5*s) // the cluster has its newest version, and the keyspaces are ready
+	}
 	if !ready {
 		w.violate("the cluster forms", "", "after %d s the keyspaces are not there", bootMax/s)
 	}
