@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -51,18 +52,19 @@ type spares struct {
 // segments owns the files of the log. Its methods may run concurrently: reading, and
 // preparing the next segment, go on beside the writer.
 type segments struct {
-	fs        FS
-	dir       string
-	store     uint64
-	size      int64 // of an ordinary segment
-	fault     *fault
-	preparing sync.Mutex // held while a file is made; guards next, current and closed
-	next      *segment   // prepared, with a durable header and name; nil = none
-	current   uint64     // the segment that is written to
-	closed    bool
-	mu        sync.RWMutex        // guards files and spares
-	files     map[uint64]*segment // all but next
-	spares    spares
+	fs         FS
+	dir        string
+	store      uint64
+	size       int64 // of an ordinary segment
+	fault      *fault
+	preparing  sync.Mutex // held while a file is made; guards next, current and closed
+	next       *segment   // prepared, with a durable header and name; nil = none
+	current    uint64     // the segment that is written to
+	closed     bool
+	mu         sync.RWMutex        // guards files and spares
+	files      map[uint64]*segment // all but next
+	spares     spares
+	writeBytes atomic.Int64 // of one write, lately
 }
 
 func (s *segments) path(name string) string { return filepath.Join(s.dir, name) }
@@ -166,7 +168,7 @@ func (s *segments) zeroFile(name string, size int64) (File, error) {
 		return nil, writeError("creating "+path, err)
 	}
 	zeros := make([]byte, min(size, fillBytes))
-	for off := int64(0); off < size; off += int64(len(zeros)) {
+	for off := s.allocate(file, size); off < size; off += int64(len(zeros)) {
 		if off > 0 && off%fillSyncBytes == 0 {
 			if err = file.Sync(); err != nil {
 				break
@@ -186,6 +188,22 @@ func (s *segments) zeroFile(name string, size int64) (File, error) {
 		return nil, s.fault.set("filling "+path, err)
 	}
 	return file, nil
+}
+
+// largeWriteBytes is from which size of writes on it does not pay to fill a segment with zeros. That spares each sync an update of the
+// filesystem's journal, and writes every byte twice.
+const largeWriteBytes = 64 << 10
+
+// wrote notes the size of a write.
+func (s *segments) wrote(n int) { s.writeBytes.Add((int64(n) - s.writeBytes.Load()) / 64) }
+
+// allocate gives a file its blocks without writing them, if writes are large and the filesystem can. It returns how many bytes read as zeros.
+func (s *segments) allocate(file File, size int64) int64 {
+	a, ok := file.(interface{ Allocate(size int64) error })
+	if !ok || s.writeBytes.Load() < largeWriteBytes || a.Allocate(size) != nil {
+		return 0
+	}
+	return size
 }
 
 // take makes the prepared segment the current one.

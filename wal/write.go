@@ -283,6 +283,7 @@ func (l *Log) writeBuffer(f *frame) error {
 		return writeError(fmt.Sprintf("writing %d bytes to log segment %d", len(l.enc.buf), e.segment.number), err)
 	}
 	e.off += n
+	l.files.wrote(int(n))
 	e.prev, e.next = f.crc, f.next()
 	e.fresh, e.wipe, l.short = false, 0, false
 	l.stats.add(func(s *Stats) {
