@@ -28,13 +28,16 @@ type Batch struct {
 	late bool
 }
 
+// keptBatch has the memory of a batch used again up to this size: with long values most are larger than Pebble expects.
+var keptBatch = pebble.WithMaxRetainedSizeBytes(8 << 20)
+
 // NewBatch begins an empty batch.
-func (e *Engine) NewBatch() *Batch { return e.newBatch(e.db.NewBatch()) }
+func (e *Engine) NewBatch() *Batch { return e.newBatch(e.db.NewBatch(keptBatch)) }
 
 // NewBatchOf begins one for so many bytes of keys and values: it need not grow, by copying tens of MiB at once (kv.AppendInSteps).
 func (e *Engine) NewBatchOf(bytes int) *Batch {
 	const around = 8 // each eighth byte is for what is around them
-	return e.newBatch(e.db.NewBatchWithSize(bytes + bytes/around))
+	return e.newBatch(e.db.NewBatchWithSize(bytes+bytes/around, keptBatch))
 }
 
 func (e *Engine) newBatch(p *pebble.Batch) *Batch {

@@ -275,6 +275,9 @@ func (s *scan) copy(b []byte) []byte {
 	if s.shared {
 		return slices.Clip(b)
 	}
+	if len(b) >= BlobValueBytesDefault {
+		return slices.Clip(slices.Clone(b)) // memory of its own need not be cleared first
+	}
 	if len(b) > cap(s.arena)-len(s.arena) {
 		n := min(max(2*cap(s.arena), arenaBytesMin), arenaBytesMax)
 		s.arena = make([]byte, 0, max(n, len(b)))
