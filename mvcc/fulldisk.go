@@ -32,6 +32,11 @@ func (fs fullDiskFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 			f, err = fs.FS.Create(name, category)
 			return err
 		})
+		if err == nil && isBlob(name) {
+			if f, err = reserving(f, fs.health); err != nil {
+				_ = fs.Remove(name) // else the next start does
+			}
+		}
 		if err != nil {
 			return nil, err
 		}
