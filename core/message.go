@@ -113,7 +113,7 @@ type SplitOrder struct {
 	// Generation is that of the core's record. A leader with any other one ignores the order: so the core can tell the new
 	// partition's first descriptor from its own record.
 	Generation kv.Generation
-	New        kv.PartitionID // reserved for the upper half; 0 with ByLoad: only sample the requests, and answer with SplitDeclined
+	New        kv.PartitionID // reserved for the upper half; 0 with ByLoad: the leader only looks for a skew; 0 with ByLoad: only sample the requests, and answer with SplitDeclined
 	At         kv.Key         // empty: the leader chooses the key that halves the bytes, or with ByLoad the requests
 	ByLoad     bool
 }

@@ -50,7 +50,10 @@ const (
 // begin takes an order. It comes again until it is done.
 func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 	r := s.loop.replicas[o.Partition]
-	if r == nil || !r.leading || r.timestamped == nil || r.split != nil || r.change != nil || r.group.Descriptor().Generation != o.Generation {
+	if r == nil || !r.leading || r.timestamped == nil || r.change != nil || r.group.Descriptor().Generation != o.Generation {
+		return
+	}
+	if x := r.split; x != nil && (x.New != 0 || o.New == 0) { // a mere look for a skew gives way
 		return
 	}
 	x := &split{SplitOrder: *o, rep: r, core: from}
