@@ -57,6 +57,10 @@ func samples() []Message {
 		{Digest: &Digest{Partition: 7, Check: 1, Index: 10, Replica: 1, Sum: kv.ReplicaDigest{Hash: 1 << 63, Keys: 2, Versions: 3}}},
 		{LoadReport: &core.LoadReport{Loop: 63, CPU: 1000, Draw: time.Millisecond, Partitions: []core.PartitionLoad{{Partition: 7, Requests: 9, Draws: 8, Writers: []placement.WriteShare{{Locality: "region=a", Share: 510}, {Locality: "region=b", Share: 490}}}, {Partition: 1 << 40, Requests: 1}}}},
 		{LeaderMoved: &core.LeaderMoved{Partition: 7}},
+		{Order: &core.Order{Split: &core.SplitOrder{Partition: 7, Generation: 3, New: 9, At: kv.Key("m"), ByLoad: true}}},
+		{SplitDeclined: &core.SplitDeclined{Partition: 7, Skew: kv.SkewHotKey, Key: kv.Key("k")}},
+		{Birth: &Birth{Partition: 9, First: true}},
+		{RemoteRequest: &RemoteRequest{Number: 3, Find: 7, Key: kv.Key("k")}},
 	}
 }
 

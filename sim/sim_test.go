@@ -79,6 +79,10 @@ var smoke = []struct {
 	{"revised-import", []uint64{1, 2}, 0, 0},
 	{"expiring", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},
+	{"splitting", []uint64{1}, 6 * time.Second, 0},
+	{"split-crashes", []uint64{1}, 6 * time.Second, 0},
+	{"split-lost", []uint64{1}, 4 * time.Second, 0},
+	{"split-behind", []uint64{1}, 0, 0},
 }
 
 // TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run.
@@ -90,6 +94,9 @@ func TestSeedsTwice(t *testing.T) {
 			if first.Violation != nil {
 				t.Errorf("%s, seed %d: %s", x.scenario, seed, first.Violation)
 				continue
+			}
+			if c.Scenario.Process.Split != 0 && first.Counts["split"] == 0 {
+				t.Errorf("%s, seed %d: nothing was split", x.scenario, seed)
 			}
 			if second := mustRun(t, c); second.Digest != first.Digest || second.Events != first.Events || second.Ops != first.Ops {
 				t.Errorf("%s, seed %d: the digests of two runs are %016x and %016x", x.scenario, seed, first.Digest, second.Digest)
