@@ -222,7 +222,7 @@ func (l *eventLoop) effects(fx *node.Effects) {
 	}
 	for i := range fx.Sends {
 		x := &fx.Sends[i]
-		if x.Guard != nil && !x.Guard.Holds(p.m.clock.now()) {
+		if x.Guard != nil && !x.Guard.Holds(p.m.clock.now()) || x.Message.Draw != nil && p.w.now < p.pauses.drawsLost {
 			continue
 		}
 		p.w.net.send(p.m.id, x.To, &x.Message)

@@ -50,9 +50,10 @@ type process struct {
 
 // pauses says what of the process is paused.
 type pauses struct {
-	paused  ns   // all of it, until then
-	freeze  ns   // when > 0: the next turn's effects wait so long, as if the process had been stopped after it
-	stalled bool // one of its loops, as loop 0 was told
+	drawsLost ns   // until then none reaches the oracle
+	paused    ns   // all of it, until then
+	freeze    ns   // when > 0: the next turn's effects wait so long, as if the process had been stopped after it
+	stalled   bool // one of its loops, as loop 0 was told
 }
 
 // Costs of the event loop.

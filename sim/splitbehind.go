@@ -12,6 +12,7 @@ func splitBehind() *Scenario {
 	c := splitting("split-behind", "the new partition takes writes while the old leader has not applied the cut", trapped("", "", Trap{}))
 	c.Process.Split, c.Duration = time.Hour, 24*time.Second
 	c.Load.Clients, c.Load.Mix, c.Load.Think = 1, []Share{{"reader", 1}}, 200*ms
+	c.Load.CopyTimeout = 30 * s
 	c.Network.Spike, c.Network.Break, c.Network.Drop = 0, 0, 0
 	c.Script.Act = func(w *World) {
 		for at := 6 * s; at < ns(c.Duration)-3*s; at += 5 * s {
@@ -37,7 +38,7 @@ func (c *client) splitBehind(key kv.Key) {
 	w.transfer(old.Descriptor.Partition, x.m.id)
 	w.after(300*ms, func() {
 		x.applier.stalled = w.now + 3*s
-		w.net.cut(x.m.id, oracle.m.id, 1200*ms, true)
+		x.pauses.drawsLost = w.now + s
 		c.read([]kv.Key{key, key.Next()}, readOpts{node: x.m.id, timeout: 4 * s}, func(*check.Op) {})
 	})
 	w.after(320*ms, func() { w.splitAt(w.spaces.ranges, w.spaces.ranges.UserKey(key)) })

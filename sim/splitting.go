@@ -30,10 +30,14 @@ func splitScenarios() []*Scenario {
 	births.Disk.SyncTime, births.Process.Flush, births.Process.Split = 30*ms, 20*time.Millisecond, 300*time.Millisecond
 	births.Process.LogDiskFaults, births.Process.CrashAll, births.Process.DownMax, births.Links.Cut = LogDiskFaults{}, 0, 60*time.Millisecond, 0
 
-	missed := splitting("split-missed", "nodes that are away for so long that they miss splits, and replicas that move", moving())
-	missed.Process.DownMax, missed.Links.CutMax, missed.Links.Cut, missed.Process.Move = 8*time.Second, 8*time.Second, 3*time.Second, 300*time.Millisecond
-	missed.Load.ValueBytes, missed.Duration = 2000, 20*time.Second
+	missed := splitting("split-missed", "nodes that are away for so long that they miss splits, and get copies", base("", ""))
+	missed.Load.ValueBytes, missed.Load.Mix, missed.Process.Split, missed.Duration = 2500, []Share{{"register", 1}, {"txn", 1}}, 300*time.Millisecond, 15*time.Second
 	missed.configure(smallLog)
+	missed.Script.Act = func(w *World) {
+		for at := ns(0); at < 12*s; at += 6 * s {
+			w.after(at, func() { w.anyMachine(false).crash(3 * s) })
+		}
+	}
 
 	lost := splitting("split-lost", "splits between a commit and the question what became of it", twoPhase("crossing"))
 	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
@@ -133,7 +137,7 @@ func splitMutants() []MutantCase {
 		{Mutant: invariant.SplitAskOld, Scenarios: []string{"split-lost"}, Seeds: 10},
 		{Mutant: invariant.SplitTwice, Scenarios: []string{"split-lost"}, Seeds: 10},
 		{Mutant: invariant.SplitLockStays, Scenarios: []string{"split-lost"}, Seeds: 10},
-		{Mutant: invariant.SplitWideCopy, Scenarios: []string{"split-crashes"}, Seeds: 30},
+		{Mutant: invariant.SplitWideCopy, Scenarios: []string{"split-missed"}, Seeds: 30},
 		{Mutant: invariant.SplitKeepsRows, Scenarios: []string{"split-missed"}, Seeds: 10},
 		{Mutant: invariant.SplitForgotten, Scenarios: []string{"split-behind"}, Seeds: 3},
 		{Mutant: invariant.SplitReborn, Scenarios: []string{"split-crashes"}, Seeds: 5},
