@@ -197,6 +197,7 @@ func TestMomentsOfThePast(t *testing.T) {
 	must(t, w.restore(dir, "default", "then", small))
 	w.has("then", map[string]string{"a": "then"})
 	refused(t, w.try(t.TempDir(), What{At: 2 * then}, small), kv.Future)
+	refused(t, w.try(t.TempDir(), What{At: then / 2}, small), kv.TooOld, "newer moment")
 	refused(t, w.try(t.TempDir(), What{At: then - 1, Since: dir}, small), kv.Invalid, "older backup")
 
 	w.eventually("old versions are collected", func() bool {

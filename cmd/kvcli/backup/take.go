@@ -68,13 +68,26 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		return Summary{}, err
 	}
 	defer r.Hold(m.Timestamp).Release()
-	if err := t.copyAll(ctx, m); err != nil {
+	if err = t.copyAll(ctx, m); err == nil {
+		err = t.checkMoment(m)
+	}
+	if err != nil {
 		if k := kv.KindOf(err); k == kv.TooOld || k == kv.Invalid {
 			discard(dir)
 		}
 		return Summary{}, err
 	}
 	return m.summary(), m.complete(locked)
+}
+
+// checkMoment refuses a moment long before all data. Nodes answer for it until they have collected something, and a wrong year would
+// make an empty backup that looks sound.
+func (t *taker) checkMoment(m *manifest) error {
+	old := t.topology.Heard.UnixMillis()-m.Timestamp.UnixMillis() > kv.RetentionMin.Milliseconds()
+	if t.At != 0 && old && m.Base == nil && m.summary().Keys == 0 {
+		return kv.Errorf(kv.TooOld, "there were no keys at %v: name a newer moment, within the retention", t.At)
+	}
+	return nil
 }
 
 // discard removes a backup that can never be completed, so that the next run begins anew. The plan comes last by its name.
