@@ -23,7 +23,8 @@ import (
 
 // Limits of snapshots.
 const (
-	snapshotsReceivedMax = 4 // at once; more are refused, and tried again
+	snapshotsReceivedMax = 4    // at once; more are refused, and tried again
+	snapshotShareMin     = 0.15 // of a CPU, for each, whatever others need: a missing replica is a risk
 )
 
 // snapshots streams replicas to other nodes, and takes in those that come. Each has a
@@ -152,12 +153,29 @@ func (s *snapshots) unreadable(x *node.SendSnapshot, err error) {
 	}
 }
 
+// pace makes the function that does the work on each chunk of one snapshot. That gives way to requests where CPUs are scarce,
+// as compactions do. Who switches the rate limit off wants speed instead.
+func (s *snapshots) pace(ctx context.Context) func(work func()) {
+	if s.limit.perSecond == Off {
+		return func(work func()) { work() }
+	}
+	began := time.Now()
+	p := newPacer(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleeper(ctx.Done()))
+	p.least = func(kv.Instant) float64 { return snapshotShareMin }
+	return func(work func()) {
+		p.begin(p.now())
+		work()
+		p.pause()
+	}
+}
+
 // pump sends the header and all chunks.
 func (s *snapshots) pump(w *idleTimeout, x *node.SendSnapshot, stream grpc.ClientStreamingClient[peerpb.Chunk, peerpb.BulkAck], source *mvcc.SnapshotSource, header []byte) (bytes int64, err error) {
 	err = stream.Send(&peerpb.Chunk{Header: header})
+	paced := s.pace(w.ctx)
 	for err == nil {
 		var data []byte
-		if data, err = source.Next(); err != nil || data == nil {
+		if paced(func() { data, err = source.Next() }); err != nil || data == nil {
 			s.unreadable(x, err)
 			break
 		}
@@ -254,7 +272,7 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	}
 	begun := time.Now()
 	s.logger.Info("receiving a snapshot", "partition", header.args.Partition, "from", header.from)
-	bytes, err := fill(sink, func() (*peerpb.Chunk, error) {
+	bytes, err := fill(sink, s.pace(in.Context()), func() (*peerpb.Chunk, error) {
 		c, err := in.Recv()
 		s.metrics.moved("received", len(c.GetData()))
 		return c, err
@@ -302,7 +320,7 @@ func (c *incomingSnapshots) begin(h *bulkHeader) (arrived func(), err error) {
 }
 
 // fill reads chunks until the last.
-func fill(sink *mvcc.SnapshotSink, recv func() (*peerpb.Chunk, error)) (bytes int64, err error) {
+func fill(sink *mvcc.SnapshotSink, paced func(func()), recv func() (*peerpb.Chunk, error)) (bytes int64, err error) {
 	for done := false; !done; {
 		c, err := recv()
 		if err != nil {
@@ -311,7 +329,7 @@ func fill(sink *mvcc.SnapshotSink, recv func() (*peerpb.Chunk, error)) (bytes in
 		if c.GetOffset() != uint64(bytes) {
 			return bytes, kv.Errorf(kv.Invalid, "a snapshot has %d bytes where byte %d was due", c.GetOffset(), bytes)
 		}
-		if done, err = sink.Add(c.GetData()); err != nil {
+		if paced(func() { done, err = sink.Add(c.GetData()) }); err != nil {
 			return bytes, err
 		}
 		bytes += int64(len(c.GetData()))
