@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo a binary runs in any image, an empty one too. The engine then keeps its caches in Go's heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak bench bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross clean
+.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak elastic bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -56,6 +56,9 @@ race: ## the race detector over the packages that start goroutines; needs a C co
 soak: ## real processes under SIGKILL, SIGSTOP, cuts of the network and load: transactions for KVD_SOAK (10m), then single writes
 	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/chaos
 
+elastic: ## real processes are upgraded, grow to five, split into 64 partitions, lose a node and give up another, under load; throughput and p99 of each phase
+	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic
+
 same: ## OLD=commit: a change of structure alone leaves the digests of the simulator as that commit's, in all scenarios
 	$(GO) run ./test/same $(OLD)
 
@@ -69,6 +72,10 @@ mutants: ## plants every bug of test/planted/bugs and insists that stories and t
 
 bench: ## the packages' own benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
+
+ROUNDS ?= 3
+bench-placement: ## what the rebuild, the move and the split of a partition of 256 MiB cost 5,000 puts a second; ROUNDS of a minute each
+	$(GO) test -run '^$$' -bench Placement -benchtime 1x -count $(ROUNDS) ./test/elastic
 
 bench-etcd: build ## kvd beside etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points door", ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
