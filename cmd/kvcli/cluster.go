@@ -79,8 +79,13 @@ func statusRecord(st *kv.Status) output.Record {
 	}
 }
 
+const adviceRecover = "only if most replicas of a partition are lost for good: see kvd recover --help"
+
 // adviceOn names the commands that help with what a status shows.
 func adviceOn(st *kv.Status) (all []string) {
+	if st.CoreLeader == 0 {
+		return []string{adviceRecover}
+	}
 	if st.Version < kv.VersionSplits {
 		return nil
 	}
@@ -97,6 +102,9 @@ func adviceOn(st *kv.Status) (all []string) {
 	}
 	if st.Partitions.UnderReplicated+st.Partitions.Unavailable > 0 {
 		all = append(all, "kvcli partitions --unhealthy lists the troubles, kvcli operators the repairs")
+	}
+	if st.Partitions.Unavailable > 0 {
+		all = append(all, adviceRecover)
 	}
 	return all
 }

@@ -17,7 +17,7 @@ import (
 const moveReplicaLong = `move-replica copies a partition to the node TO, and then removes its replica on the node FROM.
 Nodes are numbers or addresses of kvcli nodes. The command waits for as long as the copy takes.
 
-The replica is not pinned: the cluster may move it again later, to balance the nodes.`
+The replica is not pinned: the cluster may move it again after an hour, to balance the nodes.`
 
 func newMoveReplica(c *invocation) *cobra.Command {
 	var from, to string
