@@ -23,9 +23,13 @@ var claims = []struct{ words, prints string }{
 	{"keyspace create users", `users`},
 	{"add visits 1", `1`},
 	{"status", `live`},
+	{"kvcli events", `(?s)"kind":"split".*"kind":"node-removed"`},
 	{"kvcli outcome", `"outcome":"(committed|aborted)"`},
 	{"explain put", `"consensus_ms":[0-9]`},
 }
+
+// lostNode is in the command of the node that the README kills.
+const lostNode = "/kvd3 "
 
 // bobs are what bob may have before and after the commit whose answer is lost, by its outcome.
 var bobs = map[string]string{"aborted": `"value":"20"`, "committed": `"value":"35"`}
@@ -105,7 +109,11 @@ func TestReadme(t *testing.T) {
 		t.Errorf("the README has %d commands, %d processes and %d known claims: is the test looking at the right document?", len(lines), len(s.processes), len(claimed))
 	}
 	for _, p := range s.processes {
-		p.stop(t)
+		if !strings.Contains(p.command, lostNode) {
+			p.stop(t)
+		} else if p.Running() {
+			t.Errorf("$ %s\nis said to be killed, and runs", p.command)
+		}
 	}
 }
 
