@@ -93,7 +93,7 @@ type Limits struct {
 
 // Storage sizes what the node keeps, in bytes.
 type Storage struct {
-	CacheBytes      int64 // of the engine: a quarter for newest versions, the rest for blocks
+	CacheBytes      int64 // of the engine: a quarter for newest versions, an eighth for short scans, the rest for blocks
 	MemTableBytes   int64
 	EntryCacheBytes int64 // newest log entries, in memory
 	LogKeepBytes    int64 // log that may stand before the engine is flushed for it

@@ -60,15 +60,15 @@ func (l *layers) followLimit() error {
 }
 
 // engineBytes is what the engine allocates by itself for blocks and memtables: from the C library, if there is one,
-// else in Go's heap. The other quarter of its cache is in the heap always.
+// else in Go's heap. The rest of its cache is in the heap always.
 func engineBytes(c *config) int64 {
 	s := &c.host.Storage
-	return s.CacheBytes*3/4 + memTablesMax*s.MemTableBytes
+	return s.CacheBytes*5/8 + memTablesMax*s.MemTableBytes
 }
 
 // ownBytes is what a node takes beside that, once its caches are full.
 func ownBytes(c *config) int64 {
-	return memoryBase + c.host.Storage.CacheBytes/4 + c.host.Storage.EntryCacheBytes
+	return memoryBase + c.host.Storage.CacheBytes*3/8 + c.host.Storage.EntryCacheBytes
 }
 
 // gcPercent is the setting of the garbage collector. Blocks and memtables are no work for it, and the room for garbage
