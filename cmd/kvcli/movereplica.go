@@ -127,7 +127,9 @@ func (m *replicaMove) look(ctx context.Context, s store.Store) (progress, error)
 		return progress{}, err
 	case source == 0 && target == kv.RoleVoter:
 		return progress{done: true}, nil
-	case refused != nil && (target == 0 || !transient(refused)):
+	case m.answered:
+		return progress{text: "the replica has moved: waiting for the map to show it"}, nil
+	case target == 0 || !transient(refused):
 		return progress{}, refused
 	}
 	to, err := findNode(ctx, s, fmt.Sprint(m.to))
