@@ -78,6 +78,9 @@ func (h *Host) Info() kv.NodeInfo {
 	return kv.NodeInfo{Address: h.address, Locality: h.options.Locality}
 }
 
+// AddressOf is where another node is, as this one believes; "" if it does not know.
+func (h *Host) AddressOf(n kv.NodeID) string { return h.addresses.book.find(n) }
+
 // Answered reports whether the oracle has answered this node since it started: the cluster is formed, and takes commands.
 func (h *Host) Answered() bool {
 	if r := h.running.Load(); r != nil {

@@ -77,8 +77,14 @@ func passedOnError(err error, node kv.NodeID) *kv.Error {
 	return e
 }
 
+// addressBook is a backend that knows where other nodes are without a map: only nodes with a replica of the core have one.
+type addressBook interface{ AddressOf(kv.NodeID) string }
+
 // address is where a node is, as this node believes; "" if it does not know.
 func (s *Server) address(ctx context.Context, n kv.NodeID) string {
+	if book, ok := s.backend.(addressBook); ok {
+		return book.AddressOf(n)
+	}
 	a, err := s.backend.Admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
 	if err != nil || a.Topology == nil {
 		return ""
