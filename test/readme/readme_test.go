@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/test/cluster"
@@ -147,6 +148,7 @@ func (s *session) run(l Line) {
 	cmd.Dir, cmd.Env = s.dir, s.env
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.WaitDelay = time.Second // a command that hangs outlives its shell
 	if err := cmd.Run(); err != nil {
 		s.t.Errorf("$ %s\n%s%s%v", l.Command, stdout.Bytes(), stderr.Bytes(), err)
 	}
