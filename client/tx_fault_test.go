@@ -54,7 +54,7 @@ func TestTxAmbiguous(t *testing.T) {
 }
 
 // TestTxSettled: the answer to a commit is lost and its keys move apart, so that it cannot be sent
-// again. Its outcome is asked for, and is the transaction's: it has committed, or it runs again.
+// again. Its outcome is asked for, and is the transaction's: it has committed, or it is parted anew.
 func TestTxSettled(t *testing.T) {
 	for _, executed := range []bool{true, false} {
 		w, c := opened(t)
@@ -63,7 +63,7 @@ func TestTxSettled(t *testing.T) {
 		w.do(func() {
 			w.fault = func(_ *node, q *kv.Request) fault {
 				switch {
-				case q.Outcome != nil:
+				case q.Outcome != nil, q.Commit != nil && q.Commit.Term == 0 && commits > 0:
 					outcomes++
 				case q.Commit == nil:
 				case commits == 0 && executed:
@@ -91,7 +91,7 @@ func TestTxSettled(t *testing.T) {
 		p := must[client.Pair](t)(in.Get(t.Context(), []byte("a9")))
 		asked := 0
 		w.do(func() { asked = outcomes })
-		if string(p.Value) != "1" || p.Version != done.Timestamp || told != 1 || asked != 1 || executed != (runs == 1) {
+		if string(p.Value) != "1" || p.Version != done.Timestamp || told != 1 || asked != 1 || runs != 1 || executed != (done.Stats.Partitions == 1) {
 			t.Errorf("executed %t: %+v, %+v, told %d times, asked %d times, run %d times", executed, p, done, told, asked, runs)
 		}
 	}
