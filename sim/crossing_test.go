@@ -71,7 +71,7 @@ func TestCrossingsDoTheirWork(t *testing.T) {
 // TestCommitsAreParted: what is in the partition of the first write goes into the commit, all else into parts, in the
 // order of partitions, and the history has the writes in the order in which sums come.
 func TestCommitsAreParted(t *testing.T) {
-	w := &World{}
+	w := &World{cfg: &Scenario{}}
 	c := &client{w: w, s: newClient(w, 1, 1).s}
 	topology := &kv.Topology{ClusterID: 1, Keyspaces: []kv.Keyspace{{ID: 1, Name: "sim"}}}
 	key := func(s string) kv.Key { return kv.MakeKey(1, []byte(s)) }
