@@ -111,15 +111,14 @@ func TestPlainCommit(t *testing.T) {
 		t.Errorf("the sums of a commit over two partitions are %v", across.GetSums())
 	}
 	for name, q := range map[string]*kvpb.CommitRequest{
-		"two partitions": {Keyspace: ranges, ReadTimestamp: 1, Reads: [][]byte{[]byte("b1"), []byte("c1")}},
-		"in two parts":   {Keyspace: ranges, Writes: []*kvpb.Write{put("b1")}, Parts: []*kvpb.CommitPart{{Keyspace: ranges, Writes: []*kvpb.Write{put("b1")}}}},
-		"twice":          {Keyspace: ranges, Writes: []*kvpb.Write{put("b1"), put("b1")}},
-		"nothing":        {Keyspace: ranges},
-		"no operation":   {Keyspace: ranges, Writes: []*kvpb.Write{{Key: []byte("b")}}},
-		"no key":         {Keyspace: ranges, Writes: []*kvpb.Write{put("")}},
-		"bad name":       {Keyspace: ranges, Writes: []*kvpb.Write{put("b")}, Name: &kvpb.CommitName{Id: []byte("short")}},
-		"hash range":     {Keyspace: "hashes", Ranges: []*kvpb.KeyRange{{}}, Writes: []*kvpb.Write{put("b")}},
-		"no keyspace":    {Keyspace: "none", Writes: []*kvpb.Write{put("b")}},
+		"in two parts": {Keyspace: ranges, Writes: []*kvpb.Write{put("b1")}, Parts: []*kvpb.CommitPart{{Keyspace: ranges, Writes: []*kvpb.Write{put("b1")}}}},
+		"twice":        {Keyspace: ranges, Writes: []*kvpb.Write{put("b1"), put("b1")}},
+		"nothing":      {Keyspace: ranges},
+		"no operation": {Keyspace: ranges, Writes: []*kvpb.Write{{Key: []byte("b")}}},
+		"no key":       {Keyspace: ranges, Writes: []*kvpb.Write{put("")}},
+		"bad name":     {Keyspace: ranges, Writes: []*kvpb.Write{put("b")}, Name: &kvpb.CommitName{Id: []byte("short")}},
+		"hash range":   {Keyspace: "hashes", Ranges: []*kvpb.KeyRange{{}}, Writes: []*kvpb.Write{put("b")}},
+		"no keyspace":  {Keyspace: "none", Writes: []*kvpb.Write{put("b")}},
 	} {
 		_, err := c.Commit(ctx, q)
 		e := wire.FromStatus(err)
@@ -133,6 +132,40 @@ func TestPlainCommit(t *testing.T) {
 		if e == nil || e.Kind != want {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// TestPlainCommitAfterASplit: what one partition took goes on working when its keys have moved apart.
+func TestPlainCommitAfterASplit(t *testing.T) {
+	w := newWorld(t, 3)
+	c, ctx := w.plain(t, 0), t.Context()
+	commit := func(q *kvpb.CommitRequest) *kvpb.CommitResponse {
+		q.Keyspace = "default"
+		return must[*kvpb.CommitResponse](t)(c.Commit(ctx, q))
+	}
+	named := func() *kvpb.CommitRequest {
+		return &kvpb.CommitRequest{
+			Name:   must[*kvpb.CommitName](t)(c.NameCommit(ctx, &kvpb.NameCommitRequest{Keyspace: "default", Key: []byte("a")})),
+			Writes: []*kvpb.Write{{Key: []byte("a"), Op: &kvpb.Write_Add{Add: 1}}, {Key: []byte("z"), Op: &kvpb.Write_Add{Add: 10}}},
+		}
+	}
+	first := named()
+	before := commit(first)
+	w.do(func() { w.split(kv.MakeKey(1, []byte("m"))) })
+	if again := commit(first); again.GetTimestamp() != before.GetTimestamp() || !slices.Equal(again.GetSums(), []int64{1, 10}) {
+		t.Errorf("first %v, sent again %v", before, again)
+	}
+	second := commit(named())
+	if !slices.Equal(second.GetSums(), []int64{2, 20}) {
+		t.Errorf("the next one: %v", second)
+	}
+	reads := &kvpb.CommitRequest{ReadTimestamp: second.GetTimestamp(), Reads: [][]byte{[]byte("y")}, Ranges: []*kvpb.KeyRange{{Start: []byte("b"), End: []byte("zz")}}}
+	if valid := commit(reads); valid.GetTimestamp() <= second.GetTimestamp() {
+		t.Errorf("reads at %d are valid until %d", second.GetTimestamp(), valid.GetTimestamp())
+	}
+	reads.ReadTimestamp = before.GetTimestamp()
+	if _, err := c.Commit(ctx, reads); status.Code(err) != codes.Aborted {
+		t.Errorf("reads that were overwritten in the upper half: %v", err)
 	}
 }
 

@@ -1,10 +1,12 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -29,19 +31,19 @@ func joinParts(q *kv.Commit) *kv.Error {
 	return nil
 }
 
-// sumsAt reads the results of a commit's adds: the answer to one over several partitions does not have them. It returns none if
-// they cannot be read, since the commit has happened all the same.
-func (svc *kvService) sumsAt(ctx context.Context, writes []kv.Write, at kv.Timestamp) []int64 {
+// sums are the results of a commit's adds. They are read if the keys lie in several partitions: the answer lacks them then. There are
+// none if they cannot be read, since the commit has happened all the same.
+func (svc *kvService) sums(ctx context.Context, writes []kv.Write, a *kv.Response) []int64 {
 	var keys []kv.Key
 	for i := range writes {
 		if writes[i].Kind == kv.WriteAdd {
 			keys = append(keys, writes[i].Key)
 		}
 	}
-	if len(keys) == 0 {
-		return nil
+	if len(keys) == len(a.Sums) {
+		return a.Sums
 	}
-	found, _, failed := svc.server.router.ReadMany(ctx, keys, router.From{At: at})
+	found, _, failed := svc.server.router.ReadMany(ctx, keys, router.From{At: a.Timestamp})
 	if failed != nil {
 		return nil
 	}
@@ -53,4 +55,57 @@ func (svc *kvService) sumsAt(ctx context.Context, writes []kv.Write, at kv.Times
 		}
 	}
 	return sums
+}
+
+// validateApart is a commit without writes whose reads lie in several partitions. Each validates its own up to a timestamp that
+// it draws, so all were valid at the least of these.
+func (svc *kvService) validateApart(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
+	valid := &kv.Response{}
+	for len(left.Reads)+len(left.Spans) > 0 {
+		key := firstRead(&left)
+		location, err := svc.server.router.Locate(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		here, rest := partReads(&left, location.Descriptor.Span)
+		c := svc.server.router.NewCall()
+		c.Op = session.Op{Key: key, Request: kv.Request{Commit: &here}}
+		a, err := c.Do(ctx)
+		if err == nil {
+			left, valid.Timestamp = rest, min(a.Timestamp, cmp.Or(valid.Timestamp, a.Timestamp))
+		}
+		c.Release()
+		if err != nil && err.Kind != kv.WrongPartition { // else it was split again, and the map knows
+			return nil, err
+		}
+	}
+	return valid, nil
+}
+
+func firstRead(q *kv.Commit) kv.Key {
+	if len(q.Reads) > 0 {
+		return q.Reads[0].Key
+	}
+	return q.Spans[0].Start
+}
+
+// partReads takes from a commit the keys that lie in a partition, and of the spans that begin there what lies in it.
+func partReads(q *kv.Commit, partition kv.Span) (here, rest kv.Commit) {
+	here.Start, rest.Start = q.Start, q.Start
+	for _, r := range q.Reads {
+		if partition.Contains(r.Key) {
+			here.Reads = append(here.Reads, r)
+		} else {
+			rest.Reads = append(rest.Reads, r)
+		}
+	}
+	for _, s := range q.Spans {
+		if partition.Contains(s.Start) {
+			here.Spans, s.Start = append(here.Spans, partition.Clamp(s)), partition.End
+		}
+		if !s.IsEmpty() {
+			rest.Spans = append(rest.Spans, s)
+		}
+	}
+	return here, rest
 }

@@ -90,10 +90,8 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 		anchor = c.Writes[0].Key
 	case len(c.Parts) > 0:
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit with parts must write something outside of them: the first key written names its anchor"))
-	case len(c.Reads) > 0:
-		anchor = c.Reads[0].Key
-	case len(c.Spans) > 0:
-		anchor = c.Spans[0].Start
+	case len(c.Reads)+len(c.Spans) > 0:
+		anchor = firstRead(c)
 	default:
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit must read or write something"))
 	}
@@ -191,8 +189,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	defer c.Release()
 	c.Op = session.Op{Key: anchor, Request: kv.Request{Commit: q}}
 	wantsSums := len(q.Parts) == 0
-	// All copies under one name must have the same parts, so those of a named commit are its caller's.
-	if name == nil && len(q.Writes) > 0 && len(q.Writes)+len(q.Reads)+len(q.Spans)+len(q.Parts) > 1 {
+	if len(q.Writes) > 0 && len(q.Writes)+len(q.Reads)+len(q.Spans)+len(q.Parts) > 1 {
 		if err := joinParts(q); err != nil {
 			return nil, wire.Status(userError(spaces, err))
 		}
@@ -207,6 +204,9 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 		c.Op.Named, c.Op.Request.Partition = true, kv.PartitionID(name.GetPartition())
 	}
 	a, err := c.Do(ctx)
+	if err != nil && err.Kind == kv.WrongPartition && len(q.Writes) == 0 {
+		a, err = svc.validateApart(ctx, *q)
+	}
 	if err != nil {
 		var details []protoadapt.MessageV1
 		if m := nameMessage(c); m != nil && err.Kind == kv.Ambiguous {
@@ -215,8 +215,8 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 		return nil, wire.Status(userError(spaces, err), details...)
 	}
 	m := &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}
-	if sent, _ := c.Named(); wantsSums && sent != nil && len(sent.Parts) > 0 {
-		m.Sums = svc.sumsAt(ctx, q.Writes, a.Timestamp)
+	if wantsSums {
+		m.Sums = svc.sums(ctx, q.Writes, a)
 	}
 	return m, nil
 }

@@ -175,7 +175,10 @@ func (c *Retrier) route() Action {
 	if c.name.anchor > location.Descriptor.Partition { // it was split off this one, which knows nothing of the name
 		return c.lost(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.name.anchor))
 	}
-	if c.anchorWasSplit(location) && !c.name.unsure && !c.op.Named {
+	switch split := c.anchorWasSplit(location); {
+	case split && c.op.Named:
+		c.name.split = false // others may send it with the new parts: only its own term tells what becomes of it
+	case split && !c.name.unsure:
 		c.forgetName() // every copy was refused, so nothing was done under it
 	}
 	if !c.fits(location) {

@@ -73,8 +73,8 @@ func (s *splitter) span(rest kv.Span) kv.Key {
 	return nil
 }
 
-// splitCommit gives a commit its parts, and its name if it has none. All copies under one name have the
-// same parts. If the map does not have all of the keys, it returns one that is missing.
+// splitCommit gives a commit its parts, and its name if it has none. All copies under a name that is
+// drawn here have the same parts. If the map does not have all of the keys, it returns one that is missing.
 func (c *Retrier) splitCommit(anchor *Location) (missing kv.Key) {
 	parts, missing := c.s.Map.split(c.op.Request.Commit)
 	if missing != nil {

@@ -51,8 +51,7 @@ type KVClient interface {
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	CompareAndSet(ctx context.Context, in *CompareAndSetRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// A transaction. If it writes and has no name, its keys may lie in any partitions, and parts are needed for other keyspaces only.
-	// Else what lies in other partitions than its first key is in its parts; a split makes it fail until it is parted anew.
+	// A transaction. Its keys may lie in any partitions: parts are needed for other keyspaces only.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Draws a name with which a commit can be sent again until its outcome is known.
 	NameCommit(ctx context.Context, in *NameCommitRequest, opts ...grpc.CallOption) (*CommitName, error)
@@ -205,8 +204,7 @@ type KVServer interface {
 	Delete(context.Context, *DeleteRequest) (*CommitResponse, error)
 	CompareAndSet(context.Context, *CompareAndSetRequest) (*CommitResponse, error)
 	Add(context.Context, *AddRequest) (*CommitResponse, error)
-	// A transaction. If it writes and has no name, its keys may lie in any partitions, and parts are needed for other keyspaces only.
-	// Else what lies in other partitions than its first key is in its parts; a split makes it fail until it is parted anew.
+	// A transaction. Its keys may lie in any partitions: parts are needed for other keyspaces only.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Draws a name with which a commit can be sent again until its outcome is known.
 	NameCommit(context.Context, *NameCommitRequest) (*CommitName, error)
