@@ -112,10 +112,10 @@ func (l *life) grow() {
 
 // fill writes between the accounts, so that the cuts go through running transactions. Then each node must get half of its share.
 func (l *life) fill() {
-	const valueBytes, batch = 1 << 10, 16
-	for i := range l.partitions * l.partitionBytes / valueBytes / batch {
+	const valueBytes, commitsEach = 1 << 10, 8
+	for i := range l.partitions * commitsEach {
 		_, err := l.client.Update(l.t.Context(), func(_ context.Context, tx *client.Tx) error {
-			for j := range batch {
+			for j := range l.partitionBytes / commitsEach / valueBytes {
 				value := make([]byte, valueBytes)
 				_, _ = rand.Read(value) // it never fails
 				tx.Put(fmt.Appendf(nil, "account%05d/%d/%d", i%accounts, i, j), value)
