@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -30,6 +31,7 @@ type Host struct {
 	readiness readiness
 	net       network
 	metrics   *metrics
+	guard     *access.Guard
 
 	running  atomic.Pointer[running] // nil until the node is made, and after Close
 	draining atomic.Bool
@@ -56,6 +58,7 @@ func Open(o Options) (*Host, error) {
 	}
 	o.setDefaults()
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: newAddressBook()}, stop: func() {}}
+	h.guard = access.NewGuard(true)
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := openDirectory(o.Data, o.Timing.Support)
 	if err != nil {
@@ -128,7 +131,7 @@ func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegis
 // Start brings the node up, and returns once it serves. At a first start it waits for the
 // others of its cluster for as long as the context lets it.
 func (h *Host) Start(ctx context.Context) error {
-	h.net.server = newServer()
+	h.net.server = newServer(h.admission()...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
 	plain := mux.Protocols{}
 	if h.options.Services != nil {

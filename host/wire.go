@@ -1,19 +1,14 @@
 package host
 
 import (
-	"context"
-	"strings"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
-	grpcpeer "google.golang.org/grpc/peer"
 
-	"github.com/kvd-db/kvd/host/mux"
-	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/peerpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -50,8 +45,8 @@ func dialPeer(address string) (*grpc.ClientConn, error) {
 }
 
 // newServer makes the one gRPC server of a node, for peers and clients.
-func newServer() *grpc.Server {
-	return grpc.NewServer(append(wire.ServerOptions(),
+func newServer(admission ...grpc.ServerOption) *grpc.Server {
+	return grpc.NewServer(append(slices.Concat(wire.ServerOptions(), admission),
 		grpc.InitialWindowSize(streamWindowBytes),
 		grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(socketBufferBytes),
@@ -61,30 +56,7 @@ func newServer() *grpc.Server {
 		grpc.MaxConcurrentStreams(1<<16),
 		grpc.WaitForHandlers(true),
 		grpc.ConnectionTimeout(handshakeTimeout),
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := admit(ctx, info.FullMethod); err != nil {
-				return nil, err
-			}
-			return handler(ctx, req)
-		}),
-		grpc.ChainStreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := admit(stream.Context(), info.FullMethod); err != nil {
-				return err
-			}
-			return handler(srv, stream)
-		}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: peerSilenceMax}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)...)
-}
-
-// admit refuses a call of a client that has come when clients had all connections that they may have. Other nodes
-// send snapshots, find each other, join, and pass questions on: they are let in.
-func admit(ctx context.Context, method string) error {
-	from, ok := grpcpeer.FromContext(ctx)
-	ofNode := strings.HasPrefix(method, "/"+peerpb.Peer_ServiceDesc.ServiceName+"/") || strings.HasSuffix(method, ".Admin/Join") || wire.WasPassedOn(ctx)
-	if !ok || mux.Admit(from.Addr, ofNode) {
-		return nil
-	}
-	return wire.Status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
 }

@@ -1,0 +1,2 @@
+// Package certs says who is at the other end of a connection.
+package certs

@@ -1,0 +1,55 @@
+package kv
+
+import "crypto/sha256"
+
+// UserAdmin is the user that every cluster has. It may do everything, and cannot be dropped.
+const UserAdmin = "admin"
+
+// Verb is what a grant allows. Numbers are durable.
+type Verb uint8
+
+// The verbs. Each includes those before it: a conditional write tells values anyway.
+const (
+	VerbRead  Verb = 1
+	VerbWrite Verb = 2
+	VerbAdmin Verb = 3 // everything, in all keyspaces
+)
+
+func (v Verb) String() string {
+	switch v {
+	case VerbRead:
+		return "read"
+	case VerbWrite:
+		return "write"
+	case VerbAdmin:
+		return "admin"
+	}
+	return "unknown"
+}
+
+// Grant is something that a user may do.
+type Grant struct {
+	Verb     Verb
+	Keyspace KeyspaceID // 0 with VerbAdmin. By its id, so a new keyspace of an old name begins without users
+	Prefix   []byte     // of users' keys; empty: all
+}
+
+// TokenHash is all that a cluster keeps of a token. Tokens are random and long, so a fast hash will do.
+type TokenHash [sha256.Size]byte
+
+// HashToken is the hash of a token.
+func HashToken(token string) TokenHash { return sha256.Sum256([]byte(token)) }
+
+// User is whoever shows a certificate of that name, or one of the tokens.
+type User struct {
+	Name   string
+	Grants []Grant
+	Tokens []TokenHash // the oldest first
+}
+
+// Policy is who may do what, as the core has decided it. Each node has a copy, which is read only.
+type Policy struct {
+	Serial    uint64     // grows with each change of users or keyspaces
+	Users     []User     // by name; UserAdmin is one of them
+	Keyspaces []Keyspace // all, by id
+}
