@@ -85,6 +85,8 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	n.host.AddMetrics(buildInfo())
+	n.notify = startNotifier(n.host, log)
+	defer n.notify.close()
 	return n.run()
 }
 
@@ -104,6 +106,7 @@ type process struct {
 	clients *server.Server  // nil until the host has started to serve
 	sweeper *expiry.Sweeper // nil until the node has started
 	doors   doors
+	notify  *notifier
 	signals <-chan os.Signal
 	out     *logWriter
 	log     hclog.Logger
@@ -131,6 +134,7 @@ func (p *process) run() error {
 			return err
 		}
 		fmt.Fprintln(p.out, child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+p.doors.ready())
+		p.notify.ready()
 		return p.serve(removed)
 	case err := <-removed:
 		cancel()
@@ -142,6 +146,7 @@ func (p *process) run() error {
 	case first := <-p.signals:
 		cancel()
 		p.stopAtSignal(first)
+		p.notify.stopping()
 		stopped := kv.Errorf(kv.Canceled, "stopped before the node was ready")
 		select {
 		case <-started:
@@ -183,11 +188,13 @@ func (p *process) serve(removed <-chan error) error {
 	select {
 	case err := <-removed: // it was asked for: a supervisor shall not take it for a failure
 		p.log.Warn(sentence(err))
+		p.notify.stopping()
 		return p.close()
 	case <-p.host.Failed():
 		return p.die()
 	case first := <-p.signals:
 		p.stopAtSignal(first)
+		p.notify.stopping()
 	}
 	drained := make(chan struct{})
 	go func() {
