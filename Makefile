@@ -1,7 +1,7 @@
 # kvd. The two commands for a fresh machine are `make demo` and `make test`.
 GO       ?= go
 BIN      := bin
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
+VERSION  ?= $(shell git describe --tags --always --abbrev=7 --dirty 2>/dev/null || echo devel)
 LDFLAGS  := -X main.version=$(VERSION)
 TOOL     := $(GO) tool -modfile=tools/go.mod
 SEEDS    ?= 20
@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo a binary runs in any image, an empty one too. The engine then keeps its caches in Go's heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak elastic bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross clean
+.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak elastic bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -28,6 +28,8 @@ test: build check ## everything that CI runs, but for the race detector
 check: lint verify-generate ## formatting, vet, staticcheck, generated code, other platforms
 	@$(MAKE) --no-print-directory cross PLATFORMS="linux/arm64 darwin/arm64"
 
+# $(call lint-module,DIR) is for a nested module, which ./... leaves out.
+lint-module = staticcheck=$$($(TOOL) -n staticcheck) && cd $(1) && $(GO) vet ./... && "$$staticcheck" ./...
 lint:
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files -co --exclude-standard '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "not formatted by gofumpt:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
@@ -40,10 +42,23 @@ verify-generate: ## regenerating gives no difference
 	$(GO) run -C tools ./protogen -check
 
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-cross: ## builds for all platforms, without cgo
-	@for p in $(PLATFORMS); do \
-		CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -o /dev/null ./cmd/kvd && \
-		CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -o /dev/null ./cmd/kvcli || exit 1; done
+# A binary of these depends on the tree and on the release of Go alone. Go's own stamp of the commit would differ between a
+# clone and a worktree, and with files that git does not track.
+COMMIT = $(shell git describe --always --abbrev=40 --exclude='*' --dirty=+changes 2>/dev/null)
+PINNED = CGO_ENABLED=0 GOFLAGS=-buildvcs=false GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
+cross: ## bin/OS-ARCH/kvd and kvcli for all PLATFORMS, without cgo
+	@for p in $(PLATFORMS); do os=$${p%/*} arch=$${p#*/}; echo "building for $$p"; \
+		$(PINNED) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -ldflags '$(LDFLAGS) -X main.commit=$(COMMIT)' -o $(BIN)/$$os-$$arch/ ./cmd/kvd ./cmd/kvcli || exit 1; done
+
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --no-show-signature --format=%ct 2>/dev/null || echo 0)
+dist: cross ## dist/: a reproducible archive for each of PLATFORMS, and SHA256SUMS
+	rm -f dist/kvd-*.tar.gz dist/SHA256SUMS
+	@$(PINNED) $(GO) run -trimpath ./packaging/pack -version '$(VERSION)' -time $(SOURCE_DATE_EPOCH) -bin $(BIN) -out dist $(PLATFORMS)
+
+test-packages: ## the archives, the systemd unit, the Containerfile and the Kubernetes manifests; all of it only as root on Linux
+	@$(MAKE) --no-print-directory cross PLATFORMS=$$($(GO) env GOOS)/$$($(GO) env GOARCH)
+	$(call lint-module,test/packages)
+	$(GO) test -C test/packages -count=1 -v $(ARGS) ./...
 
 sim: build ## SEEDS seeds of DURATION from SEED on
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)
@@ -102,4 +117,4 @@ control-plane: build ## Kubernetes' storage layer keeps pods in three nodes of k
 	@$(OUTSIDE) $(GO) run -C test/kubernetes ./controlplane
 
 clean:
-	rm -rf $(BIN)
+	rm -rf $(BIN) dist

@@ -3,6 +3,7 @@ package main
 import (
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +13,9 @@ import (
 // version is set by the linker in a release (-X main.version=...); without it, the module's
 // version stands in.
 var version string
+
+// commit is set by builds that leave out Go's own stamp: the hash, and "+changes" if the tree had some.
+var commit string
 
 func newVersion(c *invocation) *cobra.Command {
 	return &cobra.Command{
@@ -35,13 +39,13 @@ func programVersion(linked string, info *debug.BuildInfo) string {
 }
 
 func versionRecord() output.Record {
-	commit, modified := "", false
+	hash, modified := strings.CutSuffix(commit, "+changes")
 	info, ok := debug.ReadBuildInfo()
 	if ok {
 		for _, s := range info.Settings {
 			switch s.Key {
 			case "vcs.revision":
-				commit = s.Value
+				hash = s.Value
 			case "vcs.modified":
 				modified = s.Value == "true"
 			}
@@ -49,7 +53,7 @@ func versionRecord() output.Record {
 	}
 	return output.Record{
 		{Name: "version", Value: programVersion(version, info)},
-		{Name: "commit", Value: commit},
+		{Name: "commit", Value: hash},
 		{Name: "modified", Value: modified},
 		{Name: "go", Value: runtime.Version()},
 		{Name: "platform", Value: runtime.GOOS + "/" + runtime.GOARCH},

@@ -19,6 +19,9 @@ import (
 // MODULE@VERSION, the module's own version stands in.
 var version string
 
+// commit is set by builds that leave out Go's own stamp: the hash, and "+changes" if the tree had some.
+var commit string
+
 // versionUnknown is the version of a build that nobody gave one.
 const versionUnknown = "devel"
 
@@ -35,7 +38,7 @@ type versionInfo struct {
 
 func currentVersion() versionInfo {
 	v := versionInfo{
-		Commit: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+		Commit: cmp.Or(commit, "unknown"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		StorageFormat: host.StoreFormat, Protocol: host.PeerProtocol, Oldest: kv.VersionOldest,
 	}
 	info, ok := debug.ReadBuildInfo()

@@ -56,6 +56,7 @@ var floors = []struct {
 	{7, "bench/lab", nil, false},
 	{7, "bench/machine", nil, false},
 	{7, "bench/ycsb", nil, false},
+	{7, "packaging/pack", nil, false},
 	// Everything below cmd and test is on floor 7 and may import what it assembles.
 }
 
