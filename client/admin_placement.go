@@ -54,7 +54,7 @@ func (a *Admin) Placement(ctx context.Context, keyspace string) (*kv.Topology, e
 
 // Operators is the moves and splits that are under way, the oldest first.
 func (a *Admin) Operators(ctx context.Context) ([]kv.OperatorStatus, error) {
-	p, err := a.ask(ctx, "", &kv.AdminRequest{Operators: &kv.OperatorsQuery{}})
+	p, err := a.ask(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}})
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,8 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.hold(id, req.Hold)
 	case req.Join != nil:
 		m.join(id, req.Join)
+	case req.Status != nil && req.Status.Operators:
+		m.sink.Reply(id, &kv.AdminResponse{Operators: m.operators()}, nil)
 	case req.Status != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Status: m.status()}, nil)
 	case req.ChangeReplicas != nil:
@@ -57,8 +59,6 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.split(id, req.Split)
 	case req.SetDuty != nil:
 		m.setDuty(id, req.SetDuty)
-	case req.Operators != nil:
-		m.sink.Reply(id, &kv.AdminResponse{Operators: m.operators()}, nil)
 	case req.Events != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Events: m.events(req.Events)}, nil)
 	default:

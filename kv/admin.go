@@ -19,7 +19,6 @@ type AdminRequest struct {
 	Hold           *Hold
 	Split          *Split
 	SetDuty        *SetDuty
-	Operators      *OperatorsQuery
 	Events         *EventsQuery
 }
 
@@ -65,7 +64,9 @@ type JoinCluster struct {
 }
 
 // StatusQuery asks for the state of the cluster.
-type StatusQuery struct{}
+type StatusQuery struct {
+	Operators bool // for what the core is doing to partitions only
+}
 
 // NodeQuery asks one node about itself.
 type NodeQuery struct {

@@ -76,9 +76,6 @@ func (s Skew) String() string {
 	return ""
 }
 
-// OperatorsQuery asks what the core is doing to partitions.
-type OperatorsQuery struct{}
-
 // OperatorsAnswer has the operators under way, the oldest first.
 type OperatorsAnswer struct{ Operators []OperatorStatus }
 

@@ -131,7 +131,7 @@ func (svc *adminService) SetDuty(ctx context.Context, m *kvpb.SetDutyRequest) (*
 
 // Operators implements kvpb.AdminServer.
 func (svc *adminService) Operators(ctx context.Context, _ *kvpb.OperatorsRequest) (*kvpb.OperatorsResponse, error) {
-	q := &kv.AdminRequest{Operators: &kv.OperatorsQuery{}}
+	q := &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.OperatorsAnswer { return r.Operators }, wire.OperatorsMessage))
 }
 

@@ -36,7 +36,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	case q.Join != nil:
 		m, err := c.Join(ctx, &kvpb.JoinRequest{Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce}, opts...)
 		return &kv.AdminResponse{Join: JoinOf(m)}, err
-	case q.Status != nil:
+	case q.Status != nil && !q.Status.Operators:
 		m, err := c.Status(ctx, &kvpb.StatusRequest{}, opts...)
 		return &kv.AdminResponse{Status: StatusOf(m)}, err
 	case q.NodeStatus != nil:
@@ -72,7 +72,7 @@ func callPlacement(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, 
 	case q.SetDuty != nil:
 		_, err := c.SetDuty(ctx, &kvpb.SetDutyRequest{Node: uint64(q.SetDuty.Node), Duty: uint32(q.SetDuty.Duty)}, opts...)
 		return &kv.AdminResponse{}, err
-	case q.Operators != nil:
+	case q.Status != nil:
 		m, err := c.Operators(ctx, &kvpb.OperatorsRequest{}, opts...)
 		return &kv.AdminResponse{Operators: OperatorsOf(m)}, err
 	case q.Events != nil:
