@@ -150,15 +150,15 @@ func TestBadSettingsAreNamed(t *testing.T) {
 
 func TestBytesAreReadAndWritten(t *testing.T) {
 	for text, n := range map[string]int64{"0": 0, "1": 1, "1KiB": 1 << 10, "64MiB": 64 << 20, "3 GiB": 3 << 30, "2TiB": 2 << 40, "7B": 7} {
-		if got, err := parseBytes(text); err != nil || got != n {
+		if got, err := kv.ParseBytes(text); err != nil || got != n {
 			t.Errorf("%s is %d, %v; want %d", text, got, err, n)
 		}
-		if got, err := parseBytes(formatBytes(n)); err != nil || got != n {
-			t.Errorf("%d is written as %s, which is %d, %v", n, formatBytes(n), got, err)
+		if got, err := kv.ParseBytes(kv.FormatBytes(n)); err != nil || got != n {
+			t.Errorf("%d is written as %s, which is %d, %v", n, kv.FormatBytes(n), got, err)
 		}
 	}
 	for _, text := range []string{"", "x", "-1", "1.5MiB", "99999999999999999999"} {
-		if n, err := parseBytes(text); err == nil {
+		if n, err := kv.ParseBytes(text); err == nil {
 			t.Errorf("%q is %d", text, n)
 		}
 	}

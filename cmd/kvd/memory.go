@@ -37,13 +37,13 @@ const requestsLeast = kv.CommitBytesMax + 32<<20
 
 // followLimit makes what nobody has set small enough for the memory limit; a large limit makes nothing larger.
 func (l *layers) followLimit() error {
-	limit, err := parseBytes(l.merged.String(memoryLimit))
+	limit, err := kv.ParseBytes(l.merged.String(memoryLimit))
 	if err != nil || limit == 0 {
 		return nil // build names what is wrong
 	}
 	smaller := map[string]any{}
 	for key, part := range memoryShares {
-		usual, err := parseBytes(settingOf(key).def)
+		usual, err := kv.ParseBytes(settingOf(key).def)
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (l *layers) followLimit() error {
 			share = max(share, requestsLeast)
 		}
 		if free && share < usual {
-			smaller[key] = formatBytes(share)
+			smaller[key] = kv.FormatBytes(share)
 		}
 	}
 	return l.load(smaller, memoryLimit)
@@ -93,8 +93,8 @@ func tuneMemory(c *config, log hclog.Logger) {
 	need := ownBytes(c) + engineBytes(c)
 	if c.memoryLimit < need {
 		s := &c.host.Storage
-		log.Warn("memory-limit is less than the node takes once its caches are full: raise it, or lower the others", memoryLimit, formatBytes(c.memoryLimit),
-			"takes", formatBytes(need), "cache-bytes", formatBytes(s.CacheBytes), "memtable-bytes", formatBytes(s.MemTableBytes), "entry-cache-bytes", formatBytes(s.EntryCacheBytes))
+		log.Warn("memory-limit is less than the node takes once its caches are full: raise it, or lower the others", memoryLimit, kv.FormatBytes(c.memoryLimit),
+			"takes", kv.FormatBytes(need), "cache-bytes", kv.FormatBytes(s.CacheBytes), "memtable-bytes", kv.FormatBytes(s.MemTableBytes), "entry-cache-bytes", kv.FormatBytes(s.EntryCacheBytes))
 	}
 	heap := max(c.memoryLimit, need) - programBytes
 	if engineOutside {

@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // TestCachesFollowTheMemoryLimit: what nobody has set fits under the limit, and nothing else changes.
@@ -23,7 +25,7 @@ func TestCachesFollowTheMemoryLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if need := ownBytes(c) + engineBytes(c); need > c.memoryLimit {
-			t.Errorf("with a limit of %s a node takes %s", limit, formatBytes(need))
+			t.Errorf("with a limit of %s a node takes %s", limit, kv.FormatBytes(need))
 		}
 		for _, s := range settings {
 			was, is := usual.merged.String(s.key), l.merged.String(s.key)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -125,8 +124,8 @@ func number(key string, def int64, help string, set func(*config, int64)) settin
 }
 
 func size(key string, def int64, help string, set func(*config, int64)) setting {
-	return setting{key: key, def: formatBytes(def), example: "BYTES", help: help, apply: func(c *config, v string) error {
-		n, err := parseBytes(v)
+	return setting{key: key, def: kv.FormatBytes(def), example: "BYTES", help: help, apply: func(c *config, v string) error {
+		n, err := kv.ParseBytes(v)
 		if err != nil {
 			return wrong(key, v, "it is a number of bytes, or one with KiB, MiB, GiB, like 64MiB")
 		}
@@ -203,34 +202,4 @@ func applyLoops(c *config, v string) error {
 
 func wrong(key, value, is string) error {
 	return kv.Errorf(kv.Invalid, "%s %q: %s", key, value, is)
-}
-
-var byteUnits = []struct {
-	name  string
-	shift uint
-}{{"TiB", 40}, {"GiB", 30}, {"MiB", 20}, {"KiB", 10}, {"B", 0}}
-
-func parseBytes(s string) (int64, error) {
-	shift := uint(0)
-	for _, u := range byteUnits {
-		if rest, ok := strings.CutSuffix(s, u.name); ok {
-			s, shift = strings.TrimSpace(rest), u.shift
-			break
-		}
-	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	if err != nil || n < 0 || n > math.MaxInt64>>shift {
-		return 0, cmp.Or(err, fmt.Errorf("%s is out of range", s))
-	}
-	return n << shift, nil
-}
-
-// formatBytes writes a number in the largest unit that loses nothing.
-func formatBytes(n int64) string {
-	for _, u := range byteUnits {
-		if u.shift > 0 && n != 0 && n%(1<<u.shift) == 0 {
-			return strconv.FormatInt(n>>u.shift, 10) + u.name
-		}
-	}
-	return strconv.FormatInt(n, 10)
 }
