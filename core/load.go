@@ -24,6 +24,7 @@ type PartitionLoad struct {
 	Requests  int
 	Written   int64 // bytes
 	Draws     int   // and parts of transactions that others coordinate
+	Stored    int64 // no rate: as in LeaderReport, which comes less often
 	Writers   []placement.WriteShare
 }
 
@@ -94,6 +95,7 @@ func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 		if m.peek(x.Partition).leader != from {
 			continue
 		}
+		m.part(x.Partition).size.stored = x.Stored
 		p := &m.part(x.Partition).place
 		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.lead.now + demandLasts}
 		if x.Draws > 0 {

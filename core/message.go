@@ -170,4 +170,5 @@ type LeaderReport struct {
 	Keys       int64
 	Bytes      int64
 	Garbage    int64 // old versions
+	Stored     int64 // bytes of all versions, old ones too; 0 before kv.VersionUsers
 }

@@ -19,6 +19,9 @@ const VersionRevisioned = 8
 // VersionSplits is the first version in which partitions split, and nodes have a Duty.
 const VersionSplits = 8
 
+// VersionUsers is the first version in which clusters have users, and keyspaces quotas.
+const VersionUsers = 8
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

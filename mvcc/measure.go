@@ -12,6 +12,7 @@ import (
 // Measured is how much a span holds that is live, and how much that is garbage or will be.
 type Measured struct {
 	Counters              // keys that are not deleted, bytes of them and of their newest values, as stored; all other versions
+	OldBytes int64        // of all other versions
 	Due      int64        // of the garbage: what a collection with the threshold would delete
 	Since    kv.Timestamp // when the oldest garbage became that, so that a lower threshold finds none; 0: there is none
 	Examined int          // versions looked at
@@ -19,7 +20,8 @@ type Measured struct {
 }
 
 // add notes a version that was overwritten, or a tombstone that was written, at a time.
-func (m *Measured) add(since, threshold kv.Timestamp) {
+func (m *Measured) add(size int, since, threshold kv.Timestamp) {
+	m.OldBytes += int64(size)
 	m.Garbage++
 	if since <= threshold {
 		m.Due++
@@ -98,7 +100,8 @@ func (c *counting) count(lo, hi []byte, versionsMax int, m *Measured) (next []by
 			return slices.Clone(ek), nil
 		}
 		if samePrefix(ek, c.prefix) {
-			m.add(c.newer, c.threshold)
+			value := it.LazyValue()
+			m.add(len(k)+value.Len(), c.newer, c.threshold)
 		} else {
 			c.prefix = append(c.prefix[:0], ek[:splitKey(ek)]...)
 			if err := c.newest(k, ts, m); err != nil {
@@ -125,7 +128,7 @@ func (c *counting) newest(k kv.Key, ts kv.Timestamp, m *Measured) error {
 			return err
 		}
 		if v.Tombstone {
-			m.add(ts, c.threshold)
+			m.add(len(k)+n, ts, c.threshold)
 			return nil
 		}
 	}
@@ -141,13 +144,14 @@ type piece struct {
 }
 
 // estimate is what samples say about a span, each with the weight of its share of the bytes in tables.
-type estimate struct{ keys, bytes, garbage, due, samples float64 }
+type estimate struct{ keys, bytes, garbage, oldBytes, due, samples float64 }
 
 func (x *estimate) add(m *Measured, weight int, disk uint64) {
 	w := float64(weight) / float64(disk)
 	x.keys += w * float64(m.Keys)
 	x.bytes += w * float64(m.Bytes)
 	x.garbage += w * float64(m.Garbage)
+	x.oldBytes += w * float64(m.OldBytes)
 	x.due += w * float64(m.Due)
 	x.samples += float64(weight)
 }
@@ -158,6 +162,7 @@ func (x *estimate) addTo(m *Measured, disk uint64) {
 	m.Keys += of(x.keys)
 	m.Bytes += of(x.bytes)
 	m.Garbage += of(x.garbage)
+	m.OldBytes += of(x.oldBytes)
 	m.Due += of(x.due)
 }
 

@@ -91,6 +91,9 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 		return
 	}
 	l := core.LeaderReport{Partition: g.Partition(), Term: g.Term(), Applied: g.Applied(), Keys: r.applied.Keys, Bytes: r.applied.Bytes, Garbage: r.applied.Garbage}
+	if p.loop.id.Version() >= kv.VersionUsers {
+		l.Stored = r.stored()
+	}
 	if d := g.Descriptor(); d.Generation != r.generation {
 		l.Descriptor = d
 		r.generation = d.Generation

@@ -144,10 +144,11 @@ func (k *garbageCollection) advance(r *replica) {
 	}
 }
 
-// worthwhile reports whether so many of the versions that were measured are worth a look at the tables.
+// worthwhile reports whether so many of the versions that were measured are worth a look at the tables, by their number
+// or by their bytes.
 func worthwhile(garbage int64, m *mvcc.Measured) bool {
 	all := m.Keys + m.Garbage
-	return garbage > 0 && (all <= mvcc.GCExaminedDefault || garbage*garbageShare >= all)
+	return garbage > 0 && (all <= mvcc.GCExaminedDefault || garbage*garbageShare >= all || garbage*(m.OldBytes/max(m.Garbage, 1))*garbageShare > m.Bytes+m.OldBytes)
 }
 
 // ago is the timestamp of so long before the newest observed one, 0 if there is none.

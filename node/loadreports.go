@@ -58,6 +58,7 @@ func (x *loadReports) send(to kv.NodeID) {
 		if requests, draws := r.demand.requests.perSecond(), r.demand.draws.perSecond(); requests > 0 {
 			rep.Partitions = append(rep.Partitions, core.PartitionLoad{
 				Partition: r.group.Partition(), Requests: requests, Written: int64(r.demand.bytes.perSecond()), Draws: draws, Writers: r.demand.writers.shares(r.demand.writes),
+				Stored: r.stored(),
 			})
 		}
 	}
@@ -138,7 +139,7 @@ func (q *quickest) least() kv.Instant {
 func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.Draw), uint64(r.Disk.Free), uint64(r.Disk.Total), uint64(len(r.Partitions)))
 	for _, x := range r.Partitions {
-		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Written), uint64(x.Draws), uint64(len(x.Writers)))
+		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Written), uint64(x.Draws), uint64(x.Stored), uint64(len(x.Writers)))
 		for _, w := range x.Writers {
 			b = words(kv.AppendString(b, w.Locality), uint64(w.Share))
 		}
@@ -153,6 +154,7 @@ func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
 	r.Disk = kv.DiskSpace{Free: int64(d.Uvarint(mostBytes)), Total: int64(d.Uvarint(mostBytes))}
 	for range d.Count(reportEntriesMax, 5) {
 		x := core.PartitionLoad{Partition: kv.PartitionID(word(d)), Requests: int(d.Uvarint(most)), Written: int64(d.Uvarint(mostBytes)), Draws: int(d.Uvarint(most))}
+		x.Stored = int64(d.Uvarint(mostBytes))
 		for range d.Count(writersMax, 2) {
 			x.Writers = append(x.Writers, placement.WriteShare{Locality: d.String(kv.LocalityBytesMax), Share: int(d.Uvarint(1000))})
 		}

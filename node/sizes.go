@@ -32,11 +32,17 @@ type sizing struct {
 	busy     bool
 	due      kv.Instant
 	written  int64 // bytes applied since then
+	counting int64 // bytes applied before the measurement that is under way, and after the one before it
 	examined int   // versions that the last measurement looked at
 
 	known     bool // measured since the process began
 	threshold kv.Timestamp
 	found     mvcc.Measured // as of threshold
+}
+
+// stored estimates the bytes of all versions of a replica. Every write adds one, so the estimate need not wait for a measurement.
+func (r *replica) stored() int64 {
+	return r.applied.Bytes + r.sizing.found.OldBytes + r.sizing.counting + r.sizing.written
 }
 
 // changed notes that what is known of a replica's size is not true any more.
@@ -60,6 +66,7 @@ func (m *sizes) grew(r *replica, bytes int64) {
 // halve guesses what a split has left of a replica, and has that measured.
 func (m *sizes) halve(r *replica) {
 	r.applied.Counters, r.sizing.due = halved(r.applied.Counters), 0
+	r.sizing.found.OldBytes /= 2
 	m.changed(r)
 }
 
@@ -79,7 +86,7 @@ func (m *sizes) tick() {
 			kept = append(kept, r)
 		default:
 			left -= 1 + max(s.examined, int(min(r.applied.Keys, measureVersionsMax)))
-			s.stale, s.busy, s.written = false, true, 0
+			s.stale, s.busy, s.counting, s.written = false, true, s.counting+s.written, 0
 			m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{
 				partition: r.group.Partition(), rep: r, measure: true, review: r.garbage.review != 0,
 				args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: cmp.Or(r.garbage.review, r.applied.gc)},
@@ -112,7 +119,7 @@ func (m *sizes) measured(r *replica, t *CollectTask) {
 		m.changed(r)
 		return
 	}
-	s.known, s.threshold, s.found = true, t.args.Threshold, t.size
+	s.known, s.threshold, s.found, s.counting = true, t.args.Threshold, t.size, 0
 	r.garbage.reviewed(t)
 	was := r.applied.Counters
 	r.applied.Counters = t.size.Counters

@@ -156,9 +156,12 @@ func appendReport(b []byte, r *core.Report) []byte {
 	b = words(b, uint64(len(r.Leaders)))
 	for _, l := range r.Leaders {
 		b = words(b, uint64(l.Partition), uint64(l.Term), uint64(l.Applied), uint64(l.Keys), uint64(l.Bytes), uint64(l.Garbage))
-		b = append(b, flag(l.Descriptor != nil))
+		b = append(b, flag(l.Descriptor != nil)|flag(l.Stored != 0)<<1)
 		if l.Descriptor != nil {
 			b = kv.AppendDescriptor(b, l.Descriptor)
+		}
+		if l.Stored != 0 {
+			b = words(b, uint64(l.Stored))
 		}
 	}
 	return b
@@ -364,8 +367,12 @@ func decodeReport(d *kv.Decoder) *core.Report {
 			Partition: kv.PartitionID(word(d)), Term: kv.Term(word(d)),
 			Applied: kv.LogIndex(word(d)), Keys: int64(word(d)), Bytes: int64(word(d)), Garbage: int64(word(d)),
 		}
-		if d.Byte() == 1 {
+		has := d.Byte()
+		if has&1 != 0 {
 			l.Descriptor = d.Descriptor()
+		}
+		if has&2 != 0 {
+			l.Stored = int64(word(d))
 		}
 		r.Leaders = append(r.Leaders, l)
 	}
