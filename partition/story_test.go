@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -42,6 +43,7 @@ import (
 //	read                             both
 //	tick [now=SECONDS]               gc TS | horizon TS | digest N
 //	collect                          what G allows is collected
+//	drain K | shut | reopen          the steps of a split at K; reopen gives it up
 //	settle                           everything is answered, committed and applied
 //	show                             what is left
 //	transactions [max=N]             those that are listed, with their locks
@@ -187,6 +189,12 @@ func (s *story) runLog(d *datadriven.TestData) {
 		res, err := s.engine.CollectGarbage(mvcc.GCArgs{Span: s.desc.Span, Threshold: s.machine.State().GC, Full: true})
 		s.must(err)
 		s.say("%d versions", res.Versions)
+	case "drain":
+		s.p.Drain(kv.Key(s.words(d)[0]))
+	case "shut":
+		s.say("left: %s", cmp.Or(s.p.Shut(), "nothing"))
+	case "reopen":
+		s.p.Reopen(nil)
 	case "settle":
 		s.quiesce()
 	case "show":
