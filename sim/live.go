@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/sim/check"
 )
 
@@ -82,6 +83,7 @@ func liveIdle() *Scenario {
 		w.after(2*s, func() { w.phase.stopped = true })
 		w.after(9*s, func() { w.caughtUp(id, away) })
 	})
+	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 }) // a move of the leader would wake the group
 	return c
 }
 
