@@ -18,6 +18,7 @@ type waiting struct {
 	operator *operator                   // ChangeReplicas, Split
 	splitAt  kv.Key                      // Split
 	delay    string                      // Split: what it waits for while it has no operator
+	policy   bool                        // Policy
 	holds    bool                        // Hold
 }
 
@@ -59,6 +60,8 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.split(id, req.Split)
 	case req.SetDuty != nil:
 		m.setDuty(id, req.SetDuty)
+	case req.Policy != nil:
+		m.askPolicy(id, req.Policy)
 	case req.Events != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Events: m.events(req.Events)}, nil)
 	default:
@@ -197,6 +200,10 @@ func (m *Machine) requestApplied(w *waiting, res result) {
 			w.leaders[p] = struct{}{}
 			m.lead.driver.awaitingLeader[p] = w
 		}
+	case w.policy:
+		a := m.policyAnswer(0)
+		a.Topology = &kv.Topology{Nodes: m.Nodes()} // who is to be told
+		m.answer(w, a, nil)
 	case res.node != 0:
 		m.answer(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: res.node, Nodes: m.Nodes()}}, nil)
 	default:
@@ -220,7 +227,7 @@ func (m *Machine) leaderHeard(p kv.PartitionID) {
 func (m *Machine) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 	k, ok := m.Keyspace(r.Name)
 	if !ok {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", r.Name))
+		m.sink.Reply(id, nil, noKeyspace(r.Name))
 		return
 	}
 	w := m.await(&waiting{id: id, what: fmt.Sprintf("drop keyspace %q", r.Name)})

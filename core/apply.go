@@ -103,6 +103,10 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	return result{node: id}
 }
 
+func noKeyspace(name string) *kv.Error {
+	return kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", name)
+}
+
 func notInitialized() *kv.Error {
 	return kv.Errorf(kv.Unavailable, "the cluster is not initialized yet")
 }
@@ -257,6 +261,8 @@ func (c *dropKeyspace) apply(s *state) result {
 	}
 	k.Phase = phaseDropping
 	s.putKeyspace(k)
+	s.dropGrants(k.ID)
+	s.putQuota(k.ID, 0)
 	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
 }
 

@@ -31,6 +31,8 @@ const (
 	kindAddEvents      kind = 15
 	kindSetDuty        kind = 16
 	kindRetireNode     kind = 17
+	kindChangeUser     kind = 18
+	kindSetQuota       kind = 19
 )
 
 // command is one change of the applied state.
@@ -110,6 +112,10 @@ func newCommand(k kind) command {
 		return &setDuty{}
 	case kindRetireNode:
 		return &retireNode{}
+	case kindChangeUser:
+		return &changeUser{}
+	case kindSetQuota:
+		return &setQuota{}
 	}
 	return nil
 }

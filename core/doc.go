@@ -23,6 +23,7 @@
 // each command does to it; command.go and keys.go are its two formats, described byte by
 // byte in docs/format.md; oracle.go stands alone; hold.go rests on it; driver.go, plan.go, operator.go and load.go are the
 // leader's side. Splits are in split_state.go and split.go, nodes that leave in duty.go, and what keeps them in survey.go.
+// users.go and quota.go have what nodes enforce, and policy.go tells it to them.
 //
 // Invariants:
 //   - The applied state is a function of the log: equal prefixes give byte-equal system keys,

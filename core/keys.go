@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,11 +29,13 @@ const (
 	prefixNewborn   = "newborn/"
 	prefixEvent     = "event/"
 	prefixDuty      = "duty/"
+	prefixQuota     = "quota/"
+	prefixUser      = "user/" // and a name
 	idDigits        = 20
 )
 
 // prefixes are those of the keys that end in an id.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -115,7 +118,11 @@ func (s *state) load(key string, value []byte) error {
 		d.Format(valueFormat)
 		s.bound = kv.Timestamp(d.Uvarint(maxUint64))
 	default:
-		return s.loadRecord(key, d)
+		name, ok := strings.CutPrefix(key, prefixUser)
+		if !ok {
+			return s.loadRecord(key, d)
+		}
+		s.users[name] = decodeUser(d, name)
 	}
 	return d.Finish()
 }
@@ -177,6 +184,8 @@ func (s *state) loadNote(prefix string, id uint64, d *kv.Decoder) {
 		s.splits.newborn[kv.PartitionID(id)] = kv.ReplicaID(d.Uvarint(maxUint64))
 	case prefixDuty:
 		s.duties[kv.NodeID(id)] = decodeDuty(d)
+	case prefixQuota:
+		s.quotas[kv.KeyspaceID(id)] = int64(d.Uvarint(math.MaxInt64))
 	case prefixEvent:
 		s.events = append(s.events, decodeEvent(d, id))
 	}

@@ -32,6 +32,7 @@ type leadership struct {
 	splitting  splitting
 	events     eventBatch
 	planning   planning
+	policy     policyCache
 }
 
 // New is a machine without any state; see Load.
@@ -75,6 +76,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	if changed {
 		m.stateChanged(res)
 		m.nodeEvent(p.command, res)
+		m.policyChanged(p.command)
 	}
 	if c, ok := p.command.(*forgetNode); ok && changed {
 		delete(m.lead.driver.nodes, c.Node)

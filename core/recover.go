@@ -1,6 +1,10 @@
 package core
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"maps"
+
+	"github.com/kvd-db/kvd/kv"
+)
 
 // Records is the part of the core's state that outlives a recovery from a lost majority (package recovery).
 // What was under way is not in it: creations, drops, splits, and the duties of nodes. Nor are events.
@@ -15,9 +19,11 @@ type Records struct {
 	NextNode      kv.NodeID
 	NextKeyspace  kv.KeyspaceID
 	NextPartition kv.PartitionID
-	Nodes         []kv.NodeInfo   // by id
-	Keyspaces     []kv.Keyspace   // by id, without those that are being dropped
-	Partitions    []kv.Descriptor `json:",omitempty"`
+	Nodes         []kv.NodeInfo           // by id
+	Keyspaces     []kv.Keyspace           // by id, without those that are being dropped
+	Users         []kv.User               `json:",omitempty"`
+	Quotas        map[kv.KeyspaceID]int64 `json:",omitempty"`
+	Partitions    []kv.Descriptor         `json:",omitempty"`
 }
 
 // Records is the applied state, nil if the cluster is not initialized.
@@ -36,6 +42,12 @@ func (m *Machine) Records() *Records {
 		}
 		return true
 	})
+	for _, name := range sortedKeys(s.users) {
+		r.Users = append(r.Users, s.users[name])
+	}
+	if len(s.quotas) > 0 {
+		r.Quotas = maps.Clone(s.quotas)
+	}
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if s.phase(d) != phaseDropping {
 			r.Partitions = append(r.Partitions, *d)
@@ -64,6 +76,10 @@ func (r *Records) Keys() ([]Write, error) {
 	}
 	for _, k := range r.Keyspaces {
 		s.putKeyspace(keyspaceRecord{Keyspace: k, Phase: phaseReady})
+		s.putQuota(k.ID, r.Quotas[k.ID])
+	}
+	for _, u := range r.Users {
+		s.putUser(u)
 	}
 	for i := range r.Partitions {
 		s.putPartition(&r.Partitions[i])

@@ -13,23 +13,29 @@ import (
 // state is the applied state: what the log says, and nothing else. All changes go through
 // the put and delete methods, which write the system keys.
 type state struct {
-	cluster    *clusterRecord // nil: not initialized
-	nodes      *btree.BTreeG[kv.NodeInfo]
-	keyspaces  *btree.BTreeG[keyspaceRecord]
+	cluster   *clusterRecord // nil: not initialized
+	nodes     *btree.BTreeG[kv.NodeInfo]
+	keyspaces *btree.BTreeG[keyspaceRecord]
+	descriptors
+	names    map[string]kv.KeyspaceID // of keyspaces that are not being dropped
+	ids      idsRecord
+	bound    kv.Timestamp // the oracle's: no leader granted at or above it
+	revision kv.Revision
+	version  kv.Version // of the cluster
+	splits   splitRecords
+	events   []kv.Event // the newest ones, by Seq
+	departures
+	policyRecords
+
+	out []Write // of the entry being applied
+}
+
+// descriptors are the records of all partitions, and what is derived from them.
+type descriptors struct {
 	partitions *btree.BTreeG[*kv.Descriptor]     // by id
 	byID       map[kv.PartitionID]*kv.Descriptor // the same: reports look up every replica
 	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start, then id; without the system partition
-	names      map[string]kv.KeyspaceID          // of keyspaces that are not being dropped
-	ids        idsRecord
-	bound      kv.Timestamp // the oracle's: no leader granted at or above it
-	revision   kv.Revision
-	version    kv.Version // of the cluster
-	splits     splitRecords
-	events     []kv.Event // the newest ones, by Seq
-	departures
-	replicas map[kv.NodeID]int // how many the descriptors give each node
-
-	out []Write // of the entry being applied
+	replicas   map[kv.NodeID]int                 // how many the descriptors give each node
 }
 
 // departures is what is kept of nodes that go or have gone.
@@ -77,17 +83,20 @@ const treeDegree = 32
 
 func newState() *state {
 	return &state{
-		nodes:      btree.NewG(treeDegree, func(a, b kv.NodeInfo) bool { return a.ID < b.ID }),
-		keyspaces:  btree.NewG(treeDegree, func(a, b keyspaceRecord) bool { return a.ID < b.ID }),
-		partitions: btree.NewG(treeDegree, func(a, b *kv.Descriptor) bool { return a.Partition < b.Partition }),
-		bySpan:     btree.NewG(treeDegree, spanLess),
-		byID:       map[kv.PartitionID]*kv.Descriptor{},
-		names:      map[string]kv.KeyspaceID{},
-		ids:        idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
-		version:    kv.VersionOldest,
-		splits:     newSplitRecords(),
-		departures: departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}},
-		replicas:   map[kv.NodeID]int{},
+		nodes:     btree.NewG(treeDegree, func(a, b kv.NodeInfo) bool { return a.ID < b.ID }),
+		keyspaces: btree.NewG(treeDegree, func(a, b keyspaceRecord) bool { return a.ID < b.ID }),
+		descriptors: descriptors{
+			partitions: btree.NewG(treeDegree, func(a, b *kv.Descriptor) bool { return a.Partition < b.Partition }),
+			bySpan:     btree.NewG(treeDegree, spanLess),
+			byID:       map[kv.PartitionID]*kv.Descriptor{},
+			replicas:   map[kv.NodeID]int{},
+		},
+		names:         map[string]kv.KeyspaceID{},
+		ids:           idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
+		version:       kv.VersionOldest,
+		splits:        newSplitRecords(),
+		departures:    departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}},
+		policyRecords: newPolicyRecords(),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +17,14 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(20) {
+	switch rng.IntN(24) {
+	case 20:
+		return &setQuota{Keyspace: keyspace, BytesMax: rng.Int64N(3)}
+	case 21, 22, 23:
+		return &changeUser{
+			Action: kv.UserAction(1 + rng.IntN(6)), Name: "app", Token: kv.TokenHash{byte(rng.IntN(3))},
+			Grant: kv.Grant{Verb: kv.VerbRead, Keyspace: keyspace, Prefix: []byte("p")},
+		}
 	case 16:
 		return &setDuty{Node: kv.NodeID(1 + rng.IntN(8)), Duty: kv.Duty(rng.IntN(4))}
 	case 17:
@@ -161,6 +169,12 @@ func dump(s *state) map[string]string {
 	for n, duty := range s.duties {
 		keys[idKey(prefixDuty, n)] = string(appendNumber(nil, uint64(duty)))
 	}
+	for name, u := range s.users {
+		keys[prefixUser+name] = string(appendUser(nil, u))
+	}
+	for k, bytesMax := range s.quotas {
+		keys[idKey(prefixQuota, k)] = string(appendNumber(nil, uint64(bytesMax)))
+	}
 	if s.votersMin != 0 {
 		keys[keyVotersMin] = string(appendNumber(nil, uint64(s.votersMin)))
 	}
@@ -226,7 +240,8 @@ func sampleCommands() []command {
 		&extendBound{Bound: kv.MakeTimestamp(1_700_000_000_000, 0)},
 		&forgetNode{Node: 300}, &setVoters{Voters: 5}, &setKeyspace{Keyspace: 300, Retention: 10 * time.Minute},
 		&reserveSplit{Partition: 2}, &partitionBorn{Partition: 300}, &addEvents{Events: []kv.Event{{At: 5, Kind: "k", Partition: 2, Node: 3, Text: "why"}}},
-		&setDuty{Node: 3, Duty: kv.DutyLeaving}, &retireNode{Node: 3},
+		&setDuty{Node: 3, Duty: kv.DutyLeaving}, &retireNode{Node: 3}, &setQuota{Keyspace: 1, BytesMax: 1 << 30},
+		&changeUser{Action: kv.UserGrant, Name: "app", Grant: kv.Grant{Verb: kv.VerbWrite, Keyspace: 1, Prefix: []byte("p")}},
 	}
 }
 
@@ -258,6 +273,7 @@ func TestCommandGolden(t *testing.T) {
 		"\a\x06\x01\x01\x00\x04\x00\x00\x00\x00\x04\x00\x00\x00\x01\x01\x04\x03\x01\x01\x01\x02\x02\x01\x03\x03\x01",
 		"\b\a\x80\x80\x80\x80\xda\xf2ϗ\x06", "\n\b\xac\x02", "\v\t\x05", "\f\n\xac\x02\x80ॖ\xbb\x11",
 		"\t\v\x02", "\x0e\f\xac\x02", "\x0f\r\x01\x05\x02\x03\x01k\x03why", "\x10\x0e\x03\x02", "\x11\x0f\x03",
+		"\x13\x10\x01\x80\x80\x80\x80\x04", "\x12\x11\x03\x03app\x02\x01\x01p" + strings.Repeat("\x00", 33),
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

@@ -57,7 +57,7 @@ func (m *Machine) partitionInfo(d *kv.Descriptor) kv.PartitionInfo {
 func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 	t := m.Topology(q.Keyspace)
 	if t == nil {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", q.Keyspace))
+		m.sink.Reply(id, nil, noKeyspace(q.Keyspace))
 		return
 	}
 	if q.Detail && m.lead != nil && m.state.cluster != nil {
@@ -89,6 +89,7 @@ func (m *Machine) status() *kv.Status {
 	for i := range s.Nodes {
 		s.Nodes[i].Left = survey.leftOf(s.Nodes[i].Info.ID)
 	}
+	m.quotaStatus(problems)
 	problems.end()
 	for _, o := range m.lead.driver.operators {
 		if o.moveTo == 0 && !o.optional() {

@@ -237,3 +237,10 @@ const (
 	SplitReborn    Mutant = "SplitReborn"    // a replica begins anew under an id that has answered
 	SplitStillborn Mutant = "SplitStillborn" // a birth that a crash cut short is taken for damage
 )
+
+// The mutants of users (rules U).
+const (
+	RevokeVolatile Mutant = "RevokeVolatile" // a grant that was revoked is back after a restart
+	PolicyStale    Mutant = "PolicyStale"    // the core's leader goes on handing out the policy from before a revocation
+	PolicyGoesBack Mutant = "PolicyGoesBack" // a deposed leader replaces a newer policy
+)

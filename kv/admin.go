@@ -20,6 +20,7 @@ type AdminRequest struct {
 	Split          *Split
 	SetDuty        *SetDuty
 	Events         *EventsQuery
+	Policy         *PolicyRequest
 }
 
 // CreateKeyspace makes a keyspace; it is answered once all its partitions have a leader.
@@ -101,6 +102,7 @@ type AdminResponse struct {
 	Hold         *HoldAnswer
 	Operators    *OperatorsAnswer
 	Events       *EventsAnswer
+	Policy       *PolicyAnswer
 }
 
 // Topology is a part of the cluster's map.

@@ -1,6 +1,11 @@
 package kv
 
-import "crypto/sha256"
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+)
 
 // UserAdmin is the user that every cluster has. It may do everything, and cannot be dropped.
 const UserAdmin = "admin"
@@ -40,6 +45,9 @@ type TokenHash [sha256.Size]byte
 // HashToken is the hash of a token.
 func HashToken(token string) TokenHash { return sha256.Sum256([]byte(token)) }
 
+// ID names a token without giving it away.
+func (h TokenHash) ID() string { return hex.EncodeToString(h[:4]) }
+
 // User is whoever shows a certificate of that name, or one of the tokens.
 type User struct {
 	Name   string
@@ -49,7 +57,25 @@ type User struct {
 
 // Policy is who may do what, as the core has decided it. Each node has a copy, which is read only.
 type Policy struct {
-	Serial    uint64     // grows with each change of users or keyspaces
+	Serial    uint64     // a newer policy has a higher one
 	Users     []User     // by name; UserAdmin is one of them
 	Keyspaces []Keyspace // all, by id
+}
+
+// User is the user of a name.
+func (p *Policy) User(name string) (User, bool) {
+	i, ok := slices.BinarySearchFunc(p.Users, name, func(u User, name string) int { return cmp.Compare(u.Name, name) })
+	if !ok {
+		return User{}, false
+	}
+	return p.Users[i], true
+}
+
+// KeyspaceName is the name of a keyspace; "" if there is none of that id.
+func (p *Policy) KeyspaceName(id KeyspaceID) string {
+	i, ok := slices.BinarySearchFunc(p.Keyspaces, id, func(k Keyspace, id KeyspaceID) int { return cmp.Compare(k.ID, id) })
+	if !ok {
+		return ""
+	}
+	return p.Keyspaces[i].Name
 }

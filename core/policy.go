@@ -1,0 +1,89 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// policyRecords is the part of the applied state that nodes enforce.
+type policyRecords struct {
+	users  map[string]kv.User      // their slices are replaced, never changed in place
+	quotas map[kv.KeyspaceID]int64 // bytes
+}
+
+func newPolicyRecords() policyRecords {
+	return policyRecords{users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}}
+}
+
+// policyCache has the leader's answer ready: every node asks for it once a second.
+type policyCache struct {
+	policy      *kv.Policy // nil: it has changed
+	quotas      []kv.Quota
+	quotasUntil kv.Instant
+}
+
+func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
+	var c command
+	var err *kv.Error
+	switch {
+	case r.User != nil:
+		c, err = m.planUserChange(r.User)
+	case r.Quota != nil:
+		c, err = m.planQuota(r.Quota)
+	default:
+		m.sink.Reply(id, m.policyAnswer(r.Known), nil)
+		return
+	}
+	if err = cmp.Or(err, m.mayHave("users and quotas", kv.VersionUsers)); err != nil {
+		m.sink.Reply(id, nil, err)
+		return
+	}
+	m.proposeFor(m.await(&waiting{id: id, what: "the change of a user or a quota", policy: true}), c)
+}
+
+// policyAnswer has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).
+func (m *Machine) policyAnswer(known uint64) *kv.AdminResponse {
+	c := &m.lead.policy
+	if c.policy == nil {
+		c.policy = m.state.policy()
+	}
+	a := &kv.PolicyAnswer{Quotas: m.quotas()}
+	if c.policy.Serial > known {
+		a.Policy = c.policy
+	}
+	return &kv.AdminResponse{Policy: a}
+}
+
+// policy has the revision as its serial, which orders the policies of all leaders.
+func (s *state) policy() *kv.Policy {
+	p := &kv.Policy{Serial: uint64(s.revision)}
+	names := append(sortedKeys(s.users), kv.UserAdmin)
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		u, _ := s.user(name)
+		p.Users = append(p.Users, u)
+	}
+	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
+		if k.Phase != phaseDropping {
+			p.Keyspaces = append(p.Keyspaces, k.Keyspace)
+		}
+		return true
+	})
+	return p
+}
+
+// policyChanged follows each command that has changed something.
+func (m *Machine) policyChanged(c command) {
+	switch c := c.(type) {
+	case *changeUser:
+		m.event(kv.Event{Kind: "user", Text: c.describe(m.state)})
+	case *setQuota:
+		m.event(kv.Event{Kind: "quota", Text: c.describe(m.state)})
+	case *createKeyspace, *setKeyspace, *dropKeyspace:
+	default:
+		return
+	}
+	m.lead.policy = policyCache{}
+}

@@ -1,0 +1,94 @@
+package core
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// setQuota bounds the bytes of a keyspace. The core only counts: nodes refuse the writes.
+type setQuota struct {
+	Keyspace kv.KeyspaceID
+	BytesMax int64 // 0: no bound
+}
+
+func (*setQuota) kind() kind { return kindSetQuota }
+
+func (c *setQuota) appendBody(b []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(c.Keyspace)), uint64(c.BytesMax))
+}
+
+func (c *setQuota) decodeBody(d *kv.Decoder) {
+	c.Keyspace, c.BytesMax = kv.KeyspaceID(d.Uvarint(1<<32-1)), int64(d.Uvarint(math.MaxInt64))
+}
+
+func (c *setQuota) apply(s *state) result {
+	if k, ok := s.keyspace(c.Keyspace); !ok || k.Phase == phaseDropping {
+		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
+	}
+	s.putQuota(c.Keyspace, c.BytesMax)
+	return result{}
+}
+
+// describe is the text of the change's event.
+func (c *setQuota) describe(s *state) string {
+	k, _ := s.keyspace(c.Keyspace)
+	if c.BytesMax == 0 {
+		return fmt.Sprintf("keyspace %q has no quota any more", k.Name)
+	}
+	return fmt.Sprintf("keyspace %q has a quota of %s", k.Name, kv.FormatBytes(c.BytesMax))
+}
+
+func (s *state) putQuota(k kv.KeyspaceID, bytesMax int64) {
+	switch bytesMax {
+	case s.quotas[k]:
+	case 0:
+		delete(s.quotas, k)
+		s.del(idKey(prefixQuota, k))
+	default:
+		s.quotas[k] = bytesMax
+		s.put(idKey(prefixQuota, k), appendNumber(nil, uint64(bytesMax)))
+	}
+}
+
+func (m *Machine) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
+	k, ok := m.Keyspace(r.Keyspace)
+	if !ok {
+		return nil, noKeyspace(r.Keyspace)
+	}
+	if r.BytesMax < 0 {
+		return nil, kv.Errorf(kv.Invalid, "a quota of %d bytes: it is positive, or 0 for none", r.BytesMax)
+	}
+	return &setQuota{Keyspace: k.ID, BytesMax: r.BytesMax}, nil
+}
+
+// quotas is how full the keyspaces with a quota are, by what their leaders have reported.
+func (m *Machine) quotas() []kv.Quota {
+	const sumEvery = kv.Instant(200 * time.Millisecond)
+	c := &m.lead.policy
+	if m.lead.now < c.quotasUntil {
+		return c.quotas
+	}
+	c.quotas, c.quotasUntil = nil, m.lead.now+sumEvery
+	for _, id := range sortedKeys(m.state.quotas) {
+		q := kv.Quota{Keyspace: id, BytesMax: m.state.quotas[id]}
+		k, _ := m.state.keyspace(id)
+		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
+			q.Bytes += m.peek(d.Partition).size.stored
+			return true
+		})
+		c.quotas = append(c.quotas, q)
+	}
+	return c.quotas
+}
+
+func (m *Machine) quotaStatus(problems *problemList) {
+	for _, q := range m.quotas() {
+		if k, _ := m.state.keyspace(q.Keyspace); q.Full() {
+			problems.add("keyspaces", fmt.Sprintf("keyspace %q has reached its quota of %s, and takes only deletions: kvcli keyspace set --quota raises it", k.Name, kv.FormatBytes(q.BytesMax)))
+		}
+	}
+}

@@ -1,0 +1,280 @@
+package core
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// changeUser is a kv.UserChange in the log.
+type changeUser struct {
+	Action  kv.UserAction
+	Name    string
+	Grant   kv.Grant
+	Token   kv.TokenHash
+	TokenID string
+}
+
+const tokenIDBytes = 8
+
+func (*changeUser) kind() kind { return kindChangeUser }
+
+func (c *changeUser) appendBody(b []byte) []byte {
+	b = appendGrant(kv.AppendString(append(b, byte(c.Action)), c.Name), c.Grant)
+	return kv.AppendString(append(b, c.Token[:]...), c.TokenID)
+}
+
+func (c *changeUser) decodeBody(d *kv.Decoder) {
+	if c.Action = kv.UserAction(d.Byte()); c.Action > kv.UserRevokeToken {
+		d.Newer("action %d is not known", c.Action)
+	}
+	c.Name, c.Grant, c.Token, c.TokenID = d.String(kv.UserNameBytesMax), decodeGrant(d), decodeToken(d), d.String(tokenIDBytes)
+}
+
+func (c *changeUser) apply(s *state) result {
+	u, exists := s.user(c.Name)
+	switch {
+	case s.cluster == nil:
+		return result{err: notInitialized()}
+	case c.Action == kv.UserAdd && exists:
+		return result{err: kv.Errorf(kv.Exists, "user %q exists", c.Name)}
+	case c.Action == kv.UserAdd && len(s.users) >= kv.UsersMax:
+		return result{err: kv.LimitError("the number of users", kv.UsersMax, int64(len(s.users))+1, "drop one first")}
+	case c.Action != kv.UserAdd && !exists:
+		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist: add it first; kvcli user list shows those that do", c.Name)}
+	}
+	var err *kv.Error
+	switch c.Action {
+	case kv.UserAdd:
+		s.putUser(kv.User{Name: c.Name})
+	case kv.UserDrop:
+		delete(s.users, c.Name)
+		s.del(prefixUser + c.Name)
+	case kv.UserGrant:
+		err = s.grant(u, c.Grant)
+	case kv.UserRevoke:
+		err = s.revoke(u, c.Grant)
+	case kv.UserAddToken:
+		err = s.addToken(u, c.Token)
+	case kv.UserRevokeToken:
+		err = s.revokeToken(u, c.TokenID)
+	}
+	return result{err: err}
+}
+
+// user is the user of a name. The built-in one has a record only once it has had a token.
+func (s *state) user(name string) (kv.User, bool) {
+	u, ok := s.users[name]
+	if !ok && name == kv.UserAdmin {
+		return kv.User{Name: name, Grants: []kv.Grant{{Verb: kv.VerbAdmin}}}, true
+	}
+	return u, ok
+}
+
+func sameGrant(a kv.Grant) func(kv.Grant) bool {
+	return func(b kv.Grant) bool {
+		return a.Verb == b.Verb && a.Keyspace == b.Keyspace && bytes.Equal(a.Prefix, b.Prefix)
+	}
+}
+
+func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
+	if k, ok := s.keyspace(g.Keyspace); g.Verb != kv.VerbAdmin && (!ok || k.Phase == phaseDropping) {
+		return kv.Errorf(kv.NotFound, "keyspace %d does not exist", g.Keyspace)
+	}
+	if slices.ContainsFunc(u.Grants, sameGrant(g)) {
+		return nil
+	}
+	all := 1
+	for _, other := range s.users {
+		all += len(other.Grants)
+	}
+	if all > kv.GrantsMax {
+		return kv.LimitError("the number of grants of all users", kv.GrantsMax, int64(all), "grant shorter prefixes, which cover several")
+	}
+	u.Grants = append(slices.Clip(u.Grants), g)
+	s.putUser(u)
+	return nil
+}
+
+// revoke refuses a grant that the user lacks: whoever has mistyped it must not believe that it is gone.
+func (s *state) revoke(u kv.User, g kv.Grant) *kv.Error {
+	if !slices.ContainsFunc(u.Grants, sameGrant(g)) {
+		return kv.Errorf(kv.NotFound, "user %q has no grant %s: name it as kvcli user list shows it", u.Name, s.describeGrant(g))
+	}
+	u.Grants = without(u.Grants, sameGrant(g))
+	s.putUser(u)
+	return nil
+}
+
+// dropGrants takes away all grants on a keyspace.
+func (s *state) dropGrants(k kv.KeyspaceID) {
+	there := func(g kv.Grant) bool { return g.Keyspace == k }
+	for _, name := range sortedKeys(s.users) {
+		if u := s.users[name]; slices.ContainsFunc(u.Grants, there) {
+			u.Grants = without(u.Grants, there)
+			s.putUser(u)
+		}
+	}
+}
+
+func (s *state) addToken(u kv.User, t kv.TokenHash) *kv.Error {
+	for _, other := range s.users {
+		if slices.Contains(other.Tokens, t) {
+			return kv.Errorf(kv.Exists, "a user has this token already: make a new one")
+		}
+	}
+	if len(u.Tokens) >= kv.TokensMax {
+		return kv.LimitError("the number of tokens of a user", kv.TokensMax, int64(len(u.Tokens))+1, "revoke one first")
+	}
+	u.Tokens = append(slices.Clip(u.Tokens), t)
+	s.putUser(u)
+	return nil
+}
+
+func (s *state) revokeToken(u kv.User, id string) *kv.Error {
+	meant := func(t kv.TokenHash) bool { return id == "" || t.ID() == id }
+	if !slices.ContainsFunc(u.Tokens, meant) {
+		return kv.Errorf(kv.NotFound, "user %q has no such token: kvcli user list shows the ids of tokens", u.Name)
+	}
+	u.Tokens = without(u.Tokens, meant)
+	s.putUser(u)
+	return nil
+}
+
+// without is a new slice: policies that were handed out share the old one.
+func without[T any](all []T, goes func(T) bool) (kept []T) {
+	for _, x := range all {
+		if !goes(x) {
+			kept = append(kept, x)
+		}
+	}
+	return kept
+}
+
+func (s *state) putUser(u kv.User) {
+	s.users[u.Name] = u
+	s.put(prefixUser+u.Name, appendUser(nil, u))
+}
+
+func appendUser(b []byte, u kv.User) []byte {
+	b = appendNumber(b, uint64(len(u.Grants)))
+	for _, g := range u.Grants {
+		b = appendGrant(b, g)
+	}
+	b = binary.AppendUvarint(b, uint64(len(u.Tokens)))
+	for _, t := range u.Tokens {
+		b = append(b, t[:]...)
+	}
+	return b
+}
+
+func decodeUser(d *kv.Decoder, name string) kv.User {
+	u := kv.User{Name: name}
+	d.Format(valueFormat)
+	for range d.Count(kv.GrantsMax, 3) {
+		u.Grants = append(u.Grants, decodeGrant(d))
+	}
+	for range d.Count(kv.TokensMax, len(kv.TokenHash{})) {
+		u.Tokens = append(u.Tokens, decodeToken(d))
+	}
+	return u
+}
+
+func appendGrant(b []byte, g kv.Grant) []byte {
+	return kv.AppendBytes(binary.AppendUvarint(append(b, byte(g.Verb)), uint64(g.Keyspace)), g.Prefix)
+}
+
+func decodeGrant(d *kv.Decoder) kv.Grant {
+	g := kv.Grant{Verb: kv.Verb(d.Byte()), Keyspace: kv.KeyspaceID(d.Uvarint(1<<32 - 1)), Prefix: d.Bytes(kv.GrantPrefixBytesMax)}
+	if g.Verb > kv.VerbAdmin {
+		d.Newer("verb %d is not known", g.Verb)
+	}
+	return g
+}
+
+func decodeToken(d *kv.Decoder) (t kv.TokenHash) {
+	for i := range t {
+		t[i] = d.Byte()
+	}
+	return t
+}
+
+// planUserChange checks a request, and makes a command of it.
+func (m *Machine) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
+	c := &changeUser{Action: r.Action, Name: r.Name, Token: r.Token, TokenID: r.TokenID}
+	err := checkUserName(r.Name)
+	switch {
+	case err != nil:
+	case r.Action < kv.UserAdd || r.Action > kv.UserRevokeToken:
+		err = kv.Errorf(kv.Invalid, "there is no action %d for users", r.Action)
+	case r.Name == kv.UserAdmin && (r.Action == kv.UserDrop || r.Action == kv.UserGrant || r.Action == kv.UserRevoke):
+		err = kv.Errorf(kv.Invalid, "user %q is built in and may do everything: only its tokens can be changed", r.Name)
+	case r.Action == kv.UserAddToken && r.Token == kv.TokenHash{}:
+		err = kv.Errorf(kv.Invalid, "a token is added by its SHA-256, which has %d bytes", len(r.Token))
+	case r.TokenID != "" && len(r.TokenID) != tokenIDBytes: // it may be the token itself, so it is not quoted
+		err = kv.Errorf(kv.Invalid, "the id of a token has %d characters: kvcli user list shows the ids", tokenIDBytes)
+	case r.Action == kv.UserGrant || r.Action == kv.UserRevoke:
+		c.Grant, err = m.planGrant(r)
+	}
+	return c, err
+}
+
+func (m *Machine) planGrant(r *kv.UserChange) (kv.Grant, *kv.Error) {
+	k, exists := m.Keyspace(r.Keyspace)
+	var err *kv.Error
+	switch {
+	case r.Verb < kv.VerbRead || r.Verb > kv.VerbAdmin:
+		err = kv.Errorf(kv.Invalid, "there is no verb %d: a grant is read, write or admin", r.Verb)
+	case r.Verb == kv.VerbAdmin && (r.Keyspace != "" || len(r.Prefix) > 0):
+		err = kv.Errorf(kv.Invalid, "admin is a grant on the whole cluster: leave out keyspace and prefix, or grant write")
+	case r.Keyspace == kv.KeyspaceExpiry:
+		err = kv.Errorf(kv.Invalid, "keyspace %q needs no grants: whoever may write a key may let it expire", r.Keyspace)
+	case r.Verb != kv.VerbAdmin && !exists:
+		err = noKeyspace(r.Keyspace)
+	case len(r.Prefix) > kv.GrantPrefixBytesMax:
+		err = kv.LimitError("the length of a grant's prefix", kv.GrantPrefixBytesMax, int64(len(r.Prefix)), "use a shorter one")
+	}
+	return kv.Grant{Verb: r.Verb, Keyspace: k.ID, Prefix: r.Prefix}, err
+}
+
+// checkUserName takes any name that can be shown: those of certificates are chosen elsewhere.
+func checkUserName(name string) *kv.Error {
+	if len(name) > kv.UserNameBytesMax {
+		return kv.LimitError("the length of a user's name", kv.UserNameBytesMax, int64(len(name)), "choose a shorter one")
+	}
+	hidden := func(r rune) bool { return !unicode.IsPrint(r) }
+	if name == "" || name != strings.TrimSpace(name) || !utf8.ValidString(name) || strings.ContainsFunc(name, hidden) {
+		return kv.Errorf(kv.Invalid, "user name %q: a name is made of printable characters, with no blank at either end", name)
+	}
+	return nil
+}
+
+func (s *state) describeGrant(g kv.Grant) string {
+	k, _ := s.keyspace(g.Keyspace)
+	switch {
+	case g.Verb == kv.VerbAdmin:
+		return g.Verb.String()
+	case len(g.Prefix) == 0:
+		return fmt.Sprintf("%v on keyspace %q", g.Verb, k.Name)
+	}
+	return fmt.Sprintf("%v on prefix %q of keyspace %q", g.Verb, g.Prefix, k.Name)
+}
+
+// describe is the text of the change's event.
+func (c *changeUser) describe(s *state) string {
+	return fmt.Sprintf("user %q %s", c.Name, map[kv.UserAction]string{
+		kv.UserAdd:         "is added",
+		kv.UserDrop:        "is dropped",
+		kv.UserGrant:       "is granted " + s.describeGrant(c.Grant),
+		kv.UserRevoke:      "loses the grant " + s.describeGrant(c.Grant),
+		kv.UserAddToken:    "gets the token with the id " + c.Token.ID(),
+		kv.UserRevokeToken: "loses tokens: " + cmp.Or(c.TokenID, "all"),
+	}[c.Action])
+}

@@ -1,0 +1,86 @@
+package core
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+func (f *fakeCluster) changeUser(c kv.UserChange) RequestID {
+	return f.admin(&kv.AdminRequest{Policy: &kv.PolicyRequest{User: &c}})
+}
+
+func (f *fakeCluster) policy(known uint64) *kv.PolicyAnswer {
+	return f.must(f.admin(&kv.AdminRequest{Policy: &kv.PolicyRequest{Known: known}})).Policy
+}
+
+// withUser is a cluster whose user app has a token and may write the keyspace shop, which has a quota.
+func withUser(t *testing.T) *fakeCluster {
+	f := newest(t, 3, Options{})
+	f.create("shop", 2)
+	f.must(f.changeUser(kv.UserChange{Action: kv.UserAdd, Name: "app"}))
+	f.must(f.changeUser(kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbWrite, Keyspace: "shop", Prefix: []byte("o/")}))
+	f.must(f.changeUser(kv.UserChange{Action: kv.UserAddToken, Name: "app", Token: kv.HashToken("secret")}))
+	f.must(f.admin(&kv.AdminRequest{Policy: &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: "shop", BytesMax: 1 << 20}}}))
+	return f
+}
+
+func TestWrongChangesOfUsersChangeNothing(t *testing.T) {
+	f := withUser(t)
+	known := f.policy(0).Policy.Serial
+	for _, c := range []struct {
+		change kv.UserChange
+		kind   kv.Kind
+		text   string
+	}{
+		{kv.UserChange{Action: kv.UserAdd, Name: "app"}, kv.Exists, `"app" exists`},
+		{kv.UserChange{Action: kv.UserAdd, Name: "admin"}, kv.Exists, `"admin" exists`},
+		{kv.UserChange{Action: kv.UserAdd, Name: "a\nb"}, kv.Invalid, "printable"},
+		{kv.UserChange{Action: kv.UserAdd, Name: strings.Repeat("n", 65)}, kv.Limit, "64"},
+		{kv.UserChange{Action: 7, Name: "app"}, kv.Invalid, "no action 7"},
+		{kv.UserChange{Action: kv.UserDrop, Name: "admin"}, kv.Invalid, "built in"},
+		{kv.UserChange{Action: kv.UserDrop, Name: "nobody"}, kv.NotFound, `"nobody"`},
+		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: 4, Keyspace: "shop"}, kv.Invalid, "no verb 4"},
+		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbRead, Keyspace: "shp"}, kv.NotFound, `"shp"`},
+		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbAdmin, Keyspace: "shop"}, kv.Invalid, "whole cluster"},
+		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbRead, Keyspace: "shop", Prefix: make([]byte, 1025)}, kv.Limit, "1024"},
+		{kv.UserChange{Action: kv.UserRevoke, Name: "app", Verb: kv.VerbWrite, Keyspace: "shop"}, kv.NotFound, `no grant write on keyspace "shop"`},
+		{kv.UserChange{Action: kv.UserAddToken, Name: "admin", Token: kv.HashToken("secret")}, kv.Exists, "this token"},
+		{kv.UserChange{Action: kv.UserRevokeToken, Name: "app", TokenID: "00000000"}, kv.NotFound, "no such token"},
+		{kv.UserChange{Action: kv.UserRevokeToken, Name: "app", TokenID: "the token itself"}, kv.Invalid, "8 characters"},
+	} {
+		f.wantError(f.changeUser(c.change), c.kind, c.text)
+	}
+	if p := f.policy(known).Policy; p != nil {
+		t.Errorf("there is a new policy: %+v", p)
+	}
+}
+
+func TestNewKeyspaceOfAnOldNameHasNoGrantsAndNoQuota(t *testing.T) {
+	f := withUser(t)
+	before := f.policy(0).Policy
+	f.must(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop"}}))
+	f.create("shop", 2)
+	a := f.policy(before.Serial)
+	if u, _ := a.Policy.User("app"); len(u.Grants) != 0 || len(u.Tokens) != 1 || len(a.Quotas) != 0 {
+		t.Errorf("left are %+v and %+v", u, a.Quotas)
+	}
+	if u, _ := before.User("app"); u.Grants[0].Verb != kv.VerbWrite {
+		t.Errorf("a policy has changed after it was handed out: %+v", u)
+	}
+}
+
+func TestRecoveryKeepsUsersAndQuotas(t *testing.T) {
+	f := withUser(t)
+	writes, err := f.m.Records().Keys()
+	s := newState()
+	for _, w := range writes {
+		err = errors.Join(err, s.load(w.Key, w.Value))
+	}
+	if err != nil || !reflect.DeepEqual(s.policyRecords, f.m.state.policyRecords) {
+		t.Errorf("%+v became %+v, %v", f.m.state.policyRecords, s.policyRecords, err)
+	}
+}
