@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -17,6 +18,9 @@ func (h *Host) Submit(batch []*kv.Submission) {
 	}
 	if r.behind() {
 		batch = h.refuse(batch, r.refuseWrite)
+	}
+	if q := h.quotas.Load(); q != nil {
+		batch = h.refuse(batch, q.admit)
 	}
 	r.loops.submit(batch)
 }
@@ -95,4 +99,24 @@ func (h *Host) Observed() kv.Timestamp {
 		return r.loops.observed()
 	}
 	return 0
+}
+
+// Enforce has the node go by the core's newest answer. Calls do not overlap.
+func (h *Host) Enforce(a *kv.PolicyAnswer) {
+	if a.Policy != nil {
+		h.policy.Store(a.Policy)
+		h.guard.SetPolicy(a.Policy)
+	}
+	h.quotas.Store(h.quotas.Load().next(a.Quotas, h.Policy(), time.Now()))
+}
+
+// Policy is who may do what; nil until the core has told it.
+func (h *Host) Policy() *kv.Policy { return h.policy.Load() }
+
+// Quotas is how full the keyspaces with a quota are, as the core has told it last.
+func (h *Host) Quotas() []kv.Quota {
+	if q := h.quotas.Load(); q != nil {
+		return q.all
+	}
+	return nil
 }

@@ -33,6 +33,9 @@ type Host struct {
 	metrics   *metrics
 	guard     *access.Guard
 
+	policy atomic.Pointer[kv.Policy]
+	quotas atomic.Pointer[quotas] // nil: no keyspace has one
+
 	running  atomic.Pointer[running] // nil until the node is made, and after Close
 	draining atomic.Bool
 	failed   chan struct{} // closed at the first failure that ends the node
@@ -137,7 +140,7 @@ func (h *Host) Start(ctx context.Context) error {
 	if h.options.Services != nil {
 		maps.Copy(plain, h.options.Services(h.net.server, h))
 	}
-	h.metrics.registry.MustRegister(collector{h})
+	h.metrics.registry.MustRegister(collector{h}, quotaCollector{&h.quotas})
 	h.net.mux = h.openPort(plain)
 	h.group.Go(func() {
 		if err := h.net.server.Serve(h.net.mux); err != nil && !errors.Is(err, net.ErrClosed) {

@@ -140,3 +140,37 @@ func (svc *adminService) Events(ctx context.Context, m *kvpb.EventsRequest) (*kv
 	q := &kv.AdminRequest{Events: &kv.EventsQuery{After: m.GetAfter(), Limit: int(m.GetLimit())}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.EventsAnswer { return r.Events }, wire.EventsMessage))
 }
+
+// Policy implements kvpb.AdminServer.
+func (svc *adminService) Policy(ctx context.Context, m *kvpb.PolicyRequest) (*kvpb.PolicyResponse, error) {
+	if m.GetEnforce() == 0 {
+		q := &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: m.GetKnown()}}
+		return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.PolicyAnswer { return r.Policy }, wire.PolicyMessage))
+	}
+	if err := svc.server.policies.await(ctx, m.GetEnforce()); err != nil {
+		return nil, wire.Status(err)
+	}
+	return &kvpb.PolicyResponse{}, nil
+}
+
+// ChangeUser implements kvpb.AdminServer.
+func (svc *adminService) ChangeUser(ctx context.Context, m *kvpb.ChangeUserRequest) (*kvpb.PolicyResponse, error) {
+	return svc.changePolicy(ctx, &kv.PolicyRequest{User: wire.UserChangeOf(m)})
+}
+
+// SetQuota implements kvpb.AdminServer.
+func (svc *adminService) SetQuota(ctx context.Context, m *kvpb.SetQuotaRequest) (*kvpb.PolicyResponse, error) {
+	return svc.changePolicy(ctx, &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: m.GetKeyspace(), BytesMax: m.GetBytesMax()}})
+}
+
+// changePolicy has the core make a change, and all nodes go by it. The core's leader sees to that: it knows them all.
+func (svc *adminService) changePolicy(ctx context.Context, r *kv.PolicyRequest) (*kvpb.PolicyResponse, error) {
+	a, err := svc.server.admin(ctx, &kv.AdminRequest{Policy: r})
+	if err != nil {
+		return nil, wire.Status(kv.AsError(err))
+	}
+	if a.Topology != nil { // only in the answer of this node's own core
+		a.Policy.Behind = svc.server.spreadPolicy(ctx, a.Policy.Policy.Serial, a.Topology.Nodes)
+	}
+	return wire.PolicyMessage(a.Policy), nil
+}

@@ -45,6 +45,8 @@ type Server struct {
 	peers   *peers
 	stop    chan struct{} // closed by Close: streams end
 	closing sync.Once
+
+	policies *policyFollower
 }
 
 // GRPCOptions is what a gRPC server must be made with for Register to keep its promises.
@@ -68,6 +70,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	s.router = router.New(router.Config{TLS: o.TLS, Log: logging.Slog(o.Log), Local: local{b, s}})
 	kvpb.RegisterKVServer(g, &kvService{server: s})
 	kvpb.RegisterAdminServer(g, &adminService{server: s})
+	s.policies = s.followPolicy()
 	if r, ok := g.(reflection.GRPCServer); ok && o.Dev {
 		reflection.Register(r)
 	}
@@ -104,6 +107,7 @@ func (s *Server) servePipe(conn net.Conn) {
 func (s *Server) Close() error {
 	s.closing.Do(func() {
 		close(s.stop)
+		s.policies.close()
 		_ = s.router.Close() // it never fails
 		s.peers.close()
 	})

@@ -4917,6 +4917,458 @@ func (x *Event) GetText() string {
 	return ""
 }
 
+type PolicyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Known         uint64                 `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"`     // the serial of a policy that the caller has: the answer has only a newer one
+	Enforce       uint64                 `protobuf:"varint,2,opt,name=enforce,proto3" json:"enforce,omitempty"` // if set: the asked node answers, with nothing, once it goes by this serial or a higher one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyRequest) Reset() {
+	*x = PolicyRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyRequest) ProtoMessage() {}
+
+func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
+func (*PolicyRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *PolicyRequest) GetKnown() uint64 {
+	if x != nil {
+		return x.Known
+	}
+	return 0
+}
+
+func (x *PolicyRequest) GetEnforce() uint64 {
+	if x != nil {
+		return x.Enforce
+	}
+	return 0
+}
+
+type ChangeUserRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        uint32                 `protobuf:"varint,1,opt,name=action,proto3" json:"action,omitempty"` // 1 add, 2 drop, 3 grant, 4 revoke, 5 add a token, 6 revoke a token
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Verb          uint32                 `protobuf:"varint,3,opt,name=verb,proto3" json:"verb,omitempty"` // 1 read, 2 write, 3 admin
+	Keyspace      string                 `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Prefix        []byte                 `protobuf:"bytes,5,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	TokenHash     []byte                 `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"` // SHA-256 of the token that is added
+	TokenId       string                 `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`       // the first 4 bytes of that, in hex, of the one that is revoked; empty: all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeUserRequest) Reset() {
+	*x = ChangeUserRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeUserRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeUserRequest) ProtoMessage() {}
+
+func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
+func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *ChangeUserRequest) GetAction() uint32 {
+	if x != nil {
+		return x.Action
+	}
+	return 0
+}
+
+func (x *ChangeUserRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeUserRequest) GetVerb() uint32 {
+	if x != nil {
+		return x.Verb
+	}
+	return 0
+}
+
+func (x *ChangeUserRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ChangeUserRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *ChangeUserRequest) GetTokenHash() []byte {
+	if x != nil {
+		return x.TokenHash
+	}
+	return nil
+}
+
+func (x *ChangeUserRequest) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
+}
+
+type SetQuotaRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	BytesMax      int64                  `protobuf:"varint,2,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"` // 0: no bound
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotaRequest) Reset() {
+	*x = SetQuotaRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotaRequest) ProtoMessage() {}
+
+func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
+func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *SetQuotaRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *SetQuotaRequest) GetBytesMax() int64 {
+	if x != nil {
+		return x.BytesMax
+	}
+	return 0
+}
+
+type PolicyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`      // 0: the known policy holds, and users and keyspaces are left out
+	Users         []*User                `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`         // by name
+	Keyspaces     []*Keyspace            `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // by id
+	Quotas        []*Quota               `protobuf:"bytes,4,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	Behind        []uint64               `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change: the nodes that have not confirmed it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyResponse) Reset() {
+	*x = PolicyResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyResponse) ProtoMessage() {}
+
+func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
+func (*PolicyResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *PolicyResponse) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *PolicyResponse) GetUsers() []*User {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *PolicyResponse) GetKeyspaces() []*Keyspace {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+func (x *PolicyResponse) GetQuotas() []*Quota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+func (x *PolicyResponse) GetBehind() []uint64 {
+	if x != nil {
+		return x.Behind
+	}
+	return nil
+}
+
+type User struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Grants        []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
+	TokenHashes   [][]byte               `protobuf:"bytes,3,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *User) Reset() {
+	*x = User{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *User) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*User) ProtoMessage() {}
+
+func (x *User) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use User.ProtoReflect.Descriptor instead.
+func (*User) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *User) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *User) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *User) GetTokenHashes() [][]byte {
+	if x != nil {
+		return x.TokenHashes
+	}
+	return nil
+}
+
+type Grant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Verb          uint32                 `protobuf:"varint,1,opt,name=verb,proto3" json:"verb,omitempty"`
+	Keyspace      uint32                 `protobuf:"varint,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Prefix        []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *Grant) GetVerb() uint32 {
+	if x != nil {
+		return x.Verb
+	}
+	return 0
+}
+
+func (x *Grant) GetKeyspace() uint32 {
+	if x != nil {
+		return x.Keyspace
+	}
+	return 0
+}
+
+func (x *Grant) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+type Quota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      uint32                 `protobuf:"varint,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	BytesMax      int64                  `protobuf:"varint,2,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // in use, old versions included
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quota) Reset() {
+	*x = Quota{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quota) ProtoMessage() {}
+
+func (x *Quota) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quota.ProtoReflect.Descriptor instead.
+func (*Quota) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *Quota) GetKeyspace() uint32 {
+	if x != nil {
+		return x.Keyspace
+	}
+	return 0
+}
+
+func (x *Quota) GetBytesMax() int64 {
+	if x != nil {
+		return x.BytesMax
+	}
+	return 0
+}
+
+func (x *Quota) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 var File_proto_kvpb_kvpb_proto protoreflect.FileDescriptor
 
 const file_proto_kvpb_kvpb_proto_rawDesc = "" +
@@ -5318,7 +5770,40 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x1c\n" +
 	"\tpartition\x18\x04 \x01(\x04R\tpartition\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\x04R\x04node\x12\x12\n" +
-	"\x04text\x18\x06 \x01(\tR\x04text2\xec\x04\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text\"?\n" +
+	"\rPolicyRequest\x12\x14\n" +
+	"\x05known\x18\x01 \x01(\x04R\x05known\x12\x18\n" +
+	"\aenforce\x18\x02 \x01(\x04R\aenforce\"\xc1\x01\n" +
+	"\x11ChangeUserRequest\x12\x16\n" +
+	"\x06action\x18\x01 \x01(\rR\x06action\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04verb\x18\x03 \x01(\rR\x04verb\x12\x1a\n" +
+	"\bkeyspace\x18\x04 \x01(\tR\bkeyspace\x12\x16\n" +
+	"\x06prefix\x18\x05 \x01(\fR\x06prefix\x12\x1d\n" +
+	"\n" +
+	"token_hash\x18\x06 \x01(\fR\ttokenHash\x12\x19\n" +
+	"\btoken_id\x18\a \x01(\tR\atokenId\"J\n" +
+	"\x0fSetQuotaRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1b\n" +
+	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\"\xbb\x01\n" +
+	"\x0ePolicyResponse\x12\x16\n" +
+	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\"\n" +
+	"\x05users\x18\x02 \x03(\v2\f.kvd.v1.UserR\x05users\x12.\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x10.kvd.v1.KeyspaceR\tkeyspaces\x12%\n" +
+	"\x06quotas\x18\x04 \x03(\v2\r.kvd.v1.QuotaR\x06quotas\x12\x16\n" +
+	"\x06behind\x18\x05 \x03(\x04R\x06behind\"d\n" +
+	"\x04User\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
+	"\x06grants\x18\x02 \x03(\v2\r.kvd.v1.GrantR\x06grants\x12!\n" +
+	"\ftoken_hashes\x18\x03 \x03(\fR\vtokenHashes\"O\n" +
+	"\x05Grant\x12\x12\n" +
+	"\x04verb\x18\x01 \x01(\rR\x04verb\x12\x1a\n" +
+	"\bkeyspace\x18\x02 \x01(\rR\bkeyspace\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\"V\n" +
+	"\x05Quota\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\rR\bkeyspace\x12\x1b\n" +
+	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes2\xec\x04\n" +
 	"\x02KV\x12.\n" +
 	"\x03Get\x12\x12.kvd.v1.GetRequest\x1a\x13.kvd.v1.GetResponse\x12:\n" +
 	"\aGetMany\x12\x16.kvd.v1.GetManyRequest\x1a\x17.kvd.v1.GetManyResponse\x12/\n" +
@@ -5331,7 +5816,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\x95\b\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xcc\t\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -5350,7 +5835,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05Split\x12\x14.kvd.v1.SplitRequest\x1a\x18.kvd.v1.TopologyResponse\x12:\n" +
 	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12@\n" +
 	"\tOperators\x12\x18.kvd.v1.OperatorsRequest\x1a\x19.kvd.v1.OperatorsResponse\x127\n" +
-	"\x06Events\x12\x15.kvd.v1.EventsRequest\x1a\x16.kvd.v1.EventsResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
+	"\x06Events\x12\x15.kvd.v1.EventsRequest\x1a\x16.kvd.v1.EventsResponse\x127\n" +
+	"\x06Policy\x12\x15.kvd.v1.PolicyRequest\x1a\x16.kvd.v1.PolicyResponse\x12?\n" +
+	"\n" +
+	"ChangeUser\x12\x19.kvd.v1.ChangeUserRequest\x1a\x16.kvd.v1.PolicyResponse\x12;\n" +
+	"\bSetQuota\x12\x17.kvd.v1.SetQuotaRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
 
 var (
 	file_proto_kvpb_kvpb_proto_rawDescOnce sync.Once
@@ -5365,7 +5854,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
@@ -5439,6 +5928,13 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*EventsRequest)(nil),          // 69: kvd.v1.EventsRequest
 	(*EventsResponse)(nil),         // 70: kvd.v1.EventsResponse
 	(*Event)(nil),                  // 71: kvd.v1.Event
+	(*PolicyRequest)(nil),          // 72: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),      // 73: kvd.v1.ChangeUserRequest
+	(*SetQuotaRequest)(nil),        // 74: kvd.v1.SetQuotaRequest
+	(*PolicyResponse)(nil),         // 75: kvd.v1.PolicyResponse
+	(*User)(nil),                   // 76: kvd.v1.User
+	(*Grant)(nil),                  // 77: kvd.v1.Grant
+	(*Quota)(nil),                  // 78: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -5480,65 +5976,75 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	62, // 36: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
 	68, // 37: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
 	71, // 38: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	4,  // 39: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 40: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 41: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 42: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 43: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 44: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 45: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 46: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 47: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 48: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 49: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 50: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 51: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 52: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 53: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	41, // 54: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	43, // 55: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	47, // 56: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	52, // 57: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	54, // 58: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	57, // 59: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	59, // 60: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 61: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	63, // 62: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	64, // 63: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	66, // 64: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	69, // 65: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	5,  // 66: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 67: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 68: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 69: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 70: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 71: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 72: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 73: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 74: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 75: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 76: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 77: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 78: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 79: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 80: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	42, // 81: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	44, // 82: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	48, // 83: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	53, // 84: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	55, // 85: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	58, // 86: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	60, // 87: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 88: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 89: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	65, // 90: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	67, // 91: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	70, // 92: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	66, // [66:93] is the sub-list for method output_type
-	39, // [39:66] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	76, // 39: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	37, // 40: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	78, // 41: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	77, // 42: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	4,  // 43: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 44: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 45: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 46: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 47: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 48: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 49: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 50: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 51: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 52: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 53: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 54: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 55: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 56: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 57: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	41, // 58: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	43, // 59: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	47, // 60: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	52, // 61: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	54, // 62: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	57, // 63: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	59, // 64: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 65: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	63, // 66: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	64, // 67: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	66, // 68: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	69, // 69: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	72, // 70: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	73, // 71: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	74, // 72: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	5,  // 73: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 74: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 75: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 76: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 77: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 78: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 79: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 80: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 81: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 82: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 83: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 84: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 85: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 86: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 87: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	42, // 88: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	44, // 89: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	48, // 90: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	53, // 91: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	55, // 92: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	58, // 93: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	60, // 94: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 95: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 96: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	65, // 97: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	67, // 98: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	70, // 99: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	75, // 100: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	75, // 101: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	75, // 102: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	73, // [73:103] is the sub-list for method output_type
+	43, // [43:73] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -5562,7 +6068,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   71,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

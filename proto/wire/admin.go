@@ -10,9 +10,7 @@ import (
 // TopologyMessage is a topology as a message.
 func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m := &kvpb.TopologyResponse{ClusterId: t.ClusterID, Nodes: nodeMessages(t.Nodes), Heard: uint64(t.Heard), CoreLeader: uint64(t.CoreLeader)}
-	for _, k := range t.Keyspaces {
-		m.Keyspaces = append(m.Keyspaces, &kvpb.Keyspace{Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions), RetentionNanos: int64(k.Retention)})
-	}
+	m.Keyspaces = keyspaceMessages(t.Keyspaces)
 	for _, p := range t.Partitions {
 		m.Partitions = append(m.Partitions, &kvpb.PartitionInfo{
 			Partition: descriptorMessage(p.Descriptor), Leader: uint64(p.Leader), Term: uint64(p.Term),
@@ -28,12 +26,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		ClusterID: m.GetClusterId(), Nodes: nodesOf(m.GetNodes()),
 		Heard: kv.Timestamp(m.GetHeard()), CoreLeader: kv.NodeID(m.GetCoreLeader()),
 	}
-	for _, k := range m.GetKeyspaces() {
-		t.Keyspaces = append(t.Keyspaces, kv.Keyspace{
-			ID: kv.KeyspaceID(k.GetId()), Name: k.GetName(), Scheme: kv.Scheme(k.GetScheme()), Partitions: int(k.GetPartitions()),
-			Retention: time.Duration(k.GetRetentionNanos()),
-		})
-	}
+	t.Keyspaces = keyspacesOf(m.GetKeyspaces())
 	for _, p := range m.GetPartitions() {
 		t.Partitions = append(t.Partitions, kv.PartitionInfo{
 			Descriptor: descriptorOf(p.GetPartition()), Leader: kv.NodeID(p.GetLeader()), Term: kv.Term(p.GetTerm()),
@@ -41,6 +34,23 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		})
 	}
 	return t
+}
+
+func keyspaceMessages(all []kv.Keyspace) (ms []*kvpb.Keyspace) {
+	for _, k := range all {
+		ms = append(ms, &kvpb.Keyspace{Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions), RetentionNanos: int64(k.Retention)})
+	}
+	return ms
+}
+
+func keyspacesOf(ms []*kvpb.Keyspace) (all []kv.Keyspace) {
+	for _, k := range ms {
+		all = append(all, kv.Keyspace{
+			ID: kv.KeyspaceID(k.GetId()), Name: k.GetName(), Scheme: kv.Scheme(k.GetScheme()), Partitions: int(k.GetPartitions()),
+			Retention: time.Duration(k.GetRetentionNanos()),
+		})
+	}
+	return all
 }
 
 func nodeMessages(nodes []kv.NodeInfo) []*kvpb.NodeInfo {

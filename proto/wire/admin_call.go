@@ -56,15 +56,15 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Transactions(ctx, &kvpb.TransactionsRequest{Partition: uint64(q.Transactions.Partition)}, opts...)
 		return &kv.AdminResponse{Transactions: TransactionsOf(m)}, err
 	}
-	a, err := callPlacement(ctx, c, q, opts)
+	a, err := callSince8(ctx, c, q, opts)
 	if status.Code(err) == codes.Unimplemented {
 		return nil, kv.Errorf(kv.TooNew, "a node runs a kvd that does not know this request, which needs version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionSplits)
 	}
 	return a, err
 }
 
-// callPlacement makes the calls that came with kv.VersionSplits.
-func callPlacement(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
+// callSince8 makes the calls that came with version 8.
+func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
 	switch {
 	case q.Split != nil:
 		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key}, opts...)
@@ -75,6 +75,9 @@ func callPlacement(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, 
 	case q.Status != nil:
 		m, err := c.Operators(ctx, &kvpb.OperatorsRequest{}, opts...)
 		return &kv.AdminResponse{Operators: OperatorsOf(m)}, err
+	case q.Policy != nil:
+		m, err := callPolicy(ctx, c, q.Policy, opts)
+		return &kv.AdminResponse{Policy: PolicyOf(m)}, err
 	case q.Events != nil:
 		m, err := c.Events(ctx, &kvpb.EventsRequest{After: q.Events.After, Limit: uint32(min(max(q.Events.Limit, 0), math.MaxInt32))}, opts...)
 		return &kv.AdminResponse{Events: EventsOf(m)}, err

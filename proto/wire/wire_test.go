@@ -328,6 +328,16 @@ func TestAdminMessages(t *testing.T) {
 	same(t, StatusMessage, StatusOf, func(a *kv.Status) { a.Nodes = clean(a.Nodes) })
 	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) { a.Replicas, a.Peers, a.Slow = clean(a.Replicas), clean(a.Peers), clean(a.Slow) })
 	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
+	same(t, UserChangeMessage, UserChangeOf, func(*kv.UserChange) {})
+	same(t, PolicyMessage, PolicyOf, func(a *kv.PolicyAnswer) {
+		a.Quotas, a.Behind = clean(a.Quotas), clean(a.Behind)
+		if p := a.Policy; p != nil {
+			p.Users, p.Keyspaces = clean(p.Users), []kv.Keyspace{{ID: 1, Name: "default"}}
+			for i, u := range p.Users {
+				p.Users[i].Grants, p.Users[i].Tokens = clean(u.Grants), clean(u.Tokens)
+			}
+		}
+	})
 	same(t, EventsMessage, EventsOf, func(a *kv.EventsAnswer) { a.Events = clean(a.Events) })
 	same(t, CheckMessage, CheckOf, func(a *kv.CheckAnswer) { a.Digests = clean(a.Digests) })
 	same(t, TransactionsMessage, TransactionsOf, func(a *kv.TransactionsAnswer) {

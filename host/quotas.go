@@ -1,0 +1,166 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// countedAfter is how long a write takes until it is in the core's figure: it is applied, reported and summed up.
+	countedAfter = 900 * time.Millisecond
+	// deletionBytesMin is how far deletions may take a keyspace beyond its quota at least. Each leaves a version behind.
+	deletionBytesMin = 1 << 30
+)
+
+// quotas refuses the writes to keyspaces that are full (rule U4). The core's figures are a second or two old, so the node adds what
+// it has let in since. But for those counters it is read only.
+type quotas struct {
+	all  []kv.Quota
+	byID map[kv.KeyspaceID]*quota
+}
+
+type quota struct {
+	kv.Quota
+	name     string
+	admitted *atomic.Int64 // bytes that this node has ever let in
+	counted  int64         // of these, what Bytes includes
+	mark     int64         // admitted at markedAt: it becomes counted
+	markedAt time.Time
+}
+
+// next is the quotas by new figures; nil if there are none. q may be nil.
+func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
+	if len(all) == 0 {
+		return nil
+	}
+	n := &quotas{all: all, byID: make(map[kv.KeyspaceID]*quota, len(all))}
+	for _, figure := range all {
+		k := quota{name: p.KeyspaceName(figure.Keyspace), admitted: new(atomic.Int64)}
+		if q != nil && q.byID[figure.Keyspace] != nil {
+			k = *q.byID[figure.Keyspace]
+		}
+		if k.Quota = figure; now.Sub(k.markedAt) >= countedAfter {
+			k.counted, k.mark, k.markedAt = k.mark, k.admitted.Load(), now
+		}
+		n.byID[k.Keyspace] = &k
+	}
+	return n
+}
+
+// growth is what a request adds to one keyspace.
+type growth struct {
+	quota *quota
+	bytes int64
+	puts  bool // more than deletions
+}
+
+// admit counts a request in, or says why it is refused.
+func (q *quotas) admit(r *kv.Request) *kv.Error {
+	all := make([]growth, 0, 4)
+	switch {
+	case r.Commit != nil:
+		all = q.addWrites(all, r.Commit.Writes)
+		for i := range r.Commit.Parts {
+			all = q.addWrites(all, r.Commit.Parts[i].Writes)
+		}
+	case r.Prepare != nil:
+		all = q.addWrites(all, r.Prepare.Writes)
+	case r.Revised != nil && r.Revised.Transaction != nil:
+		all = q.addTransaction(all, r.Revised.Transaction)
+	case r.Revised != nil && r.Revised.Import != nil:
+		for _, c := range r.Revised.Import.Changes {
+			all = q.add(all, c.Key, c.Value, true)
+		}
+	}
+	for _, g := range all {
+		if err := g.check(); err != nil {
+			return err
+		}
+	}
+	for _, g := range all {
+		if r.Prepare == nil { // its commit is counted
+			g.quota.admitted.Add(g.bytes)
+		}
+	}
+	return nil
+}
+
+func (q *quotas) addWrites(all []growth, writes []kv.Write) []growth {
+	for i := range writes {
+		all = q.add(all, writes[i].Key, writes[i].Value, writes[i].Kind != kv.WriteDelete)
+	}
+	return all
+}
+
+// addTransaction leaves deletions out: here they write only for keys that exist.
+func (q *quotas) addTransaction(all []growth, t *kv.Transaction) []growth {
+	for _, branch := range [...][]kv.Operation{t.Then, t.Else} {
+		for _, o := range branch {
+			if o.Put != nil {
+				all = q.add(all, o.Put.Key, o.Put.Value, true)
+			} else if o.Transaction != nil {
+				all = q.addTransaction(all, o.Transaction)
+			}
+		}
+	}
+	return all
+}
+
+func (q *quotas) add(all []growth, key kv.Key, value []byte, put bool) []growth {
+	k := q.byID[key.Keyspace()]
+	if k == nil {
+		return all
+	}
+	i := slices.IndexFunc(all, func(g growth) bool { return g.quota == k })
+	if i < 0 {
+		i, all = len(all), append(all, growth{quota: k})
+	}
+	all[i].bytes += int64(len(key) + len(value))
+	all[i].puts = all[i].puts || put
+	return all
+}
+
+func (g growth) check() *kv.Error {
+	k := g.quota
+	switch {
+	case !g.puts && k.Bytes-k.BytesMax < max(k.BytesMax, deletionBytesMin):
+		return nil
+	case k.Full() || g.bytes > k.BytesMax:
+		return &kv.Error{Kind: kv.DiskFull, What: kv.QuotaLimit, LimitValue: k.BytesMax, Got: k.Bytes + g.bytes, Message: fmt.Sprintf(
+			"keyspace %q would have %d bytes with its old versions, and its quota is %s: raise that (kvcli keyspace set --quota), or delete keys and wait until old versions are collected",
+			k.name, k.Bytes+g.bytes, kv.FormatBytes(k.BytesMax))}
+	case k.Bytes+k.admitted.Load()-k.counted >= k.BytesMax:
+		return kv.Errorf(kv.Unavailable, "keyspace %q may have reached its quota of %s: try again in a second, when it is counted", k.name, kv.FormatBytes(k.BytesMax))
+	}
+	return nil
+}
+
+var (
+	quotaBytes     = prometheus.NewDesc("kvd_keyspace_quota_bytes", "The quota of a keyspace that has one.", []string{"keyspace"}, nil)
+	quotaUsedBytes = prometheus.NewDesc("kvd_keyspace_used_bytes", "What counts against the quota of a keyspace.", []string{"keyspace"}, nil)
+)
+
+// quotaCollector tells the quotas as metrics.
+type quotaCollector struct{ quotas *atomic.Pointer[quotas] }
+
+// Describe implements prometheus.Collector.
+func (quotaCollector) Describe(out chan<- *prometheus.Desc) {
+	out <- quotaBytes
+	out <- quotaUsedBytes
+}
+
+// Collect implements prometheus.Collector.
+func (c quotaCollector) Collect(out chan<- prometheus.Metric) {
+	if q := c.quotas.Load(); q != nil {
+		for _, k := range q.byID {
+			out <- prometheus.MustNewConstMetric(quotaBytes, prometheus.GaugeValue, float64(k.BytesMax), k.name)
+			out <- prometheus.MustNewConstMetric(quotaUsedBytes, prometheus.GaugeValue, float64(k.Bytes), k.name)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package wire
+
+import (
+	"context"
+	"math"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, opts []grpc.CallOption) (*kvpb.PolicyResponse, error) {
+	switch {
+	case q.User != nil && !utf8.ValidString(q.User.Name+" "+q.User.Keyspace+" "+q.User.TokenID):
+		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names and ids are text in UTF-8", q.User.Name, q.User.Keyspace)
+	case q.User != nil:
+		return c.ChangeUser(ctx, UserChangeMessage(q.User), opts...)
+	case q.Quota != nil:
+		return c.SetQuota(ctx, &kvpb.SetQuotaRequest{Keyspace: q.Quota.Keyspace, BytesMax: q.Quota.BytesMax}, opts...)
+	}
+	return c.Policy(ctx, &kvpb.PolicyRequest{Known: q.Known, Enforce: q.Enforce}, opts...)
+}
+
+// UserChangeMessage is the change of a user as a message.
+func UserChangeMessage(c *kv.UserChange) *kvpb.ChangeUserRequest {
+	return &kvpb.ChangeUserRequest{
+		Action: uint32(c.Action), Name: c.Name, Verb: uint32(c.Verb), Keyspace: c.Keyspace, Prefix: c.Prefix, TokenHash: c.Token[:], TokenId: c.TokenID,
+	}
+}
+
+// UserChangeOf is the inverse of UserChangeMessage.
+func UserChangeOf(m *kvpb.ChangeUserRequest) *kv.UserChange {
+	return &kv.UserChange{
+		Action: kv.UserAction(min(m.GetAction(), math.MaxUint8)), Name: m.GetName(), Verb: verbOf(m.GetVerb()),
+		Keyspace: m.GetKeyspace(), Prefix: m.GetPrefix(), Token: tokenHashOf(m.GetTokenHash()), TokenID: m.GetTokenId(),
+	}
+}
+
+func verbOf(v uint32) kv.Verb { return kv.Verb(min(v, math.MaxUint8)) }
+
+// tokenHashOf is zero for what is no hash.
+func tokenHashOf(b []byte) (h kv.TokenHash) {
+	if len(b) == len(h) {
+		copy(h[:], b)
+	}
+	return h
+}
+
+// PolicyMessage is the policy and the quotas as a message.
+func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
+	m := &kvpb.PolicyResponse{}
+	if p := a.Policy; p != nil {
+		m.Serial, m.Keyspaces = p.Serial, keyspaceMessages(p.Keyspaces)
+		for _, u := range p.Users {
+			m.Users = append(m.Users, userMessage(u))
+		}
+	}
+	for _, q := range a.Quotas {
+		m.Quotas = append(m.Quotas, &kvpb.Quota{Keyspace: uint32(q.Keyspace), BytesMax: q.BytesMax, Bytes: q.Bytes})
+	}
+	for _, n := range a.Behind {
+		m.Behind = append(m.Behind, uint64(n))
+	}
+	return m
+}
+
+// PolicyOf is the inverse of PolicyMessage.
+func PolicyOf(m *kvpb.PolicyResponse) *kv.PolicyAnswer {
+	a := &kv.PolicyAnswer{}
+	if m.GetSerial() != 0 {
+		a.Policy = &kv.Policy{Serial: m.GetSerial(), Keyspaces: keyspacesOf(m.GetKeyspaces())}
+		for _, u := range m.GetUsers() {
+			a.Policy.Users = append(a.Policy.Users, userOf(u))
+		}
+	}
+	for _, q := range m.GetQuotas() {
+		a.Quotas = append(a.Quotas, kv.Quota{Keyspace: kv.KeyspaceID(q.GetKeyspace()), BytesMax: q.GetBytesMax(), Bytes: q.GetBytes()})
+	}
+	for _, n := range m.GetBehind() {
+		a.Behind = append(a.Behind, kv.NodeID(n))
+	}
+	return a
+}
+
+func userMessage(u kv.User) *kvpb.User {
+	m := &kvpb.User{Name: u.Name}
+	for _, g := range u.Grants {
+		m.Grants = append(m.Grants, &kvpb.Grant{Verb: uint32(g.Verb), Keyspace: uint32(g.Keyspace), Prefix: g.Prefix})
+	}
+	for _, t := range u.Tokens {
+		m.TokenHashes = append(m.TokenHashes, t[:])
+	}
+	return m
+}
+
+func userOf(m *kvpb.User) kv.User {
+	u := kv.User{Name: m.GetName()}
+	for _, g := range m.GetGrants() {
+		u.Grants = append(u.Grants, kv.Grant{Verb: verbOf(g.GetVerb()), Keyspace: kv.KeyspaceID(g.GetKeyspace()), Prefix: g.GetPrefix()})
+	}
+	for _, t := range m.GetTokenHashes() {
+		u.Tokens = append(u.Tokens, tokenHashOf(t))
+	}
+	return u
+}

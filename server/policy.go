@@ -1,0 +1,139 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+const (
+	policyEvery = time.Second
+	policyRetry = 100 * time.Millisecond
+	// spreadTimeout is how long a change waits for nodes that do not answer.
+	spreadTimeout = 3 * time.Second
+)
+
+// enforcer is a backend that goes by users and quotas.
+type enforcer interface{ Enforce(*kv.PolicyAnswer) }
+
+// policyFollower brings the core's policy and quotas to this node: once a second, and at once if somebody waits (docs/design/users.md).
+type policyFollower struct {
+	wake   chan struct{} // has room for one
+	cancel context.CancelFunc
+	group  sync.WaitGroup
+
+	mu      sync.Mutex
+	serial  uint64        // that the node goes by
+	changed chan struct{} // closed and replaced with the serial
+}
+
+// followPolicy follows until close.
+func (s *Server) followPolicy() *policyFollower {
+	ctx, cancel := context.WithCancel(context.Background())
+	f := &policyFollower{wake: make(chan struct{}, 1), cancel: cancel, changed: make(chan struct{})}
+	if to, ok := s.backend.(enforcer); ok {
+		f.group.Go(func() { f.run(ctx, s, to) })
+	}
+	return f
+}
+
+func (f *policyFollower) close() {
+	f.cancel()
+	f.group.Wait()
+}
+
+func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
+	for pause := policyRetry; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-f.wake:
+		case <-time.After(pause):
+		}
+		pause = policyEvery
+		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // the first release has no users
+			pause = policyRetry
+		}
+	}
+}
+
+func (f *policyFollower) fetch(ctx context.Context, s *Server, to enforcer) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*policyEvery)
+	defer cancel()
+	known, _ := f.current()
+	a, err := s.admin(ctx, &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: known}})
+	if err != nil {
+		return err
+	}
+	to.Enforce(a.Policy)
+	if p := a.Policy.Policy; p != nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		close(f.changed)
+		f.serial, f.changed = p.Serial, make(chan struct{})
+	}
+	return nil
+}
+
+func (f *policyFollower) current() (serial uint64, changed <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.serial, f.changed
+}
+
+// await waits until the node goes by a serial, or a higher one.
+func (f *policyFollower) await(ctx context.Context, wanted uint64) *kv.Error {
+	for {
+		serial, changed := f.current()
+		if serial >= wanted {
+			return nil
+		}
+		select {
+		case f.wake <- struct{}{}:
+		default:
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return kv.Errorf(kv.Timeout, "this node has not got policy %d from the core", wanted)
+		}
+	}
+}
+
+// spreadPolicy has all nodes fetch the policy, and returns those that have not confirmed the serial in time (rule U3).
+func (s *Server) spreadPolicy(ctx context.Context, serial uint64, nodes []kv.NodeInfo) (behind []kv.NodeID) {
+	timeout := spreadTimeout
+	if deadline, ok := ctx.Deadline(); ok { // the caller is to hear that the change is made
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	confirmed := make([]bool, len(nodes))
+	var group sync.WaitGroup
+	for i, n := range nodes {
+		group.Go(func() { confirmed[i] = n.Replaced || s.confirms(ctx, n, serial) })
+	}
+	group.Wait()
+	for i, n := range nodes {
+		if !confirmed[i] {
+			behind = append(behind, n.ID)
+		}
+	}
+	return behind
+}
+
+func (s *Server) confirms(ctx context.Context, n kv.NodeInfo, serial uint64) bool {
+	if n.ID == s.backend.Info().ID {
+		return s.policies.await(ctx, serial) == nil
+	}
+	c, err := s.peers.admin(n.Address)
+	if err == nil { // it waits for a connection: the node may have restarted a moment ago
+		_, err = wire.CallAdmin(wire.PassOn(ctx), c, &kv.AdminRequest{Policy: &kv.PolicyRequest{Enforce: serial}}, grpc.WaitForReady(true))
+	}
+	return err == nil
+}
