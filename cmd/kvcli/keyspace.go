@@ -120,30 +120,78 @@ func retentionText(d time.Duration) string {
 }
 
 func newKeyspaceSet(c *invocation) *cobra.Command {
-	var keep string
+	var keep, quota string
 	cmd := &cobra.Command{
-		Use:               "set NAME --retention DURATION",
-		Short:             "Change how long a keyspace keeps old values",
+		Use:               "set NAME [--retention DURATION] [--quota BYTES]",
+		Short:             "Change how long a keyspace keeps old values, or how large it may grow",
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("retention") {
-				return usage("say what is to be set: --retention DURATION")
+			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") {
+				return usage("say what is to be set: --retention DURATION or --quota BYTES")
 			}
 			d, err := parseRetention(keep)
 			if err != nil {
 				return err
 			}
+			bytesMax, err := parseQuota(quota)
+			if err != nil {
+				return err
+			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := s.SetKeyspace(ctx, kv.SetKeyspace{Name: args[0], Retention: d}); err != nil {
+				r := output.Record{{Name: "name", Value: args[0]}}
+				if cmd.Flags().Changed("retention") {
+					err = s.SetKeyspace(ctx, kv.SetKeyspace{Name: args[0], Retention: d})
+					r = append(r, output.Field{Name: "retention", Value: retentionText(d)})
+				}
+				if err == nil && cmd.Flags().Changed("quota") {
+					err = s.SetQuota(ctx, args[0], bytesMax)
+					r = append(r, quotaFields(kv.Quota{BytesMax: bytesMax})[0])
+				}
+				if err != nil {
 					return err
 				}
-				return c.one(output.Record{{Name: "name", Value: args[0]}, {Name: "retention", Value: retentionText(d)}}, "name")
+				return c.one(r, "name")
 			})
 		},
 	}
 	addRetention(cmd.Flags(), &keep)
+	cmd.Flags().StringVar(&quota, "quota", noQuota, "bound on the `BYTES` of keys and values, old versions included, like 10GiB; or "+noQuota)
 	return cmd
+}
+
+const noQuota = "none"
+
+func parseQuota(s string) (int64, error) {
+	if s == noQuota {
+		return 0, nil
+	}
+	n, err := kv.ParseBytes(s)
+	if err != nil || n == 0 {
+		return 0, usage("--quota %q: it is a whole number of bytes above 0, like 500MiB or 10GiB, or %s", s, noQuota)
+	}
+	return n, nil
+}
+
+// quotaFields are empty for a keyspace without a quota.
+func quotaFields(q kv.Quota) output.Record {
+	if q.BytesMax == 0 {
+		return output.Record{{Name: "quota"}, {Name: "used"}}
+	}
+	return output.Record{{Name: "quota", Value: q.BytesMax}, {Name: "used", Value: q.Bytes}}
+}
+
+// quotasByKeyspace has none for users who are no admins, nor for clusters of the first release.
+func quotasByKeyspace(ctx context.Context, s store.Store) (map[kv.KeyspaceID]kv.Quota, error) {
+	all, err := s.Quotas(ctx)
+	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
+		return nil, nil
+	}
+	quotas := map[kv.KeyspaceID]kv.Quota{}
+	for _, q := range all {
+		quotas[q.Keyspace] = q
+	}
+	return quotas, err
 }
 
 // hashPartitionsDefault is for a hash keyspace whose creator does not care.
@@ -198,6 +246,10 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				quotas, err := quotasByKeyspace(ctx, s)
+				if err != nil {
+					return err
+				}
 				partitions := map[kv.KeyspaceID]int{}
 				for _, p := range t.Partitions {
 					partitions[p.Descriptor.Keyspace]++
@@ -207,7 +259,11 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 					if k.Own() {
 						continue
 					}
-					if err := l.Row(output.Record{{Name: "name", Value: k.Name}, {Name: "id", Value: uint32(k.ID)}, {Name: "scheme", Value: k.Scheme.String()}, {Name: "partitions", Value: partitions[k.ID]}, {Name: "retention", Value: retentionOf(k.Scheme, k.Retention)}}); err != nil {
+					r := output.Record{{Name: "name", Value: k.Name}, {Name: "id", Value: uint32(k.ID)}, {Name: "scheme", Value: k.Scheme.String()}, {Name: "partitions", Value: partitions[k.ID]}, {Name: "retention", Value: retentionOf(k.Scheme, k.Retention)}}
+					if len(quotas) > 0 {
+						r = append(r, quotaFields(quotas[k.ID])...)
+					}
+					if err := l.Row(r); err != nil {
 						return err
 					}
 				}

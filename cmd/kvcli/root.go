@@ -58,7 +58,7 @@ func newRoot(c *invocation) *cobra.Command {
 	addGroup(root, "transactions", "Transactions (begin to retry: in a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
 	addGroup(root, "coordination", "Leases, locks and groups of processes:", newLease(c), newLock(c), newElect(c), newMembers(c))
-	addGroup(root, "cluster", "The cluster:", newKeyspace(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c),
+	addGroup(root, "cluster", "The cluster:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c),
 		newMoveReplica(c), newSplit(c), newDrain(c), newDecommission(c), newOperators(c), newEvents(c))
 	addGroup(root, bulkGroup, "In bulk:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newBench(c))
 	root.AddCommand(newSource(c), newVersion(c))

@@ -87,6 +87,7 @@ type Store interface {
 	Watcher
 	Admin
 	Placer
+	Policy
 	Coordination
 	Historian
 	// In is the same cluster with another keyspace; it shares connections.

@@ -1,0 +1,50 @@
+package store
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// User is a user with its grants.
+type User = client.User
+
+// Policy is who may do what, and how large keyspaces may grow.
+type Policy interface {
+	// ChangeUser returns the user as it is afterwards, and the nodes that have not confirmed the change.
+	ChangeUser(ctx context.Context, c kv.UserChange) (User, []kv.NodeID, error)
+	NewToken(ctx context.Context, name string) (string, error)
+	Users(ctx context.Context) ([]User, error)
+	SetQuota(ctx context.Context, keyspace string, bytesMax int64) error
+	Quotas(ctx context.Context) ([]kv.Quota, error)
+}
+
+// ChangeUser implements Policy.
+func (c *Client) ChangeUser(ctx context.Context, change kv.UserChange) (User, []kv.NodeID, error) {
+	u, behind, err := c.client.Admin().ChangeUser(ctx, change)
+	return u, behind, translate(nil, err)
+}
+
+// NewToken implements Policy.
+func (c *Client) NewToken(ctx context.Context, name string) (string, error) {
+	token, err := c.client.Admin().NewToken(ctx, name)
+	return token, translate(nil, err)
+}
+
+// Users implements Policy.
+func (c *Client) Users(ctx context.Context) ([]User, error) {
+	all, err := c.client.Admin().Users(ctx)
+	return all, translate(nil, err)
+}
+
+// SetQuota implements Policy.
+func (c *Client) SetQuota(ctx context.Context, keyspace string, bytesMax int64) error {
+	return translate(nil, c.client.Admin().SetQuota(ctx, keyspace, bytesMax))
+}
+
+// Quotas implements Policy.
+func (c *Client) Quotas(ctx context.Context) ([]kv.Quota, error) {
+	all, err := c.client.Admin().Quotas(ctx)
+	return all, translate(nil, err)
+}

@@ -1,0 +1,196 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const userLong = `A user is whoever shows a certificate of its name (kvd cert client), or one of its tokens. It may do
+what it was granted, and nothing else. The user admin is built in, and may do everything.
+
+Changes hold at once, on open connections too. Users are checked on encrypted connections only:
+where nodes take plain ones, anybody may do everything.`
+
+func newUser(c *invocation) *cobra.Command {
+	cmd := &cobra.Command{Use: "user", Short: "Say who may read, write and administer", Long: userLong, Args: exactly(), RunE: needSubcommand}
+	cmd.AddCommand(
+		newUserChange(c, "add", "Add a user, who may do nothing yet", kv.UserAdd),
+		newUserChange(c, "drop", "Drop a user with its grants and tokens", kv.UserDrop),
+		newUserGrant(c), newUserRevoke(c), newUserToken(c), newUserList(c))
+	return cmd
+}
+
+func newUserChange(c *invocation, name, short string, action kv.UserAction) *cobra.Command {
+	return &cobra.Command{
+		Use:               name + " NAME",
+		Short:             short,
+		Args:              exactly("NAME"),
+		ValidArgsFunction: firstOnly(c.completeGrant),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.changeUser(cmd, kv.UserChange{Action: action, Name: c.text(args[0])})
+		},
+	}
+}
+
+func newUserGrant(c *invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:               "grant NAME (read|write KEYSPACE [PREFIX] | admin)",
+		Short:             "Let a user read or write a keyspace or a prefix, or do everything",
+		Long:              "grant adds to what a user may do. write includes read, and admin includes everything.",
+		Args:              between(2, "NAME", "read|write|admin", "[KEYSPACE]", "[PREFIX]"),
+		ValidArgsFunction: c.completeGrant,
+		RunE:              func(cmd *cobra.Command, args []string) error { return c.changeGrant(cmd, kv.UserGrant, args) },
+	}
+}
+
+func newUserRevoke(c *invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:               "revoke NAME (read|write KEYSPACE [PREFIX] | admin | token [ID])",
+		Short:             "Take a grant or a token away",
+		Long:              "revoke takes away one grant, named as it was given, or the token with an ID, or all tokens.\nIt prints what the user has left.",
+		Args:              between(2, "NAME", "read|write|admin|token", "[KEYSPACE|ID]", "[PREFIX]"),
+		ValidArgsFunction: c.completeGrant,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[1] != "token" {
+				return c.changeGrant(cmd, kv.UserRevoke, args)
+			}
+			id := strings.Join(c.texts(args[2:]), "")
+			if len(args) > 3 || len(args) == 3 && id == "" {
+				return usage("name one token by its ID, which kvcli user list shows, or none to revoke them all")
+			}
+			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id})
+		},
+	}
+}
+
+var verbs = map[string]kv.Verb{"read": kv.VerbRead, "write": kv.VerbWrite, "admin": kv.VerbAdmin}
+
+// changeGrant takes NAME VERB [KEYSPACE [PREFIX]].
+func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args []string) (err error) {
+	change := kv.UserChange{Action: action, Name: c.text(args[0]), Verb: verbs[args[1]]}
+	switch {
+	case change.Verb == 0:
+		return usage("there is no grant %q: they are read, write and admin", args[1])
+	case change.Verb == kv.VerbAdmin && len(args) > 2:
+		return usage("admin is a grant on the whole cluster: leave out the keyspace, or grant write")
+	case change.Verb != kv.VerbAdmin && len(args) == 2:
+		return usage("%s needs a KEYSPACE: kvcli keyspace list shows them", args[1])
+	case len(args) > 2:
+		change.Keyspace = c.text(args[2])
+	}
+	if len(args) > 3 {
+		if change.Prefix, err = c.parseInline(args[3]); err != nil {
+			return err
+		}
+		if len(change.Prefix) == 0 { // as from a variable that is not set
+			return usage("the PREFIX is empty: leave it out if the whole keyspace is meant")
+		}
+	}
+	return c.changeUser(cmd, change)
+}
+
+func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error {
+	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
+		u, behind, err := s.ChangeUser(ctx, change)
+		if err != nil {
+			return err
+		}
+		for _, n := range behind {
+			c.say(fmt.Sprintf("node %d has not confirmed the change: if it runs, it goes by the old grants until it reaches the cluster", n))
+		}
+		if change.Action == kv.UserDrop {
+			return c.one(output.Record{{Name: "name", Value: change.Name}, {Name: "dropped", Value: true}}, "name")
+		}
+		return c.one(userRecord(u), "name")
+	})
+}
+
+// userRecord has each grant in the words that revoke takes.
+func userRecord(u store.User) output.Record {
+	grants := []string{}
+	for _, g := range u.Grants {
+		words := strings.TrimSpace(g.Verb.String() + " " + g.Keyspace)
+		if len(g.Prefix) > 0 {
+			words += " " + literal.Format(g.Prefix)
+		}
+		grants = append(grants, words)
+	}
+	return output.Record{{Name: "name", Value: u.Name}, {Name: "grants", Value: grants}, {Name: "tokens", Value: append([]string{}, u.TokenIDs...)}}
+}
+
+func newUserToken(c *invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:               "token NAME",
+		Short:             "Make a token for a user, and print it this once",
+		Long:              "token prints a new secret by which a program or a browser is the user. Older tokens stay valid\nuntil they are revoked. The cluster keeps only a hash. With -o json it prints the token's id too.",
+		Args:              exactly("NAME"),
+		ValidArgsFunction: firstOnly(c.completeGrant),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
+				name := c.text(args[0])
+				token, err := s.NewToken(ctx, name)
+				if err != nil {
+					return err
+				}
+				if c.globals.format == "" { // so that $(...) and > FILE get the token alone
+					_, err = fmt.Fprintln(c.app.out, token)
+					return err
+				}
+				return c.one(output.Record{{Name: "name", Value: name}, {Name: "id", Value: kv.HashToken(token).ID()}, {Name: "token", Value: token}}, "token")
+			})
+		},
+	}
+}
+
+func newUserList(c *invocation) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List the users, their grants, and the ids of their tokens",
+		Args:  exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
+				all, err := s.Users(ctx)
+				if err != nil {
+					return err
+				}
+				l := c.list()
+				for _, u := range all {
+					if err := l.Row(userRecord(u)); err != nil {
+						return err
+					}
+				}
+				return c.listed(l)
+			})
+		},
+	}
+}
+
+// completeGrant completes NAME VERB KEYSPACE.
+func (c *invocation) completeGrant(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
+	other := func(word string) bool { return !strings.HasPrefix(word, partial) }
+	switch len(args) {
+	case 0:
+		return c.completeFrom(cmd, func(ctx context.Context, s store.Store) (names []string) {
+			all, _ := s.Users(ctx) // without an answer nothing is offered
+			for _, u := range all {
+				names = append(names, u.Name)
+			}
+			return slices.DeleteFunc(names, other)
+		})
+	case 1:
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(verbs)), other), cobra.ShellCompDirectiveNoFileComp
+	case 2:
+		return c.completeKeyspace(cmd, args, partial)
+	}
+	return nil, cobra.ShellCompDirectiveNoFileComp
+}
