@@ -41,6 +41,7 @@ const (
 	FrameResponse FrameType = 3 // node to client
 	FrameError    FrameType = 4 // node to client
 	FrameTogether FrameType = 5 // client to node: a request; its answer may wait for that of the next one in the batch
+	FrameToken    FrameType = 6 // client to node, before all others: who the client is
 )
 
 // Frame is one frame of a batch, still encoded. Body aliases the batch.
