@@ -18,7 +18,7 @@ var floors = []struct {
 	{0, "proto/peerpb", nil, false},
 	{0, "proto/wire", []string{"kv", "kv/codec", "proto/kvpb"}, false},
 	{0, "certs", []string{"kv"}, false},
-	{1, "access", []string{"certs", "kv"}, false},
+	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "wal", []string{"kv", "kv/codec", "invariant"}, false},
 	{1, "mvcc", []string{"kv", "kv/codec", "invariant"}, false},
 	{2, "replication", []string{"kv", "invariant", "wal"}, true},

@@ -1,0 +1,91 @@
+package access
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Permit is a request that was let in.
+type Permit struct {
+	Rights     *Rights // that allowed it
+	Request    *kv.Request
+	Revisioned kv.KeyspaceID // as for Rights.Request
+}
+
+// Recheck refuses a request that earlier Rights have allowed, and these do not.
+func (r *Rights) Recheck(p Permit) *kv.Error {
+	if r == p.Rights {
+		return nil
+	}
+	return r.Request(p.Request, p.Revisioned)
+}
+
+// Review is the answer to a request as the caller may see it. The Rights must have been fetched after the answer was made.
+// What it is given stays as it is.
+func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
+	if r.all {
+		return a, err
+	}
+	q := p.Request
+	switch refusal := r.Recheck(p); {
+	case refusal == nil:
+	case !Writes(q):
+		return nil, refusal
+	case q.Commit == nil || err != nil || len(a.Sums) > 0: // else it only says that the commit has happened
+		return nil, Unsure(refusal)
+	}
+	switch {
+	case err != nil:
+		return nil, r.reviewError(q, err)
+	case len(a.Changes) > 0:
+		return withoutIDs(a), nil
+	case a.Revised != nil && len(a.Revised.Leases) > 0 && !r.mayWhole(kv.VerbRead, p.Revisioned):
+		return r.ownLeases(a), nil
+	}
+	return a, nil
+}
+
+// Writes reports whether a request may change something.
+func Writes(q *kv.Request) bool {
+	return q.Commit != nil && len(q.Commit.Writes) > 0 || q.Revised != nil && q.Revised.Writes()
+}
+
+// Unsure is the refusal of a write that may have been executed while it was allowed.
+func Unsure(refusal *kv.Error) *kv.Error {
+	return kv.Errorf(kv.Ambiguous, "the write may or may not have happened before, and is refused now: %s", refusal.Message)
+}
+
+func (r *Rights) reviewError(q *kv.Request, err *kv.Error) *kv.Error {
+	switch x := q.Revised; {
+	case err.Kind == kv.Conflict:
+		shown := *err
+		shown.ID = kv.TxID{}
+		return &shown
+	case err.Kind == kv.Exists && x != nil && x.Lease != nil && x.Lease.Grant != nil && r.owns(x.Lease.Grant.ID):
+		return kv.Errorf(kv.Unavailable, "the id that was drawn for the lease is taken: try again")
+	}
+	return err
+}
+
+func withoutIDs(a *kv.Response) *kv.Response {
+	shown := *a
+	shown.Changes = slices.Clone(a.Changes)
+	for i := range shown.Changes {
+		shown.Changes[i].ID = kv.TxID{}
+	}
+	return &shown
+}
+
+// ownLeases leaves out others' leases, and the keys that the caller may not read.
+func (r *Rights) ownLeases(a *kv.Response) *kv.Response {
+	shown, revised := *a, *a.Revised
+	shown.Revised, revised.Leases = &revised, nil
+	for _, l := range a.Revised.Leases {
+		if r.owns(l.ID) {
+			l.Keys = slices.DeleteFunc(slices.Clone(l.Keys), func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) })
+			revised.Leases = append(revised.Leases, l)
+		}
+	}
+	return &shown
+}

@@ -1,0 +1,85 @@
+package access
+
+import "github.com/kvd-db/kvd/kv"
+
+// Request checks all that a request names. revisioned is the keyspace of its partition, and needed for kv.Revised only: some of
+// these name no key.
+func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
+	switch {
+	case r.all:
+		return nil
+	case q.Read != nil:
+		return r.read(q.Read)
+	case q.Scan != nil:
+		return r.Span(kv.VerbRead, q.Scan.Span)
+	case q.Commit != nil:
+		return r.commit(q.Commit)
+	case q.Outcome != nil:
+		return r.anchor(q.Outcome.Anchor)
+	case q.Revised != nil:
+		return r.revised(q.Revised, revisioned)
+	case q.Prepare != nil && q.Prepare.Ahead:
+		if err := r.anchor(q.Prepare.Anchor); err != nil {
+			return err
+		}
+		return r.part(q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes)
+	}
+	return r.refuse("act as a node", "only nodes send this request")
+}
+
+func (r *Rights) read(q *kv.Read) *kv.Error {
+	v := kv.VerbRead
+	if !q.Claim.IsZero() { // it holds up writers
+		v = kv.VerbWrite
+	}
+	for _, k := range q.Keys {
+		if err := r.Key(v, k); err != nil {
+			return err
+		}
+	}
+	return r.Known()
+}
+
+func (r *Rights) commit(q *kv.Commit) *kv.Error {
+	err := r.part(q.Reads, q.Spans, q.Writes)
+	for i := 0; err == nil && i < len(q.Parts); i++ {
+		p := &q.Parts[i]
+		err = r.part(p.Reads, p.Spans, p.Writes)
+	}
+	return err
+}
+
+// part checks what a transaction does in one partition. Reads count, since a conflict tells that a key has changed.
+func (r *Rights) part(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *kv.Error {
+	for i := range writes {
+		if err := r.write(&writes[i]); err != nil {
+			return err
+		}
+	}
+	for i := range reads {
+		if err := r.Key(kv.VerbRead, reads[i].Key); err != nil {
+			return err
+		}
+	}
+	for _, s := range spans {
+		if err := r.Span(kv.VerbRead, s); err != nil {
+			return err
+		}
+	}
+	return r.Known()
+}
+
+func (r *Rights) write(w *kv.Write) *kv.Error {
+	if r.inIndex(w.Key) {
+		return r.entry(w)
+	}
+	return r.Key(kv.VerbWrite, w.Key)
+}
+
+// anchor checks the key at which an outcome is decided. Asking for it can abort the commit, so it counts as a write.
+func (r *Rights) anchor(k kv.Key) *kv.Error {
+	if r.writer && r.inIndex(k) {
+		return nil
+	}
+	return r.Key(kv.VerbWrite, k)
+}

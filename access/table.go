@@ -1,0 +1,135 @@
+package access
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// table is one policy in the form in which it is looked up. It never changes.
+type table struct {
+	users          map[string]*Rights // nil: there is no policy yet
+	tokens         map[kv.TokenHash]*Rights
+	keyspaces      map[kv.KeyspaceID]kv.Keyspace
+	expiry, leases kv.KeyspaceID // kvd's own; 0: not made yet
+	replaced       chan struct{} // closed when there is a newer table
+}
+
+func compile(p *kv.Policy) *table {
+	t := &table{
+		users: map[string]*Rights{}, tokens: map[kv.TokenHash]*Rights{}, keyspaces: map[kv.KeyspaceID]kv.Keyspace{},
+		replaced: make(chan struct{}),
+	}
+	for _, k := range p.Keyspaces {
+		t.keyspaces[k.ID] = k
+		switch k.Name {
+		case kv.KeyspaceExpiry:
+			t.expiry = k.ID
+		case kv.KeyspaceLeases:
+			t.leases = k.ID
+		}
+	}
+	for _, u := range p.Users {
+		r := t.rightsOf(u)
+		t.users[u.Name] = r
+		for _, hash := range u.Tokens {
+			t.tokens[hash] = r
+		}
+	}
+	return t
+}
+
+func (t *table) rightsOf(u kv.User) *Rights {
+	r := &Rights{table: t, user: u.Name, all: u.Name == kv.UserAdmin, leaseTag: leaseTag(u.Name)}
+	grants := map[kv.KeyspaceID][]kv.Grant{}
+	for _, g := range u.Grants {
+		_, exists := t.keyspaces[g.Keyspace]
+		switch {
+		case g.Verb == kv.VerbAdmin:
+			r.all = true
+		case g.Keyspace == t.expiry: // whoever could write there freely could have any key removed
+		case exists && (g.Verb == kv.VerbRead || g.Verb == kv.VerbWrite):
+			grants[g.Keyspace] = append(grants[g.Keyspace], g)
+			r.writer = r.writer || g.Verb == kv.VerbWrite
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(grants)) {
+		k := t.keyspaces[id]
+		r.keyspaces = append(r.keyspaces, granted{
+			id: id, headBytes: len(k.FullKey(nil)), span: k.Span(), read: spansOf(grants[id], kv.VerbRead), write: spansOf(grants[id], kv.VerbWrite),
+		})
+	}
+	return r
+}
+
+// granted is what a user may do in one keyspace.
+type granted struct {
+	id          kv.KeyspaceID
+	headBytes   int     // of a full key, before the user key
+	span        kv.Span // all full keys
+	read, write spans
+}
+
+func (g *granted) spans(v kv.Verb) spans {
+	switch {
+	case g == nil:
+		return nil
+	case v == kv.VerbRead:
+		return g.read
+	}
+	return g.write
+}
+
+func (g *granted) hasKey(v kv.Verb, k kv.Key) bool {
+	all := g.spans(v)
+	return all.whole() || len(all) > 0 && len(k) >= g.headBytes && all.nearest(k[g.headBytes:]).Contains(k[g.headBytes:])
+}
+
+// hasSpan is for a span that begins in the keyspace. With a grant on less than all keys it must stay in its bucket: between a
+// prefix in one bucket and the same prefix in the next lie other keys.
+func (g *granted) hasSpan(v kv.Verb, s kv.Span) bool {
+	all := g.spans(v)
+	switch {
+	case all.whole():
+		return g.span.ContainsSpan(s)
+	case len(all) == 0 || len(s.Start) < g.headBytes || len(s.End) == 0:
+		return false
+	}
+	head, user := s.Start[:g.headBytes], kv.Span{Start: s.Start[g.headBytes:]}
+	if bytes.HasPrefix(s.End, head) {
+		user.End = s.End[g.headBytes:]
+	} else if !bytes.Equal(s.End, kv.PrefixEnd(head)) {
+		return false
+	}
+	return all.nearest(user.Start).ContainsSpan(user)
+}
+
+// spans are of user keys, in order. No two overlap or touch, so a span that they cover lies in one of them.
+type spans []kv.Span
+
+// spansOf are the keys for which grants allow a verb.
+func spansOf(grants []kv.Grant, v kv.Verb) (all spans) {
+	slices.SortFunc(grants, func(a, b kv.Grant) int { return bytes.Compare(a.Prefix, b.Prefix) })
+	for _, g := range grants {
+		s, last := kv.Span{Start: g.Prefix, End: kv.PrefixEnd(g.Prefix)}, len(all)-1
+		switch {
+		case g.Verb < v:
+		case last >= 0 && all[last].ContainsSpan(s): // two prefixes overlap only if one is within the other
+		case last >= 0 && bytes.Equal(all[last].End, s.Start):
+			all[last].End = s.End
+		default:
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func (all spans) whole() bool { return len(all) == 1 && len(all[0].Start) == 0 }
+
+// nearest is the only span that can have a key. There is at least one span.
+func (all spans) nearest(k kv.Key) *kv.Span {
+	return &all[sort.Search(len(all)-1, func(i int) bool { return bytes.Compare(all[i+1].Start, k) > 0 })]
+}
