@@ -27,6 +27,8 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	}
 	var due []kv.Expiry
 	var changes []kv.Write // of the index
+	// A faulty client can write two entries that belong in the same place, and a commit with a key twice would always be refused.
+	refiled := map[string]bool{}
 	for _, e := range entries {
 		switch end := e.End(); {
 		case end <= now:
@@ -34,8 +36,10 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 		case end > now+kv.MakeTimestamp(misfiledMin.Milliseconds(), 0):
 			changes = append(changes, s.drop(&e))
 			e.Due = end
-			key, value := e.Encode()
-			changes = append(changes, kv.Write{Kind: kv.WritePut, Key: s.index.FullKey(key), Value: value})
+			if key, value := e.Encode(); !refiled[string(key)] {
+				refiled[string(key)] = true
+				changes = append(changes, kv.Write{Kind: kv.WritePut, Key: s.index.FullKey(key), Value: value})
+			}
 		default:
 			s.low = min(s.low, e.Due)
 		}

@@ -38,7 +38,10 @@ func (m *memory) Scan(keys kv.Span, limit int) (found []kv.Row, _ *kv.Error) {
 
 func (m *memory) Commit(all [][]kv.Write, _ time.Duration) []*kv.Error {
 	for _, writes := range all {
-		for _, w := range writes {
+		for i, w := range writes {
+			if slices.ContainsFunc(writes[:i], func(o kv.Write) bool { return bytes.Equal(o.Key, w.Key) }) {
+				return []*kv.Error{kv.Errorf(kv.Invalid, "a key is written twice")}
+			}
 			m.rows = slices.DeleteFunc(m.rows, func(r kv.Row) bool { return bytes.Equal(r.Key, w.Key) })
 			if w.Kind == kv.WritePut {
 				m.put(w.Key, w.Value)
@@ -74,5 +77,17 @@ func TestUnreadableEntriesStopNobody(t *testing.T) {
 	}
 	if len(m.rows) != 3 || m.unreadable != 3 {
 		t.Errorf("%d rows are left, and %d were called unreadable, want 3 of each: %q", len(m.rows), m.unreadable, m.rows)
+	}
+}
+
+func TestEntriesForOnePlaceStopNobody(t *testing.T) {
+	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
+	m := &memory{now: kv.MakeTimestamp(10_000, 0)}
+	for _, due := range []kv.Timestamp{1, 2} {
+		key, value := (&kv.Expiry{Due: due, TTL: time.Hour, Key: kv.MakeKey(9, []byte("k"))}).Encode()
+		m.put(index.FullKey(key), value)
+	}
+	if err := new(Shard).Sweep(m, index, Ended{}); err != nil || len(m.rows) != 1 {
+		t.Errorf("%v, and %d entries are left, want 1", err, len(m.rows))
 	}
 }
