@@ -290,6 +290,9 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
 		if at == 0 {
 			_, at, err = v.getOne(ctx, ks.FullKey([]byte{0}), router.From{})
+			if err != nil && err.Kind == kv.Denied {
+				at, err = v.router.Draw(ctx, ks)
+			}
 		}
 		return at, err
 	})

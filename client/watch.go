@@ -18,7 +18,7 @@ type Event struct {
 	// That of a Delete has no value, and that of Resolved only a Version: everything up to it was told.
 	Pair Pair
 	Prev *Pair // with WithPrev: what was there before; nil: nothing was
-	TxID TxID  // Commit.ID, if the first key that the transaction has written is watched, else zero
+	TxID TxID  // Commit.ID, if the first key that the transaction has written is watched, else zero; under TLS only admins get it
 	// Resume goes on after this event (ResumeFrom). It is there in the last event of each transaction, and in Resolved.
 	Resume ResumeToken
 }

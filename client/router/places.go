@@ -34,3 +34,16 @@ func (r *Router) Beside(key kv.Key, s kv.Span, choice uint64) kv.Key {
 	defer r.mu.Unlock()
 	return r.session.Map.Beside(key, s, choice)
 }
+
+// KeyspaceOf is the keyspace of a partition. It does not wait: if the map lacks the partition, it is 0, and the map is asked for.
+func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
+	r.mu.Lock()
+	if location, ok := r.session.Map.Partition(p); ok {
+		id = location.Descriptor.Keyspace
+	}
+	r.mu.Unlock()
+	if id == 0 {
+		r.startRefresh("")
+	}
+	return id
+}

@@ -92,6 +92,9 @@ func (r *Router) askWhoLeads(silent string, p kv.PartitionID, revised bool) {
 	ctx, cancel := context.WithTimeout(r.stop, whoLeadsMax)
 	defer cancel()
 	a, err := r.askNode(ctx, node, q)
+	if err != nil && err.Kind == kv.Denied && !revised {
+		a, err = r.askNode(ctx, node, &kv.Request{Partition: p, Generation: d.Generation, Scan: emptyScan(d.Span.Start)})
+	}
 	switch {
 	case err == nil:
 		r.learnLeader(q, node, max(a.Term, term))

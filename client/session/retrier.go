@@ -393,7 +393,7 @@ func (c *Retrier) Refreshed(err *kv.Error) Action {
 		return c.misused("Refreshed")
 	case err == nil:
 		return c.route()
-	case err.Kind == kv.NotFound:
+	case err.Kind == kv.NotFound, err.Kind == kv.Denied:
 		return c.end(err)
 	}
 	return c.backoff(err)

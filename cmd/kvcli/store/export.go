@@ -50,11 +50,41 @@ func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2
 	}
 }
 
+// entries are those of the index of keys that expire. Only an admin can scan it; for others a node picks what they may see.
+func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) iter.Seq2[client.Pair, error] {
+	return func(yield func(client.Pair, error) bool) {
+		for p, err := range s.In(kv.KeyspaceExpiry).Scan(ctx, client.All()) {
+			if kv.KindOf(err) == kv.Denied {
+				c.pickedEntries(ctx, s.Timestamp(), alive, yield)
+				return
+			}
+			if !yield(p, err) {
+				return
+			}
+		}
+	}
+}
+
+func (c *Client) pickedEntries(ctx context.Context, at kv.Timestamp, alive func(), yield func(client.Pair, error) bool) {
+	for page, err := range c.Router().ExpiryEntries(ctx, at) {
+		if err != nil {
+			yield(client.Pair{}, err)
+			return
+		}
+		alive()
+		for _, p := range page {
+			if !yield(client.Pair{Key: p.GetKey(), Value: p.GetValue(), Version: kv.Timestamp(p.GetVersion())}, nil) {
+				return
+			}
+		}
+	}
+}
+
 // ends is when keys of a range expire, by the newest entry about each.
 func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive func()) (map[string]end, error) {
 	ends := map[string]end{}
 	var ks *kv.Keyspace
-	for p, err := range s.In(kv.KeyspaceExpiry).Scan(ctx, client.All()) {
+	for p, err := range c.entries(ctx, s, alive) {
 		switch kv.KindOf(err) {
 		case 0:
 		case kv.NotFound: // no key has ever expired

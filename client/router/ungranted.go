@@ -1,0 +1,64 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+// This file has what a user asks instead of reading keys that its grants do not cover.
+
+// emptyScan reads nothing, so every user may send it. It still needs a leader, who draws a timestamp.
+func emptyScan(at kv.Key) *kv.Scan { return &kv.Scan{Span: kv.Span{Start: at, End: at}} }
+
+// Draw has a leader of a keyspace draw a timestamp.
+func (r *Router) Draw(ctx context.Context, k kv.Keyspace) (kv.Timestamp, *kv.Error) {
+	c, at := r.NewCall(), k.FullKey([]byte{0})
+	defer c.Release()
+	c.Op = session.Op{Key: at, Request: kv.Request{Scan: emptyScan(at)}}
+	a, err := c.Do(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return a.Timestamp, nil
+}
+
+// ExpiryEntries are the entries of kv.KeyspaceExpiry at a timestamp about the keys that this user may read, as one node picks them.
+// A page may be empty. If that node fails, the next one begins anew, so an entry may come twice. An error is the last element.
+func (r *Router) ExpiryEntries(ctx context.Context, at kv.Timestamp) iter.Seq2[[]*kvpb.Pair, *kv.Error] {
+	return func(yield func([]*kvpb.Pair, *kv.Error) bool) {
+		err := errNobody()
+		for _, address := range r.addresses() {
+			if err = r.expiryEntriesAt(ctx, address, at, yield); err == nil {
+				return
+			}
+			if err.Kind != kv.Unavailable && err.Kind != kv.Closed {
+				break
+			}
+		}
+		yield(nil, err)
+	}
+}
+
+func (r *Router) expiryEntriesAt(ctx context.Context, address string, at kv.Timestamp, yield func([]*kvpb.Pair, *kv.Error) bool) *kv.Error {
+	l, bad := r.link(linkKey{address: address})
+	if bad != nil {
+		return bad
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pages, err := kvpb.NewKVClient(l.conn).Scan(ctx, &kvpb.ScanRequest{Keyspace: kv.KeyspaceExpiry, Timestamp: uint64(at)})
+	for err == nil {
+		var page *kvpb.ScanPage
+		if page, err = pages.Recv(); errors.Is(err, io.EOF) || err == nil && !yield(page.GetPairs(), nil) {
+			return nil
+		}
+	}
+	return wire.FromStatus(err)
+}

@@ -1,0 +1,35 @@
+package session_test
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// TestRefusalAfterLostCopyIsAmbiguous: a grant may go, or a quota be reached, between two copies of a commit.
+func TestRefusalAfterLostCopyIsAmbiguous(t *testing.T) {
+	for _, refusal := range []*kv.Error{{Kind: kv.Denied}, {Kind: kv.DiskFull, What: kv.QuotaLimit}} {
+		for lost, want := range map[bool]kv.Kind{false: refusal.Kind, true: kv.Ambiguous} {
+			var c session.Retrier
+			sent(t, c.Begin(knowing(cut(1)), split(&kv.Commit{Writes: writes("a")})))
+			if lost {
+				c.Lost(kv.Errorf(kv.Unavailable, "the connection ended"))
+				sent(t, c.Woke())
+			}
+			if a := c.Refused(refusal); a.Kind != session.Done || a.Err.Kind != want {
+				t.Errorf("%v, a copy was lost %v: action %d with %v, want the end with %v", refusal, lost, a.Kind, a.Err, want)
+			}
+		}
+	}
+}
+
+func TestDeniedMapAfterLostCopyIsAmbiguous(t *testing.T) {
+	var c session.Retrier
+	for a := c.Begin(knowing(cut(1)), split(&kv.Commit{Writes: writes("a")})); a.Kind == session.Send; a = c.Woke() {
+		c.Lost(kv.Errorf(kv.Unavailable, "the connection ended"))
+	}
+	if a := c.Refreshed(&kv.Error{Kind: kv.Denied}); a.Kind != session.Done || a.Err.Kind != kv.Ambiguous {
+		t.Errorf("action %d with %v, want an ambiguous end", a.Kind, a.Err)
+	}
+}
