@@ -2,15 +2,16 @@ package host
 
 import (
 	"context"
-	"strings"
+	"path"
 
 	"google.golang.org/grpc"
 	grpcpeer "google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/peerpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -19,29 +20,41 @@ func (h *Host) Guard() *access.Guard { return h.guard }
 
 // admission is what a gRPC call has to pass before it is served.
 func (h *Host) admission() []grpc.ServerOption {
-	return []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := admit(ctx, info.FullMethod); err != nil {
-				return nil, err
-			}
-			return handler(ctx, req)
-		}),
-		grpc.ChainStreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := admit(stream.Context(), info.FullMethod); err != nil {
-				return err
-			}
-			return handler(srv, stream)
-		}),
-	}
+	h.watchDenials()
+	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
 
-// admit refuses a call of a client that has come when clients had all connections that they may have. Other nodes
-// send snapshots, find each other, join, and pass questions on: they are let in.
-func admit(ctx context.Context, method string) error {
-	from, ok := grpcpeer.FromContext(ctx)
-	ofNode := strings.HasPrefix(method, "/"+peerpb.Peer_ServiceDesc.ServiceName+"/") || strings.HasSuffix(method, ".Admin/Join") || wire.WasPassedOn(ctx)
-	if !ok || mux.Admit(from.Addr, ofNode) {
-		return nil
+// admitHeaders refuses a call before its body is read: one that its caller may not make, and that of a client that has come when
+// clients had all connections that they may have. Other nodes are always let in. It runs on the goroutine that reads the
+// connection, and must not block.
+func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
+	rights := h.guard.CallerOf(ctx).Rights()
+	if from, ok := grpcpeer.FromContext(ctx); ok && rights.Known() == nil {
+		ofNode := rights.Node() && (access.ForNodes(info.FullMethodName) || wire.WasPassedOn(ctx))
+		if !mux.Admit(from.Addr, ofNode) {
+			return ctx, wire.Status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
+		}
 	}
-	return wire.Status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
+	if err := rights.Method(info.FullMethodName); err != nil {
+		return ctx, wire.Status(h.guard.Refused(err))
+	}
+	return ctx, nil
+}
+
+// admitMessage checks a call again when its message is there, which the caller may have held back until its grant was gone. A
+// change of the cluster is logged by the node that the user has asked.
+func (h *Host) admitMessage(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	rights := h.guard.CallerOf(ctx).Rights()
+	refusal := rights.Method(info.FullMethod)
+	if refusal == nil {
+		refusal = rights.Message(request)
+	}
+	if refusal != nil {
+		return nil, wire.Status(h.guard.Refused(refusal))
+	}
+	answer, err := handle(ctx, request)
+	if access.Changes(info.FullMethod) && (!rights.Node() || !wire.WasPassedOn(ctx)) {
+		h.Audit(ctx, rights.User(), path.Base(info.FullMethod), describeMessage(request.(proto.Message).ProtoReflect()), wire.FromStatus(err))
+	}
+	return answer, err
 }

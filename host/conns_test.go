@@ -51,7 +51,8 @@ func TestNodesAreCalledWhenClientsHaveAllConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newServer()
+	h := new(Host)
+	s := newServer(grpc.InTapHandle(h.admitHeaders), grpc.UnaryInterceptor(h.admitMessage))
 	peerpb.RegisterPeerServer(s, peerpb.UnimplementedPeerServer{})
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Client", HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{{
 		MethodName: "Ask",

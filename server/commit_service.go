@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/protoadapt"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
@@ -203,10 +204,14 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 		q.Term, q.AsOf = kv.Term(name.GetTerm()), kv.Timestamp(name.GetAsOf())
 		c.Op.Named, c.Op.Request.Partition = true, kv.PartitionID(name.GetPartition())
 	}
-	a, err := c.Do(ctx)
-	if err != nil && err.Kind == kv.WrongPartition && len(q.Writes) == 0 {
-		a, err = svc.validateApart(ctx, *q)
+	p, err := svc.permit(ctx, &c.Op.Request)
+	switch {
+	case err != nil && name != nil && len(q.Writes) > 0: // the caller may have sent copies before
+		return nil, wire.Status(access.Unsure(err), protoadapt.MessageV1Of(name))
+	case err != nil:
+		return nil, wire.Status(err)
 	}
+	a, err := p.review(svc.execute(ctx, c, wantsSums))
 	if err != nil {
 		var details []protoadapt.MessageV1
 		if m := nameMessage(c); m != nil && err.Kind == kv.Ambiguous {
@@ -214,11 +219,20 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 		}
 		return nil, wire.Status(userError(spaces, err), details...)
 	}
-	m := &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}
-	if wantsSums {
-		m.Sums = svc.sums(ctx, q.Writes, a)
+	return &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}, nil
+}
+
+// execute does the call of a commit.
+func (svc *kvService) execute(ctx context.Context, c *router.ClientCall, wantsSums bool) (*kv.Response, *kv.Error) {
+	q := c.Op.Request.Commit
+	a, err := c.Do(ctx)
+	if err != nil && err.Kind == kv.WrongPartition && len(q.Writes) == 0 {
+		a, err = svc.validateApart(ctx, *q)
 	}
-	return m, nil
+	if err == nil && wantsSums {
+		a = &kv.Response{Timestamp: a.Timestamp, Sums: svc.sums(ctx, q.Writes, a)}
+	}
+	return a, err
 }
 
 func userError(spaces []kv.Keyspace, err *kv.Error) *kv.Error {
@@ -244,7 +258,11 @@ func (svc *kvService) NameCommit(ctx context.Context, m *kvpb.NameCommitRequest)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	location, err := svc.server.router.Locate(ctx, ks.FullKey(m.GetKey()))
+	anchor := ks.FullKey(m.GetKey())
+	if _, err := svc.permit(ctx, &kv.Request{Outcome: &kv.OutcomeOf{Anchor: anchor}}); err != nil {
+		return nil, wire.Status(err)
+	}
+	location, err := svc.server.router.Locate(ctx, anchor)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -269,7 +287,11 @@ func (svc *kvService) Outcome(ctx context.Context, m *kvpb.OutcomeRequest) (*kvp
 	c := svc.server.router.NewCall()
 	defer c.Release()
 	c.Op = session.Op{Key: anchor, Request: kv.Request{Partition: kv.PartitionID(name.GetPartition()), Outcome: q}}
-	a, err := c.Do(ctx)
+	p, err := svc.permit(ctx, &c.Op.Request)
+	if err != nil {
+		return nil, wire.Status(err)
+	}
+	a, err := p.review(c.Do(ctx))
 	if err != nil {
 		return nil, wire.Status(err)
 	}

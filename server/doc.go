@@ -1,7 +1,7 @@
 // Package server is what clients reach of a node: it turns pipes and gRPC into the words of package kv, and back.
 //
 //	a pipe,
-//	KV.Stream  ─► decode ─► limits ─► Backend.Submit ─► ... ─► Caller.Answer ─► [ready] ─► encode ─► one message
+//	KV.Stream  ─► decode ─► checks ─► Backend.Submit ─► ... ─► Caller.Answer ─► [ready] ─► encode ─► one message
 //	                        (this node only)                    (any goroutine)   sender
 //
 //	KV.Get ... ─► router.Router ─┬─► this node's Backend
@@ -17,6 +17,7 @@
 //   - A stream has at most OpsInFlightMax requests in its backend, and InFlightBytesMax bytes
 //     in requests and in the answers that they may get.
 //   - What exceeds a limit is answered with Kind Limit before the backend sees it.
+//   - Nor does it see what the caller may not ask; and each answer is checked again before it leaves (admit.go).
 //   - An admin call is passed on once at most.
 //   - Nothing of a stream outlives its handler.
 //

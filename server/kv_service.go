@@ -1,8 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -17,7 +19,8 @@ type kvService struct {
 
 // Stream is the hot path of clients that speak gRPC.
 func (svc *kvService) Stream(s kvpb.KV_StreamServer) error {
-	_, err := serve(svc.server.backend, &overGRPC{stream: s}, svc.server.stop) // gRPC ends its Recv when this handler has returned
+	e := entrance{peer: certs.PeerOfCall(s.Context()), caller: svc.server.guard.CallerOf(s.Context())}
+	_, err := serve(svc.server, &overGRPC{stream: s}, e) // gRPC ends its Recv when this handler has returned
 	if err != nil {
 		return wire.Status(err)
 	}
@@ -50,7 +53,11 @@ func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetRes
 	defer c.Release()
 	c.Keys[0] = ks.FullKey(m.GetKey())
 	c.ReadOne(from(m), m.GetStamped())
-	a, err := c.Do(ctx)
+	p, err := svc.permit(ctx, &c.Op.Request)
+	if err != nil {
+		return nil, wire.Status(err)
+	}
+	a, err := p.review(c.Do(ctx))
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -112,8 +119,12 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 	for i, k := range m.GetKeys() {
 		keys[i] = ks.FullKey(k)
 	}
-	found, at, err := svc.server.router.ReadMany(ctx, keys, from(m))
+	p, err := svc.permit(ctx, &kv.Request{Read: &kv.Read{Keys: keys}})
 	if err != nil {
+		return nil, wire.Status(err)
+	}
+	found, at, err := svc.server.router.ReadMany(ctx, keys, from(m))
+	if err = cmp.Or(p.recheck(), err); err != nil {
 		return nil, wire.Status(err)
 	}
 	answer := &kvpb.GetManyResponse{Timestamp: uint64(at)}
@@ -141,6 +152,14 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 		Keyspace: ks, Start: m.GetStart(), End: m.GetEnd(), From: from(m),
 		Reverse: m.GetReverse(), KeysOnly: m.GetKeysOnly(), Limit: int(m.GetLimit()),
 	}
+	if caller := svc.server.guard.CallerOf(ctx); wholeIndex(m) && !caller.Rights().All() {
+		return sendEntries(svc.server.router.Scan(ctx, q), ks, caller, out)
+	}
+	p, err := svc.permit(ctx, &kv.Request{Scan: &kv.Scan{Span: q.Spans()[0]}}) // grants are the same in all buckets
+	if err != nil {
+		return wire.Status(err)
+	}
+	out = checkedPages{out, p}
 	if m.GetCountOnly() {
 		n, at, err := svc.server.router.Count(ctx, q)
 		if err != nil {
@@ -149,6 +168,19 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 		return out.Send(&kvpb.ScanPage{Count: n, Timestamp: uint64(at)})
 	}
 	return sendPages(svc.server.router.Scan(ctx, q), ks, out)
+}
+
+// checkedPages ends a scan whose grant is gone.
+type checkedPages struct {
+	kvpb.KV_ScanServer
+	permitted permitted
+}
+
+func (c checkedPages) Send(page *kvpb.ScanPage) error {
+	if err := c.permitted.recheck(); err != nil {
+		return wire.Status(err)
+	}
+	return c.KV_ScanServer.Send(page)
 }
 
 // sendPages sends the rows of a scan in messages of about wire.BatchBytes; at least one.

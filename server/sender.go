@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -26,7 +27,13 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			runtime.Gosched() // whoever is ready to answer goes first: see router
 			buf, err = s.flush(buf)
 		case <-tick.C:
-			s.expire(time.Now())
+			now, rights := time.Now(), s.caller.Load().Rights()
+			if unknown := rights.Known(); unknown == nil {
+				s.sender.known = now
+			} else if now.Sub(s.sender.known) > unknownMax {
+				return unknown
+			}
+			s.expire(now, rights)
 			// Answers that are to go together wait for a late one not longer than this: their
 			// client would take them for lost.
 			if buf, err = s.flush(buf); err == nil && quiet {
@@ -51,7 +58,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		return buf, nil
 	}
 	var err error
-	reserved := 0
+	reserved, rights := 0, s.caller.Load().Rights()
 	buf = wire.AppendHead(buf[:0], 0)
 	for i := range s.sender.replies {
 		r := &s.sender.replies[i]
@@ -60,6 +67,9 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 				break
 			}
 			buf = wire.AppendHead(buf[:0], 0)
+		}
+		if r.permit != nil {
+			r.response, r.err = rights.Review(*r.permit, r.response, r.err)
 		}
 		buf = appendReply(buf, r)
 		reserved += r.reserved
@@ -102,19 +112,25 @@ func (s *stream) sendBatch(frames []byte) error {
 	return s.transport.Send(frames)
 }
 
-// expire answers requests whose time is up, and tells the backend.
-func (s *stream) expire(now time.Time) {
-	var late []*streamRequest
+// expire answers requests whose time is up, and reads that wait though their grant is gone. It tells the backend.
+func (s *stream) expire(now time.Time, rights *access.Rights) {
+	over := map[*streamRequest]*kv.Error{}
 	s.mu.Lock()
 	for id, o := range s.inFlight.waiting {
+		var err *kv.Error
 		if now.After(o.deadline) {
+			err = kv.Errorf(kv.Timeout, "the deadline passed before the answer was there")
+		} else if !access.Writes(o.permit.Request) {
+			err = rights.Recheck(o.permit)
+		}
+		if err != nil {
 			delete(s.inFlight.waiting, id)
-			late = append(late, o)
+			over[o] = err
 		}
 	}
 	s.mu.Unlock()
-	for _, o := range late {
-		s.answerAt(o.id, kv.Errorf(kv.Timeout, "the deadline passed before the answer was there"))
+	for o, err := range over {
+		s.answerAt(o.id, err)
 		s.backend.Cancel(&o.Submission)
 	}
 }

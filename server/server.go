@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
@@ -42,6 +43,7 @@ type Options struct {
 type Server struct {
 	backend router.Backend
 	router  *router.Router
+	guard   *access.Guard
 	peers   *peers
 	stop    chan struct{} // closed by Close: streams end
 	closing sync.Once
@@ -63,7 +65,7 @@ func GRPCOptions() []grpc.ServerOption {
 
 // Register serves a backend on a gRPC server. Close closes what they hold.
 func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
-	s := &Server{backend: b, peers: newPeers(o.TLS), stop: make(chan struct{})}
+	s := &Server{backend: b, guard: guardOf(b), peers: newPeers(o.TLS), stop: make(chan struct{})}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
@@ -86,15 +88,22 @@ func (s *Server) Protocols() mux.Protocols {
 }
 
 // refusePipe tells a client why it gets no pipe.
-func refusePipe(conn net.Conn, why string) {
-	_ = wire.NewPipe(conn, 0).Send(wire.AppendError(wire.AppendHead(nil, 0), 0, kv.Errorf(kv.Unavailable, "%s", why))) // it may have gone
+func refusePipe(conn net.Conn, why string) { endPipe(conn, kv.Errorf(kv.Unavailable, "%s", why)) }
+
+func endPipe(conn net.Conn, why *kv.Error) {
+	_ = wire.NewPipe(conn, 0).Send(wire.AppendError(wire.AppendHead(nil, 0), 0, why)) // it may have gone
 }
 
 // servePipe serves a pipe until it ends, the server closes or the client says something that cannot be
 // understood: that it is told.
 func (s *Server) servePipe(conn net.Conn) {
+	e, err := s.admitPipe(conn)
+	if err != nil {
+		endPipe(conn, s.guard.Refused(err))
+		return
+	}
 	p := wire.NewPipe(conn, wire.ReadSilenceMax)
-	received, err := serve(s.backend, p, s.stop)
+	received, err := serve(s, p, e)
 	if err != nil {
 		_ = p.Send(wire.AppendError(wire.AppendHead(nil, 0), 0, err)) // whoever has gone needs no reason
 	}

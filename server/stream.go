@@ -3,8 +3,10 @@ package server
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -17,6 +19,7 @@ const requestsSlab = 16
 type streamRequest struct {
 	kv.Submission
 	frame     wire.Op
+	permit    access.Permit
 	stream    *stream
 	id        uint64
 	deadline  time.Time
@@ -29,13 +32,16 @@ type streamRequest struct {
 type reply struct {
 	id       uint64
 	reserved int
+	permit   *access.Permit // nil: the backend has not made this answer
 	response *kv.Response
 	err      *kv.Error
 }
 
 // stream is one client's stream.
 type stream struct {
+	server    *Server
 	backend   router.Backend
+	caller    atomic.Pointer[access.Caller] // only the first batch can change it
 	transport transport
 	wake      chan struct{} // of one: something is ready
 
@@ -57,9 +63,11 @@ type inFlight struct {
 
 // receiver is what only the receiving goroutine touches.
 type receiver struct {
+	entrance entrance
 	slab     []streamRequest
-	now      time.Time // when the present message came
-	locality string    // of the client, if it has said
+	now      time.Time      // when the present message came
+	rights   *access.Rights // of the caller then
+	locality string         // of the client, if it has said
 	in       []*kv.Submission
 	group    *streamRequest // the first of those that are answered together, while more are to come
 }
@@ -67,6 +75,7 @@ type receiver struct {
 // sender is what only the sending goroutine touches.
 type sender struct {
 	replies []reply
+	known   time.Time // when the caller was last found to be a user
 }
 
 // transport is what a stream goes over. One goroutine receives, one sends.
@@ -77,11 +86,20 @@ type transport interface {
 	Send(batch []byte) error
 }
 
+func newStream(server *Server, over transport, e entrance) *stream {
+	s := &stream{
+		server: server, backend: server.backend, transport: over, wake: make(chan struct{}, 1),
+		inFlight: inFlight{waiting: map[uint64]*streamRequest{}}, receiver: receiver{entrance: e}, sender: sender{known: time.Now()},
+	}
+	s.caller.Store(&e.caller)
+	return s
+}
+
 // serve is the life of a stream: this goroutine sends. It ends when the client or the
-// connection does, or at stop; Recv must end then, and received is closed once it has and all
+// connection does, or the server closes; Recv must end then, and received is closed once it has and all
 // that was left is cancelled.
-func serve(b router.Backend, over transport, stop <-chan struct{}) (received <-chan struct{}, err *kv.Error) {
-	s := &stream{backend: b, transport: over, wake: make(chan struct{}, 1), inFlight: inFlight{waiting: map[uint64]*streamRequest{}}}
+func serve(server *Server, over transport, e entrance) (received <-chan struct{}, err *kv.Error) {
+	s := newStream(server, over, e)
 	ended := make(chan *kv.Error, 1)
 	left := make(chan []*streamRequest, 1)
 	done := make(chan struct{})
@@ -89,10 +107,10 @@ func serve(b router.Backend, over transport, stop <-chan struct{}) (received <-c
 		defer close(done)
 		ended <- s.receive()
 		for _, o := range <-left { // only now is all of it submitted: before that, nothing could be cancelled
-			b.Cancel(&o.Submission)
+			s.backend.Cancel(&o.Submission)
 		}
 	}()
-	err = s.send(ended, stop)
+	err = s.send(ended, server.stop)
 	left <- s.end()
 	return done, err
 }
@@ -113,30 +131,45 @@ func (s *stream) end() []*streamRequest {
 
 // receive takes requests in until the client or the connection ends, which is no error, or it
 // says what cannot be understood.
-func (s *stream) receive() *kv.Error {
-	for {
-		m, err := s.transport.Recv()
-		if err != nil {
-			var bad *kv.Error
-			errors.As(err, &bad)
+func (s *stream) receive() (bad *kv.Error) {
+	e := s.receiver.entrance
+	m, err := e.first, error(nil)
+	if m == nil {
+		m, err = s.transport.Recv()
+	}
+	if err == nil {
+		if e.caller, bad = s.server.callerOfBatch(e, m); bad != nil {
 			return bad
 		}
-		b, bad := wire.OpenBatch(m)
-		if bad != nil {
+		s.caller.Store(&e.caller)
+	}
+	for first := true; err == nil; first = false {
+		if bad = s.takeBatch(m, first); bad != nil {
 			return bad
 		}
-		s.receiver.now = time.Now()
-		for {
-			f, ok := b.Next()
-			if !ok {
-				break
-			}
+		m, err = s.transport.Recv()
+	}
+	errors.As(err, &bad)
+	return bad
+}
+
+// takeBatch handles the frames of a batch, which may be the first of the stream.
+func (s *stream) takeBatch(m []byte, first bool) *kv.Error {
+	b, bad := wire.OpenBatch(m)
+	if bad != nil {
+		return bad
+	}
+	s.receiver.now, s.receiver.rights = time.Now(), s.caller.Load().Rights()
+	defer s.submit()
+	for ; ; first = false {
+		switch f, ok := b.Next(); {
+		case !ok:
+			s.receiver.group = nil
+			return b.Err()
+		case f.Type != wire.FrameToken:
 			s.take(f)
-		}
-		s.receiver.group = nil
-		s.submit()
-		if bad := b.Err(); bad != nil {
-			return bad
+		case !first:
+			return kv.Errorf(kv.Invalid, "a token must be the first frame of a stream")
 		}
 	}
 }
@@ -150,6 +183,9 @@ func (s *stream) take(f wire.Frame) {
 		err := wire.DecodeRequest(f.Body, &o.frame)
 		if err == nil {
 			err = checkLimits(&o.frame.Request)
+		}
+		if err == nil {
+			o.permit, err = s.server.permit(s.receiver.rights, &o.frame.Request)
 		}
 		o.frame.Request.Locality = s.receiver.locality
 		if err = s.admit(o, len(f.Body), err); err == nil {
@@ -264,7 +300,7 @@ func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 		s.inFlight.reserved -= o.reserved
 	} else {
 		delete(s.inFlight.waiting, o.id)
-		s.inFlight.ready = append(s.inFlight.ready, reply{id: o.id, reserved: o.reserved, response: a, err: err})
+		s.inFlight.ready = append(s.inFlight.ready, reply{id: o.id, reserved: o.reserved, permit: &o.permit, response: a, err: err})
 	}
 	s.mu.Unlock()
 	if wake {

@@ -4,6 +4,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -21,6 +22,12 @@ func (b *oneBatch) Recv() ([]byte, error) {
 }
 
 func (b *oneBatch) Send([]byte) error { return nil }
+
+// streamOf is a plain stream on which one batch comes.
+func streamOf(b *fake, batch []byte) *stream {
+	s := &Server{backend: b}
+	return newStream(s, &oneBatch{batch}, entrance{caller: s.guard.Caller(certs.Peer{}, "", "")})
+}
 
 // TestTogether: the sender hears of answers that are needed together when the last of them is there, or
 // one will never be.
@@ -54,7 +61,7 @@ func TestTogether(t *testing.T) {
 					wire.Together(m[at:])
 				}
 			}
-			s := &stream{backend: b, transport: &oneBatch{m}, wake: make(chan struct{}, 1), inFlight: inFlight{waiting: map[uint64]*streamRequest{}}}
+			s := streamOf(b, m)
 			if err := s.receive(); err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +94,7 @@ func TestTogetherWithoutOne(t *testing.T) {
 	m := wire.AppendRequest(wire.AppendHead(nil, 0), 1, 0, readOf("k"))
 	wire.Together(m[wire.HeadBytes:])
 	m = wire.AppendCancel(wire.AppendRequest(m, 2, 0, readOf("l")), 2)
-	s := &stream{backend: b, transport: &oneBatch{m}, wake: make(chan struct{}, 1), inFlight: inFlight{waiting: map[uint64]*streamRequest{}}}
+	s := streamOf(b, m)
 	if err := s.receive(); err != nil {
 		t.Fatal(err)
 	}
