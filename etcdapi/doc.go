@@ -7,6 +7,7 @@
 //
 // Invariants:
 //   - What etcd refuses before it does anything is refused here, with the same code and text.
+//   - Each question for a user, its answer, and each event of a watch is checked against the newest grants (access.go).
 //   - A write is sent to the store once. What became of one whose answer is lost, nobody says.
 //   - Every answer has a header whose cluster, member, revision and term are not zero.
 //

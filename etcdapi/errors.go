@@ -37,7 +37,7 @@ func status(err *kv.Error) error {
 	case kv.Invalid, kv.Limit:
 		code = codes.InvalidArgument
 	case kv.Denied:
-		code = codes.PermissionDenied
+		return grpcstatus.Error(codes.PermissionDenied, "etcdserver: permission denied: "+err.Message)
 	case kv.NotFound, kv.WrongPartition: // the keyspace; a missing key is a matter of single writes (putStatus)
 		code = codes.Unavailable
 	}

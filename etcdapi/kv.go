@@ -31,6 +31,9 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		}
 		return nil
 	})
+	if grpcstatus.Code(err) == codes.PermissionDenied && string(r.Key) == "health" {
+		return nil, rpctypes.ErrGRPCPermissionDenied // etcdctl endpoint health takes just this text for a sign of life
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -160,6 +160,9 @@ func (x *leaseStream) admit() bool {
 func (x *leaseStream) receive(r *renewals) {
 	for {
 		m, err := x.grpc.Recv()
+		if err == nil {
+			err = r.server.mayRenew(x.grpc.Context(), kv.LeaseID(m.ID))
+		}
 		if errors.Is(err, io.EOF) {
 			for range renewalsOpenMax { // all are answered when there is room for so many
 				if !x.admit() {

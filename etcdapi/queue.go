@@ -105,7 +105,7 @@ func (q queue) await(ctx context.Context, p *place) error {
 		}
 		if err != nil {
 			const patience = 5 * time.Second
-			beyond, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+			beyond, cancel := context.WithTimeout(asNode(context.WithoutCancel(ctx)), patience)
 			defer cancel()
 			_, _ = q.server.leave(beyond, p.key, p.revision) // else it goes with its lease
 			return err

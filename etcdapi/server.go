@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -22,7 +23,7 @@ type Store interface {
 // ProgressEveryDefault is etcd's.
 const ProgressEveryDefault = 10 * time.Minute
 
-// Options say what a Server serves. All but the last four are required.
+// Options say what a Server serves. All but the last five are required.
 type Options struct {
 	Store    Store
 	Keyspace kv.KeyspaceID
@@ -37,6 +38,8 @@ type Options struct {
 	ProgressEvery time.Duration
 	// Scratch is a folder for the files of snapshots while they are made. What a crash has left there is removed. "": the system's.
 	Scratch string
+	// Guard says what callers may do; nil: everything.
+	Guard *access.Guard
 }
 
 // Server serves one keyspace.
@@ -54,8 +57,9 @@ type Server struct {
 
 // New makes a Server. Close ends it.
 func New(o Options) *Server {
+	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls()}
-	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.calls.stream))...)
+	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.calls.stream))...)
 	if s.options.ProgressEvery == 0 {
 		s.options.ProgressEvery = ProgressEveryDefault
 	}

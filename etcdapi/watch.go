@@ -31,6 +31,9 @@ func (s *watchService) Watch(g pb.Watch_WatchServer) error {
 	defer s.server.hub.close(w)
 	defer w.end(rpctypes.ErrGRPCWatchCanceled)
 	s.server.group.Go(w.receive)
+	if w.user != nil {
+		s.server.group.Go(w.endWithGrant)
+	}
 	return w.send()
 }
 
@@ -85,8 +88,11 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 	if len(key) == 0 {
 		key = []byte{0} // the smallest one
 	}
-	id, reason := r.WatchId, ""
+	id, keys, reason := r.WatchId, s.server.space.keys(key, end), ""
+	denied := s.mayWatch(keys)
 	switch open := len(end) == 1 && end[0] == 0; {
+	case denied != nil:
+		reason = denied.Error()
 	case r.StartRevision < 0:
 		reason = rpctypes.ErrCompacted.Error()
 	case len(end) > 0 && !open && bytes.Compare(key, end) >= 0:
@@ -105,7 +111,7 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 		return
 	}
 	s.server.hub.admit(s.grpc.Context(), &watcher{
-		id: id, stream: s, keys: s.server.space.keys(key, end), start: kv.Revision(r.StartRevision),
+		id: id, stream: s, keys: keys, start: kv.Revision(r.StartRevision),
 		previous: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify, quiet: true,
 		noPuts:   slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),

@@ -20,6 +20,7 @@ type watchStream struct {
 	server      *Server
 	grpc        pb.Watch_WatchServer
 	needsLeader bool
+	user        *userCall // nil: nothing is checked
 
 	watchers map[int64]*watcher // written by receive, under the hub's mu
 	nextID   int64              // receive's
@@ -43,7 +44,7 @@ const (
 
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
 	w := &watchStream{server: s, grpc: g, needsLeader: insistsOnLeader(g.Context()), watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1)}
-	w.change.L = &w.mu
+	w.change.L, w.user = &w.mu, userCallOf(g.Context())
 	return w
 }
 
@@ -195,6 +196,9 @@ func (s *watchStream) send() error {
 
 // say sends one notice, or several if the client has agreed to that.
 func (s *watchStream) say(n *notice) error {
+	if err := s.mayHear(n.events); err != nil {
+		return err
+	}
 	if n.whole {
 		return s.grpc.SendMsg(n)
 	}
@@ -268,6 +272,9 @@ func (s *watchStream) read(ctx context.Context, w *watcher) (events []*event, up
 
 // missed does what follows when the next page of a watcher cannot be read: it ends if that is compacted.
 func (s *watchStream) missed(ctx context.Context, w *watcher, err *kv.Error) error {
+	if err.Kind == kv.Denied {
+		return status(err)
+	}
 	if err.Kind == kv.TooOld {
 		if s.server.hub.drop(w) {
 			n := s.notice(w.id, kv.Revision(s.server.newest.revision.Load()))

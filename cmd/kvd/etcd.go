@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"sync"
@@ -149,9 +150,10 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 		URL: "http://" + d.reachable(n.host.Address()), Nodes: store.router.Nodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
+			n.host.Audit(ctx, n.host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", d.keyspace, to), err)
 			return err
 		},
-		ProgressEvery: d.progress, Scratch: d.data,
+		ProgressEvery: d.progress, Scratch: d.data, Guard: n.host.Guard(),
 	})
 	for _, l := range ports {
 		s.Serve(n.host.OpenPort("etcd "+l.Addr().String(), l, s.Protocols()))

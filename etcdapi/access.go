@@ -1,0 +1,177 @@
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+
+	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// forUsers are the methods that every known user may call; the others are for admins. What they ask of the store is checked by
+// guardedStore. Watches and renewals, which share their questions with other callers, check for themselves.
+var forUsers = map[string]bool{
+	pb.KV_Range_FullMethodName: true, pb.KV_RangeStream_FullMethodName: true, pb.KV_Put_FullMethodName: true,
+	pb.KV_DeleteRange_FullMethodName: true, pb.KV_Txn_FullMethodName: true, pb.KV_Compact_FullMethodName: true,
+
+	pb.Watch_Watch_FullMethodName: true,
+
+	pb.Lease_LeaseGrant_FullMethodName: true, pb.Lease_LeaseRevoke_FullMethodName: true, pb.Lease_LeaseKeepAlive_FullMethodName: true,
+	pb.Lease_LeaseTimeToLive_FullMethodName: true, pb.Lease_LeaseLeases_FullMethodName: true,
+
+	pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Alarm_FullMethodName: true, pb.Maintenance_Hash_FullMethodName: true,
+	pb.Maintenance_HashKV_FullMethodName: true, pb.Cluster_MemberList_FullMethodName: true,
+	pb.Auth_AuthStatus_FullMethodName: true, pb.Auth_Authenticate_FullMethodName: true,
+
+	"/v3lockpb.Lock/Lock": true, "/v3lockpb.Lock/Unlock": true,
+
+	"/v3electionpb.Election/Campaign": true, "/v3electionpb.Election/Proclaim": true, "/v3electionpb.Election/Resign": true,
+	"/v3electionpb.Election/Leader": true, "/v3electionpb.Election/Observe": true,
+}
+
+// userCall is a call whose caller has to be checked. Its context has it, under userCallKey.
+type userCall struct {
+	access.Caller
+	method string
+}
+
+type userCallKey struct{}
+
+// userCallOf is nil for what the node asks for itself, and for a caller who may always do everything.
+func userCallOf(ctx context.Context) *userCall {
+	c, _ := ctx.Value(userCallKey{}).(*userCall)
+	return c
+}
+
+// asNode is a context for what the node does to clean up after a call.
+func asNode(ctx context.Context) context.Context { return context.WithValue(ctx, userCallKey{}, nil) }
+
+func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
+	if forUsers[c.method] {
+		return r.Known()
+	}
+	return r.Admin(fmt.Sprintf("the call %.64q", path.Base(c.method)))
+}
+
+// admit refuses a call at its headers, before its body is read. It must not block.
+func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
+	caller := s.options.Guard.CallerOf(ctx)
+	if caller.Unchecked() {
+		return ctx, nil
+	}
+	c, rights := &userCall{caller, info.FullMethodName}, caller.Rights()
+	if from, ok := peer.FromContext(ctx); ok && rights.Known() == nil && !mux.Admit(from.Addr, false) {
+		return ctx, status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
+	}
+	if err := c.checkMethod(rights); err != nil {
+		return ctx, s.refusal(err)
+	}
+	return context.WithValue(ctx, userCallKey{}, c), nil
+}
+
+// refusal counts a refusal, and is its status; nil for none.
+func (s *Server) refusal(err *kv.Error) error {
+	if err == nil {
+		return nil
+	}
+	return status(s.options.Guard.Refused(err))
+}
+
+// guardedStore checks each question that is asked for a user, and its answer.
+type guardedStore struct {
+	Store
+	guard    *access.Guard
+	keyspace kv.KeyspaceID
+}
+
+// Ask implements Store.
+func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	c := userCallOf(ctx)
+	if c == nil {
+		return s.Store.Ask(ctx, q)
+	}
+	rights := c.Rights()
+	rights.NameLease(q, s.keyspace)
+	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
+	err := rights.Request(p.Request, s.keyspace)
+	if err == nil {
+		err = c.checkMethod(rights) // the message may have come long after the headers
+	}
+	if err != nil {
+		return nil, s.guard.Refused(err)
+	}
+	var a *kv.Response
+	if q.Changes != nil && q.Changes.Wait > 0 {
+		a, err = s.wait(ctx, c, q)
+	} else {
+		a, err = s.Store.Ask(ctx, q)
+	}
+	return c.Rights().Review(p, a, err)
+}
+
+// wait asks for changes, and waits no longer than the caller may read them.
+func (s guardedStore) wait(ctx context.Context, c *userCall, q *kv.Revised) (*kv.Response, *kv.Error) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watching.Go(func() {
+		_ = c.Await(ctx, func(r *access.Rights) *kv.Error { return r.Keys(kv.VerbRead, q.Changes.Keys) }) // Review tells why
+		cancel()
+	})
+	return s.Store.Ask(ctx, q)
+}
+
+// mayRenew checks one renewal of a stream.
+func (s *Server) mayRenew(ctx context.Context, l kv.LeaseID) error {
+	if c := userCallOf(ctx); c != nil {
+		return s.refusal(c.Rights().Lease(kv.VerbWrite, s.options.Keyspace, l))
+	}
+	return nil
+}
+
+// mayWatch checks the keys of a new watcher.
+func (s *watchStream) mayWatch(k kv.Keys) error {
+	if s.user == nil {
+		return nil
+	}
+	return s.server.refusal(s.user.Rights().Keys(kv.VerbRead, k))
+}
+
+// mayHear checks events just before they are sent. It does not depend on how soon endWithGrant runs.
+func (s *watchStream) mayHear(events []*event) error {
+	if s.user == nil {
+		return nil
+	}
+	rights := s.user.Rights()
+	for _, e := range events {
+		if rights.Key(kv.VerbRead, e.key) != nil { // that refusal would name the key
+			return s.server.refusal(rights.Revoked(s.server.options.Keyspace))
+		}
+	}
+	return nil
+}
+
+// endWithGrant ends the stream once its user may not have one of its watchers. It returns when the stream ends.
+func (s *watchStream) endWithGrant() {
+	err := s.user.Await(s.grpc.Context(), func(r *access.Rights) *kv.Error {
+		s.server.hub.mu.Lock()
+		defer s.server.hub.mu.Unlock()
+		for _, w := range s.watchers {
+			if err := r.Keys(kv.VerbRead, w.keys); err != nil {
+				return err
+			}
+		}
+		return r.Some(kv.VerbRead, s.server.options.Keyspace)
+	})
+	if err != nil {
+		s.end(s.server.refusal(err))
+	}
+}
