@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"slices"
 
@@ -29,7 +30,7 @@ func PeerOf(s *tls.ConnectionState) Peer {
 		return Peer{Encrypted: true}
 	}
 	leaf := s.VerifiedChains[0][0]
-	return Peer{Encrypted: true, Node: slices.Contains(leaf.DNSNames, NodeName), Name: leaf.Subject.CommonName}
+	return Peer{Encrypted: true, Node: isNode(leaf), Name: leaf.Subject.CommonName}
 }
 
 // PeerOfConn is the other end of a connection. Whatever wraps a *tls.Conn must pass ConnectionState on.
@@ -51,3 +52,5 @@ func PeerOfCall(ctx context.Context) Peer {
 	}
 	return Peer{}
 }
+
+func isNode(c *x509.Certificate) bool { return slices.Contains(c.DNSNames, NodeName) }

@@ -55,7 +55,7 @@ func newRoot() *cobra.Command {
 		return kv.Errorf(kv.Invalid, "%v: see %s --help", err, c.CommandPath())
 	})
 	root.SetVersionTemplate("kvd {{.Version}}\n")
-	root.AddCommand(newStart(), newDemo(), newConfig(), newRecover(), sim.Command(), newVersion())
+	root.AddCommand(newStart(), newDemo(), newConfig(), newCert(), newRecover(), sim.Command(), newVersion())
 	return root
 }
 

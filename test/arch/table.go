@@ -18,6 +18,7 @@ var floors = []struct {
 	{0, "proto/peerpb", nil, false},
 	{0, "proto/wire", []string{"kv", "kv/codec", "proto/kvpb"}, false},
 	{0, "certs", []string{"kv"}, false},
+	{1, "certs/certstest", []string{"certs"}, false},
 	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "wal", []string{"kv", "kv/codec", "invariant"}, false},
 	{1, "mvcc", []string{"kv", "kv/codec", "invariant"}, false},
@@ -51,7 +52,7 @@ var floors = []struct {
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // in nobody's list: it can be taken away
 	{7, "client/tuple", []string{"client", "kv"}, false},
-	{7, "client/kvtest", []string{"access", "certs", "client", "expiry", "host", "host/mux", "kv", "server"}, false},
+	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},
 	{7, "bench", []string{"kv", "client", "bench/machine", "bench/ycsb", "sim/check"}, false},
 	{7, "bench/lab", nil, false},
 	{7, "bench/machine", nil, false},

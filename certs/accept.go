@@ -1,0 +1,129 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"runtime"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Protocols as a handshake names them (ALPN).
+const (
+	ProtocolKVD   = "kvd" // pipes and links
+	ProtocolGRPC  = "h2"
+	ProtocolHTTP1 = "http/1.1"
+)
+
+// IsHello reports whether the first bytes of a connection begin a handshake.
+func IsHello(first []byte) bool { return len(first) >= 2 && first[0] == 0x16 && first[1] == 3 }
+
+// Acceptor answers the handshakes on all ports of a node.
+//
+// A handshake computes only while it has a slot, and has none while it waits for the network. So a crowd of clients leaves CPUs to the
+// event loops, and one that stalls holds up nobody. Who says to be a node queues apart; that proves nothing and grants nothing else.
+type Acceptor struct {
+	folder         *Folder
+	clients, nodes chan struct{} // the slots that are taken
+}
+
+// NewAcceptor shows the certificate in a node's folder.
+func NewAcceptor(f *Folder) *Acceptor {
+	return &Acceptor{folder: f, clients: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), nodes: make(chan struct{}, 1)}
+}
+
+// Accept makes the handshake on a connection whose first bytes were read already. It agrees on the first of the protocols that the
+// client knows. The caller sets a deadline, and closes the connection; if it closes ended too, the wait for a slot ends.
+func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, ended <-chan struct{}) (*Conn, error) {
+	gate := &gatedConn{Conn: plain, ended: ended}
+	defer gate.release()
+	c := newConn(plain)
+	c.socket.Conn, c.socket.unread = gate, first
+	c.tls = tls.Server(&c.socket, &tls.Config{SessionTicketsDisabled: true, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if gate.slots = a.clients; slices.Contains(hello.SupportedProtos, NodeName) {
+			gate.slots = a.nodes
+		}
+		return a.folder.current.Load().serverConfig(protocols), gate.acquire()
+	}})
+	if err := c.tls.Handshake(); err != nil {
+		return nil, err
+	}
+	c.socket.Conn = plain
+	return c, nil
+}
+
+func (id *identity) serverConfig(protocols []string) *tls.Config {
+	return &tls.Config{
+		Certificates: []tls.Certificate{id.own}, NextProtos: protocols,
+		ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: id.clientCAs, VerifyConnection: id.checkIssuer,
+		MinVersion: tls.VersionTLS12, CipherSuites: suitesOfTLS12,
+		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
+	}
+}
+
+// suitesOfTLS12 are those that HTTP/2 allows.
+var suitesOfTLS12 = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
+// checkIssuer lets only the cluster's own CAs make those who may do everything without a grant.
+func (id *identity) checkIssuer(s tls.ConnectionState) error {
+	if len(s.PeerCertificates) == 0 {
+		return nil
+	}
+	leaf := s.PeerCertificates[0]
+	ours := func(path []*x509.Certificate) bool { return slices.ContainsFunc(id.cas, path[len(path)-1].Equal) }
+	if !isNode(leaf) && leaf.Subject.CommonName != kv.UserAdmin || slices.ContainsFunc(s.VerifiedChains, ours) {
+		return nil
+	}
+	return &tls.CertificateVerificationError{
+		UnverifiedCertificates: s.PeerCertificates,
+		Err:                    fmt.Errorf("a CA of %s vouches neither for nodes nor for the user %s", ClientCAFile, kv.UserAdmin),
+	}
+}
+
+// gatedConn is a connection during its handshake. It gives up its slot whenever it may have to wait for the network.
+type gatedConn struct {
+	net.Conn
+	ended <-chan struct{}
+	slots chan struct{} // nil until the hello has come
+	held  bool
+}
+
+func (g *gatedConn) acquire() error {
+	if g.slots == nil {
+		return nil
+	}
+	select {
+	case g.slots <- struct{}{}:
+		g.held = true
+		return nil
+	case <-g.ended:
+		return net.ErrClosed
+	}
+}
+
+func (g *gatedConn) release() {
+	if g.held {
+		g.held = false
+		<-g.slots
+	}
+}
+
+func (g *gatedConn) Read(b []byte) (int, error) { return g.withoutSlot(g.Conn.Read, b) }
+
+func (g *gatedConn) Write(b []byte) (int, error) { return g.withoutSlot(g.Conn.Write, b) }
+
+func (g *gatedConn) withoutSlot(io func([]byte) (int, error), b []byte) (int, error) {
+	g.release()
+	n, err := io(b)
+	if err == nil {
+		err = g.acquire()
+	}
+	return n, err
+}

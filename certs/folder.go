@@ -1,0 +1,235 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// The files of a folder. The first three have the names that a TLS secret of Kubernetes gives them.
+const (
+	CAFile       = "ca.crt"        // the CAs of the cluster
+	CertFile     = "tls.crt"       // the own certificate, then any intermediate ones; a client may have none
+	KeyFile      = "tls.key"       // its key
+	ClientCAFile = "client-ca.crt" // of a node, optional: further CAs, which vouch for ordinary users only
+	CAKeyFile    = "ca.key"        // only in the folder of an Authority
+)
+
+// Folder is the certificates of one node or client. Any goroutine may use it.
+type Folder struct {
+	dir     string
+	node    bool
+	current atomic.Pointer[identity]
+
+	mu      sync.Mutex // of Reload
+	problem string     // what Reload has reported last
+}
+
+// files is what a folder holds; "" for a file that is not there.
+type files struct{ ca, cert, key, clientCA string }
+
+// identity is files that fit together. It never changes.
+type identity struct {
+	files     files
+	cas       []*x509.Certificate
+	roots     *x509.CertPool  // of cas
+	clientCAs *x509.CertPool  // those, and the ones of ClientCAFile
+	own       tls.Certificate // zero: none
+	caExpires time.Time       // of a node: when the CAs above its certificate do
+}
+
+// OpenNode reads the folder of a node.
+func OpenNode(dir string) (*Folder, error) { return open(dir, true) }
+
+// OpenClient reads the folder of a client. It needs no more than CAFile.
+func OpenClient(dir string) (*Folder, error) { return open(dir, false) }
+
+func open(dir string, node bool) (*Folder, error) {
+	abs, err := filepath.Abs(dir) // the program may change its directory before the files are read again
+	if dir == "" || err != nil {
+		return nil, kv.Errorf(kv.Invalid, "%q is no folder of certificates: give one that kvd cert has made", dir)
+	}
+	f := &Folder{dir: abs, node: node}
+	if _, err := f.Reload(); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// IsClientFolder reports whether a folder has a CA, and either no certificate or one that is no node's.
+func IsClientFolder(dir string) bool {
+	if _, err := os.Stat(filepath.Join(dir, CAFile)); dir == "" || err != nil {
+		return false
+	}
+	text, err := readFile(dir, CertFile)
+	if err != nil || text == "" {
+		return err == nil
+	}
+	chain, err := parseCertificates(CertFile, text)
+	return err == nil && !isNode(chain[0])
+}
+
+// Reload reads the files again; connections that are opened afterwards use them. If they do not fit together, the old ones stay.
+// A problem is reported once, however long it lasts.
+func (f *Folder) Reload() (changed bool, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	old := f.current.Load()
+	id, err := f.read(old)
+	if err == nil {
+		f.problem = ""
+		f.current.Store(id)
+		return id != old, nil
+	}
+	e := kv.AsError(err)
+	if e.Message == f.problem {
+		return false, nil
+	}
+	f.problem = e.Message
+	return false, kv.Errorf(e.Kind, "the certificates in %s cannot be used: %s", f.dir, e.Message)
+}
+
+// Expires is when a node's certificate expires, and when the CA does that vouches for it.
+func (f *Folder) Expires() (own, ca time.Time) {
+	id := f.current.Load()
+	return id.own.Leaf.NotAfter, id.caExpires
+}
+
+// read returns old if the files are still the same.
+func (f *Folder) read(old *identity) (_ *identity, err error) {
+	var in files
+	for _, file := range []struct {
+		name string
+		text *string
+	}{{CAFile, &in.ca}, {CertFile, &in.cert}, {KeyFile, &in.key}, {ClientCAFile, &in.clientCA}} {
+		if *file.text, err = readFile(f.dir, file.name); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case old != nil && old.files == in:
+		return old, nil
+	case old != nil && old.files.cert != "" && in.cert == "":
+		return nil, kv.Errorf(kv.Invalid, "%s has gone: put it back", CertFile)
+	}
+	return in.parse(f.node)
+}
+
+// readFile gives "" for a file that is not there.
+func readFile(dir, name string) (string, error) {
+	b, err := os.ReadFile(filepath.Join(dir, name))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", kv.Errorf(kv.Invalid, "%v: give a folder whose files this user may read", err)
+	}
+	return string(b), nil
+}
+
+func (in files) parse(node bool) (_ *identity, err error) {
+	id := &identity{files: in}
+	if id.cas, err = parseCertificates(CAFile, in.ca); err != nil {
+		return nil, err
+	}
+	var further []*x509.Certificate
+	if in.clientCA != "" {
+		if further, err = parseCertificates(ClientCAFile, in.clientCA); err != nil {
+			return nil, err
+		}
+	}
+	id.roots, id.clientCAs = poolOf(id.cas), poolOf(slices.Concat(id.cas, further))
+	if !node && in.cert == "" && in.key == "" {
+		return id, nil
+	}
+	chain, err := parseCertificates(CertFile, in.cert)
+	if err != nil {
+		return nil, err
+	}
+	if id.own, err = tls.X509KeyPair([]byte(in.cert), []byte(in.key)); err != nil {
+		return nil, kv.Errorf(kv.Invalid, "%s is missing or not the key of %s (%v): copy both from the same folder", KeyFile, CertFile, err)
+	}
+	id.own.Leaf = chain[0]
+	if err := checkDates(CertFile, chain[0]); err != nil || !node {
+		return id, err
+	}
+	return id, id.checkNode(chain)
+}
+
+// checkNode refuses a certificate that other nodes would refuse.
+func (id *identity) checkNode(chain []*x509.Certificate) error {
+	if !isNode(chain[0]) {
+		return kv.Errorf(kv.Invalid, "%s is the certificate of the client %q, and a node's has the DNS name %s: make one with kvd cert node", CertFile, chain[0].Subject.CommonName, NodeName)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		paths, err := chain[0].Verify(x509.VerifyOptions{Roots: id.roots, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage}})
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+			return kv.Errorf(kv.Denied, "the CA of %s has expired, or is not valid yet: check this machine's clock, or change the CA", CertFile)
+		}
+		if err != nil {
+			return kv.Errorf(kv.Invalid, "%s does not vouch for %s as both server and client (%v): make them with kvd cert node", CAFile, CertFile, err)
+		}
+		for _, path := range paths {
+			above := path[min(1, len(path)-1):]
+			first := slices.MinFunc(above, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+			if first.NotAfter.After(id.caExpires) {
+				id.caExpires = first.NotAfter
+			}
+		}
+	}
+	return nil
+}
+
+func checkDates(name string, c *x509.Certificate) error {
+	remedy := "renew it with kvd cert node or kvd cert client and --renew"
+	if c.IsCA {
+		remedy = "renew it with kvd cert ca --renew"
+	}
+	switch now := time.Now(); {
+	case now.After(c.NotAfter):
+		return kv.Errorf(kv.Denied, "%s expired at %s: %s", name, c.NotAfter.Format(time.RFC3339), remedy)
+	case now.Before(c.NotBefore):
+		return kv.Errorf(kv.Denied, "%s is not valid before %s: check this machine's clock", name, c.NotBefore.Format(time.RFC3339))
+	}
+	return nil
+}
+
+const certificateBlock = "CERTIFICATE"
+
+// parseCertificates gives at least one. A file that is cut off is an error: it may be half written.
+func parseCertificates(name, text string) ([]*x509.Certificate, error) {
+	if text == "" {
+		return nil, kv.Errorf(kv.Invalid, "%s is missing or empty: give a folder that kvd cert node or kvd cert client has made", name)
+	}
+	var all []*x509.Certificate
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != certificateBlock {
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, kv.Errorf(kv.Invalid, "%s is damaged (%v): copy it again", name, err)
+		}
+		all = append(all, c)
+	}
+	if len(all) == 0 || len(all) != strings.Count(text, "-----BEGIN "+certificateBlock+"-----") {
+		return nil, kv.Errorf(kv.Invalid, "%s is cut off, or holds no certificates in PEM format: copy it again", name)
+	}
+	return all, nil
+}
+
+func poolOf(all []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range all {
+		pool.AddCert(c)
+	}
+	return pool
+}

@@ -1,0 +1,271 @@
+package certs
+
+import (
+	"cmp"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// How long certificates are valid unless a Request says otherwise.
+const (
+	CALifetimeDefault = 3650 * 24 * time.Hour
+	LifetimeDefault   = 365 * 24 * time.Hour
+)
+
+// backdate is how long before its making a certificate is valid, for machines whose clocks are behind.
+const backdate = time.Hour
+
+// Request says where a certificate goes.
+type Request struct {
+	Dir      string
+	Lifetime time.Duration // 0: the default. No certificate outlives its CA
+	// Renew replaces the certificate in Dir and keeps its key, so that the folder is usable at every moment. Without it Dir must have neither.
+	Renew bool
+}
+
+// Authority is a CA with its key.
+type Authority struct {
+	pair    tls.Certificate
+	trusted string // all of its CAFile: its own certificate, and others while CAs are changed
+}
+
+// MakeCA makes the folder of a CA. What it has signed stays valid if it is renewed.
+func MakeCA(r Request) (*x509.Certificate, error) {
+	key, old, err := r.key(CAFile, CAKeyFile)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{
+		Subject:   pkix.Name{CommonName: "kvd CA " + rand.Text()[:8]}, // two CAs in one file are told apart by their names
+		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(cmp.Or(r.Lifetime, CALifetimeDefault)),
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	var others [][]byte
+	if old != nil {
+		template.RawSubject, template.SubjectKeyId, others = old.Leaf.RawSubject, old.Leaf.SubjectKeyId, old.Certificate[1:]
+	}
+	c, err := sign(template, template, key, key)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.writeKey(CAKeyFile, key); err != nil {
+		return nil, err
+	}
+	return c, r.replace(CAFile, encode(c.Raw)+encode(others...))
+}
+
+// OpenAuthority reads the folder of a CA. The first certificate of its CAFile is its own.
+func OpenAuthority(dir string) (*Authority, error) {
+	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
+	if err == nil && !pair.Leaf.IsCA {
+		err = errors.New("its certificate may sign no others")
+	}
+	if err != nil {
+		return nil, kv.Errorf(kv.Invalid, "%s is not the folder of a CA (%v): give the one that kvd cert ca has made", dir, err)
+	}
+	if err := checkDates(filepath.Join(dir, CAFile), pair.Leaf); err != nil {
+		return nil, err
+	}
+	return &Authority{pair: pair, trusted: encode(pair.Certificate...)}, nil
+}
+
+var hostName = regexp.MustCompile(`^(\*\.)?[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_][a-z0-9_-]{0,62})*$`)
+
+// MakeNode makes the folder of a node. It is valid for the loopback interface, and for the host names and IP addresses given;
+// a renewal without any keeps those that it has.
+func (a *Authority) MakeNode(r Request, names ...string) (*x509.Certificate, error) {
+	key, old, err := r.key(CertFile, KeyFile)
+	switch {
+	case err != nil:
+		return nil, err
+	case old != nil && !isNode(old.Leaf):
+		return nil, kv.Errorf(kv.Invalid, "%s is the folder of a client: renew it with kvd cert client", r.Dir)
+	case old != nil && len(names) == 0:
+		names = HostNames(old.Leaf)
+	}
+	t := &x509.Certificate{Subject: pkix.Name{CommonName: NodeName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
+	for _, name := range slices.Concat([]string{NodeName}, names, []string{"localhost", "127.0.0.1", "::1"}) {
+		switch ip, lower := net.ParseIP(name), strings.ToLower(name); {
+		case slices.Contains(HostNames(t), lower):
+		case ip != nil:
+			t.IPAddresses = append(t.IPAddresses, ip)
+		case hostName.MatchString(lower):
+			t.DNSNames = append(t.DNSNames, lower)
+		default:
+			return nil, kv.Errorf(kv.Invalid, "%q is neither a host name nor an IP address: give each as an argument of its own, without scheme and port", name)
+		}
+	}
+	return a.issue(r, t, key)
+}
+
+// HostNames are the DNS names and IP addresses that a certificate is valid for.
+func HostNames(c *x509.Certificate) []string {
+	names := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}
+
+// MakeClient makes the folder of a user. A renewal needs no name.
+func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error) {
+	key, old, err := r.key(CertFile, KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	if old != nil {
+		was := old.Leaf.Subject.CommonName
+		if isNode(old.Leaf) {
+			return nil, kv.Errorf(kv.Invalid, "%s is the folder of a node: renew it with kvd cert node", r.Dir)
+		}
+		if user = cmp.Or(user, was); user != was {
+			return nil, kv.Errorf(kv.Invalid, "%s is the folder of the user %q: give %q a folder of its own", r.Dir, was, user)
+		}
+	}
+	if err := checkUser(user); err != nil {
+		return nil, err
+	}
+	return a.issue(r, &x509.Certificate{Subject: pkix.Name{CommonName: user}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, key)
+}
+
+func checkUser(name string) error {
+	const bytesMax = 64 // of a common name
+	hidden := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
+	switch {
+	case strings.EqualFold(name, NodeName):
+		return kv.Errorf(kv.Invalid, "%s is what nodes are called, and no name for a user: kvd cert node makes the certificate of a node", NodeName)
+	case name == "" || len(name) > bytesMax || name != strings.TrimSpace(name) || strings.ContainsFunc(name, hidden):
+		return kv.Errorf(kv.Invalid, "user name %q: a name is 1 to %d bytes of printable characters, with no blank at either end", name, bytesMax)
+	}
+	return nil
+}
+
+func (a *Authority) issue(r Request, t *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {
+	if _, err := os.Lstat(filepath.Join(r.Dir, CAKeyFile)); err == nil {
+		return nil, kv.Errorf(kv.Invalid, "%s has the key of a CA, which must not travel with a certificate: give another --out", r.Dir)
+	}
+	t.KeyUsage, t.BasicConstraintsValid = x509.KeyUsageDigitalSignature, true
+	t.NotBefore, t.NotAfter = time.Now().Add(-backdate), time.Now().Add(cmp.Or(r.Lifetime, LifetimeDefault))
+	if t.NotAfter.After(a.pair.Leaf.NotAfter) {
+		t.NotAfter = a.pair.Leaf.NotAfter
+	}
+	c, err := sign(t, a.pair.Leaf, key, a.pair.PrivateKey)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.writeKey(KeyFile, key); err != nil {
+		return nil, err
+	}
+	if err := a.addTrust(r); err != nil {
+		return nil, err
+	}
+	return c, r.replace(CertFile, encode(c.Raw))
+}
+
+// addTrust has a folder trust this CA. A renewal takes no other CA away: a cluster that changes its CA needs both for a while.
+func (a *Authority) addTrust(r Request) error {
+	trusted := a.trusted
+	if r.Renew {
+		text, _ := readFile(r.Dir, CAFile) // what cannot be read is replaced
+		had, _ := parseCertificates(CAFile, text)
+		for _, c := range had {
+			renewed := slices.Equal(c.RawSubjectPublicKeyInfo, a.pair.Leaf.RawSubjectPublicKeyInfo)
+			if block := encode(c.Raw); !renewed && !strings.Contains(trusted, block) {
+				trusted += block
+			}
+		}
+	}
+	return r.replace(CAFile, trusted)
+}
+
+func sign(template, parent *x509.Certificate, key crypto.Signer, parentKey crypto.PrivateKey) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), parentKey)
+	if err != nil {
+		return nil, kv.Errorf(kv.Invalid, "the certificate cannot be made: %v", err)
+	}
+	return x509.ParseCertificate(der)
+}
+
+func encode(certificates ...[]byte) (text string) {
+	for _, der := range certificates {
+		text += string(pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: der}))
+	}
+	return text
+}
+
+// key is a new key, or for a renewal the old one with its certificate.
+func (r Request) key(certFile, keyFile string) (crypto.Signer, *tls.Certificate, error) {
+	certFile, keyFile = filepath.Join(r.Dir, certFile), filepath.Join(r.Dir, keyFile)
+	if r.Renew {
+		old, err := tls.LoadX509KeyPair(certFile, keyFile)
+		if err != nil {
+			return nil, nil, kv.Errorf(kv.Invalid, "%s has nothing to renew (%v): give another --out, or leave out --renew", r.Dir, err)
+		}
+		return old.PrivateKey.(crypto.Signer), &old, nil
+	}
+	for _, path := range []string{keyFile, certFile} {
+		if _, err := os.Lstat(path); err == nil {
+			return nil, nil, kv.Errorf(kv.Exists, "%s exists and is not overwritten: give another --out, or --renew for a new certificate with the same key", path)
+		}
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	return key, nil, err
+}
+
+// writeKey makes the folder and its key, unless it is renewed.
+func (r Request) writeKey(name string, key crypto.Signer) error {
+	if r.Renew {
+		return nil
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
+		return writeError(err)
+	}
+	f, err := os.OpenFile(filepath.Join(r.Dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return writeError(err)
+	}
+	return writeError(cmp.Or(pem.Encode(f, &pem.Block{Type: "PRIVATE KEY", Bytes: der}), f.Sync(), f.Close()))
+}
+
+// replace writes a file so that a running node never sees a part of it.
+func (r Request) replace(name, text string) error {
+	f, err := os.CreateTemp(r.Dir, "."+name+"-*")
+	if err != nil {
+		return writeError(err)
+	}
+	defer os.Remove(f.Name())
+	_, err = f.WriteString(text)
+	if err := cmp.Or(err, f.Chmod(0o644), f.Sync(), f.Close()); err != nil {
+		return writeError(err)
+	}
+	return writeError(os.Rename(f.Name(), filepath.Join(r.Dir, name)))
+}
+
+func writeError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return kv.Errorf(kv.Invalid, "%v: give an --out that this user may write to", err)
+}

@@ -1,0 +1,59 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+)
+
+// EncryptedOnly is the answer to a plain connection where none is taken. Clients know it by its text.
+const EncryptedOnly = "this node takes encrypted connections only: give --certs DIR or KVD_CERTS (in Go client.WithCerts; in other clients https and the cluster's ca.crt)"
+
+// Mismatch says that the two sides of a connection are set up so that they do not fit, and what to do. Trying again does not help.
+type Mismatch struct{ Message string }
+
+func (m *Mismatch) Error() string { return m.Message }
+
+func mismatch(format string, args ...any) error { return &Mismatch{fmt.Sprintf(format, args...)} }
+
+// speaksNoTLS reports whether the very first answer to a hello was something else than TLS.
+func speaksNoTLS(err error) bool {
+	e, ok := errors.AsType[tls.RecordHeaderError](err)
+	return ok && e.Conn != nil
+}
+
+// explain makes a *Mismatch of an error of dialing, if it is one.
+func explain(address string, err error) error {
+	if speaksNoTLS(err) {
+		return mismatch("%s speaks no TLS: start that node with --certs, or connect without --certs and KVD_CERTS", address)
+	}
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return explainTheirs(address, e.Err)
+	}
+	alert, ok := errors.AsType[*net.OpError](err) // crypto/tls has no type for the alerts of the other side
+	if !ok || alert.Op != "remote error" {
+		return err
+	}
+	switch text := alert.Err.Error(); {
+	case strings.Contains(text, "expired"):
+		return mismatch("%s refuses our certificate as expired or not yet valid: renew it (kvd cert node or client, with --renew), or check the clocks", address)
+	case strings.Contains(text, "certificate"):
+		return mismatch("%s refuses our certificate (%s): make one with kvd cert and a CA that is in that node's %s", address, text, CAFile)
+	}
+	return err
+}
+
+func explainTheirs(address string, err error) error {
+	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
+		return mismatch("the certificate of %s or its CA has expired or is not yet valid (%s to %s): renew it (kvd cert node --renew), or check the clocks",
+			address, e.Cert.NotBefore.Format(time.RFC3339), e.Cert.NotAfter.Format(time.RFC3339))
+	}
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return mismatch("the certificate of %s is from a CA that is not trusted here: use the %s of that cluster, or check the address", address, CAFile)
+	}
+	return mismatch("the certificate of %s does not fit (%q): check the address, or make one with kvd cert node", address, err.Error())
+}

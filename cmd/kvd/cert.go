@@ -1,0 +1,127 @@
+package main
+
+import (
+	"crypto/x509"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const certLong = `cert makes the certificates of a cluster. One folder is one identity: give it to kvd start or to
+kvcli with --certs. No key is ever overwritten. --renew makes a new certificate for the key that a
+folder has, and running nodes and clients take it up by themselves.`
+
+func newCert() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "cert",
+		Example: "  kvd cert ca --out ca\n  kvd cert node --ca ca --out n1 n1.example 10.0.0.1\n  kvd cert client --ca ca --out admin admin",
+		Short:   "Make and renew certificates",
+		Long:    certLong,
+		Args:    noArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(newCertCA(), newCertNode(), newCertClient())
+	return c
+}
+
+func newCertCA() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "ca --out DIR",
+		Example: "  kvd cert ca --out ca",
+		Short:   "Make the CA of a cluster; whoever has its ca.key may do everything",
+		Args:    noArgs,
+	}
+	return issuing(c, certs.CALifetimeDefault, func(r certs.Request, _ []string) (*x509.Certificate, error) { return certs.MakeCA(r) })
+}
+
+func newCertNode() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "node --ca DIR --out DIR [HOST|IP]...",
+		Example: "  kvd cert node --ca ca --out n1 n1.example 10.0.0.1\n  kvd cert node --ca ca --out n1 --renew",
+		Short:   "Make the certificate of a node; browsers, curl and etcd's clients check its names, and localhost is always one",
+	}
+	return issuingByCA(c, (*certs.Authority).MakeNode)
+}
+
+func newCertClient() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "client --ca DIR --out DIR USER",
+		Example: "  kvd cert client --ca ca --out alice alice\n  kvd cert client --ca ca --out alice --renew --lifetime 90d",
+		Short:   "Make the certificate of a user; admin may do everything, others what kvcli user grants them",
+	}
+	return issuingByCA(c, func(a *certs.Authority, r certs.Request, args ...string) (*x509.Certificate, error) {
+		if len(args) > 1 || len(args) == 0 && !r.Renew {
+			return nil, kv.Errorf(kv.Invalid, "give the name of one user, as in: kvd cert client --ca ca --out alice alice")
+		}
+		return a.MakeClient(r, strings.Join(args, ""))
+	})
+}
+
+// issuingByCA is issuing for a certificate that a CA signs.
+func issuingByCA(c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error)) *cobra.Command {
+	dir := c.Flags().String("ca", "", "`DIR` that kvd cert ca has made")
+	return issuing(c, certs.LifetimeDefault, func(r certs.Request, args []string) (*x509.Certificate, error) {
+		if *dir == "" {
+			return nil, kv.Errorf(kv.Invalid, "no CA: give its folder with --ca; kvd cert ca --out DIR makes one")
+		}
+		a, err := certs.OpenAuthority(*dir)
+		if err != nil {
+			return nil, err
+		}
+		return issue(a, r, args...)
+	})
+}
+
+const day = 24 * time.Hour
+
+// issuing has a command make one certificate.
+func issuing(c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error)) *cobra.Command {
+	var r certs.Request
+	c.Flags().StringVar(&r.Dir, "out", "", "`DIR` for the files; it is made if it is not there")
+	c.Flags().BoolVar(&r.Renew, "renew", false, "replace the certificate in --out, and keep its key")
+	lifetime := c.Flags().String("lifetime", fmt.Sprintf("%dd", usual/day), "`DURATION` for which it is valid, like 90d or 12h")
+	c.RunE = func(c *cobra.Command, args []string) (err error) {
+		if r.Dir == "" {
+			return kv.Errorf(kv.Invalid, "no folder for the files: give one with --out")
+		}
+		if r.Lifetime, err = parseLifetime(*lifetime); err != nil {
+			return err
+		}
+		made, err := issue(r, args)
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s, valid until %s\n", r.Dir, describeCertificate(made), made.NotAfter.Format(time.RFC3339))
+		return err
+	}
+	return c
+}
+
+func parseLifetime(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		var n uint64
+		n, err = strconv.ParseUint(days, 10, 16)
+		d = time.Duration(n) * day
+	}
+	if err != nil || d < time.Second {
+		return 0, wrong("lifetime", text, "it is a duration from 1s to 65535d, like 90d or 12h")
+	}
+	return d, nil
+}
+
+func describeCertificate(c *x509.Certificate) string {
+	switch {
+	case c.IsCA:
+		return "a CA (keep " + certs.CAKeyFile + " secret, and off the nodes)"
+	case len(c.DNSNames) > 0:
+		return "a node (" + strings.Join(certs.HostNames(c), ", ") + ")"
+	}
+	return "the user " + c.Subject.CommonName
+}
