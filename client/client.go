@@ -40,7 +40,11 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	for _, o := range opts {
 		o(&s)
 	}
-	config := router.Config{Seeds: t.seeds, TLS: s.tls, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
+	dialer, err := s.dialer()
+	if err != nil {
+		return nil, typed(err)
+	}
+	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
 	s.hooks.configure(&config)
 	c := &Client{keyspace: t.keyspace, shared: &shared{router: router.New(config), hooks: s.hooks, leases: newLeases()}}
 	if err := c.router.Refresh(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
 	"log/slog"
 	"time"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -13,14 +15,34 @@ type Option func(*settings)
 
 type settings struct {
 	tls      *tls.Config
+	certs    *string // the folder, in place of tls
 	log      *slog.Logger
 	locality string
 	farFrom  time.Duration // router.Config.FarFrom
 	hooks    Hooks
 }
 
-// WithTLS encrypts all connections.
-func WithTLS(c *tls.Config) Option { return func(s *settings) { s.tls = c } }
+// WithCerts encrypts all connections with a folder that `kvd cert client` has made. The client trusts the nodes that its ca.crt
+// vouches for, whatever their addresses, and is the user whom tls.crt names. For a user with a token, ca.crt is enough.
+// The files are read again for each new connection, so they can be renewed while the program runs.
+func WithCerts(dir string) Option { return func(s *settings) { s.tls, s.certs = nil, &dir } }
+
+// WithTLS encrypts all connections as a configuration says. It is for what WithCerts cannot do, such as keys that are in no
+// file, or a proxy that ends TLS. Of the two options the later one counts.
+func WithTLS(c *tls.Config) Option { return func(s *settings) { s.tls, s.certs = c, nil } }
+
+// dialer encrypts as the options say; nil: not at all.
+func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
+	if s.certs == nil {
+		return certs.DialerOf(s.tls), nil
+	}
+	folder, err := certs.OpenClient(*s.certs)
+	if err != nil {
+		return nil, kv.AsError(err)
+	}
+	log := cmp.Or(s.log, slog.Default())
+	return folder.ClientDialer(func(err error) { log.Warn("the old certificates stay in use", "err", err) }), nil
+}
 
 // WithLogger is where the client says what is worth saying; the default is slog.Default().
 func WithLogger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }

@@ -374,3 +374,12 @@ func ExampleWithLease() {
 	fmt.Println(err)
 	// Output: <nil>
 }
+
+func ExampleWithCerts() {
+	// kvd cert client --ca ca --out /etc/shop/certs shop
+	c, err := client.Open(context.Background(), "db1:7411,db2:7411,db3:7411", client.WithCerts("/etc/shop/certs"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+}

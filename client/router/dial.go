@@ -2,18 +2,21 @@ package router
 
 import (
 	"context"
-	"net"
+	"errors"
 	"time"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// dial opens a stream, which ends with ctx: a pipe (docs/adr/0009), or under TLS, which pipes do not
-// have yet, a KV.Stream.
+// errGRPCOnly says that whoever ends TLS at an address knows no pipes.
+var errGRPCOnly = errors.New("only gRPC is spoken there")
+
+// dial opens a stream, which ends with ctx: a pipe (docs/adr/0009), or a KV.Stream behind a proxy that ends TLS.
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
-	if l.router.config.TLS == nil {
-		return l.openPipe(ctx)
+	if p, err := l.openPipe(ctx); !errors.Is(err, errGRPCOnly) {
+		return p, err
 	}
 	late := time.AfterFunc(connectMax, cut)
 	s, err := l.kv.Stream(ctx)
@@ -26,21 +29,33 @@ func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 // openPipe returns once the node has said something: one that is stopped, or that waits for space in its
 // listener's queue, accepts connections too.
 func (l *link) openPipe(ctx context.Context) (stream, error) {
-	d := net.Dialer{Timeout: connectMax}
 	began := time.Now()
-	conn, err := d.DialContext(ctx, "tcp", l.address)
+	dialing, cancel := context.WithTimeout(ctx, connectMax)
+	defer cancel()
+	conn, err := l.router.config.Certs.Dial(dialing, certs.TCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
+	}
+	socket, first := conn, []byte(nil)
+	if t, ok := conn.(*certs.Conn); ok {
+		if t.ConnectionState().NegotiatedProtocol != certs.ProtocolKVD {
+			_ = conn.Close()
+			return nil, errGRPCOnly
+		}
+		socket, first = t.Conn, l.router.config.FirstBatch
 	}
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	p := wire.NewPipe(conn, 0) // silence is watched for by the link
 	_ = conn.SetWriteDeadline(time.Now().Add(connectMax))
-	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil {
+	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && first != nil {
+		err = p.Send(first)
+	}
+	if err == nil {
 		err = p.Await(connectMax)
 	}
 	if err == nil {
-		took := kernelTrip(conn)
+		took := kernelTrip(socket)
 		if took == 0 { // both are a round trip; the first may have waited for the name, the second for the node's program
 			took = min(connected.Sub(began), time.Since(connected))
 		}

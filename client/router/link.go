@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -30,7 +31,8 @@ type link struct {
 	doubted map[kv.PartitionID]bool // others are being asked who leads them
 	ended   bool
 
-	heard atomic.Int64 // when anything came last, in Unix nanoseconds
+	heard    atomic.Int64                   // when anything came last, in Unix nanoseconds
+	mismatch atomic.Pointer[certs.Mismatch] // that the newest handshake of conn has met
 }
 
 // trip is how long a message to the node and its answer take at least. It is measured when a pipe is opened, and by reads: what

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -60,6 +61,7 @@ func (r *Router) startRefresh(keyspace string) *refresh {
 func (r *Router) askTopology(ctx context.Context, keyspace string) (*kv.Topology, *kv.Error) {
 	last := errNobody()
 	for _, local := range []bool{false, true} {
+		var unfit mismatches
 		for _, address := range r.addresses() {
 			try, cancel := context.WithTimeout(ctx, refreshTryMax)
 			a, err := r.adminAt(try, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: keyspace, Local: local}})
@@ -73,7 +75,12 @@ func (r *Router) askTopology(ctx context.Context, keyspace string) (*kv.Topology
 				return nil, err
 			}
 			last = err
+			unfit.note(err)
 		}
+		if err := unfit.final(); err != nil && r.config.Local == nil {
+			return nil, err
+		}
+		last = cmp.Or(unfit.last, last)
 	}
 	return nil, kv.Errorf(kv.Unavailable, "no node tells where the keys are: %s", last.Error())
 }
@@ -117,7 +124,7 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 		return nil, bad
 	}
 	if !l.connect(ctx) {
-		return nil, notConnected(address, nil)
+		return nil, l.whyNotConnected()
 	}
 	a, err := wire.CallAdmin(ctx, l.admin, q)
 	if err == nil {
@@ -127,7 +134,7 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {
 		e.Kind = kv.Ambiguous
 	}
-	return nil, e
+	return nil, markEncryptedOnly(address, e)
 }
 
 // connect waits for a connection that is ready; false if there is none soon.

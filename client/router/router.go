@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -51,8 +51,12 @@ type Backend interface {
 type Config struct {
 	Seeds []string // addresses to begin with; others are learned
 	TLS   *tls.Config
-	Log   *slog.Logger // nil: slog.Default
-	Local Backend      // the node that the router lives in; nil: none
+	Certs *certs.Dialer // in place of TLS
+	Log   *slog.Logger  // nil: slog.Default
+	Local Backend       // the node that the router lives in; nil: none
+	// FirstBatch, if set, opens every encrypted pipe, and PerCall goes with every call of gRPC: they say who calls.
+	FirstBatch []byte
+	PerCall    credentials.PerRPCCredentials
 	// Locality is where this process is, as nodes have it: "region=x,zone=y".
 	Locality string
 	// FarFrom is the round trip to a node from which on more messages are sent in order to wait for fewer; 0: 500 us.
@@ -124,6 +128,9 @@ func (source) Uint64() uint64 { return rand.Uint64() }
 
 // New is a router that knows its seeds only. It connects when it is first used.
 func New(c Config) *Router {
+	if c.Certs == nil {
+		c.Certs = certs.DialerOf(c.TLS)
+	}
 	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}, refreshes: map[string]*refresh{}}
 	if r.log == nil {
 		r.log = slog.Default()
@@ -220,12 +227,13 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 func errClosed() *kv.Error { return kv.Errorf(kv.Closed, "the client is closed") }
 
 func (r *Router) newLink(address string) (*link, error) {
-	creds := insecure.NewCredentials()
-	if r.config.TLS != nil {
-		creds = credentials.NewTLS(r.config.TLS)
+	l := &link{router: r, address: address, pending: map[uint64]*ClientCall{}, doubted: map[kv.PartitionID]bool{}}
+	options := wire.ClientOptions()
+	if r.config.PerCall != nil {
+		options = append(options, grpc.WithPerRPCCredentials(r.config.PerCall))
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, append(wire.ClientOptions(),
-		grpc.WithTransportCredentials(creds),
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
+		grpc.WithTransportCredentials(r.config.Certs.Credentials(address, l.mismatch.Store)),
 		grpc.WithNoProxy(), // nodes are not behind a proxy for the web
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},
@@ -238,7 +246,7 @@ func (r *Router) newLink(address string) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &link{router: r, address: address, conn: conn, kv: kvpb.NewKVClient(conn), admin: kvpb.NewAdminClient(conn), pending: map[uint64]*ClientCall{}, doubted: map[kv.PartitionID]bool{}}
+	l.conn, l.kv, l.admin = conn, kvpb.NewKVClient(conn), kvpb.NewAdminClient(conn)
 	l.work.L = &l.mu
 	return l, nil
 }

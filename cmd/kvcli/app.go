@@ -38,6 +38,7 @@ const (
 // globals are the flags of every command.
 type globals struct {
 	target   string
+	certs    string
 	keyspace string
 	timeout  time.Duration
 	format   string
@@ -65,9 +66,10 @@ type app struct {
 	traced        bool             // the next connection lets requests be traced
 }
 
-// connection is the cluster in use; lines share it as long as they name the same target.
+// connection is the cluster in use; lines share it as long as they name the same target and user.
 type connection struct {
 	target string
+	certs  string
 	store  store.Store
 }
 
@@ -76,19 +78,22 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if g.target == "" {
 		return nil, usage("no cluster is named: give --target HOST:PORT,... or set KVD_TARGET")
 	}
-	if a.connection.store == nil || a.connection.target != g.target {
+	if a.connection.store == nil || a.connection.target != g.target || a.connection.certs != g.certs {
+		if a.session != nil && a.connection.target == g.target {
+			return nil, usage("the open transaction (%s) is another user's: commit or rollback before the user changes", a.session.Name())
+		}
 		if a.session != nil {
 			return nil, usage("the open transaction (%s) is on %s: commit or rollback before --target names another cluster", a.session.Name(), a.connection.target)
 		}
 		a.close()
-		s, err := a.connect(ctx, g.target, store.Options{Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (--target or KVD_TARGET names another cluster)", kv.AsError(err).Message)
 		}
 		if err != nil {
 			return nil, err
 		}
-		a.connection = connection{target: g.target, store: s}
+		a.connection = connection{target: g.target, certs: g.certs, store: s}
 	}
 	if g.keyspace == "" {
 		return a.connection.store, nil

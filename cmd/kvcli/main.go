@@ -41,10 +41,10 @@ func main() {
 	os.Exit(a.main())
 }
 
-// defaultsOf are the flags as the environment sets them. It is asked for one name only: Kubernetes makes variables that
+// defaultsOf are the flags as the environment sets them. It is asked for names, and not listed: Kubernetes makes variables that
 // begin with KVD_ for a Service named kvd.
 func defaultsOf(getenv func(string) string) globals {
-	return globals{target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), timeout: timeoutDefault}
+	return globals{target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault}
 }
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

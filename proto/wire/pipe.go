@@ -35,12 +35,19 @@ type Pipe struct {
 	renewed time.Time     // when the deadline of reads was set
 	head    [lengthBytes]byte
 	out     [2][]byte
+	pairs   pairWriter // conn, if it is one
+}
+
+// pairWriter is an encrypted connection. It has no writev, and two writes would be two records and two system calls.
+type pairWriter interface {
+	WritePair(head, body []byte) error
 }
 
 // NewPipe is an end of conn, from whose beginning PipeMagic has been read or written. Without
 // any batch for silenceMax (0 = for ever) Recv fails.
 func NewPipe(conn net.Conn, silenceMax time.Duration) *Pipe {
-	return &Pipe{conn: conn, in: bufio.NewReaderSize(conn, pipeBufferBytes), silence: silenceMax}
+	pairs, _ := conn.(pairWriter)
+	return &Pipe{conn: conn, pairs: pairs, in: bufio.NewReaderSize(conn, pipeBufferBytes), silence: silenceMax}
 }
 
 // Await waits until the other side has said something, which a node does at once.
@@ -57,11 +64,14 @@ func (p *Pipe) Await(longest time.Duration) error {
 // Send sends a batch. Its memory is the caller's again afterwards.
 func (p *Pipe) Send(batch []byte) error {
 	binary.BigEndian.PutUint32(p.head[:], uint32(len(batch)))
-	p.out = [2][]byte{p.head[:], batch}
-	buffers := net.Buffers(p.out[:])
 	if err := p.conn.SetWriteDeadline(time.Now().Add(WriteStallMax)); err != nil {
 		return err
 	}
+	if p.pairs != nil {
+		return p.pairs.WritePair(p.head[:], batch)
+	}
+	p.out = [2][]byte{p.head[:], batch}
+	buffers := net.Buffers(p.out[:])
 	_, err := buffers.WriteTo(p.conn)
 	return err
 }

@@ -15,7 +15,8 @@ type Client struct{ client *client.Client }
 
 // Options is how a cluster is opened.
 type Options struct {
-	Log *slog.Logger
+	Log   *slog.Logger
+	Certs string // the folder; "": connections are plain
 	// Traced lets a context of WithTrace note requests, which costs each of them a little.
 	Traced bool
 }
@@ -23,6 +24,9 @@ type Options struct {
 // Open connects to a cluster; target is what client.Open takes.
 func Open(ctx context.Context, target string, o Options) (Store, error) {
 	opts := []client.Option{client.WithLogger(o.Log)}
+	if o.Certs != "" {
+		opts = append(opts, client.WithCerts(o.Certs))
+	}
 	if o.Traced {
 		opts = append(opts, client.WithHooks(hooks()))
 	}
