@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -57,10 +58,11 @@ func (s *clusterService) MemberList(ctx context.Context, _ *pb.MemberListRequest
 	if err != nil {
 		return nil, err
 	}
+	scheme, _, _ := strings.Cut(s.server.options.URL, "://")
 	peers := map[kv.NodeID][]string{}
 	if s.server.options.Nodes != nil {
 		for _, n := range s.server.options.Nodes() {
-			peers[n.ID] = []string{"http://" + n.Address}
+			peers[n.ID] = []string{scheme + "://" + n.Address}
 		}
 	}
 	r := &pb.MemberListResponse{Header: s.server.header(a)}

@@ -25,7 +25,7 @@ const httpConnsMax = 256
 
 // Protocols is what a port for etcd's clients serves without gRPC.
 func (s *Server) Protocols() mux.Protocols {
-	return mux.Protocols{httpMagic: {Serve: s.serveHTTP, ConnsMax: httpConnsMax, Clients: true}}
+	return mux.Protocols{httpMagic: {Serve: s.serveHTTP, ConnsMax: httpConnsMax, Clients: true, Public: true}}
 }
 
 func (s *Server) newHTTP() *http.Server {
@@ -35,7 +35,7 @@ func (s *Server) newHTTP() *http.Server {
 	m.HandleFunc("GET /livez", s.check("serializable_read"))
 	m.HandleFunc("GET /readyz", s.check("serializable_read", "linearizable_read"))
 	m.Handle("GET /metrics", s.metrics())
-	return &http.Server{Handler: m, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute}
+	return &http.Server{Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 }
 
 // serveHTTP serves one connection until it ends. Its first bytes were read already.

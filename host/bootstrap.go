@@ -3,6 +3,7 @@ package host
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -46,9 +48,10 @@ type bootstrapper struct {
 	addresses *addressBook
 	log       hclog.Logger
 
-	mu    sync.Mutex
-	heard map[string]uint64 // by address in --join: the nonce of who answered last
-	said  time.Time
+	mu     sync.Mutex
+	heard  map[string]uint64 // by address in --join: the nonce of who answered last
+	said   time.Time
+	warned time.Time // of certificates
 }
 
 // introduction is what a node says of itself.
@@ -156,6 +159,7 @@ func (b *bootstrapper) ask(ctx context.Context, address string) (in *introductio
 	_ = b.dialed(address, func(c bootstrapConn) error {
 		r, err := c.Hello(ctx, &peerpb.HelloRequest{From: b.introduce(nil)})
 		in = r.GetFrom()
+		b.warnOfMismatch(address, err)
 		b.noteAddresses(in, r.GetOthers())
 		return err
 	})
@@ -317,5 +321,18 @@ func (b *bootstrapper) say(what string) {
 	if time.Since(b.said) >= formSayEvery {
 		b.said = time.Now()
 		b.log.Info(what)
+	}
+}
+
+// warnOfMismatch tells the operator, but not all the time, of a node that is missing at a first start only since its TLS does not fit.
+func (b *bootstrapper) warnOfMismatch(address string, err error) {
+	if !errors.As(err, new(*certs.Mismatch)) || b.dir.current().isMember() { // the links of a member say it
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if time.Since(b.warned) >= formSayEvery {
+		b.warned = time.Now()
+		b.log.Warn("a node of --join cannot be asked", "address", address, "why", err.Error())
 	}
 }

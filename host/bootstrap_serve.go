@@ -3,9 +3,12 @@ package host
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
@@ -113,18 +116,29 @@ func (b *bootstrapper) sameList(founders []kv.NodeInfo) error {
 type grpcBootstrapConn struct {
 	conn *grpc.ClientConn
 	peerpb.PeerClient
+	mismatch atomic.Pointer[certs.Mismatch]
 }
 
-func dialBootstrap(address string) (bootstrapConn, error) {
-	conn, err := dialPeer(address)
+// dialBootstrap connects to a node as the network says.
+func (n *Network) dialBootstrap(address string) (bootstrapConn, error) {
+	c := &grpcBootstrapConn{}
+	conn, err := dialPeer(address, n.Dialer().Credentials(address, c.mismatch.Store))
 	if err != nil {
 		return nil, err
 	}
-	return &grpcBootstrapConn{conn: conn, PeerClient: peerpb.NewPeerClient(conn)}, nil
+	c.conn, c.PeerClient = conn, peerpb.NewPeerClient(conn)
+	return c, nil
 }
 
 func (c *grpcBootstrapConn) Hello(ctx context.Context, r *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
-	return c.PeerClient.Hello(ctx, r)
+	reply, err := c.PeerClient.Hello(ctx, r)
+	if m := c.mismatch.Load(); err != nil && m != nil {
+		return nil, m
+	}
+	if status.Convert(err).Message() == certs.EncryptedOnly {
+		return nil, &certs.Mismatch{Message: certs.EncryptedOnly}
+	}
+	return reply, err
 }
 
 func (c *grpcBootstrapConn) Form(ctx context.Context, r *peerpb.FormRequest) (*peerpb.FormReply, error) {

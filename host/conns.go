@@ -1,16 +1,16 @@
 package host
 
 import (
-	"fmt"
+	"bufio"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -64,30 +64,42 @@ func (s shares) among(ports int) shares {
 // openPort lets other nodes and clients in.
 func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 	s := shareOut(filesMax()).among(1 + h.options.Limits.Ports)
-	protocols[linkMagic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, Refuse: refuseLink}
-	return h.open("listen", h.net.listener, protocols, mux.Options{
-		ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: s.spare, SilenceMax: peerSilenceMax,
-	})
+	protocols[linkMagic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: refuseLink}
+	o := h.clientPortOptions(s)
+	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolGRPC}
+	return h.open("listen", h.net.listener, protocols, o)
 }
 
 // OpenPort lets clients in on a port of their own, one of Limits.Ports. Its name is for people, and no other port's; one that was closed may be
 // opened again. Whoever calls it closes the listener.
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	s := shareOut(filesMax()).among(1 + h.options.Limits.Ports)
-	return h.open(name, l, protocols, mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: -1, SilenceMax: peerSilenceMax})
+	o := h.clientPortOptions(shareOut(filesMax()).among(1 + h.options.Limits.Ports))
+	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC only its own
+	return h.open(name, l, protocols, o)
 }
 
-// openAdminPort lets in whoever asks over HTTP.
+func (h *Host) clientPortOptions(s shares) mux.Options {
+	const anonymousMax = 1024
+	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: peerSilenceMax, EncryptedOnly: !h.options.Network.takesPlain()}
+	if h.HasCerts() {
+		o.Knows, o.AnonymousMax = h.guard.Knows, min(s.undecided, anonymousMax)
+		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
+	}
+	return o
+}
+
+// openAdminPort lets in whoever asks over HTTP. Probes and collectors of metrics need no TLS, so each handler sees to what it requires.
 func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 	s := shareOut(filesMax())
-	return h.open("admin", l, nil, mux.Options{CallsMax: s.admin, UndecidedMax: s.admin, SpareMax: -1, Refuse: refuseHTTP})
+	return h.open("admin", l, nil, mux.Options{
+		CallsMax: s.admin, UndecidedMax: s.admin, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable), ALPN: []string{certs.ProtocolHTTP1},
+	})
 }
 
 // open listens on a port whose connections are counted.
 func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
-	r := &refusals{log: h.options.Log.Named("connections"), port: port, count: h.metrics.refused}
-	r.count.WithLabelValues(port, mux.Undecided) // the metric is there before anything is refused
-	o.Refused = r.note
+	h.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // the metric is there before anything is refused
+	o.TLS, o.Refused = h.net.acceptor, func(r mux.Report) { h.noteRefusal(port, r) }
 	d := mux.OpenWith(l, protocols, o)
 	h.metrics.connections.opened(port, d)
 	return d
@@ -95,14 +107,10 @@ func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.
 
 // refuseLink tells another node why it is not heard now.
 func refuseLink(c net.Conn, why string) {
-	l := newLink(c)
-	if _, err := l.handshake(); err == nil { // unread, it would make the answer vanish
+	l := &link{conn: c, in: bufio.NewReader(c)} // it may be anybody: no large buffer
+	if _, err := l.handshake(); err == nil {    // unread, it would make the answer vanish
 		_ = l.refuse(protocolFixed, kv.Errorf(kv.Unavailable, "%s", why))
 	}
-}
-
-func refuseHTTP(c net.Conn, why string) {
-	_, _ = fmt.Fprintf(c, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n", len(why)+1, why)
 }
 
 // connectionKind is the name of a kind of connections for people.
@@ -114,32 +122,6 @@ func connectionKind(kind string) string {
 		return "pipe"
 	}
 	return strings.TrimSpace(kind) // of a port of HTTP
-}
-
-// refusals counts the connections that a port refuses, and tells the log of them now and then.
-type refusals struct {
-	log   hclog.Logger
-	port  string
-	count *prometheus.CounterVec
-
-	mu       sync.Mutex
-	unlogged int // since the log was told
-	loggedAt time.Time
-}
-
-// refusalsEvery is how often the log is told at most.
-const refusalsEvery = time.Minute
-
-func (r *refusals) note(kind, why string) {
-	kind = connectionKind(kind)
-	r.count.WithLabelValues(r.port, kind).Inc()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.unlogged++
-	if now := time.Now(); now.Sub(r.loggedAt) >= refusalsEvery {
-		r.log.Warn("connections are refused", "port", r.port, "kind", kind, "why", why, "refused", r.unlogged)
-		r.loggedAt, r.unlogged = now, 0
-	}
 }
 
 // connections tells /metrics who is there.
@@ -154,7 +136,7 @@ func (c *connections) opened(port string, l *mux.Listener) {
 	c.ports[port] = l
 }
 
-var connectionsDesc = prometheus.NewDesc("kvd_connections", "Open connections to this node, by port and by what they speak; calls are gRPC or HTTP.", []string{"port", "kind"}, nil)
+var connectionsDesc = prometheus.NewDesc("kvd_connections", "Open connections to this node, by port, by what they speak (calls are gRPC or HTTP), and by whether they are encrypted.", []string{"port", "kind", "tls"}, nil)
 
 // Describe implements prometheus.Collector.
 func (c *connections) Describe(out chan<- *prometheus.Desc) { out <- connectionsDesc }
@@ -164,8 +146,12 @@ func (c *connections) Collect(out chan<- prometheus.Metric) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for port, l := range c.ports {
-		for kind, n := range l.Counts() {
-			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n), port, connectionKind(kind))
+		all, encrypted := l.Counts()
+		for kind, n := range all {
+			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n-encrypted[kind]), port, connectionKind(kind), "no")
+		}
+		for kind, n := range encrypted {
+			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n), port, connectionKind(kind), "yes")
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/host/mux"
@@ -73,7 +74,7 @@ func TestNodesAreCalledWhenClientsHaveAllConnections(t *testing.T) {
 		<-served
 	}()
 	dial := func() *grpc.ClientConn {
-		c, err := dialPeer(l.Addr().String())
+		c, err := dialPeer(l.Addr().String(), insecure.NewCredentials())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +101,7 @@ func TestAdminPortRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := mux.OpenWith(l, nil, mux.Options{CallsMax: 1, SpareMax: -1, Refuse: refuseHTTP})
+	d := mux.OpenWith(l, nil, mux.Options{CallsMax: 1, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable)})
 	defer d.Close()
 	first, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -52,6 +53,9 @@ type network struct {
 	admin    net.Listener
 	server   *grpc.Server
 	http     *http.Server
+	acceptor *certs.Acceptor    // nil: no TLS
+	stopTLS  context.CancelFunc // nil until startTLS has begun to watch the certificates
+	refusals refusalLog
 }
 
 // Open checks the options, takes the data directory and the addresses. Nothing runs yet.
@@ -61,7 +65,7 @@ func Open(o Options) (*Host, error) {
 	}
 	o.setDefaults()
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: newAddressBook()}, stop: func() {}}
-	h.guard = access.NewGuard(true)
+	h.guard = access.NewGuard(o.Network.takesPlain())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := openDirectory(o.Data, o.Timing.Support)
 	if err != nil {
@@ -76,7 +80,7 @@ func Open(o Options) (*Host, error) {
 		dir.close()
 		return nil, err
 	}
-	h.bootstrap = &bootstrapper{dir: dir, join: o.joinList(h.address), address: h.address, locality: o.Locality, dial: dialBootstrap, admin: o.Admin, addresses: h.addresses.book, log: o.Log}
+	h.bootstrap = &bootstrapper{dir: dir, join: o.joinList(h.address), address: h.address, locality: o.Locality, dial: o.Network.dialBootstrap, admin: o.Admin, addresses: h.addresses.book, log: o.Log}
 	return h, nil
 }
 
@@ -134,6 +138,7 @@ func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegis
 // Start brings the node up, and returns once it serves. At a first start it waits for the
 // others of its cluster for as long as the context lets it.
 func (h *Host) Start(ctx context.Context) error {
+	h.startTLS()
 	h.net.server = newServer(h.admission()...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
 	plain := mux.Protocols{}
@@ -241,6 +246,9 @@ func (h *Host) Close() error {
 	}
 	if h.net.admin != nil {
 		_ = h.net.admin.Close()
+	}
+	if h.net.stopTLS != nil {
+		h.net.stopTLS()
 	}
 	h.group.Wait()
 	h.dir.close()

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// link is one end of a plain connection between two nodes, which carries messages one way:
+// link is one end of a connection without gRPC between two nodes, which carries messages one way:
 //
 //	sender    [linkMagic] frame(handshake)                frames ...
 //	receiver              frame(verdict, handshake or why)          pulse, at most one a second

@@ -55,15 +55,15 @@ type metrics struct {
 	apply     applyMetrics
 	snapshots snapshotMetrics
 	requests  requestMetrics
-	refused   *prometheus.CounterVec // connections, by port and kind
+	refused   *prometheus.CounterVec // connections, by port, kind and reason
 
 	connections connections
 }
 
 func newMetrics() *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(), refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "kvd_connections_refused_total", Help: "Connections refused or closed since there were too many, by port and by what they speak.",
-	}, []string{"port", "kind"})}
+		Name: "kvd_connections_refused_total", Help: "Connections refused or closed, by port, by what they speak and by reason.",
+	}, []string{"port", "kind", "reason"})}
 	m.connections.ports = map[string]*mux.Listener{}
 	m.registry.MustRegister(m.refused, &m.connections)
 	counter := func(name, help string) prometheus.Counter {

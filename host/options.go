@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
@@ -77,7 +78,9 @@ type AdminCall func(ctx context.Context, address string, req *kv.AdminRequest) (
 type Network struct {
 	Advertise   string // address under which others reach this node; empty: that of Listen
 	AdminListen string // host:port of the HTTP admin port; empty: none
-	// Insecure allows listening beyond the loopback interface, where anybody may read and write.
+	// Certs are those of this node: with them all connections are encrypted. nil: none are.
+	Certs *certs.Folder
+	// Insecure allows plain connections, over which anybody may read and write: beyond the loopback interface, and beside encrypted ones.
 	Insecure bool
 	// Dial connects to other nodes, for tests that cut connections; nil: by TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -213,14 +216,14 @@ func (o *Options) validateAddresses() error {
 	return nil
 }
 
-// CheckListen refuses to listen, by a setting of a name, on what is no address, or one that others reach although nobody has
+// CheckListen refuses to listen, by a setting of a name, on what is no address, or one that others reach without TLS although nobody has
 // said that the network is trusted.
 func (n *Network) CheckListen(name, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || len(address) > kv.AddressBytesMax {
 		return kv.Errorf(kv.Invalid, "--%s %q is not of the form HOST:PORT, of %d bytes at most", name, address, kv.AddressBytesMax)
 	}
-	if !n.Insecure && !onLoopback(address) {
-		return kv.Errorf(kv.Invalid, "--%s %s is reachable from other machines, and kvd has no TLS yet: listen on 127.0.0.1, or say --insecure if the network is trusted", name, address)
+	if n.Certs == nil && !n.Insecure && !onLoopback(address) {
+		return kv.Errorf(kv.Invalid, "--%s %s is reachable from other machines: give --certs (kvd cert makes them), listen on 127.0.0.1, or say --insecure if the network is trusted", name, address)
 	}
 	return nil
 }

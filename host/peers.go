@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -30,6 +31,7 @@ type peers struct {
 	lost       func(kv.NodeID)
 	log        hclog.Logger
 	dial       func(ctx context.Context, address string) (net.Conn, error)
+	dialer     *certs.Dialer             // encrypts what dial opens
 	follow     func(oldest uint32) error // before anything is sent to a node that accepts no older protocol
 	duplicates *duplicateWatch           // nil: nobody is told
 	addresses  *addressBook              // where they are looked for
@@ -192,7 +194,7 @@ func (p *peers) run(ctx context.Context, x *peer) {
 			said = text
 			p.log.Warn("no link to node", "node", x.id, "address", *x.address.Load(), "error", text)
 		}
-		if r := (*refusedError)(nil); errors.As(err, &r) && r.forGood && !elsewhere {
+		if r := (*refusedError)(nil); (errors.As(err, &r) && r.forGood || errors.As(err, new(*certs.Mismatch))) && !elsewhere {
 			wait = refusedRetry
 		}
 		select {
@@ -242,7 +244,9 @@ func (p *peers) session(ctx context.Context, x *peer) error {
 
 // open makes a link in a protocol, or an older one that the peer prefers, and checks who answers.
 func (p *peers) open(ctx context.Context, x *peer, protocol uint32) (*link, error) {
-	conn, err := p.dial(ctx, *x.address.Load())
+	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	conn, err := p.dialer.Dial(dialing, p.dial, *x.address.Load(), certs.ProtocolKVD)
 	if err != nil {
 		return nil, err
 	}

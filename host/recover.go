@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -196,19 +197,24 @@ func (s *Survivor) cutShort(err error) error {
 }
 
 // CheckLost refuses a plan if a node that it counts as lost answers at its address. Silence proves nothing.
-func CheckLost(ctx context.Context, plan *recovery.Plan) error {
+// own are the certificates of a survivor, or nil.
+func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) error {
+	network := Network{Certs: own, Insecure: true}
 	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
 	defer cancel()
 	alive := make([]error, len(plan.Lost))
 	var group sync.WaitGroup
 	for i, n := range plan.Lost {
 		group.Go(func() {
-			c, err := dialBootstrap(n.Address)
+			c, err := network.dialBootstrap(n.Address)
 			if err != nil {
 				return
 			}
 			defer c.Close()
-			if r, _ := c.Hello(ctx, &peerpb.HelloRequest{}); r.GetFrom().GetClusterId() == plan.Cluster {
+			r, err := c.Hello(ctx, &peerpb.HelloRequest{})
+			if errors.As(err, new(*certs.Mismatch)) {
+				alive[i] = kv.Errorf(kv.Denied, "the node at %q may not be lost: something answers there, and cannot be asked who it is; give a survivor's --certs, or stop what runs there (%v)", n.Address, err)
+			} else if r.GetFrom().GetClusterId() == plan.Cluster {
 				alive[i] = kv.Errorf(kv.Denied, "node %d is not lost: it answers at %q; if the cluster needs a recovery, stop that node and give it as a survivor too", r.GetFrom().GetNodeId(), n.Address)
 			}
 		})

@@ -238,7 +238,7 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 		},
 	}
 	r.peers = newPeers(self, func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) }, log.Named("peers"))
-	r.peers.addresses = h.addresses.book
+	r.peers.addresses, r.peers.dialer = h.addresses.book, h.options.Network.Dialer()
 	if dial := h.options.Network.Dial; dial != nil {
 		r.peers.dial = dial
 	}
@@ -248,7 +248,7 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 	r.receiver.follow = r.peers.follow
 	r.snapshots = &snapshots{
 		engine: r.engine, self: self, limit: &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond}, logger: log.Named("snapshots"), metrics: &h.metrics.snapshots,
-		admit: r.receiver.admit, peer: r.peers.get, full: func() bool { return r.disk.health.full.Load() },
+		admit: r.receiver.admit, peer: r.peers.get, dialer: r.peers.dialer, full: func() bool { return r.disk.health.full.Load() },
 		sent: func(s node.SendSnapshot, ok bool) {
 			ls.of(s.Args.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotSent(now, s.Args.Partition, s.ToReplica, ok) })
 		},

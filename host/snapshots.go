@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -41,6 +42,7 @@ type snapshots struct {
 	sent      func(s node.SendSnapshot, ok bool)
 	received  func(from kv.NodeID, s *node.Snapshot)
 	damaged   func(p kv.PartitionID, err error) // a replica that cannot be read to be sent
+	dialer    *certs.Dialer
 	limit     *limiter
 	logger    hclog.Logger
 	admit     func([]byte) (handshake, error)
@@ -125,7 +127,8 @@ func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes i
 	if err != nil {
 		return 0, err
 	}
-	conn, err := dialPeer(*to.address.Load())
+	address := *to.address.Load()
+	conn, err := dialPeer(address, s.dialer.Credentials(address, nil))
 	if err != nil {
 		return 0, err
 	}

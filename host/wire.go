@@ -6,9 +6,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -18,16 +19,19 @@ const (
 	streamWindowBytes = 8 << 20
 	connWindowBytes   = 32 << 20
 	socketBufferBytes = 128 << 10
+	headerBytesMax    = 64 << 10
 	connectTimeout    = time.Second
 	// peerSilenceMax is how long sent data may go unacknowledged: then the connection is broken
 	// (TCP_USER_TIMEOUT), and a new one finds out whether the other side is back.
 	peerSilenceMax = 3 * time.Second
+	// idleMax is after how long without a call a connection of gRPC is closed. Its client opens another when it needs one.
+	idleMax = 5 * time.Minute
 )
 
 // dialPeer makes a connection to another node; it connects with the first call.
-func dialPeer(address string) (*grpc.ClientConn, error) {
+func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithTransportCredentials(creds),
 		grpc.WithInitialWindowSize(streamWindowBytes),
 		grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithReadBufferSize(socketBufferBytes),
@@ -47,6 +51,8 @@ func dialPeer(address string) (*grpc.ClientConn, error) {
 // newServer makes the one gRPC server of a node, for peers and clients.
 func newServer(admission ...grpc.ServerOption) *grpc.Server {
 	return grpc.NewServer(append(slices.Concat(wire.ServerOptions(), admission),
+		grpc.Creds(certs.ServerCredentials()),
+		grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.InitialWindowSize(streamWindowBytes),
 		grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(socketBufferBytes),
@@ -56,7 +62,7 @@ func newServer(admission ...grpc.ServerOption) *grpc.Server {
 		grpc.MaxConcurrentStreams(1<<16),
 		grpc.WaitForHandlers(true),
 		grpc.ConnectionTimeout(handshakeTimeout),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: peerSilenceMax}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: peerSilenceMax, MaxConnectionIdle: idleMax}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)...)
 }

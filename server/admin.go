@@ -2,13 +2,14 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/keepalive"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -71,6 +72,9 @@ func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 // taken the answer with it.
 func passedOnError(err error, node kv.NodeID) *kv.Error {
 	e := wire.FromStatus(err)
+	if e.Message == certs.EncryptedOnly { // it is this node that is refused, not its caller
+		return kv.Errorf(kv.Unavailable, "node %d takes encrypted connections only, and the node that was asked has no certificates: start it with --certs", node)
+	}
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {
 		return kv.Errorf(kv.Ambiguous, "node %d, which the question was passed on to, gave no answer: %s", node, e.Message)
 	}
@@ -97,38 +101,46 @@ func (s *Server) address(ctx context.Context, n kv.NodeID) string {
 	return ""
 }
 
-// AskAdmin asks the node at an address over a connection of its own. It is a host.AdminCall.
+// AskAdmin asks the node at an address over a plain connection of its own. It is a host.AdminCall.
 func AskAdmin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	conn, err := dialAdmin(address, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	a, err := wire.CallAdmin(ctx, kvpb.NewAdminClient(conn), q)
-	if err != nil {
-		return nil, wire.FromStatus(err)
-	}
-	return a, nil
+	return AskAdminWith(nil)(ctx, address, q)
 }
 
-// dialAdmin makes a connection for admin calls; without c it is not encrypted.
-func dialAdmin(address string, c *tls.Config) (*grpc.ClientConn, error) {
-	creds := insecure.NewCredentials()
-	if c != nil {
-		creds = credentials.NewTLS(c)
+// AskAdminWith is AskAdmin over connections that a dialer encrypts.
+func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
+	return func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+		conn, err := dialAdmin(address, d)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		a, err := wire.CallAdmin(ctx, kvpb.NewAdminClient(conn), q)
+		if err != nil {
+			return nil, wire.FromStatus(err)
+		}
+		return a, nil
 	}
-	return grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds), grpc.WithNoProxy(),
+}
+
+// dialAdmin makes a connection for admin calls, which soon notices that a node has gone, and that it is back.
+func dialAdmin(address string, d *certs.Dialer) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(d.Credentials(address, nil)), grpc.WithNoProxy(),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, MaxDelay: time.Second},
+			MinConnectTimeout: router.SilenceMax,
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: router.SilenceMax}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))) // the status of a node with many partitions is long
 }
 
 // peers is the connections over which admin calls are passed on.
 type peers struct {
-	tls   *tls.Config
-	mu    sync.Mutex
-	conns map[string]*grpc.ClientConn // by address
+	dialer *certs.Dialer
+	mu     sync.Mutex
+	conns  map[string]*grpc.ClientConn // by address
 }
 
-func newPeers(c *tls.Config) *peers { return &peers{tls: c, conns: map[string]*grpc.ClientConn{}} }
+func newPeers(d *certs.Dialer) *peers { return &peers{dialer: d, conns: map[string]*grpc.ClientConn{}} }
 
 func (p *peers) admin(address string) (kvpb.AdminClient, error) {
 	p.mu.Lock()
@@ -136,7 +148,7 @@ func (p *peers) admin(address string) (kvpb.AdminClient, error) {
 	if c := p.conns[address]; c != nil {
 		return kvpb.NewAdminClient(c), nil
 	}
-	c, err := dialAdmin(address, p.tls)
+	c, err := dialAdmin(address, p.dialer)
 	if err != nil {
 		return nil, err
 	}

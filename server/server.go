@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
@@ -34,9 +35,10 @@ const (
 
 // Options of a server.
 type Options struct {
-	TLS *tls.Config  // to reach other nodes; nil: none
-	Log hclog.Logger // nil: none
-	Dev bool         // gRPC reflection, for tools that explore
+	TLS   *tls.Config   // to reach other nodes; nil: none
+	Certs *certs.Dialer // in place of TLS
+	Log   hclog.Logger  // nil: none
+	Dev   bool          // gRPC reflection, for tools that explore
 }
 
 // Server serves the clients of one node.
@@ -65,11 +67,14 @@ func GRPCOptions() []grpc.ServerOption {
 
 // Register serves a backend on a gRPC server. Close closes what they hold.
 func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
-	s := &Server{backend: b, guard: guardOf(b), peers: newPeers(o.TLS), stop: make(chan struct{})}
+	if o.Certs == nil {
+		o.Certs = certs.DialerOf(o.TLS)
+	}
+	s := &Server{backend: b, guard: guardOf(b), peers: newPeers(o.Certs), stop: make(chan struct{})}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
-	s.router = router.New(router.Config{TLS: o.TLS, Log: logging.Slog(o.Log), Local: local{b, s}})
+	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: local{b, s}})
 	kvpb.RegisterKVServer(g, &kvService{server: s})
 	kvpb.RegisterAdminServer(g, &adminService{server: s})
 	s.policies = s.followPolicy()

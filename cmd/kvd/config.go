@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 // envOfOthers are variables that begin with KVD_ and are not the server's.
-var envOfOthers = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT"}
+var envOfOthers = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE"}
 
 // serviceLink is the form of the variables that Kubernetes makes for a Service, and Docker for a link, whose name is kvd
 // or begins with it: KVD_SERVICE_HOST=10.0.0.11, KVD_PORT=tcp://10.0.0.11:7411. The value is looked
@@ -74,8 +75,9 @@ func (*flagList) Type() string { return "string" }
 
 // layers are the settings as they were put together: later sources win.
 type layers struct {
-	merged *koanf.Koanf
-	source map[string]string // by key: where its value came from
+	merged      *koanf.Koanf
+	source      map[string]string // by key: where its value came from
+	clientCerts string            // KVD_CERTS, if it is meant for kvcli
 }
 
 // loadLayers lays flags over the environment over the file over the defaults. An unknown key
@@ -89,6 +91,11 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	env, file, err := fromEnvironment(environ)
 	if err != nil {
 		return nil, err
+	}
+	// A shell in which kvcli is used has a client's folder there, or nothing. Neither may override the file.
+	if dir, _ := env["certs"].(string); dir == "" || certs.IsClientFolder(dir) {
+		l.clientCerts = dir
+		delete(env, "certs")
 	}
 	if f := flags.Lookup(configFlag); f != nil && f.Changed {
 		file = f.Value.String()
@@ -230,7 +237,13 @@ func (l *layers) build() (*config, error) {
 	if err := checkLog(c); err != nil {
 		return nil, err
 	}
+	if l.clientCerts != "" && c.host.Network.Certs == nil {
+		c.passedOver = fmt.Sprintf("KVD_CERTS is left to kvcli, and this node has no TLS: %s holds no certificate of a node", l.clientCerts)
+	}
 	if err := c.host.Validate(); err != nil {
+		if c.passedOver != "" {
+			err = kv.Errorf(kv.KindOf(err), "%s (%s)", sentence(err), c.passedOver)
+		}
 		return nil, err
 	}
 	for _, d := range c.doors {
@@ -304,8 +317,12 @@ func newConfigCheck() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err := l.build(); err != nil {
+			cfg, err := l.build()
+			if err != nil {
 				return err
+			}
+			if cfg.passedOver != "" {
+				fmt.Fprintln(c.ErrOrStderr(), cfg.passedOver)
 			}
 			_, err = fmt.Fprintln(c.OutOrStdout(), "ok")
 			return err

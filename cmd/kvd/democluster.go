@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -80,6 +81,7 @@ func (c *demoCluster) restart(ctx context.Context, n *demoNode) error {
 // launch starts the process of a node.
 func (c *demoCluster) launch(n *demoNode) error {
 	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--join", c.targets())
+	cmd.Env = append(os.Environ(), "KVD_CERTS=") // the demo's clients have none
 	p, err := child.Start(cmd, child.Options{Log: filepath.Join(c.dir, n.name+".log"), Orphaned: syscall.SIGTERM})
 	if err == nil {
 		n.process = p

@@ -145,9 +145,13 @@ func closeAll(ports []net.Listener) {
 }
 
 func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, ports []net.Listener) *etcdapi.Server {
+	scheme := "http://"
+	if n.host.HasCerts() {
+		scheme = "https://"
+	}
 	s := etcdapi.New(etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.host.Info().ID,
-		URL: "http://" + d.reachable(n.host.Address()), Nodes: store.router.Nodes,
+		URL: scheme + d.reachable(n.host.Address()), Nodes: store.router.Nodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
 			n.host.Audit(ctx, n.host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", d.keyspace, to), err)

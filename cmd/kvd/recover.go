@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/recovery"
@@ -27,6 +29,7 @@ type recoverCommand struct {
 	data        []string
 	out         string
 	confirm     string
+	certs       string
 	clockMargin time.Duration
 	restarted   bool
 }
@@ -60,6 +63,7 @@ func newRecover() *cobra.Command {
 	}
 	for _, c := range []*cobra.Command{all, apply} {
 		c.Flags().StringVar(&r.confirm, "confirm", "", "`id` of the cluster: accept the loss, and change the data")
+		c.Flags().StringVar(&r.certs, "certs", "", "`directory` with a survivor's certificates (or KVD_CERTS), to ask whether the lost nodes still answer")
 	}
 	apply.Flags().BoolVar(&r.restarted, "restarted", false, "accept a node that has run since it was described, if it still holds the same")
 	all.AddCommand(describe, plan, apply)
@@ -184,6 +188,18 @@ func (r *recoverCommand) apply(c *cobra.Command, files []string, survivors []*ho
 	return r.carryOut(c, plan, survivors)
 }
 
+func (r *recoverCommand) checkLost(ctx context.Context, plan *recovery.Plan) error {
+	dir := r.certs
+	if fromEnv := os.Getenv("KVD_CERTS"); dir == "" && !certs.IsClientFolder(fromEnv) {
+		dir = fromEnv
+	}
+	own, err := openCerts(dir)
+	if err != nil {
+		return err
+	}
+	return host.CheckLost(ctx, plan, own)
+}
+
 // carryOut changes no store before all have accepted the plan, and are bound to it.
 func (r *recoverCommand) carryOut(c *cobra.Command, plan *recovery.Plan, survivors []*host.Survivor) error {
 	for _, s := range survivors {
@@ -191,7 +207,7 @@ func (r *recoverCommand) carryOut(c *cobra.Command, plan *recovery.Plan, survivo
 			return err
 		}
 	}
-	if err := host.CheckLost(c.Context(), plan); err != nil {
+	if err := r.checkLost(c.Context(), plan); err != nil {
 		return err
 	}
 	id, out := fmt.Sprintf("%016x", plan.Cluster), c.OutOrStdout()

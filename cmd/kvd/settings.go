@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
@@ -22,6 +23,7 @@ type config struct {
 	gcPercent   int
 	memoryLimit int64
 	doors       doors
+	passedOver  string // why KVD_CERTS is not used; "": it is, or is not set
 }
 
 // setting is one thing that can be configured. Its key is the name of the flag, of the entry in
@@ -48,7 +50,8 @@ var settings = []setting{
 	{key: "commit", def: string(host.CommitAuto), example: "MODE", help: "how transactions over several partitions commit whose anchor is led here: two-phase; parallel, in one consensus round instead of two; or auto, in parallel if this node leads all of the partitions; may differ between nodes", apply: applyCommit},
 	{key: "loops", def: strconv.Itoa(host.LoopsDefault), example: "N", help: "event loops, which share the partitions out among them: 1 to 64, no more than the machine has CPUs to spare; may differ between nodes and between starts", apply: applyLoops},
 	{key: "leaders", def: "gather", example: "MODE", help: "gather: partitions that are written to are led where timestamps come quickly, while CPUs are to spare there; or spread: each node leads as many. That of the core's leader counts", apply: applyLeaders},
-	flag("insecure", "allow to listen beyond the loopback interface, without TLS", func(c *config) *bool { return &c.host.Network.Insecure }),
+	{key: "certs", example: "DIR", help: "the node's certificates, as kvd cert node makes them: connections are encrypted, and users are checked", apply: applyCerts},
+	flag("insecure", "take plain connections, which may do everything: beyond the loopback interface, or beside encrypted ones while a cluster moves to certificates", func(c *config) *bool { return &c.host.Network.Insecure }),
 	text("log-format", "text", "FORMAT", "text or json", func(c *config) *string { return &c.logFormat }),
 	text("log-level", "info", "LEVEL", "trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
 	flag("dev", "gRPC reflection, for tools that explore", func(c *config) *bool { return &c.dev }),
@@ -171,6 +174,19 @@ func applyJoin(c *config, v string) error {
 		}
 	}
 	return nil
+}
+
+func applyCerts(c *config, dir string) (err error) {
+	c.host.Network.Certs, err = openCerts(dir)
+	return err
+}
+
+// openCerts reads a node's certificates; nil for "".
+func openCerts(dir string) (*certs.Folder, error) {
+	if dir == "" {
+		return nil, nil
+	}
+	return certs.OpenNode(dir)
 }
 
 func applyReadMode(c *config, v string) error {

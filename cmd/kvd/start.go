@@ -24,7 +24,8 @@ import (
 
 const startLong = `start runs one node until it is told to stop by SIGTERM, SIGINT or the end of its terminal (SIGHUP,
 which under nohup means nothing): then it hands over what it leads and stops. A second SIGTERM or
-SIGINT stops it at once. SIGQUIT ends it with a dump of its goroutines.
+SIGINT stops it at once. SIGQUIT ends it with a dump of its goroutines. With --certs SIGHUP does
+not stop it: it reads its certificates again, as it does every two seconds anyway.
 
 At the first start of a whole list (--join A,B,C on all of them) the nodes form a cluster, once
 all have answered and all are empty. A node that finds a cluster joins it. The same list can be
@@ -36,7 +37,7 @@ file of --config, over the defaults.`
 func newStart() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "start",
-		Example: "  kvd start --data /var/lib/kvd\n  kvd start --data /var/lib/kvd --listen db1:7411 --join db1:7411,db2:7411,db3:7411 --insecure",
+		Example: "  kvd start --data /var/lib/kvd\n  kvd start --data /var/lib/kvd --listen db1:7411 --join db1:7411,db2:7411,db3:7411 --certs /etc/kvd/certs",
 		Short:   "Run one node",
 		Long:    startLong,
 		Args:    noArgs,
@@ -64,10 +65,20 @@ func newStart() *cobra.Command {
 
 // start runs a node until a signal.
 func start(cfg *config, out *logWriter) error {
-	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, endings()...)
+	signals, hangups := make(chan os.Signal, 4), make(chan os.Signal, 1)
+	if cfg.host.Network.Certs == nil {
+		signal.Notify(signals, endings()...)
+	} else {
+		signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
+		signal.Notify(hangups, syscall.SIGHUP)
+	}
+	defer close(hangups)
+	defer signal.Stop(hangups)
 	defer signal.Stop(signals)
 	log := newLogger(cfg, out)
+	if cfg.passedOver != "" {
+		log.Warn(cfg.passedOver)
+	}
 	tuneMemory(cfg, log)
 	logging.Adopt(log, out.close)
 	if err := cfg.doors.listen(); err != nil {
@@ -75,9 +86,10 @@ func start(cfg *config, out *logWriter) error {
 	}
 	defer cfg.doors.close()
 	n := &process{signals: signals, out: out, log: log, doors: cfg.doors}
-	cfg.host.Log, cfg.host.Admin = log, server.AskAdmin
+	dialer := cfg.host.Network.Dialer()
+	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-		n.clients = server.Register(r, h, server.Options{Log: log.Named("doors"), Dev: cfg.dev})
+		n.clients = server.Register(r, h, server.Options{Certs: dialer, Log: log.Named("doors"), Dev: cfg.dev})
 		return n.clients.Protocols()
 	}
 	var err error
@@ -85,6 +97,11 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	n.host.AddMetrics(buildInfo())
+	go func() {
+		for range hangups {
+			n.host.ReloadCerts()
+		}
+	}()
 	n.notify = startNotifier(n.host, log)
 	defer n.notify.close()
 	return n.run()

@@ -1,28 +1,34 @@
 // Package mux listens on one port for several protocols. The first bytes of a connection tell them apart:
 //
-//	                          ┌─ one of Protocols ─► its function
-//	Listener.Accept ─► sniff ─┤
-//	                          └─ anything else ─► Accept ─► gRPC, which reads those bytes again
+//	                                          ┌─ one of Protocols ─► its function
+//	Listener.Accept ─► sniff ─┬───────────────┤
+//	                          └─ TLS ─► sniff ┴─ anything else ─► Accept ─► gRPC, which reads those bytes again
 //
 // Invariants:
 //   - Of each protocol there is a bounded number of connections, and of all that clients may open together.
 //     Those of other nodes are counted apart: no client takes their place.
 //   - Whoever is above a bound is told so in its own protocol. One that speaks gRPC is told with its first call
-//     (grpcconn.go): only that shows whether it comes from another node.
-//   - A connection that says nothing is closed after a while, and sooner if there are too many.
+//     (conn.go): only that shows whether it comes from another node.
+//   - A connection that says nothing is closed after a while, and sooner if there are too many. So is an encrypted one that does
+//     not show whose it is, and it takes no client's place meanwhile.
+//   - Where TLS is required, nobody who serves ever sees a plain connection.
 //   - Close ends those that Accept has not handed out, and waits for those who serve them.
 //
-// It knows nothing of what is said.
+// Of what is said it knows only as much as a refusal needs (refuse.go).
 package mux
 
 import (
 	"cmp"
+	"container/list"
 	"errors"
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"sync"
 	"time"
+
+	"github.com/kvd-db/kvd/certs"
 )
 
 // MagicBytes is the length of every magic.
@@ -33,14 +39,13 @@ type Protocols map[string]Protocol
 
 // Protocol is one of them.
 type Protocol struct {
-	Serve    func(net.Conn) // after the magic; the connection is closed when it returns
-	ConnsMax int            // further connections are refused
-	Clients  bool           // clients speak it: its connections count against Options.ClientsMax
-	Refuse   Refusal
+	Serve     func(net.Conn) // after the magic; the connection is closed when it returns
+	ConnsMax  int            // further connections are refused
+	Clients   bool           // clients speak it: its connections count against Options.ClientsMax
+	NodesOnly bool           // over TLS it takes a node's certificate
+	Public    bool           // anybody may speak it: its connections are never anonymous
+	Refuse    Refusal
 }
-
-// Refusal tells the other side why its connection is closed at once. nil: it is not told.
-type Refusal func(c net.Conn, why string)
 
 // Options bound what comes to a Listener. The zero value of a field is its default.
 type Options struct {
@@ -53,14 +58,22 @@ type Options struct {
 	SilenceMax time.Duration
 	Refuse     Refusal // for connections above CallsMax and SpareMax
 	// Refused hears of each connection that is refused, and of each error of accepting. It must not block.
-	Refused func(kind, why string)
+	Refused func(Report)
+
+	TLS           *certs.Acceptor // nil: handshakes are refused
+	ALPN          []string        // the protocols that a handshake may agree on, the preferred one first
+	EncryptedOnly bool            // plain connections are refused
+	// Knows reports whether a handshake has shown a node or a user. If not, the connection is anonymous until Admit. nil: all are known.
+	Knows        func(certs.Peer) bool
+	AnonymousMax int
 }
 
 // Kinds of connections, besides the magics of Protocols. None is as long as a magic.
 const (
 	Undecided = "undecided"
-	Calls     = "calls" // handed out by Accept
-	Spare     = "spare" // so too, above the bound of Calls
+	Calls     = "calls"     // handed out by Accept
+	Spare     = "spare"     // so too, above the bound of Calls
+	Anonymous = "anonymous" // served, whatever it speaks, until it has shown whose it is
 	Refused   = "refused"
 )
 
@@ -68,7 +81,8 @@ const (
 	callsMaxDefault     = 16 << 10
 	spareMaxDefault     = 64
 	undecidedMaxDefault = 4096
-	// sniffTimeout is how long a connection may take to say what it is.
+	anonymousMaxDefault = 1024
+	// sniffTimeout is how long a connection may take to say what it is, its handshake included. An anonymous one has as long again.
 	sniffTimeout = 5 * time.Second
 	// speakTime is what it has of that when others wait for its place.
 	speakTime = 100 * time.Millisecond
@@ -78,8 +92,8 @@ const (
 	refuseTimeout = time.Second
 )
 
-// TooMany is why connections are refused.
-const TooMany = "this node has as many connections as it may have: close some that are not needed, or start it with a higher limit of open files (ulimit -n)"
+// AnonymousBytesMax is how much is read of an anonymous connection.
+const AnonymousBytesMax = 4 << 10
 
 // Listener is, to gRPC, a listener that accepts only what is gRPC's.
 type Listener struct {
@@ -89,9 +103,10 @@ type Listener struct {
 	conns     connTable
 	accepted  chan net.Conn // for Accept
 	end       chan struct{}
+	stopped   chan struct{} // closed when accepting has ended
 	closing   sync.Once
 	group     sync.WaitGroup
-	err       error // why accepting ended; valid once accepted is closed
+	err       error // why accepting ended; valid once stopped is closed
 }
 
 // Open begins to accept what comes to l, which Close closes. No magic may be one that an HTTP/2 preface or a
@@ -101,10 +116,11 @@ func Open(l net.Listener, protocols Protocols) *Listener { return OpenWith(l, pr
 // OpenWith is Open with bounds.
 func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
 	if o.Refused == nil {
-		o.Refused = func(string, string) {}
+		o.Refused = func(Report) {}
 	}
 	bounds := map[string]bound{
-		Undecided: {max: cmp.Or(o.UndecidedMax, undecidedMaxDefault)},
+		Undecided: {max: cmp.Or(o.UndecidedMax, undecidedMaxDefault), byAge: list.New()},
+		Anonymous: {max: cmp.Or(o.AnonymousMax, anonymousMaxDefault), byAge: list.New()},
 		Refused:   {max: cmp.Or(o.UndecidedMax, undecidedMaxDefault)},
 		Calls:     {max: cmp.Or(o.CallsMax, callsMaxDefault), clients: true},
 		Spare:     {max: cmp.Or(o.SpareMax, spareMaxDefault)},
@@ -113,15 +129,15 @@ func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
 		bounds[magic] = bound{max: p.ConnsMax, clients: p.Clients}
 	}
 	m := &Listener{
-		Listener: l, options: o, protocols: maps.Clone(protocols), accepted: make(chan net.Conn), end: make(chan struct{}),
-		conns: connTable{bounds: bounds, clientsMax: o.ClientsMax, conns: map[net.Conn]*entry{}, count: map[string]int{}},
+		Listener: l, options: o, protocols: maps.Clone(protocols), accepted: make(chan net.Conn), end: make(chan struct{}), stopped: make(chan struct{}),
+		conns: connTable{bounds: bounds, clientsMax: o.ClientsMax, conns: map[*conn]*entry{}, count: map[string]int{}, encrypted: map[string]int{}},
 	}
 	m.group.Go(m.run)
 	return m
 }
 
 func (l *Listener) run() {
-	defer close(l.accepted)
+	defer close(l.stopped)
 	const pauseMax = time.Second
 	pause := 5 * time.Millisecond
 	for {
@@ -134,7 +150,7 @@ func (l *Listener) run() {
 			l.err = err
 			return
 		default: // no file descriptor is left, or the like: it may pass
-			l.options.Refused(Undecided, err.Error())
+			l.options.Refused(Report{Kind: Undecided, Reason: ReasonTooMany, Why: err.Error()})
 			select {
 			case <-l.end:
 			case <-time.After(pause):
@@ -146,77 +162,105 @@ func (l *Listener) run() {
 
 // take takes a connection in, on a goroutine of its own until it is handed out. In a crowd it waits, and with it
 // whoever comes next, until others have said what they speak.
-func (l *Listener) take(c net.Conn) {
+func (l *Listener) take(socket net.Conn) {
 	const lookEvery = time.Millisecond
 	for {
-		ok, closed := l.conns.hasRoom()
-		if closed {
-			l.options.Refused(Undecided, "too many connections have said nothing yet, and the oldest of them is closed")
+		closed, ok := l.conns.hasRoom()
+		if closed != nil {
+			closed.report(Undecided, ReasonTooMany, "too many connections have said nothing yet, and the oldest of them is closed")
 		}
 		if ok {
 			break
 		}
 		time.Sleep(lookEvery)
 	}
+	c := &conn{Conn: socket, socket: socket, listener: l, speaks: Undecided, decided: make(chan struct{})}
 	if !l.conns.add(c) {
-		_ = c.Close()
+		_ = socket.Close()
 		return
 	}
-	l.group.Go(func() { l.dispatch(c) })
+	l.group.Go(func() {
+		if handedOut := l.dispatch(c); !handedOut {
+			_ = c.Close()
+		}
+	})
 }
 
-func (l *Listener) dispatch(c net.Conn) {
-	var first [MagicBytes]byte
-	_ = c.SetReadDeadline(time.Now().Add(sniffTimeout))
-	if _, err := io.ReadFull(c, first[:]); err != nil {
-		_ = c.Close()
-		l.conns.forget(c)
-		return
+// sniff reads the first bytes of a connection; of an encrypted one, those after the handshake.
+func (l *Listener) sniff(c *conn) ([]byte, error) {
+	_ = c.SetDeadline(time.Now().Add(sniffTimeout))
+	first := make([]byte, MagicBytes)
+	if _, err := io.ReadFull(c.Conn, first); err != nil {
+		return nil, err
 	}
-	_ = c.SetReadDeadline(time.Time{})
-	magic := string(first[:])
-	p, ok := l.protocols[magic]
+	if certs.IsHello(first) && l.options.TLS != nil {
+		t, err := l.options.TLS.Accept(c.socket, first, l.options.ALPN, c.decided)
+		if err != nil {
+			return nil, err
+		}
+		c.Conn, c.peer = t, certs.PeerOfConn(t)
+		if _, err := io.ReadFull(t, first); err != nil {
+			return nil, err
+		}
+	}
+	return first, c.SetDeadline(time.Time{})
+}
+
+// dispatch serves a connection, refuses it, or hands it out to Accept.
+func (l *Listener) dispatch(c *conn) (handedOut bool) {
+	first, err := l.sniff(c)
+	if err != nil {
+		c.refuseUndecided(err)
+		return false
+	}
+	if certs.IsHello(first) {
+		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest)) // any answer that is no TLS tells it
+		return false
+	}
+	c.speaks = string(first)
+	p, ok := l.protocols[c.speaks]
 	if !ok {
-		l.handOver(c, first[:])
-		return
+		c.speaks, c.first, p.Refuse = Calls, first, l.options.Refuse
 	}
-	if !l.conns.setKind(c, magic) {
-		l.refuse(c, magic, p.Refuse)
-		return
+	switch {
+	case l.options.EncryptedOnly && !c.peer.Encrypted:
+		c.refuse(ReasonPlain, certs.EncryptedOnly, plainRefusal(first, p))
+	case p.NodesOnly && c.peer.Encrypted && !c.peer.Node:
+		c.refuse(ReasonNotNode, nodesOnly, p.Refuse)
+	case !c.place(p.Public):
+		c.refuse(ReasonTooMany, TooMany, p.Refuse)
+	case c.speaks == Calls:
+		return l.handOut(c)
+	default:
+		p.Serve(c.served())
 	}
-	defer l.conns.forget(c)
-	defer c.Close()
-	p.Serve(c)
+	return false
 }
 
-// refuse closes a connection that is one too many.
-func (l *Listener) refuse(c net.Conn, kind string, tell Refusal) {
-	defer l.conns.forget(c)
-	defer c.Close()
-	l.options.Refused(kind, TooMany)
-	if tell == nil || !l.conns.setKind(c, Refused) {
-		return
-	}
-	_ = c.SetDeadline(time.Now().Add(refuseTimeout))
-	tell(c, TooMany)
-	if t, ok := c.(*net.TCPConn); ok && t.CloseWrite() == nil {
-		_, _ = io.Copy(io.Discard, t) // a socket closed with unread bytes would take back what was sent
+func (l *Listener) handOut(c *conn) bool {
+	setUserTimeout(c.socket, l.options.SilenceMax)
+	select {
+	case l.accepted <- c.served():
+		return true
+	case <-l.end:
+		return false
 	}
 }
 
-// Counts is how many connections there are of each kind.
-func (l *Listener) Counts() map[string]int { return l.conns.counts() }
+// Counts is how many connections there are of each kind, and how many of those are encrypted.
+func (l *Listener) Counts() (all, encrypted map[string]int) { return l.conns.counts() }
 
 // Accept is the next connection that speaks gRPC.
 func (l *Listener) Accept() (net.Conn, error) {
-	c, ok := <-l.accepted
-	if !ok {
+	select {
+	case c := <-l.accepted:
+		return c, nil
+	case <-l.stopped:
 		return nil, l.err
 	}
-	return c, nil
 }
 
-// Close ends the plain connections too, and waits for those who serve them.
+// Close ends the connections of Protocols too, and waits for those who serve them.
 func (l *Listener) Close() error {
 	err := l.Listener.Close()
 	l.closing.Do(func() { close(l.end) })

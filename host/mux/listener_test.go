@@ -102,7 +102,7 @@ func TestListenerBounds(t *testing.T) {
 	d, dial := local(t, Protocols{
 		magic: {ConnsMax: 1, Serve: wait, Clients: true, Refuse: tell},
 		other: {ConnsMax: 9, Serve: wait, Clients: true, Refuse: tell},
-	}, Options{ClientsMax: 2, Refused: func(string, string) { refused.Add(1) }})
+	}, Options{ClientsMax: 2, Refused: func(Report) { refused.Add(1) }})
 	dial(magic)
 	<-served
 	if got := lastWords(t, dial(magic+"and more that nobody reads")); got != TooMany {
@@ -116,7 +116,7 @@ func TestListenerBounds(t *testing.T) {
 	if n := refused.Load(); n != 2 {
 		t.Errorf("%d refusals were counted, want 2", n)
 	}
-	if got := d.Counts(); got[magic] != 1 || got[other] != 1 {
+	if got, _ := d.Counts(); got[magic] != 1 || got[other] != 1 {
 		t.Errorf("there are %v", got)
 	}
 	close(leave)
@@ -173,7 +173,7 @@ func TestListenerKeepsPlacesForNodes(t *testing.T) {
 	if !Admit(from, false) {
 		t.Error("a client is refused although there is room")
 	}
-	if got := d.Counts(); got[Calls] != 1 || got[Spare] != 1 {
+	if got, _ := d.Counts(); got[Calls] != 1 || got[Spare] != 1 {
 		t.Errorf("there are %v, want one client and one node", got)
 	}
 	last := accept()

@@ -17,7 +17,7 @@ func TestAcceptedConnectionsHaveATimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	raw, err := c.(*grpcConn).Conn.(*net.TCPConn).SyscallConn()
+	raw, err := c.(*conn).Conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,92 @@
+package host
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// certsLookEvery is how often the files of the certificates are read.
+	certsLookEvery = 2 * time.Second
+	// From expiryWarnBefore its end on, the log warns of a certificate every expiryWarnEvery.
+	expiryWarnBefore = 30 * 24 * time.Hour
+	expiryWarnEvery  = 6 * time.Hour
+)
+
+// Dialer encrypts the connections to other nodes; nil: they are plain.
+func (n *Network) Dialer() *certs.Dialer {
+	if n.Certs == nil {
+		return nil
+	}
+	return n.Certs.NodeDialer(n.Insecure)
+}
+
+// takesPlain reports whether connections without TLS are served.
+func (n *Network) takesPlain() bool { return n.Certs == nil || n.Insecure }
+
+// HasCerts reports whether the ports of this node speak TLS.
+func (h *Host) HasCerts() bool { return h.options.Network.Certs != nil }
+
+// ReloadCerts reads the certificates of a node that has some now, and not only in a moment.
+func (h *Host) ReloadCerts() {
+	folder, log := h.options.Network.Certs, h.options.Log.Named("certs")
+	if changed, err := folder.Reload(); err != nil {
+		log.Error("the old certificates stay in use", "why", kv.AsError(err).Message)
+	} else if changed {
+		own, _ := folder.Expires()
+		log.Info("new certificates are in use", "expires", own.Format(time.RFC3339))
+	}
+}
+
+// startTLS prepares for handshakes, and keeps the certificates current until the host is closed.
+func (h *Host) startTLS() {
+	folder := h.options.Network.Certs
+	if folder == nil {
+		return
+	}
+	if h.options.Network.Insecure {
+		h.options.Log.Warn("plain connections are taken too, and may do everything: leave out --insecure once all nodes and clients have certificates")
+	}
+	h.net.acceptor = certs.NewAcceptor(folder)
+	expiries := map[string]func() time.Time{
+		"node": func() time.Time { own, _ := folder.Expires(); return own },
+		"ca":   func() time.Time { _, ca := folder.Expires(); return ca },
+	}
+	for name, expires := range expiries {
+		h.AddMetrics(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "kvd_certificate_expires_seconds", Help: "Seconds until the certificate of this node, or of its CA, expires; negative afterwards.",
+			ConstLabels: prometheus.Labels{"certificate": name},
+		}, func() float64 { return time.Until(expires()).Seconds() }))
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	h.net.stopTLS = stop
+	h.group.Go(func() { h.watchCerts(ctx, expiries) })
+}
+
+func (h *Host) watchCerts(ctx context.Context, expiries map[string]func() time.Time) {
+	log, warned := h.options.Log.Named("certs"), map[string]time.Time{}
+	for {
+		for name, expires := range expiries {
+			now, end := time.Now(), expires()
+			switch due := now.Sub(warned[name]) >= expiryWarnEvery; {
+			case now.After(end) && (due || warned[name].Before(end)):
+				log.Error("a certificate has expired, and new connections fail: renew it with kvd cert "+name+" --renew", "expired", end.Format(time.RFC3339))
+				warned[name] = now
+			case end.Sub(now) < expiryWarnBefore && due:
+				log.Warn("a certificate expires soon: renew it with kvd cert "+name+" --renew", "expires", end.Format(time.RFC3339))
+				warned[name] = now
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(certsLookEvery):
+			h.ReloadCerts()
+		}
+	}
+}
