@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/expiry"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // waitMax is how long something that a cluster must be able to do may take before the test fails.
@@ -35,8 +37,9 @@ type Cluster struct {
 	tb             testing.TB
 	nodes          []*node
 	faults         faults
-	partitionBytes int64        // 0: the default
-	ahead          atomic.Int64 // nanoseconds by which the clocks of the nodes are
+	ca             *certstest.CA // nil: connections are plain
+	partitionBytes int64         // 0: the default
+	ahead          atomic.Int64  // nanoseconds by which the clocks of the nodes are
 }
 
 // NewServer starts a cluster of one node, which ends with the test.
@@ -55,18 +58,42 @@ func NewCluster(tb testing.TB, n int) *Cluster {
 // ("region=x,zone=y"). It ends with the test.
 func NewClusterAt(tb testing.TB, localities ...string) *Cluster {
 	tb.Helper()
-	return newCluster(tb, 0, localities)
+	return newCluster(&Cluster{tb: tb}, localities)
 }
 
 // NewSplittingCluster is NewCluster with partitions that split above a size of 64 KiB or more, as with the nodes' --partition-size.
 func NewSplittingCluster(tb testing.TB, n int, partitionBytes int64) *Cluster {
 	tb.Helper()
-	return newCluster(tb, partitionBytes, make([]string, n))
+	return newCluster(&Cluster{tb: tb, partitionBytes: partitionBytes}, make([]string, n))
 }
 
-func newCluster(tb testing.TB, partitionBytes int64, localities []string) *Cluster {
+// NewSecureCluster is NewCluster with nodes that take encrypted connections only, as with --certs. Its Client is the user
+// admin, unless it is given other certificates: see Certs.
+func NewSecureCluster(tb testing.TB, n int) *Cluster {
 	tb.Helper()
-	c := &Cluster{tb: tb, partitionBytes: partitionBytes}
+	return newCluster(&Cluster{tb: tb, ca: certstest.New(tb)}, make([]string, n))
+}
+
+// Certs makes a folder for client.WithCerts with the certificate of a user; for "" with none, as users of tokens have it.
+func (c *Cluster) Certs(user string) string {
+	c.tb.Helper()
+	if c.ca == nil {
+		c.tb.Fatal("kvtest: this cluster has no certificates: start it with NewSecureCluster")
+	}
+	return c.ca.Client(user)
+}
+
+// asAdmin are the options of a client that may do everything.
+func (c *Cluster) asAdmin() []client.Option {
+	if c.ca == nil {
+		return nil
+	}
+	return []client.Option{client.WithCerts(c.Certs(kv.UserAdmin))}
+}
+
+func newCluster(c *Cluster, localities []string) *Cluster {
+	tb := c.tb
+	tb.Helper()
 	dir := tb.TempDir()
 	tb.Cleanup(c.stop)
 	for i, l := range localities {
@@ -148,7 +175,7 @@ func (c *Cluster) Client(opts ...client.Option) *client.Client {
 	c.tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
-	k, err := client.Open(ctx, c.Target(), opts...)
+	k, err := client.Open(ctx, c.Target(), append(c.asAdmin(), opts...)...)
 	c.check(err, "client")
 	c.tb.Cleanup(func() { _ = k.Close() })
 	return k
@@ -221,7 +248,7 @@ func (c *Cluster) MoveLeader(keyspace string, key []byte, to int) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
-	k, err := client.Open(ctx, c.Target())
+	k, err := client.Open(ctx, c.Target(), c.asAdmin()...)
 	c.check(err, "client")
 	defer k.Close()
 	admin := k.In(keyspace).Admin()

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/mux"
@@ -25,14 +26,20 @@ type node struct {
 
 // open takes the node's directory and an address; start follows.
 func (n *node) open(join []string, c *Cluster) (err error) {
+	network := host.Network{Advertise: n.proxy.address(), Dial: n.proxy.dial}
+	if c.ca != nil {
+		if network.Certs, err = certs.OpenNode(c.ca.Node()); err != nil {
+			return err
+		}
+	}
 	o := host.Options{
 		Data: n.dir, Listen: "127.0.0.1:0", Join: join, Locality: n.locality,
-		Network: host.Network{Advertise: n.proxy.address(), Dial: n.proxy.dial},
+		Network: network,
 		Storage: host.Storage{CacheBytes: 8 << 20, MemTableBytes: 4 << 20, EntryCacheBytes: 4 << 20, LogSegmentBytes: 4 << 20, ReserveBytes: 1 << 20},
 		Timing:  host.Timing{Wall: c.wall, Retain: retainEvery},
-		Admin:   server.AskAdmin,
+		Admin:   server.AskAdminWith(network.Dialer()),
 		Services: func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-			n.server = server.Register(r, backend{h, &c.faults}, server.Options{})
+			n.server = server.Register(r, backend{h, &c.faults}, server.Options{Certs: network.Dialer()})
 			return n.server.Protocols()
 		},
 	}

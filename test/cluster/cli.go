@@ -49,7 +49,7 @@ func Run(t testing.TB, env []string, program string, args ...string) Result {
 // CLI runs kvcli against all nodes.
 func (c *Cluster) CLI(t testing.TB, args ...string) Result {
 	t.Helper()
-	return Run(t, nil, c.Binaries.KVCLI, append([]string{"--target", c.Target()}, args...)...)
+	return Run(t, []string{"KVD_CERTS=" + c.ClientCerts}, c.Binaries.KVCLI, append([]string{"--target", c.Target()}, args...)...)
 }
 
 // MustCLI is CLI for a command that has to succeed; it returns what it printed.

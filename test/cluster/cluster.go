@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
 )
 
@@ -22,10 +23,12 @@ var SmallFlags = []string{
 
 // Cluster is a list of nodes that know each other.
 type Cluster struct {
-	Binaries Binaries
-	Dir      string
-	Nodes    []*Node
-	Network  *Network // nil: nodes reach each other directly
+	Binaries    Binaries
+	Dir         string
+	Nodes       []*Node
+	Network     *Network      // nil: nodes reach each other directly
+	CA          *certstest.CA // nil until Secure
+	ClientCerts string        // the folder that CLI and Client use unless they are given another; "": none
 
 	flags []string // of all nodes
 }
@@ -151,6 +154,9 @@ func (c *Cluster) Target() string {
 // Client opens a client that the test's end closes.
 func (c *Cluster) Client(t testing.TB, opts ...client.Option) *client.Client {
 	t.Helper()
+	if c.ClientCerts != "" {
+		opts = append([]client.Option{client.WithCerts(c.ClientCerts)}, opts...)
+	}
 	var open *client.Client
 	c.Eventually(t, "open a client", func() (err error) {
 		open, err = client.Open(t.Context(), c.Target(), opts...)

@@ -30,6 +30,7 @@ type Node struct {
 	Data    string   // the data directory
 	Flags   []string // of the next start, over those of all nodes
 	KVD     string   // the program of the next start; "": the cluster's
+	Certs   string   // the --certs of the next start; "": none
 	ID      kv.NodeID
 	Admin   string // address of the admin port, as the last ready line says
 
@@ -46,6 +47,9 @@ func (n *Node) Launch(t testing.TB) {
 		t.Fatalf("node %d runs already, as process %d", n.Index, n.PID())
 	}
 	args := []string{"start", "--data", n.Data, "--listen", n.listen, "--advertise", n.Address, "--admin-listen", "127.0.0.1:0", "--join", n.cluster.Target()}
+	if n.Certs != "" {
+		args = append(args, "--certs", n.Certs)
+	}
 	args = append(append(args, n.cluster.flags...), n.Flags...)
 	p, err := launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), args, n.logPath)
 	if err != nil {
@@ -100,6 +104,9 @@ func (n *Node) Pause(t testing.TB) { n.signal(t, syscall.SIGSTOP) }
 
 // Continue lets a paused process go on, by SIGCONT.
 func (n *Node) Continue(t testing.TB) { n.signal(t, syscall.SIGCONT) }
+
+// Hangup sends SIGHUP.
+func (n *Node) Hangup(t testing.TB) { n.signal(t, syscall.SIGHUP) }
 
 // Terminate sends SIGTERM, and does not wait.
 func (n *Node) Terminate(t testing.TB) {

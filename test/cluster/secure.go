@@ -1,0 +1,30 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/certs/certstest"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// StartSecure is Start for nodes that take encrypted connections only.
+func StartSecure(t testing.TB, nodes int, flags ...string) *Cluster {
+	t.Helper()
+	c := New(t, nodes, flags...)
+	c.Secure(t)
+	c.Restart(t)
+	return c
+}
+
+// Secure gives all nodes certificates for their next start, and makes CLI and Client the user admin.
+func (c *Cluster) Secure(t testing.TB) {
+	t.Helper()
+	c.CA = certstest.New(t)
+	c.ClientCerts = c.Certs(kv.UserAdmin)
+	for _, n := range c.Nodes {
+		n.Certs = c.CA.Node()
+	}
+}
+
+// Certs makes a folder with the certificate of a user; for "" with none, as users of tokens have it.
+func (c *Cluster) Certs(user string) string { return c.CA.Client(user) }
