@@ -51,9 +51,11 @@ func (b *Batch) Delete(key []byte) *Result[Commit] {
 
 // Do sends what fn puts into the batch and waits for all of it. Its error joins those of
 // the operations that failed; a key that a Get does not find is no failure.
-func (c *Client) Do(ctx context.Context, fn func(b *Batch)) error {
+func (c *Client) Do(ctx context.Context, fn func(b *Batch)) (failure error) {
 	b := &Batch{client: c}
 	fn(b)
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "batch", Keyspace: c.keyspace, Size: len(b.ops)}, nil)
+	defer call.end(&failure)
 	errs := make([]error, len(b.ops))
 	next := make(chan int)
 	var workers sync.WaitGroup

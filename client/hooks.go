@@ -11,6 +11,10 @@ import (
 // Hooks hear of what a client does. All are optional; they are called synchronously and
 // must neither block nor call the client.
 type Hooks struct {
+	// Call hears of every read, write, batch, view, transaction and attempt before it begins, also of those that fail
+	// without a request. It returns the context of all that the call does, and a function, or nil, that hears once of
+	// its end, with the error that the caller gets. TxStart, TxRetry and TxEnd come between the two.
+	Call func(ctx context.Context, info CallInfo) (_ context.Context, end func(error))
 	// TxStart hears of every transaction before it begins, and of every single write before it is
 	// first sent; what it returns is the context of all that follows.
 	TxStart func(ctx context.Context, id TxID, tag string) context.Context
@@ -27,6 +31,42 @@ type Hooks struct {
 	Traced func(ctx context.Context) bool
 	// Topology hears when the client has learned a new map.
 	Topology func(TopologyEvent)
+}
+
+// CallInfo is one call of a program to a Client, a Tx or a Snapshot.
+type CallInfo struct {
+	// Method is get, get_many, scan, count, put, delete, compare_and_set, add, batch, view or transaction. A transaction
+	// of Update has an attempt or several; one of Begin has a commit.
+	Method   string
+	Keyspace string
+	Key      string // of a call for one key; of a range its start
+	Size     int    // the keys of a get_many, the operations of a batch
+	Attempt  int    // the number of an attempt, from 1
+	// Within is set for the calls of a transaction of Begin, whose own contexts know nothing of it: it is the context
+	// that the hooks have made for that transaction.
+	Within context.Context
+}
+
+// ErrRolledBack is what the hooks hear at the end of a transaction that Rollback or Again has ended. No call returns it.
+const ErrRolledBack = errRolledBack
+
+// hookedCall is a call under way; nil if nobody wants to hear of its end.
+type hookedCall func(error)
+
+// begin tells of a call. The key is copied, and only for a hook, so that the caller's can stay on the stack.
+func (h *Hooks) begin(ctx context.Context, info CallInfo, key []byte) (context.Context, hookedCall) {
+	if h.Call == nil {
+		return ctx, nil
+	}
+	info.Key = string(key)
+	return h.Call(ctx, info)
+}
+
+// end takes a pointer so that it can be deferred.
+func (c hookedCall) end(err *error) {
+	if c != nil {
+		c(*err)
+	}
 }
 
 // RPCInfo is one request to one node, or, in a Trace and among Participants, one to a participant of a

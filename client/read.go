@@ -10,7 +10,9 @@ import (
 )
 
 // Get reads one key. An absent one is ErrNotFound.
-func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (Pair, error) {
+func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pair, failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: c.keyspace}, key)
+	defer call.end(&failure)
 	from, err := c.readFrom(ctx, key, opts)
 	if err != nil {
 		return Pair{}, typed(err)
@@ -130,7 +132,9 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 
 // GetMany reads keys as they all were at one time: a Pair for each key, in the order of the keys. That
 // of an absent key has Version 0.
-func (c *Client) GetMany(ctx context.Context, keys [][]byte, opts ...ReadOption) ([]Pair, error) {
+func (c *Client) GetMany(ctx context.Context, keys [][]byte, opts ...ReadOption) (_ []Pair, failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: c.keyspace, Size: len(keys)}, nil)
+	defer call.end(&failure)
 	for _, k := range keys {
 		if err := checkKey(k); err != nil {
 			return nil, typed(err)
@@ -188,9 +192,13 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 // the last element; breaking off ends the scan. The range of keys is not locked.
 func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
+		var failure error
+		ctx, call := c.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: c.keyspace}, r.Start)
+		defer call.end(&failure)
 		q, err := c.scanQuery(ctx, r, opts)
 		if err != nil {
-			yield(Pair{}, typed(err))
+			failure = typed(err)
+			yield(Pair{}, failure)
 			return
 		}
 		s := c.router.Scan(ctx, q)
@@ -199,7 +207,8 @@ func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq
 		for {
 			row, ok, err := s.Next()
 			if err != nil {
-				yield(Pair{}, typed(err))
+				failure = typed(err)
+				yield(Pair{}, failure)
 				return
 			}
 			if !ok || !yield(copies.pair(q.Keyspace.UserKey(row.Key), row.Value, row.Version), nil) {
@@ -231,7 +240,9 @@ func (a *arena) pair(key, value []byte, version Timestamp) Pair {
 }
 
 // Count is how many keys a range has, all counted at one timestamp. Limit has no meaning.
-func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (int64, error) {
+func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (_ int64, failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "count", Keyspace: c.keyspace}, r.Start)
+	defer call.end(&failure)
 	q, err := c.scanQuery(ctx, r, opts)
 	if err != nil {
 		return 0, typed(err)

@@ -34,13 +34,16 @@ type Snapshot struct {
 
 // frozen is what the views of one snapshot in all keyspaces share.
 type frozen struct {
+	hooks  *Hooks
 	view   *view
 	drawIn context.Context // for a timestamp that is asked for before the first read
 	closed atomic.Bool
 }
 
 // View runs fn with a snapshot, which is closed when fn returns; its error is returned as it is.
-func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption) error {
+func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption) (failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "view", Keyspace: c.keyspace}, nil)
+	defer call.end(&failure)
 	s, err := c.snapshot(ctx, opts)
 	if err != nil {
 		return typed(err)
@@ -87,7 +90,7 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 	}
 	v := newView(c.router, nil, at)
 	v.stale = at != 0
-	return &Snapshot{keyspace: c.keyspace, frozen: &frozen{view: v, drawIn: ctx}}, nil
+	return &Snapshot{keyspace: c.keyspace, frozen: &frozen{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 
 // In is the same snapshot looking at another keyspace.
@@ -121,8 +124,10 @@ func (f *frozen) end() {
 }
 
 // Get reads one key. An absent one is ErrNotFound.
-func (s *Snapshot) Get(ctx context.Context, key []byte) (Pair, error) {
-	pairs, err := s.GetMany(ctx, key)
+func (s *Snapshot) Get(ctx context.Context, key []byte) (_ Pair, failure error) {
+	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: s.keyspace}, key)
+	defer call.end(&failure)
+	pairs, err := s.get(ctx, key)
 	if err != nil {
 		return Pair{}, err
 	}
@@ -134,7 +139,13 @@ func (s *Snapshot) Get(ctx context.Context, key []byte) (Pair, error) {
 
 // GetMany reads keys: a Pair for each key, in the order of the keys. That of an absent key has
 // Version 0.
-func (s *Snapshot) GetMany(ctx context.Context, keys ...[]byte) ([]Pair, error) {
+func (s *Snapshot) GetMany(ctx context.Context, keys ...[]byte) (_ []Pair, failure error) {
+	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: s.keyspace, Size: len(keys)}, nil)
+	defer call.end(&failure)
+	return s.get(ctx, keys...)
+}
+
+func (s *Snapshot) get(ctx context.Context, keys ...[]byte) ([]Pair, error) {
 	for _, k := range keys {
 		if err := checkKey(k); err != nil {
 			return nil, typed(err)
@@ -165,9 +176,13 @@ func (s *Snapshot) GetMany(ctx context.Context, keys ...[]byte) ([]Pair, error) 
 // off ends the scan.
 func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
+		var failure error
+		ctx, call := s.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: s.keyspace}, r.Start)
+		defer call.end(&failure)
 		settings := scanSettingsOf(opts)
 		if s.closed.Load() {
-			yield(Pair{}, ErrTxDone)
+			failure = ErrTxDone
+			yield(Pair{}, failure)
 			return
 		}
 		q, err := s.query(ctx, r, &settings)
@@ -176,7 +191,8 @@ func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.S
 			found, err = s.view.scan(ctx, q)
 		}
 		if err != nil {
-			yield(Pair{}, typed(err))
+			failure = typed(err)
+			yield(Pair{}, failure)
 			return
 		}
 		defer found.close()
@@ -187,7 +203,8 @@ func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.S
 				return
 			}
 			if err = found.advance(); err != nil {
-				yield(Pair{}, typed(err))
+				failure = typed(err)
+				yield(Pair{}, failure)
 			}
 		}
 	}

@@ -28,6 +28,7 @@ type attempt struct {
 	client *Client
 	view   *view
 	run    *run
+	within context.Context // for CallInfo.Within
 
 	mu     sync.Mutex
 	id     TxID
@@ -58,7 +59,7 @@ type anchor struct {
 
 func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	a := &attempt{
-		client: c, run: r, view: newView(c.router, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
+		client: c, run: r, within: r.hooked, view: newView(c.router, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
 	a.view.claims = claims{age: r.age, keys: r.claims, hot: &c.hot}
 	return &Tx{attempt: a, space: a.in(c.keyspace)}
@@ -238,7 +239,9 @@ func (t *Tx) Get(ctx context.Context, key []byte) (Pair, error) {
 	return t.getOne(ctx, key, kv.Age{})
 }
 
-func (t *Tx) getOne(ctx context.Context, key []byte, claim kv.Age) (Pair, error) {
+func (t *Tx) getOne(ctx context.Context, key []byte, claim kv.Age) (_ Pair, failure error) {
+	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: t.space.name, Within: t.within}, key)
+	defer call.end(&failure)
 	pairs, err := t.get(ctx, claim, key)
 	if err != nil {
 		return Pair{}, err
@@ -260,7 +263,9 @@ func (t *Tx) GetForUpdate(ctx context.Context, key []byte) (Pair, error) {
 
 // GetMany reads keys: a Pair for each key, in the order of the keys. That of an absent key has
 // Version 0.
-func (t *Tx) GetMany(ctx context.Context, keys ...[]byte) ([]Pair, error) {
+func (t *Tx) GetMany(ctx context.Context, keys ...[]byte) (_ []Pair, failure error) {
+	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: t.space.name, Size: len(keys), Within: t.within}, nil)
+	defer call.end(&failure)
 	if len(keys) == 0 {
 		return nil, nil
 	}

@@ -20,9 +20,12 @@ func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	if !t.close() {
 		return Commit{}, ErrTxDone
 	}
+	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "commit", Keyspace: t.space.name, Within: t.within}, nil)
 	done, err := t.commit(ctx)
 	t.view.close()
-	return t.run.end(ctx, t.attempt, done, t.shown(err))
+	failure := t.shown(err)
+	call.end(&failure)
+	return t.run.end(ctx, t.attempt, done, failure)
 }
 
 // Rollback ends a transaction of Client.Begin without any effect; after the end it is ErrTxDone, so

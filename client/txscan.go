@@ -15,10 +15,14 @@ import (
 // the last pair.
 func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
+		var failure error
+		ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: t.space.name, Within: t.within}, r.Start)
+		defer call.end(&failure)
 		s := scanSettingsOf(opts)
 		m, err := t.merge(ctx, r, &s)
 		if err != nil {
-			yield(Pair{}, err)
+			failure = err
+			yield(Pair{}, failure)
 			return
 		}
 		defer m.close()
@@ -27,7 +31,8 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 			key, value, version, bad := m.next()
 			switch {
 			case bad != nil:
-				yield(Pair{}, t.failed(bad))
+				failure = t.failed(bad)
+				yield(Pair{}, failure)
 				return
 			case key == nil:
 				return

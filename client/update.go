@@ -78,7 +78,8 @@ type run struct {
 	client   *Client
 	settings txSettings
 	managed  bool            // by Update
-	hooked   context.Context // of Begin: what TxStart made of its context
+	hooked   context.Context // of Begin: what the hooks made of its context
+	call     hookedCall
 	meter    *router.Meter
 	spans    []router.RPC // if there is a Trace
 	age      kv.Age
@@ -121,6 +122,7 @@ func newAge(r *router.Router, p Priority, now time.Time) (age kv.Age) {
 
 // start tells the hooks of the transaction.
 func (r *run) start(ctx context.Context, id TxID) context.Context {
+	ctx, r.call = r.client.hooks.begin(ctx, CallInfo{Method: "transaction", Keyspace: r.client.keyspace}, nil)
 	if h := r.client.hooks.TxStart; h != nil {
 		return h(ctx, id, r.settings.tag)
 	}
@@ -128,14 +130,17 @@ func (r *run) start(ctx context.Context, id TxID) context.Context {
 }
 
 // try is one attempt: fn and the commit. why is set if another one may succeed; err is its error then.
-func (r *run) try(ctx context.Context, tx *Tx, fn func(context.Context, *Tx) error) (done Commit, why *kv.Error, err error) {
+func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) error) (done Commit, why *kv.Error, err error) {
 	returned := false
 	defer tx.view.close()
 	defer func() {
 		if tx.close(); !returned {
-			_, _ = r.end(ctx, tx.attempt, Commit{ID: tx.id}, errPanicked) // for the hooks alone
+			_, _ = r.end(whole, tx.attempt, Commit{ID: tx.id}, errPanicked) // for the hooks alone
 		}
 	}()
+	ctx, call := r.client.hooks.begin(whole, CallInfo{Method: "attempt", Keyspace: r.client.keyspace, Attempt: r.attempts}, nil)
+	defer call.end(&err)
+	err = errPanicked // unless fn returns
 	err = fn(ctx, tx)
 	returned = true
 	tx.close()
@@ -212,6 +217,7 @@ func (r *run) jitter(err error) time.Duration {
 
 // end is the end of the transaction: its figures, its callbacks, its hooks.
 func (r *run) end(ctx context.Context, a *attempt, done Commit, err error) (Commit, error) {
+	defer r.call.end(&err)
 	done.Stats.Attempts, done.Stats.RPCs = r.attempts, r.meter.Sends()
 	done.Stats.Backoff, done.Stats.Elapsed = r.backoff, time.Since(r.began)
 	if t := r.settings.trace; t != nil {

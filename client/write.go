@@ -10,26 +10,26 @@ import (
 
 // Put sets a key.
 func (c *Client) Put(ctx context.Context, key, value []byte, opts ...WriteOption) (Commit, error) {
-	done, _, err := c.write(ctx, key, kv.Write{Kind: kv.WritePut, Value: value}, opts)
+	done, _, err := c.write(ctx, "put", key, kv.Write{Kind: kv.WritePut, Value: value}, opts)
 	return done, err
 }
 
 // Delete removes a key. It is no error if there is none.
 func (c *Client) Delete(ctx context.Context, key []byte, opts ...WriteOption) (Commit, error) {
-	done, _, err := c.write(ctx, key, kv.Write{Kind: kv.WriteDelete}, opts)
+	done, _, err := c.write(ctx, "delete", key, kv.Write{Kind: kv.WriteDelete}, opts)
 	return done, err
 }
 
 // CompareAndSet sets a key if it is as expected; else it does nothing and the error is an
 // *ExpectationError (errors.Is ErrCAS).
 func (c *Client) CompareAndSet(ctx context.Context, key []byte, want Expect, value []byte, opts ...WriteOption) (Commit, error) {
-	done, _, err := c.write(ctx, key, kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}, opts)
+	done, _, err := c.write(ctx, "compare_and_set", key, kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}, opts)
 	return done, err
 }
 
 // Add adds to a key that holds a decimal integer, and returns the sum; an absent key counts as 0.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...WriteOption) (int64, Commit, error) {
-	done, sums, err := c.write(ctx, key, kv.Write{Kind: kv.WriteAdd, Delta: delta}, opts)
+	done, sums, err := c.write(ctx, "add", key, kv.Write{Kind: kv.WriteAdd, Delta: delta}, opts)
 	if err != nil {
 		return 0, done, err
 	}
@@ -40,7 +40,9 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...Write
 }
 
 // write is one transaction of one write.
-func (c *Client) write(ctx context.Context, key []byte, w kv.Write, opts []WriteOption) (Commit, []int64, error) {
+func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Write, opts []WriteOption) (_ Commit, _ []int64, failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: method, Keyspace: c.keyspace}, key)
+	defer call.end(&failure)
 	if err := checkKey(key); err != nil {
 		return Commit{}, nil, typed(err)
 	}
