@@ -21,8 +21,9 @@ build: ## bin/kvd and bin/kvcli
 demo: build ## a real cluster of three processes that loses a node in the middle of its work
 	$(BIN)/kvd demo $(ARGS)
 
-test: build check ## everything that CI runs, but for the race detector
+test: build check ## everything that CI runs, but for the race detector and test-packages
 	$(GO) test -tags invariants -timeout 15m ./...
+	$(GO) test -C client/kvotel -tags invariants ./...
 	$(MAKE) --no-print-directory mutants
 
 check: lint verify-generate ## formatting, vet, staticcheck, generated code, other platforms
@@ -34,6 +35,7 @@ lint:
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files -co --exclude-standard '*.go' | grep -v '\.pb\.go$$')); if [ -n "$$out" ]; then echo "not formatted by gofumpt:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
 	$(TOOL) staticcheck ./...
+	$(call lint-module,client/kvotel)
 
 generate: ## regenerate proto/*/*.pb.go
 	$(GO) run -C tools ./protogen

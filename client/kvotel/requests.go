@@ -1,0 +1,72 @@
+package kvotel
+
+import (
+	"context"
+	"net"
+	"strconv"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// startEstimated marks a span whose length a node has measured. Nodes tell no times of day, so its place in its
+// parent is a guess.
+var startEstimated = attribute.Bool("kvd.start_estimated", true)
+
+// request makes the span of a request that has ended. It never begins a trace: the renewals of leases would flood
+// the collector.
+func (t *tracer) request(ctx context.Context, r client.RPCInfo) {
+	if !recording(ctx) {
+		return
+	}
+	kind, attributes := trace.SpanKindClient, append(server(r.Node), attribute.Int64("kvd.partition", int64(r.Partition)))
+	if r.Role == client.RoleParticipant {
+		kind, attributes = trace.SpanKindInternal, append(attributes, startEstimated)
+	}
+	ctx, span := t.Start(ctx, "kvd."+r.Method, trace.WithTimestamp(r.Start), trace.WithSpanKind(kind), trace.WithAttributes(attributes...))
+	if r.Err != nil && kv.KindOf(r.Err) != kv.Canceled { // a scan that is broken off cancels the pages that it has asked for
+		t.fail(span, r.Err)
+	}
+	if r.Told() {
+		for _, p := range r.Participants {
+			// In a parallel commit a part is prepared, and then staged.
+			p.Elapsed = min(p.Elapsed+p.Staged, r.Elapsed)
+			t.request(ctx, p)
+		}
+	}
+	t.parts(ctx, r)
+	span.End(trace.WithTimestamp(r.Start.Add(r.Elapsed)))
+}
+
+// parts makes a span of each thing that the node has waited for. They are laid end to end, back from the answer.
+func (t *tracer) parts(ctx context.Context, r client.RPCInfo) {
+	until := r.Elapsed
+	for _, p := range []struct {
+		name string
+		took time.Duration
+	}{{"kvd.consensus", r.Spent.Consensus}, {"kvd.draw", r.Spent.Draw}, {"kvd.storage", r.Spent.Storage}, {"kvd.lock_wait", r.Spent.LockWait}} {
+		// A commit that is sent again joins its first copy, and may tell of more time than this copy took.
+		took := min(p.took, r.Elapsed)
+		if took <= 0 {
+			continue
+		}
+		until = max(until-took, 0)
+		_, span := t.Start(ctx, p.name, trace.WithTimestamp(r.Start.Add(until)), trace.WithAttributes(startEstimated))
+		span.End(trace.WithTimestamp(r.Start.Add(until + took)))
+	}
+}
+
+// server is the attributes of HOST:PORT; none if the node is not known.
+func server(address string) []attribute.KeyValue {
+	host, port, _ := net.SplitHostPort(address)
+	number, err := strconv.Atoi(port)
+	if err != nil {
+		return nil
+	}
+	return []attribute.KeyValue{semconv.ServerAddress(host), semconv.ServerPort(number)}
+}
