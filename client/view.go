@@ -288,11 +288,11 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 		return err
 	}
 	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
+		if at == 0 && v.router.IsUser() {
+			return v.router.Draw(ctx, ks, v.meter)
+		}
 		if at == 0 {
 			_, at, err = v.getOne(ctx, ks.FullKey([]byte{0}), router.From{})
-			if err != nil && err.Kind == kv.Denied {
-				at, err = v.router.Draw(ctx, ks)
-			}
 		}
 		return at, err
 	})

@@ -42,7 +42,7 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 // isBulk reports whether the answer of a request may be long.
 func isBulk(q *kv.Request) bool {
 	r := q.Revised
-	return q.Scan != nil || r != nil && (r.Changes != nil || r.Range != nil && len(r.Range.End) > 0 && !r.Range.CountOnly)
+	return q.Scan != nil && !q.Scan.Span.IsEmpty() || r != nil && (r.Changes != nil || r.Range != nil && len(r.Range.End) > 0 && !r.Range.CountOnly)
 }
 
 func revisedMethod(q *kv.Revised) string {

@@ -88,13 +88,12 @@ func (r *Router) askWhoLeads(silent string, p kv.PartitionID, revised bool) {
 	q := &kv.Request{Partition: p, Generation: d.Generation, Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}}}
 	if revised {
 		q.Read, q.Revised = nil, &kv.Revised{State: &kv.StateQuery{}}
+	} else if r.IsUser() {
+		q.Read, q.Scan = nil, emptyScan(d.Span.Start)
 	}
 	ctx, cancel := context.WithTimeout(r.stop, whoLeadsMax)
 	defer cancel()
 	a, err := r.askNode(ctx, node, q)
-	if err != nil && err.Kind == kv.Denied && !revised {
-		a, err = r.askNode(ctx, node, &kv.Request{Partition: p, Generation: d.Generation, Scan: emptyScan(d.Span.Start)})
-	}
 	switch {
 	case err == nil:
 		r.learnLeader(q, node, max(a.Term, term))

@@ -12,15 +12,19 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// This file has what a user asks instead of reading keys that its grants do not cover.
+// This file has what a user asks instead of reading keys that its grants may not cover.
+
+// IsUser reports whether nodes check the grants of this router: it is encrypted, and no node's own.
+func (r *Router) IsUser() bool { return r.config.Certs != nil && r.config.Local == nil }
 
 // emptyScan reads nothing, so every user may send it. It still needs a leader, who draws a timestamp.
 func emptyScan(at kv.Key) *kv.Scan { return &kv.Scan{Span: kv.Span{Start: at, End: at}} }
 
 // Draw has a leader of a keyspace draw a timestamp.
-func (r *Router) Draw(ctx context.Context, k kv.Keyspace) (kv.Timestamp, *kv.Error) {
+func (r *Router) Draw(ctx context.Context, k kv.Keyspace, m *Meter) (kv.Timestamp, *kv.Error) {
 	c, at := r.NewCall(), k.FullKey([]byte{0})
 	defer c.Release()
+	c.Meter = m
 	c.Op = session.Op{Key: at, Request: kv.Request{Scan: emptyScan(at)}}
 	a, err := c.Do(ctx)
 	if err != nil {

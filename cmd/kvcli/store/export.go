@@ -50,31 +50,22 @@ func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2
 	}
 }
 
-// entries are those of the index of keys that expire. Only an admin can scan it; for others a node picks what they may see.
+// entries are those of the index of keys that expire. For a user a node picks those that it may see.
 func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) iter.Seq2[client.Pair, error] {
-	return func(yield func(client.Pair, error) bool) {
-		for p, err := range s.In(kv.KeyspaceExpiry).Scan(ctx, client.All()) {
-			if kv.KindOf(err) == kv.Denied {
-				c.pickedEntries(ctx, s.Timestamp(), alive, yield)
-				return
-			}
-			if !yield(p, err) {
-				return
-			}
-		}
+	if !c.Router().IsUser() {
+		return s.In(kv.KeyspaceExpiry).Scan(ctx, client.All())
 	}
-}
-
-func (c *Client) pickedEntries(ctx context.Context, at kv.Timestamp, alive func(), yield func(client.Pair, error) bool) {
-	for page, err := range c.Router().ExpiryEntries(ctx, at) {
-		if err != nil {
-			yield(client.Pair{}, err)
-			return
-		}
-		alive()
-		for _, p := range page {
-			if !yield(client.Pair{Key: p.GetKey(), Value: p.GetValue(), Version: kv.Timestamp(p.GetVersion())}, nil) {
+	return func(yield func(client.Pair, error) bool) {
+		for page, err := range c.Router().ExpiryEntries(ctx, s.Timestamp()) {
+			if err != nil {
+				yield(client.Pair{}, err)
 				return
+			}
+			alive()
+			for _, p := range page {
+				if !yield(client.Pair{Key: p.GetKey(), Value: p.GetValue(), Version: kv.Timestamp(p.GetVersion())}, nil) {
+					return
+				}
 			}
 		}
 	}
