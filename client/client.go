@@ -45,6 +45,9 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 		return nil, typed(err)
 	}
 	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
+	if err := s.token.configure(&config); err != nil {
+		return nil, typed(err)
+	}
 	s.hooks.configure(&config)
 	c := &Client{keyspace: t.keyspace, shared: &shared{router: router.New(config), hooks: s.hooks, leases: newLeases()}}
 	if err := c.router.Refresh(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {

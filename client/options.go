@@ -15,7 +15,8 @@ type Option func(*settings)
 
 type settings struct {
 	tls      *tls.Config
-	certs    *string // the folder, in place of tls
+	certs    *string    // the folder, in place of tls
+	token    *userToken // nil: none
 	log      *slog.Logger
 	locality string
 	farFrom  time.Duration // router.Config.FarFrom

@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
@@ -36,22 +37,22 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	socket, first := conn, []byte(nil)
-	if t, ok := conn.(*certs.Conn); ok {
+	socket := conn
+	t, encrypted := conn.(*certs.Conn)
+	if encrypted {
 		if t.ConnectionState().NegotiatedProtocol != certs.ProtocolKVD {
 			_ = conn.Close()
 			return nil, errGRPCOnly
 		}
-		socket, first = t.Conn, l.router.config.FirstBatch
+		socket = t.Conn
 	}
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	p := wire.NewPipe(conn, 0) // silence is watched for by the link
 	_ = conn.SetWriteDeadline(time.Now().Add(connectMax))
-	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && first != nil {
-		err = p.Send(first)
-	}
-	if err == nil {
+	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
+		err = l.introduce(conn, p)
+	} else if err == nil {
 		err = p.Await(connectMax)
 	}
 	if err == nil {
@@ -62,6 +63,31 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 		l.opened(took)
 	}
 	return p, err
+}
+
+// introduce says who calls, and hears whether the node lets it in. No request is sent before that, so a refusal leaves none in doubt.
+func (l *link) introduce(conn net.Conn, p *wire.Pipe) error {
+	first := l.router.config.FirstBatch
+	if first == nil { // the node need not wait for a token
+		first = wire.AppendHead(nil, 0)
+	}
+	if err := p.Send(first); err != nil {
+		return err
+	}
+	_ = conn.SetReadDeadline(time.Now().Add(connectMax)) // if it fails, so does the read
+	answer, err := wire.ReadFirstBatch(conn)
+	if err != nil {
+		return err
+	}
+	b, bad := wire.OpenBatch(answer)
+	if bad != nil {
+		return bad
+	}
+	if f, ok := b.Next(); ok {
+		return wire.DecodeError(f.Body)
+	}
+	l.router.observe(b.Heard)
+	return conn.SetReadDeadline(time.Time{})
 }
 
 // overGRPC are the batches of a KV.Stream.
