@@ -39,6 +39,7 @@ const (
 type globals struct {
 	target   string
 	certs    string
+	login    login
 	keyspace string
 	timeout  time.Duration
 	format   string
@@ -70,6 +71,7 @@ type app struct {
 type connection struct {
 	target string
 	certs  string
+	login  login
 	store  store.Store
 }
 
@@ -78,22 +80,26 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if g.target == "" {
 		return nil, usage("no cluster is named: give --target HOST:PORT,... or set KVD_TARGET")
 	}
-	if a.connection.store == nil || a.connection.target != g.target || a.connection.certs != g.certs {
+	if a.connection.store == nil || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
 		if a.session != nil && a.connection.target == g.target {
 			return nil, usage("the open transaction (%s) is another user's: commit or rollback before the user changes", a.session.Name())
 		}
 		if a.session != nil {
 			return nil, usage("the open transaction (%s) is on %s: commit or rollback before --target names another cluster", a.session.Name(), a.connection.target)
 		}
+		token, err := g.login.secret()
+		if err != nil {
+			return nil, err
+		}
 		a.close()
-		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, User: g.login.user, Token: token, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (--target or KVD_TARGET names another cluster)", kv.AsError(err).Message)
 		}
 		if err != nil {
 			return nil, err
 		}
-		a.connection = connection{target: g.target, certs: g.certs, store: s}
+		a.connection = connection{target: g.target, certs: g.certs, login: g.login, store: s}
 	}
 	if g.keyspace == "" {
 		return a.connection.store, nil

@@ -94,7 +94,7 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 		o.Warmup = -1
 	}
 	o.OpTimeout = c.globals.timeout
-	o.Observe = bench.Observe{PIDs: flags.pids, Device: flags.device, Command: c.app.args}
+	o.Observe = bench.Observe{PIDs: flags.pids, Device: flags.device, Command: withoutToken(c.app.args)}
 	if err := o.WithDefaults().Validate(); err != nil {
 		return err
 	}

@@ -44,7 +44,10 @@ func main() {
 // defaultsOf are the flags as the environment sets them. It is asked for names, and not listed: Kubernetes makes variables that
 // begin with KVD_ for a Service named kvd.
 func defaultsOf(getenv func(string) string) globals {
-	return globals{target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault}
+	return globals{
+		target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault,
+		login: login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE")},
+	}
 }
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

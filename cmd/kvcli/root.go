@@ -46,6 +46,7 @@ func newRoot(c *invocation) *cobra.Command {
 	f := root.PersistentFlags()
 	f.StringVar(&c.globals.target, "target", c.globals.target, "addresses of some nodes, `HOST:PORT,...` (or KVD_TARGET)")
 	f.StringVar(&c.globals.certs, "certs", c.globals.certs, "`DIR` with the cluster's ca.crt and a user's certificate, as kvd cert client makes it (or KVD_CERTS)")
+	c.globals.login.addFlags(root)
 	f.StringVar(&c.globals.keyspace, "keyspace", c.globals.keyspace, "keyspace to work in; default is the target's, or \"default\"")
 	f.DurationVar(&c.globals.timeout, "timeout", c.globals.timeout, "how long one answer may take")
 	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT`: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, else jsonl)")

@@ -62,7 +62,7 @@ func (p *Prompt) Run(ctx context.Context) error {
 // line runs one line; its only error is ErrExit.
 func (p *Prompt) line(ctx context.Context, line string) error {
 	words, err := literal.SplitTyped(line)
-	if len(words) > 0 && !strings.HasPrefix(line, " ") {
+	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") { // the history is a file
 		p.Terminal.Remember(line)
 	}
 	if err != nil {

@@ -17,6 +17,8 @@ type Client struct{ client *client.Client }
 type Options struct {
 	Log   *slog.Logger
 	Certs string // the folder; "": connections are plain
+	// Token, if set, is shown instead of a certificate; User may be empty.
+	User, Token string
 	// Traced lets a context of WithTrace note requests, which costs each of them a little.
 	Traced bool
 }
@@ -26,6 +28,9 @@ func Open(ctx context.Context, target string, o Options) (Store, error) {
 	opts := []client.Option{client.WithLogger(o.Log)}
 	if o.Certs != "" {
 		opts = append(opts, client.WithCerts(o.Certs))
+	}
+	if o.Token != "" {
+		opts = append(opts, client.WithToken(o.User, o.Token))
 	}
 	if o.Traced {
 		opts = append(opts, client.WithHooks(hooks()))
