@@ -69,12 +69,12 @@ func describeMessage(m protoreflect.Message) string {
 	var words []string
 	for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
 		f := fields.Get(i)
-		if !m.Has(f) {
+		if !m.Has(f) || strings.HasPrefix(string(f.Name()), "token") {
 			continue
 		}
 		text := "..."
 		switch v := m.Get(f); {
-		case f.IsList(), f.Message() != nil, strings.HasPrefix(string(f.Name()), "token"), f.Kind() == protoreflect.BytesKind && f.Name() != "prefix":
+		case f.IsList(), f.Message() != nil, f.Kind() == protoreflect.BytesKind && f.Name() != "prefix":
 		case f.FullName() == "kvd.v1.ChangeUserRequest.action":
 			text = userActions[kv.UserAction(v.Uint())]
 		case f.FullName() == "kvd.v1.ChangeUserRequest.verb":
