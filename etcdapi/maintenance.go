@@ -120,7 +120,7 @@ func (s *maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*
 	return nil, refused("change its version", "see docs/upgrading.md")
 }
 
-// authService is service Auth: there are no users.
+// authService is service Auth. Users are kvd's, and known by their certificates, so to etcd's clients it is off.
 type authService struct {
 	pb.UnimplementedAuthServer
 	server *Server

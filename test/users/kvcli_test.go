@@ -1,0 +1,59 @@
+package users
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+func commandLine(s *scene) {
+	c := s.cluster
+	c.MustCLI(s, "user", "add", "ann")
+	c.MustCLI(s, "user", "grant", "ann", "write", "shop", "ann/")
+	printed, file := c.MustCLI(s, "user", "token", "ann"), filepath.Join(s.TempDir(), "token")
+	s.ok(os.WriteFile(file, []byte(printed), 0o600))
+	token := strings.TrimSpace(printed)
+	before := strings.TrimSpace(c.MustCLI(s, "put", "before", "ann", "-o", "raw"))
+	words := strings.NewReplacer("$before", before, "$token", token, "$file", file)
+	env := []string{"KVD_TARGET=" + c.Target(), "KVD_CERTS=" + c.Certs("")}
+	for _, x := range []struct {
+		variable, line string // KVD_TOKEN, and the arguments
+		code           int
+		says           string
+	}{
+		{token, "put ann/1 tea --ttl 1h", 0, ""},
+		{"", "get ann/1 --user ann --token $token", 0, "tea"},
+		{"old", "scan ann/ --token-file $file", 0, "tea"},
+		{token, "watch ann/ --from $before --limit 1", 0, "tea"},
+		{token, "export ann/", 0, "expires"},
+		{token, "explain get ann/1", 0, "reader"},
+		{token, "keyspace list", 0, "hashed"},
+		{token, "--help", 0, "--token-file"},
+		{token, "put bob/1 tea", 7, `user "ann" may not write the key "bob/1" in keyspace "shop"`},
+		{token, "scan", 7, "whole range"},
+		{token, "status", 7, "needs the grant admin"},
+		{token, "user grant ann admin", 7, "needs the grant admin"},
+		{token, "get ann/1 --user admin", 7, "token is wrong"},
+		{"", "get ann/1", 7, "--token"},
+		{"", "get ann/1 --user ann", 2, "--token"},
+		{"", "get ann/1 --token-file $token", 2, "no such file"},
+		{"", "get ann/1 --token=", 2, "empty"},
+		{"ann:" + token, "get ann/1", 2, "only the token"},
+		{token, "get ann/1 --certs=", 2, "plain connection"},
+	} {
+		r := cluster.Run(s, append(env, "KVD_TOKEN="+x.variable), c.Binaries.KVCLI, strings.Fields("--keyspace shop "+words.Replace(x.line))...)
+		if said := r.Stdout + r.Stderr; r.Code != x.code || !strings.Contains(said, x.says) || strings.Contains(said, token) {
+			s.Errorf("%s, want %d and %q, and no token", r, x.code, x.says)
+		}
+	}
+	script := c.Session(s, "--certs", c.Certs(""), "--keyspace", "shop", "--token-file", file)
+	script.Say(s, "begin\nget ann/1\nput ann/2 milk\ncommit\nbegin ro\nget ann/2\ncommit\nget bob/1")
+	if r := script.End(s); r.Code != 7 || !strings.Contains(r.Stdout, "milk") || !strings.Contains(r.Stdout, "bob/1") {
+		s.Error(r)
+	}
+	if lines := s.logged(token); len(lines) > 0 {
+		s.Errorf("the token is in the log: %q", lines)
+	}
+}
