@@ -115,22 +115,28 @@ func (c Caller) Rights() *Rights {
 	if t.users == nil {
 		return ofTooEarly
 	}
-	var r *Rights
 	if c.hasToken {
-		if r = t.tokens[c.token]; r != nil && (c.name == "" || c.name == r.user) {
+		if r := t.tokens[c.token]; r != nil && (c.name == "" || c.name == r.user) {
 			return r
 		}
-		r = stranger("", "the token is wrong, was taken away, or is another user's: an admin makes one with kvcli user token")
-		if t.users[c.name] != nil { // else it may be a token in the wrong place, which no error may show
-			r.user = c.name
-		}
-	} else if r = t.users[c.name]; r == nil {
-		r = stranger(c.name, fmt.Sprintf("the cluster has no user %q: an admin adds one with kvcli user add", c.name))
-	} else {
+	} else if r := t.users[c.name]; r != nil {
 		return r
 	}
-	r.table = t
+	r := c.strangerTo(t)
+	r.table = t // for the names of keyspaces
 	return r
+}
+
+// strangerTo says why a policy does not know the caller.
+func (c Caller) strangerTo(t *table) *Rights {
+	const wrongToken = "the token is wrong, was taken away, or is another user's: an admin makes one with kvcli user token"
+	switch {
+	case !c.hasToken:
+		return stranger(c.name, fmt.Sprintf("the cluster has no user %q: an admin adds one with kvcli user add", c.name))
+	case t.users[c.name] == nil: // it may be a token in the wrong place, which no error may show
+		return stranger("", wrongToken)
+	}
+	return stranger(c.name, wrongToken)
 }
 
 // Changed is closed when Rights that are fetched after this call are out of date.
