@@ -1,0 +1,36 @@
+package host
+
+import (
+	"net/http"
+	"net/http/pprof"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// profiles serves /debug/pprof to admins: it shows the command line, and can keep a CPU busy.
+func (h *Host) profiles() http.HandlerFunc {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	return func(w http.ResponseWriter, r *http.Request) {
+		var user, token string
+		if r.TLS != nil {
+			user, token, _ = r.BasicAuth()
+		}
+		switch err := h.guard.CheckAdmin(certs.PeerOf(r.TLS), user, token); {
+		case err == nil:
+			mux.ServeHTTP(w, r)
+		case r.TLS == nil: // asking for a token here would have it sent in the clear
+			http.Error(w, "profiles are for admins: use https, with a certificate or a token", http.StatusForbidden)
+		case err.Kind == kv.Unavailable:
+			http.Error(w, err.Message, http.StatusServiceUnavailable)
+		default:
+			w.Header().Set("WWW-Authenticate", `Basic realm="kvd"`)
+			http.Error(w, err.Message, http.StatusUnauthorized)
+		}
+	}
+}
