@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"sync/atomic"
 
@@ -18,6 +19,8 @@ type doorSide interface {
 	side
 	// doors are the addresses for them, one of each server.
 	doors() []string
+	// doorTLS is how they encrypt; nil: not at all.
+	doorTLS() *tls.Config
 }
 
 // connections are those of etcd's client, by side. A side that is stopped for a while keeps its own.
@@ -27,7 +30,7 @@ type connections map[string][]*clientv3.Client
 func (c connections) to(s doorSide, n int) ([]*clientv3.Client, error) {
 	name, doors := s.processes().side, s.doors()
 	for i := len(c[name]); i < n; i++ {
-		one, err := openEtcd(doors[i%len(doors) : i%len(doors)+1])
+		one, err := openEtcd(doors[i%len(doors):i%len(doors)+1], s.doorTLS())
 		if err != nil {
 			return nil, err
 		}

@@ -149,7 +149,7 @@ func (v *visit) restart(ctx context.Context) (float64, error) {
 		if _, err := p.waitReady(ctx); err != nil {
 			return 0, err
 		}
-		if err := served(ctx, v.side.doors()[i]); err != nil {
+		if err := served(ctx, v.side, i); err != nil {
 			return 0, fmt.Errorf("%s after its start: %w", p.name, err)
 		}
 		took = append(took, time.Since(began).Seconds())
@@ -162,8 +162,9 @@ func (v *visit) restart(ctx context.Context) (float64, error) {
 }
 
 // served waits until a server answers a linearizable read.
-func served(ctx context.Context, address string) error {
-	c, err := openEtcd([]string{address})
+func served(ctx context.Context, s doorSide, server int) error {
+	address := s.doors()[server]
+	c, err := openEtcd([]string{address}, s.doorTLS())
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ type settings struct {
 	rest          time.Duration
 	markdown      string
 	keep          bool
+	tls           bool
 	doors         bool          // servers of kvd listen for etcd's clients
 	kvdFlags      string        // more of them for kvd start
 	scale         float64       // of the large points

@@ -17,6 +17,7 @@ type ground struct {
 	delay    time.Duration // one way, within a region
 	regions  distances     // nil: all hosts are in one region
 	nextPort int           // free on all hosts
+	certs    certificates
 }
 
 // clientHost comes after those of the servers.
@@ -115,7 +116,10 @@ func (g *ground) addresses(n int) ([]string, error) {
 
 // profiles is how a reader gets at the profiles of a process, which it serves on 127.0.0.1 alone.
 func (g *ground) profiles(pid int, admin string) string {
-	url := fmt.Sprintf("http://%s/debug/pprof/", admin)
+	url := g.certs.url(admin) + "/debug/pprof/"
+	if g.certs.client != "" {
+		url += fmt.Sprintf(" --cacert %[1]s/ca.crt --cert %[1]s/tls.crt --key %[1]s/tls.key", g.certs.client)
+	}
 	if !g.late() {
 		return url
 	}

@@ -123,7 +123,7 @@ func idleOf(ctx context.Context, s settings, name string, out io.Writer) ([]idle
 		if !isKvd {
 			continue
 		}
-		if figures[i].heapBytes, err = liveHeap(ctx, k.members[i].Admin); err != nil {
+		if figures[i].heapBytes, err = liveHeap(ctx, k.certs, k.members[i].Admin); err != nil {
 			return nil, err
 		}
 	}
@@ -226,14 +226,14 @@ func (s *kvdSide) countAsleep(ctx context.Context, into []idleFigures) (all, asl
 }
 
 // liveHeap has a node collect its garbage, and gives what is left.
-func liveHeap(ctx context.Context, admin string) (int64, error) {
+func liveHeap(ctx context.Context, c certificates, admin string) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, openMax)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/debug/pprof/heap?gc=1&debug=1", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(admin)+"/debug/pprof/heap?gc=1&debug=1", nil)
 	if err != nil {
 		return 0, err
 	}
-	answer, err := http.DefaultClient.Do(req)
+	answer, err := (&http.Transport{TLSClientConfig: c.config, DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
 		return 0, err
 	}

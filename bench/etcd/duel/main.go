@@ -56,6 +56,7 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
 	f.Float64Var(&s.scale, "scale", 1, "part of the objects that large points have, as 0.01 for a quick run")
 	f.StringVar(&s.kvdFlags, "kvd-flags", "", "more flags for kvd start, as \"--memory-limit 512MiB\"")
+	f.BoolVar(&s.tls, "tls", false, "etcd and kvd encrypt all connections, and check the certificates of clients and peers; postgres is left out")
 	f.BoolVar(&s.keep, "keep", false, "keep the directory with data and logs")
 	f.DurationVar(&s.delay, "delay", 0, "run the client and the three servers of each side on hosts of their own, whose links are late by so much one way, as 0.5ms; needs Linux and root")
 	f.IntVar(&s.failovers, "failover", 0, "instead: kill -9 of the node that leads, so many times, on each side")
@@ -160,6 +161,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		defer os.RemoveAll(dir)
 	}
 	s.dir = dir
+	if s.tls {
+		if s.ground.certs, err = makeCertificates(dir, s.ground); err != nil {
+			return err
+		}
+	}
 	if err := s.binaries(ctx); err != nil {
 		return err
 	}
@@ -197,6 +203,9 @@ func (s *settings) partake(out io.Writer) ([]point, error) {
 	if s.regions != nil {
 		s.sides = []string{"kvd"}
 		return nil, nil
+	}
+	if s.tls {
+		s.sides = without("postgres")
 	}
 	chosen, err := choose(s.points, s.sides)
 	if err != nil {
@@ -309,6 +318,9 @@ func (s *settings) binaries(ctx context.Context) error {
 func (s settings) about(ctx context.Context) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; %s; %s\n", time.Now().UTC().Format("2006-01-02 15:04 UTC"), hardware(), runtime.Version())
+	if s.tls {
+		b.WriteString("TLS on all connections, with certificates of clients and peers\n")
+	}
 	if slices.Contains(s.sides, "kvd") {
 		version, err := exec.CommandContext(ctx, s.kvd, "version").Output()
 		if err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -21,6 +22,7 @@ const etcdQuota = 64 << 30
 type etcdSide struct {
 	cluster   cluster
 	version   string
+	certs     certificates
 	endpoints []string // of the clients' ports, by member
 	client    *clientv3.Client
 	leader    *clientv3.Client // of the leader alone; nil until it is needed
@@ -33,10 +35,10 @@ func startEtcd(ctx context.Context, settings settings) (*etcdSide, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &etcdSide{cluster: cluster{side: "etcd"}, endpoints: ports[:nodes]}
+	s := &etcdSide{cluster: cluster{side: "etcd"}, endpoints: ports[:nodes], certs: g.certs}
 	var peers []string
 	for i, peer := range ports[nodes:] {
-		peers = append(peers, fmt.Sprintf("etcd%d=http://%s", i+1, peer))
+		peers = append(peers, fmt.Sprintf("etcd%d=%s", i+1, g.certs.url(peer)))
 	}
 	for i := range nodes {
 		name := fmt.Sprint("etcd", i+1)
@@ -44,7 +46,7 @@ func startEtcd(ctx context.Context, settings settings) (*etcdSide, error) {
 			name: name, path: settings.etcdnode, logPath: filepath.Join(dir, name+".log"), host: g.host(i),
 			args: []string{
 				"-name", name, "-data", filepath.Join(dir, name), "-client", ports[i], "-peer", ports[nodes+i],
-				"-cluster", strings.Join(peers, ","), "-quota", fmt.Sprint(etcdQuota),
+				"-cluster", strings.Join(peers, ","), "-quota", fmt.Sprint(etcdQuota), "-certs", g.certs.node,
 			},
 		})
 	}
@@ -63,17 +65,19 @@ func (s *etcdSide) connect(ctx context.Context) error {
 	if _, after, ok := strings.Cut(lines[0], "version="); ok {
 		s.version = after
 	}
-	s.client, err = openEtcd(s.endpoints)
+	s.client, err = openEtcd(s.endpoints, s.certs.config)
 	return err
 }
 
-func openEtcd(endpoints []string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+func openEtcd(endpoints []string, c *tls.Config) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: c, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 }
 
 func (s *etcdSide) processes() *cluster { return &s.cluster }
 
 func (s *etcdSide) doors() []string { return s.endpoints }
+
+func (s *etcdSide) doorTLS() *tls.Config { return s.certs.config }
 
 func (s *etcdSide) target(string) bench.Target { return &etcdTarget{client: s.client} }
 
@@ -86,7 +90,7 @@ func (s *etcdSide) pinned(ctx context.Context, _ string) (bench.Target, error) {
 		return nil, err
 	}
 	if s.leader == nil {
-		if s.leader, err = openEtcd(s.endpoints[i : i+1]); err != nil {
+		if s.leader, err = openEtcd(s.endpoints[i:i+1], s.certs.config); err != nil {
 			return nil, err
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -21,6 +22,7 @@ const openMax = 30 * time.Second
 // kvdSide is three kvd processes and a client of them.
 type kvdSide struct {
 	cluster cluster
+	certs   certificates
 	members []child.Ready // what each process said when it was ready
 
 	addresses []string // for etcd's clients
@@ -35,7 +37,7 @@ func startKvd(ctx context.Context, settings settings) (*kvdSide, error) {
 		return nil, err
 	}
 	ports, doors := all[:nodes], all[nodes:]
-	s := &kvdSide{cluster: cluster{side: "kvd"}, members: make([]child.Ready, nodes), addresses: doors}
+	s := &kvdSide{cluster: cluster{side: "kvd"}, members: make([]child.Ready, nodes), addresses: doors, certs: g.certs}
 	for i, address := range ports {
 		name := fmt.Sprint("kvd", i+1)
 		locality := ""
@@ -45,8 +47,12 @@ func startKvd(ctx context.Context, settings settings) (*kvdSide, error) {
 		args := []string{
 			"start", "--data", filepath.Join(dir, name), "--listen", address,
 			"--admin-listen", "127.0.0.1:0", "--join", strings.Join(ports, ","), "--log-level", "warn",
-			"--insecure", // it may listen to the other hosts
 			"--locality", locality,
+		}
+		if settings.tls {
+			args = append(args, "--certs", g.certs.node)
+		} else {
+			args = append(args, "--insecure") // it may listen to the other hosts
 		}
 		if settings.doors {
 			args = append(args, "--etcd-listen", doors[i])
@@ -87,14 +93,20 @@ func (s *kvdSide) open(ctx context.Context, locality string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, openMax)
 	defer cancel()
+	options := []client.Option{client.WithLogger(slog.New(slog.DiscardHandler)), client.WithLocality(locality)}
+	if s.certs.client != "" {
+		options = append(options, client.WithCerts(s.certs.client))
+	}
 	var err error
-	s.client, err = client.Open(ctx, strings.Join(addresses, ","), client.WithLogger(slog.New(slog.DiscardHandler)), client.WithLocality(locality))
+	s.client, err = client.Open(ctx, strings.Join(addresses, ","), options...)
 	return err
 }
 
 func (s *kvdSide) processes() *cluster { return &s.cluster }
 
 func (s *kvdSide) doors() []string { return s.addresses }
+
+func (s *kvdSide) doorTLS() *tls.Config { return s.certs.config }
 
 func (s *kvdSide) target(space string) bench.Target {
 	t := &kvdTarget{client: s.client.In(space)}

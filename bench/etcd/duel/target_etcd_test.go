@@ -33,7 +33,7 @@ func startMember(t *testing.T) *clientv3.Client {
 	}
 	t.Cleanup(e.Close)
 	<-e.Server.ReadyNotify()
-	to, err := openEtcd(ports[:1])
+	to, err := openEtcd(ports[:1], nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -28,6 +29,7 @@ type member struct {
 
 	progress time.Duration
 	quota    int64
+	certs    string
 }
 
 func run(args []string) error {
@@ -40,6 +42,7 @@ func run(args []string) error {
 	f.StringVar(&m.cluster, "cluster", "", "NAME=http://HOST:PORT of every member's peer port, with commas between")
 	f.DurationVar(&m.progress, "progress", 0, "how often an idle watch is told how far it has come; 0: as etcd does by itself")
 	f.Int64Var(&m.quota, "quota", 0, "bytes that its file may have; 0: as etcd does by itself")
+	f.StringVar(&m.certs, "certs", "", "folder with ca.crt, tls.crt and tls.key: TLS, and certificates are required of clients and peers")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -80,6 +83,15 @@ func (m member) config() *embed.Config {
 	c := embed.NewConfig()
 	c.Name, c.Dir, c.InitialCluster = m.name, m.data, m.cluster
 	client, peer := url.URL{Scheme: "http", Host: m.client}, url.URL{Scheme: "http", Host: m.peer}
+	if m.certs != "" {
+		client.Scheme, peer.Scheme = "https", "https"
+		t := &c.ClientTLSInfo
+		t.TrustedCAFile, t.CertFile, t.KeyFile = filepath.Join(m.certs, "ca.crt"), filepath.Join(m.certs, "tls.crt"), filepath.Join(m.certs, "tls.key")
+		t.ClientCertAuth = true
+		c.PeerTLSInfo = *t
+		// Without a port of its own for HTTP, etcd serves gRPC under TLS through net/http, and warns against that.
+		c.ListenClientHttpUrls = []url.URL{{Scheme: "https", Host: "127.0.0.1:0"}}
+	}
 	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
 	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
 	c.WatchProgressNotifyInterval = m.progress
