@@ -1,3 +1,3 @@
-// Package secure tests TLS on real processes: the move from plain to encrypted, who is refused and with what words, renewals, and
-// the commands of docs/security.md.
+// Package secure tests TLS on real processes: the move from plain to encrypted, who is refused and with what words, and renewals.
+// The commands of docs/security.md are run by test/readme.
 package secure

@@ -1,0 +1,151 @@
+package secure
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/certs/certstest"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/proto/wire"
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+// say is all that a node answers to some bytes; without a configuration they are sent plain.
+func say(t *testing.T, config *tls.Config, n *cluster.Node, words string) string {
+	c := must(certs.DialerOf(config).Dial(t.Context(), certs.TCP, n.Address))
+	defer c.Close()
+	check(c.SetDeadline(time.Now().Add(cluster.Patience)))
+	must(io.WriteString(c, words))
+	return string(must(io.ReadAll(c)))
+}
+
+// Only of a node is the greeting even looked at, whether or not plain connections are taken too.
+func TestClientCertificateOpensNoLink(t *testing.T) {
+	const greeting = "KVDX\x00\x00\x00\x05hello"
+	for _, flags := range [][]string{nil, {"--insecure"}} {
+		c := cluster.StartSecure(t, 1, flags...)
+		n := c.Nodes[0]
+		want(t, say(t, configOf(c.CA.Node()), n, greeting), "not with a handshake of kvd")
+		for _, user := range []string{"admin", "app", ""} {
+			want(t, say(t, configOf(c.Certs(user)), n, greeting), "only nodes may")
+		}
+		want(t, metrics(n), `kind="link",port="listen",reason="not_node"\} 3`)
+		if flags == nil {
+			want(t, say(t, nil, n, greeting), "encrypted connections only")
+		}
+	}
+}
+
+func TestMistakesOfClients(t *testing.T) {
+	c := cluster.StartSecure(t, 1)
+	n, other := c.Nodes[0], certstest.New(t)
+	foreign, expired := other.Client("admin"), c.Certs("admin")
+	write(foreign, "ca.crt", read(c.CA.Dir, "ca.crt"))
+	must(c.CA.MakeClient(certs.Request{Dir: expired, Renew: true, Lifetime: -time.Minute}, ""))
+	for dir, words := range map[string]string{
+		"":                    "encrypted connections only: give --certs",
+		other.Client("admin"): "not trusted here: use the ca.crt",
+		foreign:               "refuses our certificate.*kvd cert",
+		expired:               "expired at.*--renew",
+	} {
+		wantExit(t, c.CLI(t, "--timeout", "1h", "--certs", dir, "get", "k"), 7, words)
+	}
+	wantExit(t, c.CLI(t, "--certs", t.TempDir(), "get", "k"), 2, "ca.crt is missing")
+	wantExit(t, cluster.Start(t, 1).CLI(t, "--timeout", "1h", "--certs", c.ClientCerts, "get", "k"), 7, "speaks no TLS: start that node with --certs")
+
+	for range 50 {
+		want(t, say(t, nil, n, wire.PipeMagic), "encrypted connections only")
+	}
+	want(t, metrics(n), `kind="pipe",port="listen",reason="plain"\} 50`)
+	want(t, metrics(n), `reason="certificate"\} [1-9]`)
+	if lines := strings.Count(n.Log(), "reason=plain"); lines == 0 || lines > 3 {
+		t.Errorf("the log has %d lines on plain connections", lines)
+	}
+}
+
+func TestOneNodeThatDoesNotFitFailsNoClient(t *testing.T) {
+	secure, foreign, plain := cluster.StartSecure(t, 1), cluster.StartSecure(t, 1), cluster.Start(t, 1)
+	for _, pair := range [][2]*cluster.Cluster{{secure, foreign}, {secure, plain}, {plain, secure}} {
+		for range 6 { // the node that is asked first is drawn
+			pair[0].MustCLI(t, "--target", pair[0].Target()+","+pair[1].Target(), "keyspace", "list")
+		}
+	}
+}
+
+func TestWithTLSOpensPipes(t *testing.T) {
+	c := cluster.StartSecure(t, 1)
+	must(c.Client(t, client.WithTLS(configOf(c.ClientCerts))).Put(t.Context(), []byte("k"), []byte("v")))
+	want(t, metrics(c.Nodes[0]), `kvd_connections\{kind="pipe",port="listen",tls="yes"\} 1`)
+}
+
+func TestSettings(t *testing.T) {
+	c := cluster.New(t, 1)
+	c.Secure(t)
+	node := c.Nodes[0].Certs
+	write(c.Dir, "kvd.toml", fmt.Sprintf("certs = %q", node))
+	ofCLI := []string{"KVD_CERTS=" + c.ClientCerts, "KVD_USER=app", "KVD_TOKEN=secret", "KVD_TOKEN_FILE=token"}
+	for _, s := range []struct {
+		env   []string
+		flag  string
+		code  int
+		words string
+	}{
+		{nil, "--certs=", 2, "--certs.*--insecure"},
+		{nil, "--insecure", 0, "ok"},
+		{nil, "--certs=" + c.ClientCerts, 2, `the client "admin".*kvd cert node`},
+		{[]string{"KVD_CERTS=" + node}, "--dev", 0, "^ok\n$"},
+		{ofCLI, "--certs=" + node, 0, "^ok\n$"},
+		{ofCLI, "--config=" + filepath.Join(c.Dir, "kvd.toml"), 0, "^ok\n$"},
+		{ofCLI, "--listen=127.0.0.1:0", 0, "KVD_CERTS is left to kvcli"},
+		{ofCLI, "--dev", 2, "no certificate of a node"},
+	} {
+		wantExit(t, cluster.Run(t, s.env, c.Binaries.KVD, "config", "check", "--data", c.Dir, "--listen", ":7411", s.flag), s.code, s.words)
+	}
+	wantExit(t, kvd(t, c, "cert", "ca"), 2, "--out")
+	wantExit(t, kvd(t, c, "cert", "node", "--out", c.Dir), 2, "--ca")
+	wantExit(t, kvd(t, c, "cert", "ca", "--out", c.Dir, "--lifetime", "1y"), 2, "like 90d")
+}
+
+func TestFirstStartWithTwoCAs(t *testing.T) {
+	c := cluster.New(t, 2)
+	c.Secure(t)
+	c.Nodes[1].Certs = certstest.New(t).Node()
+	for _, n := range c.Nodes {
+		n.Launch(t)
+	}
+	c.Eventually(t, "the log tells", func() error { return has(c.Nodes[0].Log(), "--join cannot be asked.*CA that is not trusted") })
+}
+
+func TestRecoverAsksWhetherNodesAreLost(t *testing.T) {
+	c := cluster.StartSecure(t, 3)
+	c.WaitHealthy(t)
+	n := c.Nodes[0]
+	n.Stop(t)
+	wantExit(t, kvd(t, c, "recover", "--data", n.Data), 7, "may not be lost.*--certs")
+	wantExit(t, kvd(t, c, "recover", "--data", n.Data, "--certs", n.Certs), 7, "is not lost")
+}
+
+func TestAdminPort(t *testing.T) {
+	c := cluster.StartSecure(t, 1)
+	n, nobody := c.Nodes[0], configOf(c.Certs(""))
+	c.MustCLI(t, "user", "add", "app")
+	for _, path := range []string{"/livez", "/readyz", "/metrics"} {
+		for _, scheme := range []string{"http://", "https://"} {
+			c.Eventually(t, scheme+path, func() error { return has(get(nobody, scheme+n.Admin+path), "^200") })
+		}
+	}
+	token := strings.TrimSpace(c.MustCLI(t, "user", "token", "admin"))
+	for _, path := range []string{"/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/cmdline"} {
+		want(t, get(configOf(c.ClientCerts), "https://"+n.Admin+path), "^200")
+		want(t, get(nobody, "https://admin:"+token+"@"+n.Admin+path), "^200")
+		want(t, get(configOf(c.Certs("app")), "https://"+n.Admin+path), "^40[13]")
+		want(t, get(nobody, "https://"+n.Admin+path), "^401")
+		want(t, get(nobody, "http://"+n.Admin+path), "^40[13]")
+	}
+}
