@@ -24,7 +24,8 @@
 // Around that: store.go (what the directory says of itself, and its lock), bootstrap.go (how a
 // first start makes or finds a cluster), address.go and addressbook.go (how nodes find each other again at new
 // addresses), ready.go (whether another node may be stopped), mux (several protocols on one port), link.go (what travels between
-// nodes), http.go (the admin port), requestmetrics.go and slow.go (which all answers pass), host.go (the life of it all).
+// nodes), conns.go and refusals.go (the bounds of the ports), tls.go (certificates), http.go (the admin port),
+// requestmetrics.go and slow.go (which all answers pass), host.go (the life of it all).
 //
 // Invariants:
 //   - One goroutine, its loop, calls a node.Node. All else goes through the loop's inbox, which costs

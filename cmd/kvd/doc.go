@@ -5,6 +5,7 @@
 //	kvd demo            three such processes, a copy of Go's source tree, and a SIGKILL
 //	kvd sim             the same node code in a pretend world
 //	kvd config          the effective settings, and where each came from
+//	kvd cert            certificates of a CA, of nodes and of users
 //	kvd recover         what is left after the loss of a majority
 //	kvd version
 //

@@ -48,10 +48,25 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."}
       - alert: KvdNodeFull
-        expr: rate(kvd_requests_refused_total[5m]) > 0 or rate(kvd_connections_refused_total[5m]) > 0
+        expr: rate(kvd_requests_refused_total[5m]) > 0 or rate(kvd_connections_refused_total{reason="too_many"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} turns requests or connections away. Their errors name the limit."}
+      - alert: KvdConnectionsRefused
+        expr: rate(kvd_connections_refused_total{reason!="too_many"}[5m]) > 0.1
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} goes on refusing connections ({{ $labels.reason }}). Its log says from where."}
+      - alert: KvdCertificateExpiresSoon
+        expr: kvd_certificate_expires_seconds < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. See kvd cert --help."}
+      - alert: KvdCertificateExpires
+        expr: kvd_certificate_expires_seconds < 3 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Renew the {{ $labels.certificate }} certificate of {{ $labels.instance }} now: once it has expired, no connection opens."}
       - alert: KvdLeadersFlap
         expr: sum by (job) (increase(kvd_leader_changes_total[15m])) > 4 * sum by (job) (kvd_leaders)
         for: 15m

@@ -44,7 +44,7 @@ func awaitAbove0(t *testing.T, c *Cluster, series string, meanwhile func()) {
 }
 
 func TestMonitoring(t *testing.T) {
-	c := Start(t, 3, "--slow-request", "1ns", "--requests-max", "32")
+	c := StartSecure(t, 3, "--slow-request", "1ns", "--requests-max", "32")
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "shop", "--split-at", "m")
 	c.MustCLI(t, "--keyspace", "shop", "put", "apple", "1")
