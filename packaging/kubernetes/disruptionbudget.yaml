@@ -1,0 +1,12 @@
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kvd
+  labels:
+    app.kubernetes.io/name: kvd
+spec:
+  # A partition has three replicas, however many nodes there are.
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kvd

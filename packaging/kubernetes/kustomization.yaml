@@ -1,0 +1,12 @@
+# Three nodes with TLS. They need the secret kvd-certs: see docs/packages.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - services.yaml
+  - statefulset.yaml
+  - disruptionbudget.yaml
+images:
+  # Name the image that you have built from packaging/Containerfile.
+  - name: kvd
+    newName: kvd
+    newTag: local

@@ -1,0 +1,111 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: kvd
+  labels:
+    app.kubernetes.io/name: kvd
+spec:
+  serviceName: kvd-nodes
+  # Three or more. Decommission a node before you scale it away.
+  replicas: 3
+  # A first start waits for all nodes of --join, so no pod may wait for another to be ready.
+  podManagementPolicy: Parallel
+  # This is time for caches of DNS to learn a pod's new address before the next pod stops.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kvd
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: kvd
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "7412"
+    spec:
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 45
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: kvd
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: kvd
+      containers:
+        - name: kvd
+          image: kvd
+          args:
+            - start
+            - --data=/data
+            - --certs=/certs
+            - --listen=:7411
+            - --admin-listen=:7412
+            - --advertise=$(POD_NAME).$(DOMAIN):7411
+            # The first three found the cluster, and further pods join it: the list never changes.
+            - --join=kvd-0.$(DOMAIN):7411,kvd-1.$(DOMAIN):7411,kvd-2.$(DOMAIN):7411
+            # Keep it at three quarters of the container's limit.
+            - --memory-limit=1536MiB
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            # This resolves in every namespace, whatever the cluster's domain is.
+            - name: DOMAIN
+              value: kvd-nodes.$(POD_NAMESPACE).svc
+          ports:
+            - {name: kvd, containerPort: 7411}
+            - {name: admin, containerPort: 7412}
+          # /livez is also fine while a node waits for the others, or reads its log.
+          livenessProbe:
+            httpGet: {path: /livez, port: admin}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 3
+          readinessProbe:
+            httpGet: {path: /readyz, port: admin}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          resources:
+            requests: {cpu: 500m, memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: certs, mountPath: /certs, readOnly: true}
+      volumes:
+        - name: certs
+          secret:
+            secretName: kvd-certs
+            defaultMode: 288 # 0440
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}

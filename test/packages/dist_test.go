@@ -1,0 +1,86 @@
+package packages
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const commitTime = 1767225600
+
+func shell(t *testing.T, dir, script string) string {
+	t.Helper()
+	c := exec.Command("sh", "-ec", "unset MAKEFLAGS VERSION SOURCE_DATE_EPOCH; export GIT_CONFIG_GLOBAL=/dev/null; "+script)
+	c.Dir = dir
+	return output(t, c)
+}
+
+// taggedCopy makes a repository whose one commit, v1.2.3, is the tree under test with all its changes.
+func taggedCopy(t *testing.T, dir string) {
+	t.Helper()
+	for name := range strings.SplitSeq(shell(t, repository, "git ls-files -co --exclude-standard"), "\n") {
+		if _, err := os.Stat(filepath.Join(repository, name)); err == nil {
+			write(t, filepath.Join(dir, name), read(t, repository, name), 0o644)
+		}
+	}
+	shell(t, dir, fmt.Sprintf(`git init -q; git add -A
+		GIT_COMMITTER_DATE='%d +0000' git -c user.name=t -c user.email=t@example.com commit -qm all; git tag v1.2.3`, commitTime))
+}
+
+func TestDistIsReproducibleAndRuns(t *testing.T) {
+	const (
+		makeDist = "make dist PLATFORMS=" + runtime.GOOS + "/" + runtime.GOARCH
+		name     = "kvd-v1.2.3-" + runtime.GOOS + "-" + runtime.GOARCH
+	)
+	first := filepath.Join(t.TempDir(), "first")
+	taggedCopy(t, first)
+	shell(t, first, makeDist)
+	archive := read(t, first, "dist", name+".tar.gz")
+	want := fmt.Sprintf("%x  %s.tar.gz\n", sha256.Sum256([]byte(archive)), name)
+
+	shell(t, first, `umask 077; git worktree add -q --detach '../an other'; cd '../an other'; touch untracked
+		TZ=Asia/Tokyo USER=other CGO_ENABLED=1 GOAMD64=v3 GOFLAGS=-tags=invariants `+makeDist)
+	for _, dir := range []string{"first", "an other"} {
+		if sums := read(t, first, "..", dir, "dist/SHA256SUMS"); sums != want {
+			t.Errorf("%s: SHA256SUMS is %q, want %q", dir, sums, want)
+		}
+	}
+
+	files := []string{"LICENSE 644", "README.md 644", "kvcli 755", "kvd 755", "kvd.service 644", "kvd.toml 644"}
+	if got := members(t, archive, name); !slices.Equal(got, files) {
+		t.Errorf("the archive has %q, want %q", got, files)
+	}
+	commit := shell(t, first, "tar xzf dist/*.tar.gz; git rev-parse HEAD")
+	for _, program := range []string{"kvd", "kvcli"} {
+		if said := shell(t, first, name+"/"+program+" version -o json"); !strings.Contains(said, `"v1.2.3"`) || !strings.Contains(said, `"`+commit+`"`) {
+			t.Errorf("%s of commit %s says %s", program, commit, said)
+		}
+	}
+}
+
+// members lists names and modes, and insists that nothing tells who has made the archive, or when.
+func members(t *testing.T, archive, folder string) (list []string) {
+	t.Helper()
+	unzipped, err := gzip.NewReader(strings.NewReader(archive))
+	check(t, err)
+	for r := tar.NewReader(unzipped); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return list
+		}
+		check(t, err)
+		if h.Uid+h.Gid != 0 || h.Uname+h.Gname != "" || h.ModTime.Unix() != commitTime {
+			t.Errorf("%+v", h)
+		}
+		list = append(list, fmt.Sprintf("%s %o", strings.TrimPrefix(h.Name, folder+"/"), h.Mode))
+	}
+}

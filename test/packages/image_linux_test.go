@@ -1,0 +1,117 @@
+package packages
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// container is what the Containerfile says, in a folder.
+type container struct {
+	root                 string
+	user                 syscall.Credential
+	env, entrypoint, cmd []string
+}
+
+// newContainer follows the Containerfile. An instruction that it does not know fails the test.
+func newContainer(t *testing.T) *container {
+	t.Helper()
+	c := &container{root: t.TempDir()}
+	args := map[string]string{}
+	for line := range strings.Lines(read(t, repository, "packaging/Containerfile")) {
+		line = os.Expand(strings.TrimSpace(line), func(name string) string { return args[name] })
+		switch instruction, rest, _ := strings.Cut(line, " "); {
+		case line == "FROM scratch", slices.Contains([]string{"", "#", "LABEL", "VOLUME", "EXPOSE"}, instruction):
+		case line == "ARG TARGETARCH":
+			args[rest] = runtime.GOARCH
+		case instruction == "COPY":
+			c.copy(t, strings.Fields(rest))
+		case instruction == "USER":
+			_, err := fmt.Sscanf(rest, "%d:%d", &c.user.Uid, &c.user.Gid)
+			check(t, err)
+		case instruction == "ENV":
+			c.env = append(c.env, strings.Fields(rest)...)
+		case instruction == "ENTRYPOINT":
+			check(t, json.Unmarshal([]byte(rest), &c.entrypoint))
+		case instruction == "CMD":
+			check(t, json.Unmarshal([]byte(rest), &c.cmd))
+		default:
+			t.Fatalf("the test cannot follow %q", line)
+		}
+	}
+	return c
+}
+
+// copy is COPY into a folder.
+func (c *container) copy(t *testing.T, words []string) {
+	t.Helper()
+	to, mode := filepath.Join(c.root, words[len(words)-1]), uint64(0o644)
+	var uid, gid int
+	for _, word := range words[:len(words)-1] {
+		var err error
+		switch flag, value, _ := strings.Cut(word, "="); {
+		case flag == "--chmod":
+			mode, err = strconv.ParseUint(value, 8, 32)
+		case flag == "--chown":
+			_, err = fmt.Sscanf(value, "%d:%d", &uid, &gid)
+		case strings.HasSuffix(word, "/"):
+			err = os.CopyFS(to, os.DirFS(filepath.Join(repository, word)))
+		default:
+			write(t, filepath.Join(to, filepath.Base(word)), read(t, repository, word), os.FileMode(mode))
+		}
+		check(t, err)
+	}
+	check(t, os.Chown(to, uid, gid))
+}
+
+// command prepares a process in the container.
+func (c *container) command(line ...string) *exec.Cmd {
+	return &exec.Cmd{Path: line[0], Args: line, Env: slices.Clone(c.env), Dir: "/", SysProcAttr: &syscall.SysProcAttr{Chroot: c.root, Credential: &c.user}}
+}
+
+// run is the command of `docker run IMAGE ARGS`.
+func (c *container) run(args ...string) *exec.Cmd {
+	if len(args) == 0 {
+		args = c.cmd
+	}
+	return c.command(slices.Concat(c.entrypoint, args)...)
+}
+
+func (c *container) kvcli(args ...string) *exec.Cmd {
+	return c.command(append([]string{"/usr/local/bin/kvcli"}, args...)...)
+}
+
+func TestImage(t *testing.T) {
+	inOwnNetwork(t, func(t *testing.T) {
+		c := newContainer(t)
+		if c.user.Uid == 0 || c.user.Gid == 0 {
+			t.Error("the image runs as root")
+		}
+		if p := start(t, c.run()); p.end(t) != 2 || !strings.Contains(read(t, p.log), "--certs") {
+			t.Error("without arguments the node must refuse to start, and name --certs")
+		}
+		name, err := os.Hostname()
+		check(t, err)
+		write(t, c.root+"/etc/hosts", "192.0.2.2 "+name+"\n", 0o644) // as every engine does
+
+		p := start(t, c.run("start", "--insecure"))
+		p.ready(t)
+		output(t, c.kvcli("put", "greeting", "hello"))
+		p.stop(t)
+
+		p = start(t, c.run("start", "--insecure", "--advertise", "127.0.0.1:7411"))
+		p.ready(t)
+		if got := output(t, c.kvcli("get", "greeting", "-o", "raw")); got != "hello" {
+			t.Errorf("after a restart the value is %q", got)
+		}
+		p.stop(t)
+	})
+}

@@ -1,0 +1,140 @@
+package packages
+
+import (
+	"fmt"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	core "k8s.io/api/core/v1"
+)
+
+const namespace = "db"
+
+// serviceLinks are the variables that Kubernetes makes up for the service kvd. The manifest turns them off, but a
+// node must also start where somebody has dropped that line.
+var serviceLinks = []string{
+	"KVD_SERVICE_HOST=192.0.2.254", "KVD_SERVICE_PORT=7411", "KVD_SERVICE_PORT_KVD=7411", "KVD_PORT=tcp://192.0.2.254:7411",
+	"KVD_PORT_7411_TCP=tcp://192.0.2.254:7411", "KVD_PORT_7411_TCP_PROTO=tcp", "KVD_PORT_7411_TCP_PORT=7411", "KVD_PORT_7411_TCP_ADDR=192.0.2.254",
+}
+
+// pod is a member of the StatefulSet. Its volumes outlast its processes.
+type pod struct {
+	process
+	spec      *manifests
+	name      string
+	container *container
+	args      []string
+	ip        netip.Addr
+}
+
+// newPod does what the kubelet does before it starts a container. The folder secret has the files of kvd-certs.
+func newPod(t *testing.T, m *manifests, ordinal int, secret string) *pod {
+	t.Helper()
+	c, spec := newContainer(t), m.set.Spec.Template.Spec
+	p := &pod{spec: m, name: fmt.Sprintf("%s-%d", m.set.Name, ordinal), container: c}
+	group := int(*spec.SecurityContext.FSGroup)
+	c.user = syscall.Credential{Uid: uint32(*spec.SecurityContext.RunAsUser), Gid: uint32(*spec.SecurityContext.RunAsGroup), Groups: []uint32{uint32(group)}}
+	write(t, c.root+"/etc/resolv.conf", resolvConf(namespace), 0o644)
+	check(t, os.Chown(c.root+"/data", 0, 0)) // readOnlyRootFilesystem: only a volume can be written
+	for _, mount := range m.container().VolumeMounts {
+		i := slices.IndexFunc(spec.Volumes, func(v core.Volume) bool { return v.Name == mount.Name })
+		switch {
+		case mount.Name == m.set.Spec.VolumeClaimTemplates[0].Name:
+			mountDisk(t, c.root+mount.MountPath, group)
+		case i >= 0 && spec.Volumes[i].Secret.SecretName == "kvd-certs":
+			mountSecret(t, c.root+mount.MountPath, secret, os.FileMode(*spec.Volumes[i].Secret.DefaultMode), group)
+		default:
+			t.Fatalf("there is no volume %s", mount.Name)
+		}
+	}
+	p.expandVariables(t)
+	return p
+}
+
+// mountDisk makes a folder look like a new file system.
+func mountDisk(t *testing.T, dir string, group int) {
+	t.Helper()
+	check(t, os.RemoveAll(dir))
+	check(t, os.MkdirAll(dir+"/lost+found", 0o700))
+	check(t, os.Chown(dir, 0, group))
+	check(t, os.Chmod(dir, 0o775|os.ModeSetgid))
+}
+
+// mountSecret lays out the files of a folder as those of a secret: they belong to root, behind links.
+func mountSecret(t *testing.T, dir, from string, mode os.FileMode, group int) {
+	t.Helper()
+	for _, name := range []string{"ca.crt", "tls.crt", "tls.key"} {
+		path := filepath.Join(dir, "..data", name)
+		write(t, path, read(t, from, name), mode)
+		check(t, os.Chown(path, 0, group))
+		check(t, os.Symlink("..data/"+name, filepath.Join(dir, name)))
+	}
+}
+
+// expandVariables makes the environment and the arguments. $(NAME) is a variable that was defined before.
+func (p *pod) expandVariables(t *testing.T) {
+	t.Helper()
+	fields, values := map[string]string{"metadata.name": p.name, "metadata.namespace": namespace}, map[string]string{}
+	expand := func(s string) string {
+		return regexp.MustCompile(`\$\(\w+\)`).ReplaceAllStringFunc(s, func(reference string) string {
+			if values[reference] == "" {
+				t.Fatalf("%s has no value in %q", reference, s)
+			}
+			return values[reference]
+		})
+	}
+	p.container.env = append(p.container.env, serviceLinks...)
+	for _, e := range p.spec.container().Env {
+		value := expand(e.Value)
+		if e.ValueFrom != nil {
+			value = fields[e.ValueFrom.FieldRef.FieldPath]
+		}
+		values["$("+e.Name+")"] = value
+		p.container.env = append(p.container.env, e.Name+"="+value)
+	}
+	for _, a := range p.spec.container().Args {
+		p.args = append(p.args, expand(a))
+	}
+}
+
+// start runs the container. All pods share one network here, so "all interfaces" becomes the pod's address.
+func (p *pod) start(t *testing.T, ip netip.Addr) {
+	t.Helper()
+	args := slices.Clone(p.args)
+	for i := range args {
+		args[i] = strings.Replace(args[i], "listen=:", "listen="+ip.String()+":", 1)
+	}
+	p.ip, p.process = ip, start(t, p.container.run(args...))
+}
+
+// passes asks a probe.
+func (p *pod) passes(t *testing.T, probe *core.Probe) bool {
+	t.Helper()
+	if !p.Running() {
+		t.Fatalf("%s has ended: %v", p.name, p.State())
+	}
+	kubelet := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	r, err := kubelet.Get(fmt.Sprintf("http://%s:%d%s", p.ip, p.spec.port(probe.HTTPGet.Port), probe.HTTPGet.Path))
+	if err != nil {
+		return false
+	}
+	defer r.Body.Close()
+	return r.StatusCode == http.StatusOK
+}
+
+func (p *pod) awaitLive(t *testing.T) {
+	t.Helper()
+	await(t, p.name+" is live", func() bool { return p.passes(t, p.spec.container().LivenessProbe) })
+}
+
+func (p *pod) awaitReady(t *testing.T) {
+	t.Helper()
+	await(t, p.name+" is ready", func() bool { return p.passes(t, p.spec.container().ReadinessProbe) })
+}
