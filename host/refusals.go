@@ -2,8 +2,10 @@ package host
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/kvd-db/kvd/host/mux"
 )
@@ -44,7 +46,14 @@ func (h *Host) noteRefusal(port string, r mux.Report) {
 	kind := connectionKind(r.Kind)
 	h.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
 	if n := h.net.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
-		why := fmt.Sprintf("%.400q", r.Why) // it may quote a stranger's hello or certificate
-		h.options.Log.Named("connections").Warn("connections are refused", "port", port, "kind", kind, "reason", r.Reason, "why", why[1:len(why)-1], "from", fmt.Sprint(r.From), "refused", n)
+		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // it may quote a stranger's hello or certificate
+		h.options.Log.Named("connections").Warn("connections are refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n)
 	}
+}
+
+func printable(r rune) rune {
+	if unicode.IsPrint(r) {
+		return r
+	}
+	return '?'
 }
