@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -27,26 +28,26 @@ func IsHello(first []byte) bool { return len(first) >= 2 && first[0] == 0x16 && 
 // event loops, and one that stalls holds up nobody. Who says to be a node queues apart; that proves nothing and grants nothing else.
 type Acceptor struct {
 	folder         *Folder
-	clients, nodes chan struct{} // the slots that are taken
+	clients, nodes slots
 }
 
 // NewAcceptor shows the certificate in a node's folder.
 func NewAcceptor(f *Folder) *Acceptor {
-	return &Acceptor{folder: f, clients: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), nodes: make(chan struct{}, 1)}
+	return &Acceptor{folder: f, clients: slots{free: max(runtime.GOMAXPROCS(0)/2, 1)}, nodes: slots{free: 1}}
 }
 
 // Accept makes the handshake on a connection whose first bytes were read already. It agrees on the first of the protocols that the
-// client knows. The caller sets a deadline, and closes the connection; if it closes ended too, the wait for a slot ends.
-func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, ended <-chan struct{}) (*Conn, error) {
-	gate := &gatedConn{Conn: plain, ended: ended}
+// client knows. The wait for a slot ends at the connection's deadline, or when ended is closed. The caller closes the connection.
+func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, deadline time.Time, ended <-chan struct{}) (*Conn, error) {
+	gate := &gatedConn{Conn: plain, deadline: deadline, ended: ended}
 	defer gate.release()
 	c := newConn(plain)
 	c.socket.Conn, c.socket.unread = gate, first
 	c.tls = tls.Server(&c.socket, &tls.Config{SessionTicketsDisabled: true, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if gate.slots = a.clients; slices.Contains(hello.SupportedProtos, NodeName) {
-			gate.slots = a.nodes
+		if gate.slots = &a.clients; slices.Contains(hello.SupportedProtos, NodeName) {
+			gate.slots = &a.nodes
 		}
-		return a.folder.current.Load().serverConfig(protocols), gate.acquire()
+		return a.folder.current.Load().serverConfig(protocols), gate.acquire(false)
 	}})
 	if err := c.tls.Handshake(); err != nil {
 		return nil, err
@@ -90,28 +91,25 @@ func (id *identity) checkIssuer(s tls.ConnectionState) error {
 // gatedConn is a connection during its handshake. It gives up its slot whenever it may have to wait for the network.
 type gatedConn struct {
 	net.Conn
-	ended <-chan struct{}
-	slots chan struct{} // nil until the hello has come
-	held  bool
+	ended    <-chan struct{}
+	deadline time.Time
+	slots    *slots // nil until the hello has come
+	held     bool
 }
 
-func (g *gatedConn) acquire() error {
+func (g *gatedConn) acquire(begun bool) error {
 	if g.slots == nil {
 		return nil
 	}
-	select {
-	case g.slots <- struct{}{}:
-		g.held = true
-		return nil
-	case <-g.ended:
-		return net.ErrClosed
-	}
+	err := g.slots.acquire(begun, g.deadline, g.ended)
+	g.held = err == nil
+	return err
 }
 
 func (g *gatedConn) release() {
 	if g.held {
 		g.held = false
-		<-g.slots
+		g.slots.release()
 	}
 }
 
@@ -123,7 +121,7 @@ func (g *gatedConn) withoutSlot(io func([]byte) (int, error), b []byte) (int, er
 	g.release()
 	n, err := io(b)
 	if err == nil {
-		err = g.acquire()
+		err = g.acquire(true)
 	}
 	return n, err
 }

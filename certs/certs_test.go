@@ -47,7 +47,7 @@ func past(dir string) certs.Request {
 func TestNoKeyIsOverwritten(t *testing.T) {
 	ca := certstest.New(t)
 	node, client := ca.Node(), ca.Client("app")
-	keys := func() (all string) {
+	keys := func() string {
 		for dir, name := range map[string]string{ca.Dir: certs.CAKeyFile, node: certs.KeyFile, client: certs.KeyFile} {
 			if mode := must(os.Stat(filepath.Join(dir, name))).Mode(); mode != 0o600 {
 				t.Errorf("%s has mode %v", name, mode)

@@ -39,7 +39,7 @@ func listen(t *testing.T, serve func(net.Conn)) string {
 func node(t *testing.T, f *certs.Folder) string {
 	a := certs.NewAcceptor(f)
 	return listen(t, func(plain net.Conn) {
-		if c, err := a.Accept(plain, nil, []string{certs.ProtocolKVD}, t.Context().Done()); err == nil {
+		if c, err := a.Accept(plain, nil, []string{certs.ProtocolKVD}, time.Now().Add(time.Hour), t.Context().Done()); err == nil {
 			fmt.Fprintln(c, certs.PeerOfConn(c))
 			_, _ = io.CopyBuffer(c, c, make([]byte, 1<<20))
 		}

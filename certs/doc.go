@@ -3,7 +3,7 @@
 //	issue.go   Authority makes the certificates of nodes and clients
 //	folder.go  Folder is one identity on disk, read again when its files change
 //	dial.go    Dialer opens connections; mismatch.go says why two sides do not fit
-//	accept.go  Acceptor answers handshakes, with a bounded share of the CPUs
+//	accept.go  Acceptor answers handshakes, with a bounded share of the CPUs (slots.go)
 //	conn.go    Conn is an encrypted connection that needs few system calls
 //	grpc.go    both ends as credentials of gRPC
 //	peer.go    Peer is what a handshake has proved

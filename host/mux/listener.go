@@ -188,13 +188,14 @@ func (l *Listener) take(socket net.Conn) {
 
 // sniff reads the first bytes of a connection; of an encrypted one, those after the handshake.
 func (l *Listener) sniff(c *conn) ([]byte, error) {
-	_ = c.SetDeadline(time.Now().Add(sniffTimeout))
+	deadline := time.Now().Add(sniffTimeout)
+	_ = c.SetDeadline(deadline)
 	first := make([]byte, MagicBytes)
 	if _, err := io.ReadFull(c.Conn, first); err != nil {
 		return nil, err
 	}
 	if certs.IsHello(first) && l.options.TLS != nil {
-		t, err := l.options.TLS.Accept(c.socket, first, l.options.ALPN, c.decided)
+		t, err := l.options.TLS.Accept(c.socket, first, l.options.ALPN, deadline, c.decided)
 		if err != nil {
 			return nil, err
 		}
