@@ -90,14 +90,16 @@ func compile(ctx context.Context, root string, sources []string) ([]byte, error)
 		return nil, err
 	}
 	var all []*descriptorpb.FileDescriptorProto
+	add := func(f *descriptorpb.FileDescriptorProto) { // once, though a source may be imported by another
+		if !slices.ContainsFunc(all, func(d *descriptorpb.FileDescriptorProto) bool { return d.GetName() == f.GetName() }) {
+			all = append(all, f)
+		}
+	}
 	for _, f := range compiled {
 		for i := range f.Imports().Len() {
-			dep := protoutil.ProtoFromFileDescriptor(f.Imports().Get(i).FileDescriptor)
-			if !slices.ContainsFunc(all, func(d *descriptorpb.FileDescriptorProto) bool { return d.GetName() == dep.GetName() }) {
-				all = append(all, dep)
-			}
+			add(protoutil.ProtoFromFileDescriptor(f.Imports().Get(i).FileDescriptor))
 		}
-		all = append(all, protoutil.ProtoFromFileDescriptor(f))
+		add(protoutil.ProtoFromFileDescriptor(f))
 	}
 	return proto.Marshal(&pluginpb.CodeGeneratorRequest{
 		FileToGenerate: sources,
