@@ -63,7 +63,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Policy != nil:
 		m.askPolicy(id, req.Policy)
 	case req.Events != nil:
-		m.sink.Reply(id, &kv.AdminResponse{Events: m.events(req.Events)}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Events: m.Events(req.Events)}, nil)
 	default:
 		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "this request is not for the core: send it to the node or to the partition's leader"))
 	}

@@ -165,7 +165,7 @@ func TestEventsAreBounded(t *testing.T) {
 	m := loaded(t, f.opts, f, f.keys)
 	for q, want := range map[kv.EventsQuery]string{{}: "905-5000", {Limit: 2}: "4999-5000", {After: 1, Limit: 2}: "905-906", {After: 4997}: "4998-5000", {After: 5000}: ""} {
 		got := ""
-		if all := m.events(&q).Events; len(all) > 0 {
+		if all := m.Events(&q).Events; len(all) > 0 {
 			got = fmt.Sprintf("%d-%d", all[0].Seq, all[len(all)-1].Seq)
 		}
 		if got != want {

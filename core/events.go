@@ -165,7 +165,8 @@ func (m *Machine) proposeEvents() {
 	}
 }
 
-func (m *Machine) events(q *kv.EventsQuery) *kv.EventsAnswer {
+// Events are those that are applied, whether or not the machine leads.
+func (m *Machine) Events(q *kv.EventsQuery) *kv.EventsAnswer {
 	all := m.state.events
 	for len(all) > 0 && all[0].Seq <= q.After {
 		all = all[1:]
