@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kvd-db/kvd/host/heat"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -12,6 +13,9 @@ var processStart = time.Now()
 
 // stopwatch is the clock of latencies. Unlike that of leases it takes no system call.
 func stopwatch() kv.Instant { return kv.Instant(time.Since(processStart)) }
+
+// steadyUnixNanos is a reading of the stopwatch as a time of day that never jumps.
+func steadyUnixNanos(t kv.Instant) int64 { return processStart.UnixNano() + int64(t) }
 
 // requestKind is what latencies are told apart by.
 type requestKind uint8
@@ -62,6 +66,7 @@ type requestMetrics struct {
 	seconds [kindWatch]prometheus.Observer
 	refused prometheus.Counter
 	slow    slowLog
+	keys    heat.Sampler
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
@@ -100,7 +105,11 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 	}
 	m.byError[failed].Inc()
 	if kind := kindOf(s.Request); kind != kindWatch {
-		elapsed := time.Duration(stopwatch() - s.Arrived)
+		now := stopwatch()
+		if failed != kv.NotLeader && failed != kv.WrongPartition { // those come again, to the right place
+			m.keys.Add(steadyUnixNanos(now), s.Request)
+		}
+		elapsed := time.Duration(now - s.Arrived)
 		m.seconds[kind].Observe(elapsed.Seconds())
 		if m.slow.takes(elapsed) {
 			m.slow.add(slowRequest(s.Request, elapsed, timing, failed))

@@ -1,0 +1,71 @@
+package heat
+
+import (
+	"math/rand/v2"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// writes reports whether a request may change keys.
+func writes(q *kv.Request) bool {
+	if q.Revised != nil {
+		return q.Revised.Transaction != nil && operationKey(q.Revised.Transaction, true, 0) != nil
+	}
+	return q.Commit != nil && len(q.Commit.Writes) > 0
+}
+
+// reads reports whether a request reads keys. A watch does not: it waits.
+func reads(q *kv.Request) bool {
+	if r := q.Revised; r != nil {
+		return r.Range != nil || r.Transaction != nil && operationKey(r.Transaction, false, 0) != nil
+	}
+	return q.Read != nil && len(q.Read.Keys) > 0 || q.Scan != nil && q.Scan.Feed == nil
+}
+
+// anyKey is a random one of the keys that a request writes, or else reads. A range counts as its first key.
+func anyKey(q *kv.Request) kv.Key {
+	switch {
+	case q.Read != nil:
+		return q.Read.Keys[rand.IntN(len(q.Read.Keys))]
+	case q.Scan != nil:
+		return q.Scan.Span.Start
+	case q.Commit != nil:
+		return anyWrite(q.Commit)
+	case q.Revised.Range != nil:
+		return q.Revised.Range.Key
+	}
+	return operationKey(q.Revised.Transaction, writes(q), int(rand.Int32()))
+}
+
+func anyWrite(c *kv.Commit) kv.Key {
+	chosen, seen := c.Writes, len(c.Writes)
+	for i := range c.Parts {
+		part := c.Parts[i].Writes
+		if seen += len(part); rand.IntN(seen) < len(part) {
+			chosen = part
+		}
+	}
+	return chosen[rand.IntN(len(chosen))].Key
+}
+
+// operationKey is the key of an operation that writes, or of one that reads; nil if there is none. The search skips so many
+// operations at first, and goes round.
+func operationKey(t *kv.Transaction, write bool, skip int) kv.Key {
+	for _, list := range [...][]kv.Operation{t.Then, t.Else} {
+		for i := range list {
+			switch o := &list[(i+skip)%len(list)]; {
+			case o.Put != nil && write:
+				return o.Put.Key
+			case o.Delete != nil && write:
+				return o.Delete.Key
+			case o.Range != nil && !write:
+				return o.Range.Key
+			case o.Transaction != nil:
+				if key := operationKey(o.Transaction, write, skip); key != nil {
+					return key
+				}
+			}
+		}
+	}
+	return nil
+}
