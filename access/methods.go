@@ -58,6 +58,10 @@ var rules = map[string]rule{
 	"/kvd.v1.Admin/Operators":      {who: admins},
 	"/kvd.v1.Admin/Events":         {who: admins},
 	"/kvd.v1.Admin/Join":           {who: nodes},
+
+	"/kvd.console.v1.Console/Activity":  {who: admins},
+	"/kvd.console.v1.Console/Samples":   {who: admins},
+	"/kvd.console.v1.Console/CoreState": {who: admins},
 }
 
 // ruleOf takes the name as a caller has written it. gRPC may serve one without the first slash.

@@ -53,6 +53,7 @@ type network struct {
 	admin    net.Listener
 	server   *grpc.Server
 	http     *http.Server
+	console  http.Handler       // nil: there is none
 	acceptor *certs.Acceptor    // nil: no TLS
 	stopTLS  context.CancelFunc // nil until startTLS has begun to watch the certificates
 	refusals refusalLog

@@ -18,13 +18,20 @@ func peerLabel(id kv.NodeID) string { return strconv.FormatUint(uint64(id), 10) 
 // loopStuckAfter is after how long without a turn the loop counts as stuck.
 const loopStuckAfter = 5 * time.Second
 
-// startHTTP serves the admin port: /livez, /readyz, /metrics and, on the loopback interface,
+// SetConsole has the admin port serve / and all below /console/. It is called before Start.
+func (h *Host) SetConsole(c http.Handler) { h.net.console = c }
+
+// startHTTP serves the admin port: /livez, /readyz, /metrics, the console and, on the loopback interface,
 // /debug/pprof.
 func startHTTP(h *Host, listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { say(w, h.alive()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { say(w, h.ready()) })
 	mux.Handle("GET /metrics", promhttp.HandlerFor(h.metrics.registry, promhttp.HandlerOpts{}))
+	if c := h.net.console; c != nil {
+		mux.Handle("/{$}", c)
+		mux.Handle("/console/", c)
+	}
 	if onLoopback(listener.Addr().String()) {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}

@@ -2,6 +2,7 @@
 //
 //	kvpb/    generated: services KV and Admin, for clients in any language
 //	peerpb/  generated: service Peer, the envelope of what nodes say to each other
+//	consolepb/  generated: service Console, what the console asks each node
 //	wire/    by hand: the batches of pipes and of KV.Stream, and kv <-> kvpb
 //	FORMAT.md  the frames, byte by byte
 //

@@ -124,7 +124,7 @@ func (d *demo) start(ctx context.Context) error {
 		return err
 	}
 	for _, n := range d.cluster.nodes {
-		d.say("node %d is process %d, at %s", n.Node, n.process.PID(), n.Address)
+		d.say("node %d is process %d, at %s; console: http://%s/", n.Node, n.process.PID(), n.Address, n.Admin)
 	}
 	return nil
 }
@@ -170,9 +170,10 @@ The cluster stays up until Ctrl-C. In another terminal:
   %[2]s put hello world
   %[2]s bench run --workload ycsb-a --workers 16 --duration 10s
 
+Watch it in the console: http://%[5]s/
 Or kill a node, and look what happens: kill -9 %[3]d
 Logs and data: %[4]s
-`, d.cluster.targets(), d.tools.kvcli, d.cluster.nodes[0].process.PID(), d.dir)
+`, d.cluster.targets(), d.tools.kvcli, d.cluster.nodes[0].process.PID(), d.dir, d.cluster.nodes[1].Admin)
 }
 
 // findTools finds kvd and, beside it, kvcli.

@@ -43,7 +43,7 @@ var settings = []setting{
 	text("data", "", "DIR", "the node's directory", func(c *config) *string { return &c.host.Data }),
 	text("listen", kv.AddressDefault, "HOST:PORT", "the one port for clients and other nodes; port 0 is any free one", func(c *config) *string { return &c.host.Listen }),
 	text("advertise", "", "HOST:PORT", "address under which others reach this node, if it is not that of listen", func(c *config) *string { return &c.host.Network.Advertise }),
-	text("admin-listen", "127.0.0.1:0", "HOST:PORT", "HTTP port for /livez, /readyz, /metrics and, on loopback, /debug/pprof; \"none\" for no such port", func(c *config) *string { return &c.host.Network.AdminListen }),
+	text("admin-listen", "127.0.0.1:0", "HOST:PORT", "HTTP port for the console, /livez, /readyz, /metrics and, on loopback, /debug/pprof; \"none\" for no such port", func(c *config) *string { return &c.host.Network.AdminListen }),
 	{key: "join", example: "A,B,C", help: "addresses of the nodes of the cluster, this one among them; the same list on all nodes and at every start", apply: applyJoin},
 	text("locality", "", "region=x,zone=y", "where this node is: replicas of a partition are spread over localities", func(c *config) *string { return &c.host.Locality }),
 	{key: "read-mode", def: string(host.ReadLease), example: "MODE", help: "lease, or quorum: every read asks a quorum, and no clock matters", apply: applyReadMode},

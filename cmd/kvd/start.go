@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/console"
 	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/child"
@@ -90,6 +91,7 @@ func start(cfg *config, out *logWriter) error {
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 		n.clients = server.Register(r, h, server.Options{Certs: dialer, Log: log.Named("doors"), Dev: cfg.dev})
+		n.console.Register(r)
 		return n.clients.Protocols()
 	}
 	var err error
@@ -97,6 +99,7 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	n.host.AddMetrics(buildInfo())
+	n.console = newConsole(n.host, &cfg.host)
 	go func() {
 		for range hangups {
 			n.host.ReloadCerts()
@@ -122,6 +125,7 @@ type process struct {
 	host    *host.Host
 	clients *server.Server  // nil until the host has started to serve
 	sweeper *expiry.Sweeper // nil until the node has started
+	console *console.Console
 	doors   doors
 	notify  *notifier
 	signals <-chan os.Signal
@@ -228,6 +232,7 @@ func (p *process) serve(removed <-chan error) error {
 
 func (p *process) close() error {
 	p.doors.close()
+	p.console.Close()
 	if p.sweeper != nil {
 		p.sweeper.Close()
 	}

@@ -16,6 +16,7 @@ var floors = []struct {
 	{0, "proto", nil, false},
 	{0, "proto/kvpb", nil, false},
 	{0, "proto/peerpb", nil, false},
+	{0, "proto/consolepb", []string{"proto/kvpb"}, false},
 	{0, "proto/wire", []string{"kv", "kv/codec", "proto/kvpb"}, false},
 	{0, "certs", []string{"kv"}, false},
 	{1, "certs/certstest", []string{"certs"}, false},
@@ -49,6 +50,7 @@ var floors = []struct {
 	{6, "client", []string{"certs", "kv", "kv/codec", "proto/kvpb", "proto/wire", "client/session", "client/router"}, false},
 	{6, "server", []string{"access", "certs", "host/mux", "host/logging", "kv", "proto/kvpb", "proto/peerpb", "proto/wire", "client/session", "client/router"}, false},
 	{6, "expiry", []string{"kv", "client/router", "client/session", "expiry/sweep"}, false},
+	{6, "console", []string{"access", "certs", "host/heat", "kv", "proto/consolepb", "proto/kvpb", "proto/wire"}, false},
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // in nobody's list: it can be taken away

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// health is the verdict on the cluster.
+type health struct {
+	Level    string   `json:"level"`
+	Sentence string   `json:"sentence"`
+	Details  []string `json:"details"`
+}
+
+// The levels of health.
+const (
+	levelGood    = "good"
+	levelWarning = "warning" // all is served, as far as is known
+	levelBad     = "bad"
+)
+
+func (s *survey) health(partitions []partitionRow) health {
+	h := health{Level: levelWarning, Details: s.complaints()}
+	findings, unled := s.findings(partitions)
+	switch {
+	case s.self.ID == 0:
+		h.Sentence = sentence("Waiting", append([]string{"this node is starting, or waits for the others of its cluster"}, findings...))
+	case s.status == nil:
+		h.Level, h.Sentence = levelBad, sentence("Unavailable", append([]string{"no leader of the core answers"}, findings...))
+	case unled > 0:
+		h.Level, h.Sentence = levelBad, sentence("Partly unavailable", findings)
+	case len(findings) > 0:
+		h.Sentence = sentence("Degraded", findings)
+	case len(h.Details) > 0:
+		h.Sentence, h.Details = sentence("Degraded", h.Details[:1]), h.Details[1:]
+	default:
+		h.Level, h.Sentence = levelGood, "Healthy: every node answers, and every partition has a leader and all its replicas."
+	}
+	if s.status != nil && s.status.Upgrade != "" {
+		h.Details = append(h.Details, s.status.Upgrade)
+	}
+	return h
+}
+
+// findings are the clauses of the sentence: which nodes do not answer, and how many partitions suffer.
+func (s *survey) findings(partitions []partitionRow) (clauses []string, unled int) {
+	var silent []string
+	for _, m := range s.members {
+		if m.activity == nil {
+			silent = append(silent, nodeName(m.NodeInfo))
+		}
+	}
+	for i := range partitions {
+		if partitions[i].Leader == 0 {
+			unled++
+		}
+	}
+	add := func(n int, one, many string) {
+		if n == 1 {
+			clauses = append(clauses, one)
+		} else if n > 1 {
+			clauses = append(clauses, fmt.Sprint(n, " ", many))
+		}
+	}
+	add(len(silent), strings.Join(silent, "")+" does not answer", fmt.Sprintf("of %d nodes do not answer", len(s.members)))
+	add(unled, "1 partition has no leader", "partitions have no leader")
+	if s.status != nil {
+		add(s.status.Partitions.UnderReplicated, "1 partition lacks a replica", "partitions lack a replica")
+	}
+	return clauses, unled
+}
+
+// complaints are all that the nodes and the core's leader find wrong.
+func (s *survey) complaints() []string {
+	var all []string
+	for _, m := range s.members {
+		name := nodeName(m.NodeInfo)
+		if m.activity == nil {
+			all = append(all, name+": "+m.silence)
+		}
+		if trouble := m.activity.GetTrouble(); trouble != "" && m.ID != 0 {
+			all = append(all, name+": "+trouble)
+		}
+		for _, fault := range m.activity.GetStatus().GetFaulty() {
+			all = append(all, name+": "+fault)
+		}
+	}
+	all, _ = head(all, listedMax)
+	if s.status != nil {
+		all = append(all, s.status.Unhealthy...)
+	}
+	return all
+}
+
+func nodeName(n kv.NodeInfo) string {
+	if n.ID == 0 {
+		return "the node at " + n.Address
+	}
+	return fmt.Sprint("node ", n.ID)
+}
+
+func sentence(verdict string, clauses []string) string {
+	return verdict + ": " + strings.Join(clauses, "; ") + "."
+}

@@ -1,0 +1,80 @@
+package console
+
+import (
+	"cmp"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/kvd-db/kvd/host/heat"
+)
+
+//go:embed page
+var page embed.FS
+
+// contentPolicy lets the page load its own files and ask its own node. Without trusted types no script can parse a string as markup.
+const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+const filterBytesMax = 1024
+
+// ServeHTTP serves the page at /, and what it needs below /console/.
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Content-Security-Policy", contentPolicy)
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Cache-Control", "no-store")
+	if c.admit(w, r) {
+		c.routes.ServeHTTP(w, r)
+	}
+}
+
+func (c *Console) newRoutes() *http.ServeMux {
+	routes := http.NewServeMux()
+	routes.HandleFunc("GET /{$}", serveFile)
+	routes.HandleFunc("GET /console/{file}", serveFile)
+	routes.HandleFunc("GET /console/overview.json", c.serveOverview)
+	routes.HandleFunc("GET /console/heat.json", c.serveHeat)
+	return routes
+}
+
+func serveFile(w http.ResponseWriter, r *http.Request) {
+	http.ServeFileFS(w, r, page, "page/"+cmp.Or(r.PathValue("file"), "index.html"))
+}
+
+func (c *Console) serveOverview(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	order := partitionOrders[cmp.Or(q.Get("order"), "busiest")]
+	if order == nil || len(q.Get("filter")) > filterBytesMax {
+		http.Error(w, fmt.Sprintf("order is busiest, largest or keys, and filter has at most %d bytes", filterBytesMax), http.StatusBadRequest)
+		return
+	}
+	s := c.snapshot()
+	o := s.overview
+	o.Partitions = choosePartitions(s.partitions, q.Get("filter"), order)
+	writeJSON(w, o)
+}
+
+var (
+	heatSpans = map[string]heat.Resolution{"5m": heat.Fine, "1h": heat.Coarse}
+	heatKinds = map[string]heatView{"all": {reads: true, writes: true}, "reads": {reads: true}, "writes": {writes: true}}
+)
+
+func (c *Console) serveHeat(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	resolution, isSpan := heatSpans[cmp.Or(q.Get("span"), "5m")]
+	view, isKind := heatKinds[cmp.Or(q.Get("kind"), "all")]
+	if !isSpan || !isKind {
+		http.Error(w, "span is 5m or 1h, and kind is all, reads or writes", http.StatusBadRequest)
+		return
+	}
+	view.keyspace = q.Get("keyspace")
+	writeJSON(w, c.sampleSet(resolution).heatMap(view))
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(v) // it fails if the viewer has gone
+}

@@ -1,0 +1,188 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// snapshotFresh is a little less than the page waits between two questions.
+const snapshotFresh = 1900 * time.Millisecond
+
+// snapshot is a survey as all viewers get it.
+type snapshot struct {
+	survey     *survey
+	keys       keyPrinter
+	partitions []partitionRow // all, in key order
+	overview   overview       // without partitions: each viewer chooses among them
+}
+
+// overview is all that the page shows but for the heat map. Times and durations are in milliseconds.
+type overview struct {
+	Node         kv.NodeID       `json:"node"` // that serves the page; 0: it has no cluster yet
+	Cluster      string          `json:"cluster"`
+	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0: none has answered, so sizes and the load of partitions are not known
+	Health       health          `json:"health"`
+	Nodes        []nodeRow       `json:"nodes"`
+	Keyspaces    []keyspaceRow   `json:"keyspaces"`
+	Partitions   partitionList   `json:"partitions"`
+	Slow         []slowRow       `json:"slow"`
+	Transactions transactionList `json:"transactions"`
+	Events       []eventRow      `json:"events"`
+	Users        []userRow       `json:"users"`     // nil: not known
+	Unchecked    bool            `json:"unchecked"` // the node takes plain connections, to which grants do not apply
+}
+
+func (c *Console) snapshot() *snapshot {
+	return c.snapshots.get(snapshotFresh, func(old *snapshot) *snapshot {
+		s := c.survey()
+		if s.topology == nil && old != nil {
+			s.topology, s.events = old.survey.topology, old.survey.events
+		}
+		s.topology = cmp.Or(s.topology, &kv.Topology{})
+		return c.describe(s)
+	})
+}
+
+func (c *Console) describe(s *survey) *snapshot {
+	keys := newKeyPrinter(s.topology.Keyspaces, c.options.FormatKey)
+	partitions := s.partitionRows(keys)
+	o := overview{
+		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions), Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
+		Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Events: s.eventRows(),
+		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.takesPlain(),
+	}
+	if id := s.topology.ClusterID; id != 0 {
+		o.Cluster = fmt.Sprintf("%016x", id)
+	}
+	if s.status != nil {
+		o.CoreLeader = s.status.CoreLeader
+	}
+	return &snapshot{survey: s, keys: keys, partitions: partitions, overview: o}
+}
+
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+type nodeRow struct {
+	ID       kv.NodeID `json:"id"`
+	Address  string    `json:"address"`
+	Locality string    `json:"locality"`
+	State    string    `json:"state"`
+	Answers  bool      `json:"answers"`
+	Older    bool      `json:"older"` // it tells neither its version nor its requests
+	Core     bool      `json:"core"`
+	Version  string    `json:"version"`
+	Uptime   float64   `json:"uptime"`
+	Leaders  int       `json:"leaders"`
+	Replicas int64     `json:"replicas"`
+	Reads    float64   `json:"reads"` // a second, as Writes
+	Writes   float64   `json:"writes"`
+	CPU      int       `json:"cpu"` // thousandths
+	DiskFree int64     `json:"diskFree"`
+	DiskSize int64     `json:"diskSize"` // 0: not known
+}
+
+func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
+	leaders, reports := map[kv.NodeID]int{}, map[kv.NodeID]kv.NodeReport{}
+	for i := range partitions {
+		leaders[partitions[i].Leader]++
+	}
+	if s.status != nil {
+		for _, r := range s.status.Nodes {
+			reports[r.Info.ID] = r
+		}
+	}
+	var rows []nodeRow
+	for _, m := range s.members {
+		a, r := m.activity, reports[m.ID]
+		rows = append(rows, nodeRow{
+			ID: m.ID, Address: m.Address, Locality: m.Locality, State: m.state(r), Answers: a != nil, Older: m.older, Core: m.Core,
+			Version: a.GetVersion(), Uptime: millis(time.Duration(a.GetUptimeNanos())), Leaders: leaders[m.ID], Replicas: a.GetReplicas(),
+			Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(), CPU: r.CPU, DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
+		})
+	}
+	return rows
+}
+
+// state is a word or two for a node, by its own answer and by the report of the core's leader, which may be empty.
+func (m *member) state(r kv.NodeReport) string {
+	switch {
+	case m.activity == nil && r.Liveness != kv.NodeDead:
+		return "no answer"
+	case m.activity != nil && m.activity.GetStatus().GetInfo().GetId() == 0:
+		return "starting"
+	case m.activity.GetTrouble() != "":
+		return "not serving"
+	case r.Liveness > kv.NodeLive:
+		return r.Liveness.String()
+	case m.activity.GetStatus().GetDraining():
+		return "draining"
+	case r.Duty != kv.DutyActive:
+		return r.Duty.String()
+	}
+	return "live"
+}
+
+type keyspaceRow struct {
+	Name       string `json:"name"`
+	Scheme     string `json:"scheme"`
+	Partitions int    `json:"partitions"`
+	Keys       int64  `json:"keys"`
+	Bytes      int64  `json:"bytes"`
+	Requests   int    `json:"requests"`  // a second
+	Quota      int64  `json:"quota"`     // bytes; 0: none
+	QuotaUsed  int64  `json:"quotaUsed"` // the bytes that count against it
+}
+
+func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []keyspaceRow {
+	rows, byID := make([]keyspaceRow, len(s.topology.Keyspaces)), map[kv.KeyspaceID]*keyspaceRow{}
+	for i, k := range s.topology.Keyspaces {
+		rows[i], byID[k.ID] = keyspaceRow{Name: k.Name, Scheme: k.Scheme.String()}, &rows[i]
+	}
+	for _, p := range partitions {
+		if k := byID[p.keyspaceID]; k != nil {
+			k.Partitions++
+			k.Keys += p.Keys
+			k.Bytes += p.Bytes
+			k.Requests += p.Requests
+		}
+	}
+	for _, q := range quotas {
+		if k := byID[q.Keyspace]; k != nil {
+			k.Quota, k.QuotaUsed = q.BytesMax, q.Bytes
+		}
+	}
+	slices.SortFunc(rows, func(a, b keyspaceRow) int { return cmp.Compare(a.Name, b.Name) })
+	return rows
+}
+
+type userRow struct {
+	Name   string     `json:"name"`
+	Grants []grantRow `json:"grants"`
+	Tokens int        `json:"tokens"` // only how many
+}
+
+type grantRow struct {
+	Verb     string `json:"verb"`
+	Keyspace string `json:"keyspace"`
+	Prefix   string `json:"prefix"`
+}
+
+func userRows(p *kv.Policy, format func([]byte) string) []userRow {
+	if p == nil {
+		return nil
+	}
+	keys := newKeyPrinter(p.Keyspaces, format)
+	var rows []userRow
+	for _, u := range p.Users {
+		row := userRow{Name: u.Name, Tokens: len(u.Tokens)}
+		for _, g := range u.Grants {
+			row.Grants = append(row.Grants, grantRow{Verb: g.Verb.String(), Keyspace: keys.keyspace(g.Keyspace).Name, Prefix: keys.userKey(g.Prefix)})
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}

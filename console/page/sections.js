@@ -1,0 +1,183 @@
+// The content of each section but for the heat map: a function of the overview (overview.go), named as the section's id.
+
+import { el } from "./dom.js";
+import { bytes, counted, duration, number, percent, sum, time } from "./format.js";
+import { badge, key, meter, muted, note, range, table } from "./widgets.js";
+
+const unknown = "–";
+const detailsFolded = 4;
+const nearlyFull = 0.9;
+
+// Sizes and the load of partitions are known to the core's leader only.
+const fromLeader = (overview, cell) => (overview.coreLeader ? cell : () => unknown);
+const tellsActivity = (node) => node.answers && !node.older;
+const fullness = (share) => meter(share, share >= nearlyFull ? "bad" : "plain");
+
+function missingNodes(overview) {
+  const missing = overview.nodes.filter((n) => !tellsActivity(n)).map((n) => n.id || n.address);
+  return missing.length > 0 && note(`Nothing is known of ${missing.length > 1 ? "nodes" : "node"} ${missing.join(", ")}.`);
+}
+
+export function health(overview, unfolded) {
+  const { nodes } = overview;
+  const details = overview.health.details ?? [];
+  const figure = (title, value) => el("div", el("dt", title), el("dd", value));
+  const stored = (field, format) => (overview.coreLeader ? format(sum(overview.keyspaces.map((k) => k[field]))) : unknown);
+  return [
+    el("ul.details", (unfolded ? details : details.slice(0, detailsFolded)).map((text) => el("li", text))),
+    details.length > detailsFolded && el("button.fold", unfolded ? "Show fewer" : `Show all ${details.length}`),
+    el("dl.figures",
+      figure("Nodes up", `${nodes.filter((n) => n.answers).length} of ${nodes.length}`),
+      figure("Reads/s", number(sum(nodes.map((n) => n.reads)))),
+      figure("Writes/s", number(sum(nodes.map((n) => n.writes)))),
+      figure("Partitions", overview.partitions.total ? number(overview.partitions.total) : unknown),
+      figure("Keys", stored("keys", number)),
+      figure("Data", stored("bytes", bytes))),
+  ];
+}
+
+export function nodes(overview, unfolded) {
+  const live = (n) => n.state === "live";
+  const told = (cell) => (n) => (tellsActivity(n) ? cell(n) : unknown);
+  const measured = (cell) => (n) => (n.answers && n.diskSize ? cell(n) : unknown);
+  const facts = (n) => [n.core && (n.id === overview.coreLeader ? "leads the core" : "core"), n.locality].filter(Boolean).join(" · ");
+  return table({
+    unfolded,
+    rows: [...overview.nodes].sort((a, b) => live(a) - live(b)),
+    columns: [
+      ["Node", (n) => [n.id > 0 && el("b", `node ${n.id}`), " ", key(n.address), el("small", facts(n))], "wide"],
+      ["State", (n) => badge(live(n) ? "good" : n.answers ? "warning" : "bad", n.state)],
+      ["Leads", (n) => (n.answers ? [number(n.leaders), muted(` of ${number(n.replicas)}`)] : unknown), "number"],
+      ["Up", told((n) => duration(n.uptime)), "number"],
+      ["Reads/s", told((n) => number(n.reads)), "number"],
+      ["Writes/s", told((n) => number(n.writes)), "number"],
+      ["CPU", measured((n) => [percent(n.cpu / 1000), fullness(n.cpu / 1000)]), "number"],
+      ["Disk", measured((n) => [bytes(n.diskFree), muted(" free"), fullness(1 - n.diskFree / n.diskSize)]), "number"],
+      ["Version", (n) => (n.older ? "older release" : n.version || unknown), "version"],
+    ],
+  });
+}
+
+export function keyspaces(overview, unfolded) {
+  const quota = (k) => [k.quotaUsed >= k.quota && badge("bad", "full"), " ", bytes(k.quota), fullness(k.quotaUsed / k.quota)];
+  return table({
+    unfolded,
+    rows: overview.keyspaces,
+    empty: "No keyspaces are known.",
+    columns: [
+      ["Keyspace", (k) => [el("b", k.name), " ", muted(k.scheme)], "wide"],
+      ["Partitions", (k) => number(k.partitions), "number"],
+      ["Keys", fromLeader(overview, (k) => number(k.keys)), "number"],
+      ["Size", fromLeader(overview, (k) => bytes(k.bytes)), "number"],
+      ["Quota", (k) => (k.quota ? quota(k) : muted("none")), "number"],
+      ["Requests/s", fromLeader(overview, (k) => number(k.requests)), "number"],
+    ],
+  });
+}
+
+function bounds(p) {
+  if (!p.keyspace) return muted("the core");
+  const bounded = p.start || p.end;
+  return [p.keyspace, " ", p.bucket && muted(`bucket ${p.bucket} `), bounded ? range(p.start, p.end) : !p.bucket && muted("all keys")];
+}
+
+export function partitions(overview, unfolded) {
+  const { rows, matching, total } = overview.partitions;
+  const busiest = Math.max(...(rows ?? []).map((p) => p.requests));
+  const remarks = (p) => [badge(p.leader ? "warning" : "bad", p.trouble), " ", badge("warning", p.skew), " ", key(p.skewKey)];
+  return [
+    table({
+      unfolded,
+      rows,
+      total: matching,
+      empty: total ? `None of ${counted(total, "partition")} matches the filter.` : "No partitions are known.",
+      columns: [
+        ["Partition", (p) => [el("b.id", p.id), " ", bounds(p), " ", remarks(p)], "wide"],
+        ["Leader", (p) => (p.leader ? `node ${p.leader}` : "none")],
+        ["Replicas on", (p) => [p.voters?.join(", "), p.learners && muted(` + learner ${p.learners.join(", ")}`)]],
+        ["Keys", fromLeader(overview, (p) => number(p.keys)), "number"],
+        ["Size", fromLeader(overview, (p) => bytes(p.bytes)), "number"],
+        ["Requests/s", fromLeader(overview, (p) => [number(p.requests), meter(p.requests / busiest)]), "number"],
+      ],
+    }),
+    total > 0 && !overview.coreLeader && note("Without a leader of the core this map may be old, and sizes and load are not known."),
+  ];
+}
+
+// spent names the two largest parts of a request's time, if they are a tenth of it or more.
+function spent(request) {
+  const parts = Object.entries(request.spent).filter(([, millis]) => millis >= request.elapsed / 10);
+  return parts.sort((a, b) => b[1] - a[1]).slice(0, 2).map(([name, millis], i) => [i > 0 && ", ", muted(name, " "), duration(millis)]);
+}
+
+export function slow(overview, unfolded) {
+  return [
+    table({
+      unfolded,
+      rows: overview.slow,
+      empty: ["No request has taken longer than ", key("--slow-request"), "."],
+      columns: [
+        ["Request", (r) => [el("b", r.request), " ", r.keyspace, " ", key(r.key), " ", badge("bad", r.error)], "wide"],
+        ["Time", (r) => time(r.at)],
+        ["Partition", (r) => [r.partition, muted(` on node ${r.node}`)]],
+        ["Took", (r) => duration(r.elapsed), "number"],
+        ["Spent on", spent, "wide"],
+      ],
+    }),
+    missingNodes(overview),
+  ];
+}
+
+export function transactions(overview, unfolded) {
+  const { rows, more, unlisted } = overview.transactions;
+  const lock = (l) => el("div", muted(l.exclusive ? "write " : "read "), l.keyspace, " ", l.range ? range(l.start, l.end) : key(l.start));
+  const state = (t) => [`${t.role}, ${t.state}`, t.missing && `, waits for partition ${t.missing.join(", ")}`];
+  return [
+    table({
+      unfolded,
+      rows,
+      total: rows?.length + more,
+      empty: "None is under way at this moment.",
+      columns: [
+        ["Transaction", (t) => [key(t.id), el("small", state(t))], "wide"],
+        ["Partition", (t) => [t.partition, muted(` on node ${t.node}`)]],
+        ["For", (t) => duration(t.since), "number"],
+        ["Waiters", (t) => number(t.waiters), "number"],
+        ["Locks", (t) => [t.locks?.map(lock), t.moreLocks > 0 && muted(`and ${number(t.moreLocks)} more`)], "wide"],
+      ],
+    }),
+    unlisted > 0 && note(`Nothing is known of ${counted(unlisted, "partition")}.`),
+    missingNodes(overview),
+  ];
+}
+
+export function events(overview, unfolded) {
+  return table({
+    unfolded,
+    rows: overview.events,
+    empty: "No events are known. Splits, moves, and nodes that join or die appear here.",
+    columns: [
+      ["Time", (e) => time(e.at)],
+      ["Kind", (e) => badge(["node-dead", "given-up", "skew"].includes(e.kind) ? "warning" : "plain", e.kind)],
+      ["Partition", (e) => e.partition || "", "number"],
+      ["Event", (e) => e.text, "wide"],
+    ],
+  });
+}
+
+export function users(overview, unfolded) {
+  const scope = (g) => (g.keyspace ? [g.keyspace, g.prefix ? [muted(" prefix "), key(g.prefix)] : muted(" all keys")] : muted("everything"));
+  return [
+    table({
+      unfolded,
+      rows: overview.users,
+      empty: "This node does not know the users yet.",
+      columns: [
+        ["User", (u) => el("b", u.name), "wide"],
+        ["Grants", (u) => u.grants?.map((g) => el("div", badge("plain", g.verb), " ", scope(g))) ?? muted("none"), "wide"],
+        ["Tokens", (u) => u.tokens, "number"],
+      ],
+    }),
+    overview.unchecked && note("This node takes connections without TLS. Whoever uses one may do everything, whatever the grants say."),
+  ];
+}

@@ -1,0 +1,33 @@
+// The parts that sections are made of.
+
+import { el, withAttributes } from "./dom.js";
+import { number } from "./format.js";
+
+const rowsFolded = 8;
+
+export const key = (text) => text && el("code", text);
+export const muted = (...text) => el("span.muted", text);
+export const note = (...text) => el("p.note", text);
+export const badge = (level, text) => text && el(`span.badge.${level}`, text);
+export const range = (start, end) => [key(start) || muted("start"), muted(" to "), key(end) || muted("end")];
+
+// meter is a small bar beside a figure that says the same.
+export function meter(share, level = "plain") {
+  const fill = el(`span.${level}`);
+  fill.style.width = `${Math.round(100 * Math.min(share || 0, 1))}%`;
+  return el("span.meter", fill);
+}
+
+// table lists rows, at first only a few of them. A column is [title, cell of a row, class]. total counts the rows that the node has
+// left out, too.
+export function table({ rows, columns, empty, unfolded, total = rows?.length }) {
+  if (!rows?.length) return el("p.empty", empty);
+  const shown = unfolded ? rows : rows.slice(0, rowsFolded);
+  const head = columns.map(([title, , kind = "text"]) => el(`th.${kind}`, title));
+  const cells = (row) => columns.map(([title, cell, kind = "text"]) => withAttributes(el(`td.${kind}`, cell(row)), { "data-title": title }));
+  return [
+    el("table", el("thead", el("tr", head)), el("tbody", shown.map((row) => el("tr", cells(row))))),
+    rows.length > rowsFolded &&
+      el("p.more", muted(`${shown.length} of ${number(total)}`), el("button.fold", unfolded ? "Show fewer" : "Show more")),
+  ];
+}

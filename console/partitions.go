@@ -1,0 +1,172 @@
+package console
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+type partitionRow struct {
+	ID       kv.PartitionID `json:"id"`
+	Keyspace string         `json:"keyspace"` // empty: the core
+	Bucket   string         `json:"bucket"`   // of a hash keyspace
+	Start    string         `json:"start"`    // empty, as End: no bound
+	End      string         `json:"end"`
+	Leader   kv.NodeID      `json:"leader"` // 0: none
+	Voters   []kv.NodeID    `json:"voters"`
+	Learners []kv.NodeID    `json:"learners"`
+	Keys     int64          `json:"keys"`
+	Bytes    int64          `json:"bytes"`
+	Requests int            `json:"requests"` // a second
+	Trouble  string         `json:"trouble"`
+	Skew     string         `json:"skew"`
+	SkewKey  string         `json:"skewKey"`
+
+	keyspaceID kv.KeyspaceID
+}
+
+func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
+	claimed, up := s.claimedLeaders(), s.nodesUp()
+	rows := make([]partitionRow, len(s.topology.Partitions))
+	for i, p := range s.topology.Partitions {
+		row := newPartitionRow(p.Descriptor, keys)
+		row.Leader = claimed[row.ID]
+		if s.status != nil {
+			row.Keys, row.Bytes = p.Keys, p.Bytes
+			if up[p.Leader] { // it may be cut off from this node only
+				row.Leader = cmp.Or(row.Leader, p.Leader)
+			}
+			if d := p.Detail; d != nil {
+				row.Requests, row.Trouble, row.Skew, row.SkewKey = d.Requests, d.Trouble, d.Skew.String(), keys.key(d.SkewKey)
+			}
+		}
+		row.judge(up)
+		rows[i] = row
+	}
+	return rows
+}
+
+func newPartitionRow(d *kv.Descriptor, keys keyPrinter) partitionRow {
+	k := keys.keyspace(d.Keyspace)
+	row := partitionRow{ID: d.Partition, Keyspace: k.Name, Start: keys.key(d.Span.Start), End: keys.key(d.Span.End), keyspaceID: k.ID}
+	if k.Scheme == kv.SchemeHash {
+		var prefix [kv.KeyspacePrefixBytes + kv.BucketBytes]byte // the first bucket may begin where the keyspace does
+		copy(prefix[:], d.Span.Start)
+		row.Bucket = fmt.Sprint(binary.BigEndian.Uint16(prefix[kv.KeyspacePrefixBytes:]))
+	}
+	for _, r := range d.Replicas {
+		if r.Role == kv.RoleVoter {
+			row.Voters = append(row.Voters, r.Node)
+		} else {
+			row.Learners = append(row.Learners, r.Node)
+		}
+	}
+	slices.Sort(row.Voters)
+	return row
+}
+
+// judge says what follows from which nodes are up. A leader without a majority may not have noticed yet that it is none.
+func (p *partitionRow) judge(up map[kv.NodeID]bool) {
+	n := 0
+	for _, voter := range p.Voters {
+		if up[voter] {
+			n++
+		}
+	}
+	switch {
+	case n <= len(p.Voters)/2:
+		p.Leader, p.Trouble = 0, fmt.Sprintf("no leader: %d of %d voters up", n, len(p.Voters))
+	case p.Leader == 0:
+		p.Trouble = "no leader"
+	case n < len(p.Voters):
+		p.Trouble = fmt.Sprintf("%d of %d voters up", n, len(p.Voters))
+	}
+}
+
+// claimedLeaders are who leads by its own account, in the highest term.
+func (s *survey) claimedLeaders() map[kv.PartitionID]kv.NodeID {
+	leaders, terms := map[kv.PartitionID]kv.NodeID{}, map[kv.PartitionID]uint64{}
+	for _, m := range s.members {
+		for _, r := range m.activity.GetStatus().GetReplicas() {
+			if p := kv.PartitionID(r.GetPartition()); r.GetRole() == roleLeader && r.GetTerm() >= terms[p] {
+				leaders[p], terms[p] = m.ID, r.GetTerm()
+			}
+		}
+	}
+	return leaders
+}
+
+// nodesUp are those that have answered, and those that the core's leader hears.
+func (s *survey) nodesUp() map[kv.NodeID]bool {
+	up := map[kv.NodeID]bool{}
+	for _, m := range s.members {
+		up[m.ID] = m.activity != nil
+	}
+	if s.status != nil {
+		for _, r := range s.status.Nodes {
+			up[r.Info.ID] = up[r.Info.ID] || r.Liveness == kv.NodeLive
+		}
+	}
+	return up
+}
+
+// partitionList is the partitions that one viewer has asked for.
+type partitionList struct {
+	Rows     []*partitionRow `json:"rows"`
+	Matching int             `json:"matching"`
+	Total    int             `json:"total"`
+}
+
+// partitionOrders are the orders by name. What is equal in one stays in key order.
+var partitionOrders = map[string]func(a, b *partitionRow) int{
+	"busiest": func(a, b *partitionRow) int {
+		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(b.Requests, a.Requests))
+	},
+	"largest": func(a, b *partitionRow) int { return cmp.Compare(b.Bytes, a.Bytes) },
+	"keys":    func(_, _ *partitionRow) int { return 0 },
+}
+
+// urgency keeps a partition in trouble, which has few requests for that reason, from being the last of thousands.
+func (p *partitionRow) urgency() int {
+	switch {
+	case p.Leader == 0:
+		return 2
+	case p.Trouble != "":
+		return 1
+	}
+	return 0
+}
+
+// choosePartitions lists the first of those that match every word of a filter.
+func choosePartitions(all []partitionRow, filter string, order func(a, b *partitionRow) int) partitionList {
+	words := strings.Fields(filter)
+	var rows []*partitionRow
+	for i := range all {
+		if !slices.ContainsFunc(words, func(word string) bool { return !all[i].matches(word) }) {
+			rows = append(rows, &all[i])
+		}
+	}
+	slices.SortStableFunc(rows, order)
+	first, _ := head(rows, listedMax)
+	return partitionList{Rows: first, Matching: len(rows), Total: len(all)}
+}
+
+func (p *partitionRow) matches(word string) bool {
+	field, value, _ := strings.Cut(word, ":")
+	switch n, err := strconv.ParseUint(value, 10, 64); {
+	case err != nil:
+	case field == "id":
+		return p.ID == kv.PartitionID(n)
+	case field == "leader":
+		return p.Leader == kv.NodeID(n)
+	case field == "node":
+		return slices.Contains(p.Voters, kv.NodeID(n)) || slices.Contains(p.Learners, kv.NodeID(n))
+	}
+	texts := []string{cmp.Or(p.Keyspace, "core"), p.Start, p.End, p.Trouble, p.Skew, p.SkewKey}
+	return word == strconv.FormatUint(uint64(p.ID), 10) || slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, word) })
+}

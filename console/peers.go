@@ -1,0 +1,67 @@
+package console
+
+import (
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// peerIdleMax is how long a connection outlasts its last use.
+const peerIdleMax = time.Minute
+
+// peers are the connections to other nodes.
+type peers struct {
+	dial func(address string) (*grpc.ClientConn, error)
+
+	mu        sync.Mutex
+	byAddress map[string]*peer
+	closed    bool
+}
+
+type peer struct {
+	conn *grpc.ClientConn
+	idle *time.Timer
+}
+
+func (p *peers) conn(address string) (*grpc.ClientConn, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return nil, kv.Errorf(kv.Unavailable, "this node is stopping")
+	}
+	if known := p.byAddress[address]; known != nil && known.idle.Stop() {
+		known.idle.Reset(peerIdleMax)
+		return known.conn, nil
+	}
+	conn, err := p.dial(address)
+	if err != nil {
+		return nil, err
+	}
+	if p.byAddress == nil {
+		p.byAddress = map[string]*peer{}
+	}
+	p.byAddress[address] = &peer{conn, time.AfterFunc(peerIdleMax, func() { p.drop(address, conn) })}
+	return conn, nil
+}
+
+func (p *peers) drop(address string, conn *grpc.ClientConn) {
+	_ = conn.Close() // it fails only if it is closed already
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if known := p.byAddress[address]; known != nil && known.conn == conn {
+		delete(p.byAddress, address)
+	}
+}
+
+func (p *peers) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, known := range p.byAddress {
+		known.idle.Stop()
+		_ = known.conn.Close() // as in drop
+	}
+	p.byAddress, p.closed = nil, true
+}

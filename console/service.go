@@ -1,0 +1,152 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/host/heat"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/consolepb"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+const (
+	listedMax = 100 // rows of a list: partitions, slow requests, transactions, events
+	locksMax  = 5   // listed of one transaction
+	// activityTimeout leaves time to send what there is before the caller gives up.
+	activityTimeout = askTimeout * 7 / 10
+	// activityFresh lets the consoles of many nodes share one answer.
+	activityFresh = time.Second
+	// partitionsAtOnce is how many partitions are asked for their transactions at a time: one turn of an event loop answers them all.
+	partitionsAtOnce = 32
+	roleLeader       = "leader" // in a kv.ReplicaStatus
+)
+
+// service tells what this node knows by itself.
+type service struct {
+	consolepb.UnimplementedConsoleServer
+	node     Node
+	version  string
+	started  time.Time
+	activity cache[*consolepb.ActivityResponse]
+}
+
+// Activity implements consolepb.ConsoleServer.
+func (s *service) Activity(context.Context, *consolepb.ActivityRequest) (*consolepb.ActivityResponse, error) {
+	return s.activity.get(activityFresh, func(*consolepb.ActivityResponse) *consolepb.ActivityResponse { return s.inspect() }), nil
+}
+
+func (s *service) inspect() *consolepb.ActivityResponse {
+	ctx, cancel := context.WithTimeout(context.Background(), activityTimeout)
+	defer cancel()
+	m := &consolepb.ActivityResponse{Version: s.version, UptimeNanos: int64(time.Since(s.started))}
+	m.ReadsPerSecond, m.WritesPerSecond = s.rates()
+	status := &kv.NodeStatus{Info: s.node.Info()}
+	if a, err := s.node.Inspect(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err != nil {
+		m.Trouble = kv.AsError(err).Message
+	} else {
+		status = a.Node
+	}
+	m.Replicas = int64(len(status.Replicas))
+	status.Replicas = slices.DeleteFunc(status.Replicas, func(r kv.ReplicaStatus) bool { return r.Role != roleLeader })
+	slow := s.node.SlowRequests()
+	status.Slow = slow[max(len(slow)-listedMax, 0):]
+	m.Status = wire.NodeStatusMessage(status)
+	addTransactions(m, s.askTransactions(ctx, status.Replicas))
+	return m
+}
+
+// rates are the requests a second in the last interval that is over.
+func (s *service) rates() (reads, writes float64) {
+	samples, now := s.node.Samples(heat.Fine, 0)
+	for _, sample := range samples {
+		switch {
+		case sample.Number != heat.Fine.Number(now)-1:
+		case sample.Write:
+			writes = sample.PerSecond
+		default:
+			reads = sample.PerSecond
+		}
+	}
+	return reads, writes
+}
+
+// askTransactions has an answer for each partition that can have transactions, nil where none came.
+func (s *service) askTransactions(ctx context.Context, leaders []kv.ReplicaStatus) []*kv.TransactionsAnswer {
+	leaders = slices.DeleteFunc(slices.Clone(leaders), func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition })
+	answers := make([]*kv.TransactionsAnswer, len(leaders))
+	var group sync.WaitGroup
+	for first := range min(partitionsAtOnce, len(leaders)) {
+		group.Go(func() {
+			for i := first; i < len(leaders) && ctx.Err() == nil; i += partitionsAtOnce {
+				if a, err := s.node.Inspect(ctx, &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: leaders[i].Partition}}); err == nil {
+					answers[i] = a.Transactions
+				}
+			}
+		})
+	}
+	group.Wait()
+	return answers
+}
+
+// addTransactions lists those that have been here longest, each with the locks that most requests wait for.
+func addTransactions(m *consolepb.ActivityResponse, answers []*kv.TransactionsAnswer) {
+	var singles []kv.TransactionsAnswer
+	for _, a := range answers {
+		if a == nil {
+			m.UnlistedPartitions++
+			continue
+		}
+		m.MoreTransactions += int64(a.More)
+		for one := range slices.Chunk(a.Transactions, 1) {
+			singles = append(singles, kv.TransactionsAnswer{Partition: a.Partition, Node: a.Node, Transactions: one})
+		}
+	}
+	slices.SortStableFunc(singles, func(a, b kv.TransactionsAnswer) int {
+		return cmp.Compare(b.Transactions[0].Since, a.Transactions[0].Since)
+	})
+	singles, more := head(singles, listedMax)
+	m.MoreTransactions += int64(more)
+	for _, a := range singles {
+		t := &a.Transactions[0]
+		slices.SortStableFunc(t.Locks, func(a, b kv.LockStatus) int { return cmp.Compare(b.Waiters, a.Waiters) })
+		t.Locks, more = head(t.Locks, locksMax)
+		t.MoreLocks += more
+		m.Transactions = append(m.Transactions, wire.TransactionsMessage(&a))
+	}
+}
+
+// head is the first n of a list, and how many more it has.
+func head[T any](list []T, n int) (first []T, more int) {
+	n = min(n, len(list))
+	return list[:n], len(list) - n
+}
+
+// Samples implements consolepb.ConsoleServer.
+func (s *service) Samples(_ context.Context, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
+	if q.GetResolution() >= uint32(heat.Resolutions) {
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "resolution %d: it must be below %d", q.GetResolution(), heat.Resolutions))
+	}
+	samples, now := s.node.Samples(heat.Resolution(q.GetResolution()), int(min(q.GetKeysMax(), heat.KeysMax)))
+	m := &consolepb.SamplesResponse{NowUnixNanos: now}
+	for _, sample := range samples {
+		keys := make([][]byte, len(sample.Keys))
+		for i, key := range sample.Keys {
+			keys[i] = []byte(key)
+		}
+		m.Samples = append(m.Samples, &consolepb.Sample{Number: sample.Number, Write: sample.Write, PerSecond: sample.PerSecond, Keys: keys})
+	}
+	return m, nil
+}
+
+// CoreState implements consolepb.ConsoleServer.
+func (s *service) CoreState(ctx context.Context, _ *consolepb.CoreStateRequest) (*consolepb.CoreStateResponse, error) {
+	a, err := s.node.CoreState(ctx, listedMax)
+	if err != nil {
+		return nil, wire.Status(kv.AsError(err))
+	}
+	return &consolepb.CoreStateResponse{Topology: wire.TopologyMessage(a.Topology), Events: wire.EventsMessage(a.Events)}, nil
+}
