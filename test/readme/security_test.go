@@ -1,13 +1,22 @@
 package readme
 
 import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestSecurityPage runs what docs/security.md shows.
+// TestSecurityPage runs what docs/security.md shows, and signs in to the console as it says.
 func TestSecurityPage(t *testing.T) {
 	text, s := page(t, "docs/security.md")
 	named, to := Addresses(text), map[string]string{}
@@ -21,8 +30,23 @@ func TestSecurityPage(t *testing.T) {
 			token = strings.TrimSpace(s.printed)
 		}
 	}
-	if token == "" || len(s.processes) != 3 {
-		t.Error("the page makes no token, or not three nodes: is the test looking at the right document?")
+	console := regexp.MustCompile(`Open <https://(\S+)>`).FindStringSubmatch(text)
+	ca, err := os.ReadFile(filepath.Join(s.dir, "secure", "ca", "ca.crt"))
+	if err != nil || console == nil || token == "" || len(s.processes) != 3 {
+		t.Fatalf("the page has no CA, console, token or three nodes: %v", err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	browser := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+	for _, login := range []string{"", "admin:" + token + "@"} {
+		r, err := browser.Get("https://" + login + console[1] + "console/overview.json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(r.Body)
+		if errors.Join(err, r.Body.Close()) != nil || bytes.Contains(body, []byte(`"alice"`)) != (login != "") {
+			t.Errorf("signed in: %v; the console answers %s: %.300s", login != "", r.Status, body)
+		}
 	}
 	for _, p := range s.processes {
 		p.stop(t)
