@@ -58,7 +58,9 @@ func (r *Rights) leaseRequest(q *kv.LeaseRequest, id kv.KeyspaceID) *kv.Error {
 
 // sharesLeases reports whether a keyspace is kv.KeyspaceLeases, and the caller may have leases there without a grant: whoever
 // may write a key may bind it to one.
-func (r *Rights) sharesLeases(id kv.KeyspaceID) bool { return r.writer && id != 0 && id == r.table.leases }
+func (r *Rights) sharesLeases(id kv.KeyspaceID) bool {
+	return r.writer && id != 0 && id == r.table.leases
+}
 
 // uses is Some, with the exception of sharesLeases.
 func (r *Rights) uses(v kv.Verb, id kv.KeyspaceID) *kv.Error {
