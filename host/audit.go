@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -15,33 +13,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// denials counts the requests that their callers may not make, and tells the log of them now and then.
-type denials struct {
-	log   hclog.Logger
-	count prometheus.Counter
-
-	mu       sync.Mutex
-	unlogged int // since the log was told
-	loggedAt time.Time
-}
-
-// watchDenials comes before anybody is served.
+// watchDenials counts the requests that their callers may not make, and tells the log of them now and then. It comes before anybody
+// is served.
 func (h *Host) watchDenials() {
-	d := &denials{log: h.options.Log.Named("audit"), count: prometheus.NewCounter(prometheus.CounterOpts{
+	count := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "kvd_denied_total", Help: "Requests and calls that were refused because the caller is unknown or lacks a grant.",
-	})}
-	h.AddMetrics(d.count)
-	h.guard.OnDenied = d.note
-}
-
-func (d *denials) note(err *kv.Error) {
-	d.count.Inc()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.unlogged++
-	if now := time.Now(); now.Sub(d.loggedAt) >= refusalsEvery {
-		d.log.Warn("requests are denied", "denied", d.unlogged, "newest", err.What)
-		d.loggedAt, d.unlogged = now, 0
+	})
+	h.AddMetrics(count)
+	h.guard.OnDenied = func(err *kv.Error) {
+		count.Inc()
+		if n := h.net.refusals.due(refusalCause{reason: "denied"}, time.Now()); n > 0 {
+			h.options.Log.Named("audit").Warn("requests are denied", "denied", n, "newest", err.What)
+		}
 	}
 }
 
