@@ -18,8 +18,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -140,22 +138,13 @@ func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error
 			return nil, kv.Errorf(kv.Invalid, "%s is the folder of the user %q: give %q a folder of its own", r.Dir, was, user)
 		}
 	}
-	if err := checkUser(user); err != nil {
+	if strings.EqualFold(user, NodeName) {
+		return nil, kv.Errorf(kv.Invalid, "%s is what nodes are called, and no name for a user: kvd cert node makes the certificate of a node", NodeName)
+	}
+	if err := kv.CheckUserName(user); err != nil {
 		return nil, err
 	}
 	return a.issue(r, &x509.Certificate{Subject: pkix.Name{CommonName: user}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, key)
-}
-
-func checkUser(name string) error {
-	const bytesMax = 64 // of a common name
-	hidden := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
-	switch {
-	case strings.EqualFold(name, NodeName):
-		return kv.Errorf(kv.Invalid, "%s is what nodes are called, and no name for a user: kvd cert node makes the certificate of a node", NodeName)
-	case name == "" || len(name) > bytesMax || name != strings.TrimSpace(name) || strings.ContainsFunc(name, hidden):
-		return kv.Errorf(kv.Invalid, "user name %q: a name is 1 to %d bytes of printable characters, with no blank at either end", name, bytesMax)
-	}
-	return nil
 }
 
 func (a *Authority) issue(r Request, t *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {

@@ -6,9 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -209,7 +206,7 @@ func decodeToken(d *kv.Decoder) (t kv.TokenHash) {
 // planUserChange checks a request, and makes a command of it.
 func (m *Machine) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	c := &changeUser{Action: r.Action, Name: r.Name, Token: r.Token, TokenID: r.TokenID}
-	err := checkUserName(r.Name)
+	err := kv.CheckUserName(r.Name)
 	switch {
 	case err != nil:
 	case r.Action < kv.UserAdd || r.Action > kv.UserRevokeToken:
@@ -242,18 +239,6 @@ func (m *Machine) planGrant(r *kv.UserChange) (kv.Grant, *kv.Error) {
 		err = kv.LimitError("the length of a grant's prefix", kv.GrantPrefixBytesMax, int64(len(r.Prefix)), "use a shorter one")
 	}
 	return kv.Grant{Verb: r.Verb, Keyspace: k.ID, Prefix: r.Prefix}, err
-}
-
-// checkUserName takes any name that can be shown: those of certificates are chosen elsewhere.
-func checkUserName(name string) *kv.Error {
-	if len(name) > kv.UserNameBytesMax {
-		return kv.LimitError("the length of a user's name", kv.UserNameBytesMax, int64(len(name)), "choose a shorter one")
-	}
-	hidden := func(r rune) bool { return !unicode.IsPrint(r) }
-	if name == "" || name != strings.TrimSpace(name) || !utf8.ValidString(name) || strings.ContainsFunc(name, hidden) {
-		return kv.Errorf(kv.Invalid, "user name %q: a name is made of printable characters, with no blank at either end", name)
-	}
-	return nil
 }
 
 func (s *state) describeGrant(g kv.Grant) string {

@@ -5,10 +5,25 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // UserAdmin is the user that every cluster has. It may do everything, and cannot be dropped.
 const UserAdmin = "admin"
+
+// CheckUserName takes any name that can be shown: those of certificates are chosen elsewhere.
+func CheckUserName(name string) *Error {
+	if len(name) > UserNameBytesMax {
+		return LimitError("the length of a user's name", UserNameBytesMax, int64(len(name)), "choose a shorter one")
+	}
+	hidden := func(r rune) bool { return !unicode.IsPrint(r) }
+	if name == "" || name != strings.TrimSpace(name) || !utf8.ValidString(name) || strings.ContainsFunc(name, hidden) {
+		return Errorf(Invalid, "user name %q: a name is made of printable characters, with no blank at either end", name)
+	}
+	return nil
+}
 
 // Verb is what a grant allows. Numbers are durable.
 type Verb uint8
