@@ -323,7 +323,7 @@ func damageInTheMiddleStopsOneReplica(t *testing.T, c *cluster) {
 	if _, err := submit(c.hosts[0], get(p, ks.FullKey([]byte("key1")))); err == nil {
 		t.Error("a damaged replica answers")
 	}
-	if err := c.hosts[0].alive(); err != nil {
+	if err := c.hosts[0].Alive(); err != nil {
 		t.Errorf("the rest of the node does not run: %v", err)
 	}
 }
@@ -428,7 +428,7 @@ func TestBeforeItIsReady(t *testing.T) {
 	if _, err := h.Admin(t.Context(), &kv.AdminRequest{Status: &kv.StatusQuery{}}); kv.KindOf(err) != kv.Unavailable {
 		t.Errorf("got %v", err)
 	}
-	if h.ready() == nil || h.alive() != nil || h.Info().Address != h.Address() || h.Observed() != 0 {
+	if h.Ready() == nil || h.Alive() != nil || h.Info().Address != h.Address() || h.Observed() != 0 {
 		t.Error("it is ready, or not alive, or does not know its address")
 	}
 	h.bootstrap.join = []string{h.Address(), "127.0.0.1:1"} // nobody listens there

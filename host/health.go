@@ -1,10 +1,49 @@
 package host
 
-// Alive is what /livez answers: nil unless the process should be restarted.
-func (h *Host) Alive() error { return h.alive() }
+import (
+	"time"
 
-// Ready is what /readyz answers: nil, or what the node waits for. An error can take readyPatience.
-func (h *Host) Ready() error { return h.ready() }
+	"github.com/kvd-db/kvd/kv"
+)
+
+// loopStuckAfter is after how long without a turn the loop counts as stuck.
+const loopStuckAfter = 5 * time.Second
+
+// Alive is nil unless the process should be restarted.
+func (h *Host) Alive() error {
+	select {
+	case <-h.failed:
+		return h.failure
+	default:
+	}
+	r := h.running.Load()
+	if r == nil {
+		return nil
+	}
+	for _, l := range r.loops {
+		if since := time.Duration(r.clock.Now() - kv.Instant(l.published.turned.Load())); since > loopStuckAfter {
+			return kv.Errorf(kv.Internal, "event loop %d has not turned for %s", l.index, since.Round(time.Millisecond))
+		}
+	}
+	return nil
+}
+
+// Ready is nil while clients should be sent here, and another node may be stopped.
+func (h *Host) Ready() error {
+	if err := h.Alive(); err != nil {
+		return err
+	}
+	r := h.running.Load()
+	switch {
+	case r == nil:
+		return kv.Errorf(kv.Unavailable, "the node is starting, or waits for the others of its cluster")
+	case h.draining.Load():
+		return errStopping
+	case r.disk.health.full.Load():
+		return r.diskFull(h.options.Data)
+	}
+	return h.notReady()
+}
 
 // Awaited are the addresses of Options.Join that did not answer when they were last asked, as long as this node
 // belongs to no cluster.

@@ -15,9 +15,6 @@ import (
 
 func peerLabel(id kv.NodeID) string { return strconv.FormatUint(uint64(id), 10) }
 
-// loopStuckAfter is after how long without a turn the loop counts as stuck.
-const loopStuckAfter = 5 * time.Second
-
 // SetConsole has the admin port serve / and all below /console/. It is called before Start.
 func (h *Host) SetConsole(c http.Handler) { h.net.console = c }
 
@@ -25,8 +22,8 @@ func (h *Host) SetConsole(c http.Handler) { h.net.console = c }
 // /debug/pprof.
 func startHTTP(h *Host, listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { say(w, h.alive()) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { say(w, h.ready()) })
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { say(w, h.Alive()) })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { say(w, h.Ready()) })
 	mux.Handle("GET /metrics", promhttp.HandlerFor(h.metrics.registry, promhttp.HandlerOpts{}))
 	if c := h.net.console; c != nil {
 		mux.Handle("/{$}", c)
@@ -52,40 +49,4 @@ func say(w http.ResponseWriter, err error) {
 		return
 	}
 	fmt.Fprintln(w, "ok")
-}
-
-// alive is nil unless the process should be restarted.
-func (h *Host) alive() error {
-	select {
-	case <-h.failed:
-		return h.failure
-	default:
-	}
-	r := h.running.Load()
-	if r == nil {
-		return nil
-	}
-	for _, l := range r.loops {
-		if since := time.Duration(r.clock.Now() - kv.Instant(l.published.turned.Load())); since > loopStuckAfter {
-			return kv.Errorf(kv.Internal, "event loop %d has not turned for %s", l.index, since.Round(time.Millisecond))
-		}
-	}
-	return nil
-}
-
-// ready is nil while clients should be sent here, and another node may be stopped.
-func (h *Host) ready() error {
-	if err := h.alive(); err != nil {
-		return err
-	}
-	r := h.running.Load()
-	switch {
-	case r == nil:
-		return kv.Errorf(kv.Unavailable, "the node is starting, or waits for the others of its cluster")
-	case h.draining.Load():
-		return errStopping
-	case r.disk.health.full.Load():
-		return r.diskFull(h.options.Data)
-	}
-	return h.notReady()
 }

@@ -44,7 +44,7 @@ func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, er
 	if r == nil {
 		return nil, h.notRunning()
 	}
-	if err := h.alive(); err != nil { // questions would pile up in the inbox
+	if err := h.Alive(); err != nil { // questions would pile up in the inbox
 		return nil, err
 	}
 	state := make(chan *kv.AdminResponse, 1)
@@ -64,7 +64,7 @@ var errLoopLate = kv.Errorf(kv.Timeout, "an event loop of the node did not answe
 
 // Inspect is Admin for questions that change nothing: the answer is given up when the context ends.
 func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	if err := h.alive(); err != nil { // this bounds the goroutines that wait for a stuck loop
+	if err := h.Alive(); err != nil { // this bounds the goroutines that wait for a stuck loop
 		return nil, err
 	}
 	var a *kv.AdminResponse
