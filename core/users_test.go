@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -83,4 +84,44 @@ func TestRecoveryKeepsUsersAndQuotas(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(s.policyRecords, f.m.state.policyRecords) {
 		t.Errorf("%+v became %+v, %v", f.m.state.policyRecords, s.policyRecords, err)
 	}
+}
+
+func TestLimitsOfUsers(t *testing.T) {
+	f := withUser(t)
+	users := f.m.state.users
+	lastAndOneMore := func(text string, change func(n string) kv.UserChange) {
+		t.Helper()
+		c, _ := f.m.planUserChange(new(change("last")))
+		if err := c.apply(f.m.state).err; err != nil {
+			t.Errorf("%s, at the limit: %v", text, err)
+		}
+		c, _ = f.m.planUserChange(new(change("more")))
+		if err := c.apply(f.m.state).err; err == nil || err.Kind != kv.Limit || !strings.Contains(err.Message, text) {
+			t.Errorf("%s, above the limit: %v", text, err)
+		}
+	}
+	users["many"] = kv.User{Name: "many", Grants: make([]kv.Grant, kv.GrantsMax-2), Tokens: make([]kv.TokenHash, kv.TokensMax-1)}
+	for len(users) < kv.UsersMax-1 {
+		users[fmt.Sprint(len(users))] = kv.User{}
+	}
+	lastAndOneMore("number of users", func(n string) kv.UserChange { return kv.UserChange{Action: kv.UserAdd, Name: n} })
+	lastAndOneMore("number of tokens", func(n string) kv.UserChange {
+		return kv.UserChange{Action: kv.UserAddToken, Name: "many", Token: kv.HashToken(n)}
+	})
+	lastAndOneMore("number of grants", func(n string) kv.UserChange {
+		return kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbRead, Keyspace: "shop", Prefix: []byte(n)}
+	})
+}
+
+func FuzzUserRecord(f *testing.F) {
+	f.Add(appendUser(nil, kv.User{Grants: []kv.Grant{{Verb: kv.VerbRead, Keyspace: 1, Prefix: []byte("p")}}, Tokens: []kv.TokenHash{{1}}}))
+	f.Fuzz(func(t *testing.T, value []byte) {
+		first, second := newState(), newState()
+		if first.load(prefixUser+"app", value) != nil {
+			return
+		}
+		if err := second.load(prefixUser+"app", appendUser(nil, first.users["app"])); err != nil || !reflect.DeepEqual(first.users, second.users) {
+			t.Errorf("%+v became %+v, %v", first.users, second.users, err)
+		}
+	})
 }
