@@ -109,8 +109,8 @@ func (c *client) putExpiring(then func()) {
 	}
 	late := ns(0)
 	switch w.rng.IntN(12) {
-	case 0:
-		late = w.upTo(3 * s)
+	case 0: // often longer than sweepers look back
+		late = w.upTo(6 * s)
 	case 1, 2: // so little that the entries stay where they are
 		late = w.upTo(900 * ms)
 	}
