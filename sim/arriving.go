@@ -2,6 +2,8 @@ package sim
 
 import (
 	"time"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // arriving is replicas that apply prepares while a copy without locks arrives, which takes their place.
@@ -20,10 +22,10 @@ func arriving() *Scenario {
 	return c
 }
 
-// arrive: y, a follower, is flushed when it has no lock, and ends in the middle of transactions of which nobody hears that
-// they are decided. When it is back the log that it lacks is gone, and all locks with it, but not all records: another
-// participant does not confirm. Its disk is slow: what it finds committed in its own log it applies when most of the copy
-// has come.
+// arrive: the engine of y, a follower, stalls when it has no lock. Then y is cut off in the middle of transactions of which nobody
+// hears that they are decided. When it is back the log that it lacks is gone, and all locks with it, but not all records: another
+// participant does not confirm. What it has committed it applies when the copy has come. It does not crash: a replica that replays
+// its log takes no copy (rule X7).
 func (w *World) arrive() {
 	id := w.traps.partitions[1]
 	x, _ := w.leader(id)
@@ -34,22 +36,18 @@ func (w *World) arrive() {
 	const rest, open, busy, away, slow = 100 * ms, 50 * ms, 1700 * ms, 2200 * ms, 400 * ms
 	f := &w.traps.calls.forgetting
 	f.idle = [2]ns{w.now, w.now + rest}
-	w.after(rest-20*ms, func() {
-		if p := y.alive(); p != nil {
-			p.applier.tryFlush()
-		}
-	})
+	for _, p := range append([]kv.PartitionID{kv.SystemPartition}, w.traps.partitions...) {
+		w.transfer(p, x.m.id) // what y leads would stall with it
+	}
 	w.after(rest, func() {
-		f.deaf = id
+		f.deaf, y.disk.applies = id, w.now+open+away+slow
 		f.idle = [2]ns{w.now + busy, w.now + away + s}
 	})
 	w.after(rest+open, func() {
 		f.deaf = w.traps.partitions[2]
 		for _, o := range w.machines {
-			w.net.cutBoth(y.id, o.id, away, true)
+			w.net.cutBoth(y.id, o.id, away, false)
 		}
-		y.crash(away)
-		w.after(away, func() { y.disk.applies = w.now + slow })
 	})
 	w.after(rest+away+s, func() {
 		f.deaf = 0
