@@ -45,6 +45,8 @@ func TestWithoutLeaderOfTheCore(t *testing.T) {
 	b.awaitText("#events", "split")
 
 	inside[1].Kill(t)
+	// A replica stores its commit index only with later entries (storage rule 45). This one needs the log of inside[0].
+	c.MustCLI(t, "--timeout", "1m", "keyspace", "set", "default", "--retention", "20m")
 	inside[2].Kill(t)
 	b.awaitText("#verdict", "Unavailable: no leader of the core answers; 2 of 4 nodes do not answer")
 	for _, n := range []*cluster.Node{outside, inside[0]} { // a new process remembers no better days
