@@ -27,11 +27,21 @@ const asKVD = "RUN_TEST_AS_PROGRAM"
 func TestMain(m *testing.M) {
 	switch os.Getenv(asKVD) {
 	case "":
+		forgetSettings()
 		os.Exit(m.Run())
 	case "libraries":
 		speakAsLibraries()
 	default:
 		os.Exit(run(os.Args[1:]))
+	}
+}
+
+// forgetSettings drops the variables that whoever runs the tests has set for a node of their own, or for other tests.
+func forgetSettings() {
+	for _, e := range os.Environ() {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, envPrefix) {
+			_ = os.Unsetenv(name) // it fails only on Windows
+		}
 	}
 }
 
