@@ -25,7 +25,7 @@ const (
 )
 
 // envOfOthers are variables that begin with KVD_ and are not the server's.
-var envOfOthers = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE"}
+var envOfOthers = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
 
 // serviceLink is the form of the variables that Kubernetes makes for a Service, and Docker for a link, whose name is kvd
 // or begins with it: KVD_SERVICE_HOST=10.0.0.11, KVD_PORT=tcp://10.0.0.11:7411. The value is looked

@@ -33,7 +33,7 @@ func layersOf(t *testing.T, file string, environ []string, args ...string) (*lay
 
 func TestLaterSourcesWin(t *testing.T) {
 	file := "data = \"/file\"\nlisten = \"127.0.0.1:1\"\nrequests-max = 7\njoin = [\"a:1\", \"b:2\"]\nlog-level = \"warn\"\n"
-	l, err := layersOf(t, file, []string{"KVD_LISTEN=127.0.0.1:2", "KVD_LOG_LEVEL=debug", "KVD_TARGET=x:1", "HOME=/"}, "--listen", "127.0.0.1:3")
+	l, err := layersOf(t, file, []string{"KVD_LISTEN=127.0.0.1:2", "KVD_LOG_LEVEL=debug", "KVD_TARGET=x:1", "KVD_LOCK_TOKEN=7", "KVD_RESUME=x", "HOME=/"}, "--listen", "127.0.0.1:3")
 	if err != nil {
 		t.Fatal(err)
 	}
