@@ -64,18 +64,18 @@ func waitReady(t *testing.T, p *Process, want string) {
 func TestLife(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	for run := range 2 {
-		p, log := start(t, "trap 'echo bye >&2; exit 7' HUP; echo not ready >&2; printf 'ready ' >&2; echo to serve >&2; while :; do sleep 0.01; done", Options{Log: path})
+		p, log := start(t, "trap 'echo bye >&2; exit 7' USR1; echo not ready >&2; printf 'ready ' >&2; echo to serve >&2; while :; do sleep 0.01; done", Options{Log: path})
 		waitReady(t, p, "ready to serve")
 		if !p.Running() || p.State() != nil {
 			t.Errorf("it does not run: %v", p.State())
 		}
-		if err := p.Signal(syscall.SIGHUP); err != nil {
+		if err := p.Signal(syscall.SIGUSR1); err != nil {
 			t.Error(err)
 		}
 		if code, err := p.Wait(patience); code != 7 || err != nil || p.Running() || p.State().ExitCode() != 7 {
 			t.Errorf("ended with %d, %v, %v", code, err, p.State())
 		}
-		if err := p.Signal(syscall.SIGHUP); err != nil {
+		if err := p.Signal(syscall.SIGUSR1); err != nil {
 			t.Errorf("a signal to a process that is gone: %v", err)
 		}
 		if want := strings.Repeat("not ready\nready to serve\nbye\n", run+1); log() != want {
