@@ -47,6 +47,7 @@ func TestMonitoring(t *testing.T) {
 	c := StartSecure(t, 3, "--slow-request", "1ns", "--requests-max", "32")
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "shop", "--split-at", "m")
+	c.MustCLI(t, "keyspace", "set", "shop", "--quota", "1GiB")
 	c.MustCLI(t, "--keyspace", "shop", "put", "apple", "1")
 	c.MustCLI(t, "--keyspace", "shop", "del", "berry", "plum")
 	c.MustCLI(t, "--keyspace", "shop", "scan", "a")
