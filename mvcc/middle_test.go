@@ -5,12 +5,18 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
 func TestMiddleKeyHalvesTheBytes(t *testing.T) {
 	for _, memTable := range []int{8 << 20, 128 << 10} { // by a walk, and by tables
-		e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: memTable})
+		e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: memTable, BlockBytes: 1 << 10, Deterministic: true, tune: func(p *pebble.Options) {
+			for i := range p.TargetFileSizes {
+				p.TargetFileSizes[i] = 64 << 10
+			}
+		}})
 		span := kv.Span{Start: kv.Key("k"), End: kv.Key("l")}
 		look := func() (string, string) {
 			middle, lone, err := e.MiddleKey(span)
@@ -36,7 +42,7 @@ func TestMiddleKeyHalvesTheBytes(t *testing.T) {
 			put(t, e, fmt.Sprintf("k%04d", i), 3, value)
 		}
 		must(t, e.Flush())
-		if middle, _ := look(); middle < "k0375" || middle > "k0875" {
+		if middle, _ := look(); middle < "k0450" || middle > "k0650" {
 			t.Errorf("with memtables of %d bytes the middle is at %q", memTable, middle)
 		}
 		must(t, e.Close())
