@@ -59,6 +59,7 @@ type outboundRequest struct {
 	number uint64
 	node   kv.NodeID // that was asked last
 	find   bool      // that one was asked where the partition is
+	heard  bool      // that one answered heartbeats when it was asked
 	moved  kv.Key    // an anchor that was split off its partition, and is looked for
 	hops   int
 	err    *kv.Error // why it has failed
@@ -122,7 +123,7 @@ func (c *outboundRequests) whereIs(p kv.PartitionID) (node kv.NodeID, find bool)
 		}
 		return c.loop.id.Node, false // it leads, or waits there until somebody does
 	}
-	if to := c.leaders[p]; to != 0 {
+	if to := c.leaders[p]; to != 0 && !c.loop.groups.Silent(to, p) {
 		return to, false
 	}
 	if d, ok := c.core.descriptor(p); ok {
@@ -140,7 +141,7 @@ func (c *outboundRequests) ledHere(p kv.PartitionID) bool {
 	return c.leaders[p] == c.loop.id.Node
 }
 
-// voterOf is a voter of a partition: this node, or any. It is not the one excepted; 0: there is none.
+// voterOf is a voter of a partition: this node, or any; a silent one only if all are. It is not the one excepted; 0: there is none.
 func (c *outboundRequests) voterOf(d *kv.Descriptor, except kv.NodeID) kv.NodeID {
 	var nodes []kv.NodeID
 	for _, r := range d.Replicas {
@@ -155,6 +156,10 @@ func (c *outboundRequests) voterOf(d *kv.Descriptor, except kv.NodeID) kv.NodeID
 	if len(nodes) == 0 {
 		return 0
 	}
+	silent := func(n kv.NodeID) bool { return c.loop.groups.Silent(n, d.Partition) }
+	if heard := slices.DeleteFunc(slices.Clone(nodes), silent); len(heard) > 0 {
+		nodes = heard
+	}
 	return nodes[c.loop.rng.IntN(len(nodes))]
 }
 
@@ -165,7 +170,7 @@ func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find boo
 		return
 	}
 	c.seq++
-	x.number, x.node, x.find = c.seq, node, find
+	x.number, x.node, x.find, x.heard = c.seq, node, find, !c.loop.groups.Silent(node, x.req.Partition)
 	c.add(x)
 	m := &RemoteRequest{Number: x.number, Loop: c.loop.id.Loop, Observed: c.loop.observed, Request: x.req}
 	if find {
@@ -244,9 +249,14 @@ func (c *outboundRequests) forget(r *replica) {
 
 // peerLost gives up what a node was asked.
 func (c *outboundRequests) peerLost(node kv.NodeID) {
+	c.giveUp("the connection to node %d broke", func(x *outboundRequest) bool { return x.node == node })
+}
+
+// giveUp ends the requests under way whose node will not answer. why has a verb for that node.
+func (c *outboundRequests) giveUp(why string, hopeless func(*outboundRequest) bool) {
 	var gone []*outboundRequest
 	for _, x := range c.list {
-		if x.rep != nil && x.err == nil && x.node == node {
+		if x.rep != nil && x.err == nil && hopeless(x) {
 			gone = append(gone, x)
 		}
 	}
@@ -255,9 +265,15 @@ func (c *outboundRequests) peerLost(node kv.NodeID) {
 			continue // the answer to one before it ended this one's term
 		}
 		p := x.req.Partition
-		c.unlearn(p, node)
-		c.end(x, nil, outboundError(kv.Unavailable, p, "the connection to node %d broke", node))
+		c.unlearn(p, x.node)
+		c.end(x, nil, outboundError(kv.Unavailable, p, why, x.node))
 	}
+}
+
+// fellSilent reports whether the node of a request has stopped answering heartbeats since it was asked: another leader is elected
+// just then. One that was silent before has the whole time, since it was asked for want of a better one.
+func (c *outboundRequests) fellSilent(x *outboundRequest) bool {
+	return x.heard && c.loop.groups.Silent(x.node, x.req.Partition)
 }
 
 // tick answers what has failed, and gives up what waits too long.
@@ -267,6 +283,7 @@ func (c *outboundRequests) tick() {
 	for _, x := range failed {
 		c.end(x, nil, x.err)
 	}
+	c.giveUp("node %d has fallen silent", c.fellSilent)
 	var large []*outboundRequest // that have more time than those behind them
 	for len(c.list) > 0 && (c.list[0].rep == nil || c.loop.now-c.list[0].at > outboundTimeout) {
 		x := c.list[0]

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/replication"
 )
 
 // requester is a node of a trio that leads a partition, from which the test asks others.
@@ -258,16 +259,55 @@ func TestOutboundTimesOut(t *testing.T) {
 	a, _ := newAsker(t, 1)
 	a.node.remote.outbound.learn(900, 7)
 	token := a.ask(900)
-	for range 200 { // mail to node 7 goes nowhere, all other mail arrives
-		a.now += kv.Instant(10 * time.Millisecond)
-		for i, n := range a.nodes {
-			n.Tick(a.now, 1_700_000_000_000+int64(a.now)/1e6)
-			a.turn(i)
-		}
-		a.mailInside()
-	}
+	a.runInside(2 * time.Second)
 	if x := a.only(token); kv.KindOf(x.err) != kv.Timeout || a.node.remote.outbound.leaders[900] != 0 {
 		t.Errorf("%v", x.err)
+	}
+}
+
+// TestOutboundAvoidsSilentNodes: after a node has died, transactions go on as soon as its partitions have new leaders.
+func TestOutboundAvoidsSilentNodes(t *testing.T) {
+	a, _ := newAsker(t, 1)
+	out := a.node.remote.outbound
+	a.node.Receive(a.now, 7, Message{Ack: &replication.HeartbeatAck{Incarnation: 1, Epoch: 1<<32 | 1, Sent: a.now, Loops: 1}})
+	out.learn(900, 7)
+	out.learn(901, 7)
+	token := a.ask(900)
+	a.runInside(replication.DefaultParams().SupportDuration)
+	if x := a.only(token); kv.KindOf(x.err) != kv.Unavailable || !strings.Contains(x.err.Message, "silent") {
+		t.Errorf("a request to a node that has fallen silent: %v", x.err)
+	}
+	if to, find := out.whereIs(901); to == 7 || !find {
+		t.Errorf("node %d is asked for a partition that the silent node has led", to)
+	}
+	d := &kv.Descriptor{Partition: 901, Replicas: []kv.Replica{{ID: 1, Node: 7, Role: kv.RoleVoter}, {ID: 2, Node: 8, Role: kv.RoleVoter}}}
+	for range 20 {
+		if to := out.voterOf(d, 0); to != 8 {
+			t.Fatalf("of a silent voter and another, node %d is asked", to)
+		}
+	}
+
+	token = a.ask(901)
+	to, c := a.sent()
+	d.Replicas = d.Replicas[:1]
+	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: 901, Descriptors: []*kv.Descriptor{d}})
+	to, c = a.sent()
+	a.runInside(100 * time.Millisecond)
+	a.done(7, c, &kv.Response{}, nil)
+	if x := a.only(token); to != 7 || x.err != nil {
+		t.Errorf("the only voter is silent, but answers: node %d is asked, %v", to, x.err)
+	}
+}
+
+// runInside is run, while mail to other nodes than the trio's goes nowhere.
+func (w *trio) runInside(d time.Duration) {
+	for end := w.now + kv.Instant(d); w.now < end; {
+		w.now += kv.Instant(10 * time.Millisecond)
+		for i, n := range w.nodes {
+			n.Tick(w.now, 1_700_000_000_000+int64(w.now)/1e6)
+			w.turn(i)
+		}
+		w.mailInside()
 	}
 }
 

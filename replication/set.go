@@ -123,6 +123,12 @@ func (s *Set) Supported(n kv.NodeID, p kv.PartitionID) bool {
 	return ok
 }
 
+// Silent reports whether a node's promise to this one has run out. Of a node that has never given one nothing is known.
+func (s *Set) Silent(n kv.NodeID, p kv.PartitionID) bool {
+	epoch, _, ok := s.support.supported(s.env.Now(), n, p)
+	return epoch != 0 && !ok
+}
+
 func (s *Set) insert(g *Group) {
 	i, found := slices.BinarySearchFunc(s.groups, g.id, func(a *Group, id kv.PartitionID) int { return cmp.Compare(a.id, id) })
 	invariant.Check(!found, "a node has one replica of partition %d", g.id)
