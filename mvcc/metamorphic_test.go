@@ -20,7 +20,7 @@ func smallTables(p *pebble.Options) {
 		p.Levels[i].BlockSize = 64
 		p.Levels[i].IndexBlockSize = 128
 	}
-	p.TargetFileSizes[0] = 1 << 10
+	p.TargetFileSizes = [len(p.TargetFileSizes)]int64{1 << 10} // the others double
 	p.LBaseMaxBytes = 8 << 10
 	p.FlushSplitBytes = 1 << 10
 }

@@ -80,6 +80,9 @@ const (
 	dataBlockBytes  = 32 << 10
 	indexBlockBytes = 256 << 10
 	bloomBitsPerKey = 10
+	// tableBytesMin is the least that tables aim at; from Pebble's 2 MiB they double with each level. Values in blob files count, so
+	// 2 MiB of them make a table of a few KiB, and creating and syncing such files was most of a compaction's work.
+	tableBytesMin = 16 << 20
 	// memTablesQueuedMax is how many full memtables there may be before writes wait (Engine.awaitRoom).
 	memTablesQueuedMax = 4
 	// memTablesBeyond is room for what is committed between two looks, and for a flush that is asked for then: at Pebble's own
@@ -93,9 +96,11 @@ const (
 	l0SublevelsMax = 256
 	// flushDeleteRangeDelay bounds how long a memtable keeps a deleted replica's space.
 	flushDeleteRangeDelay = 10 * time.Second
-	blobDepthMax          = 10
-	blobRewriteAge        = 5 * time.Minute
-	blobGarbageRatio      = 0.3
+	// blobDepthMax is over how many blob files the values of neighboring keys may be spread, before a compaction copies them all.
+	// Each flush adds one. Blocks hold few values, so a scan gains little from their order.
+	blobDepthMax     = 64
+	blobRewriteAge   = 5 * time.Minute
+	blobGarbageRatio = 0.3
 )
 
 // pebbleFormat is of Pebble's own files, named so that a newer Pebble does not raise it: a store could not go
@@ -126,6 +131,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 		p.Levels[i].BlockSize = o.BlockBytes
 		p.Levels[i].IndexBlockSize = indexBlockBytes
 		p.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
+		p.TargetFileSizes[i] = max(tableBytesMin, int64(2<<20)<<i)
 	}
 	// An ingest that waits in the queue of memtables would be lost in a crash without Pebble's
 	// log; rule 50 wants it durable when it returns.
