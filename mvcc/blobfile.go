@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"errors"
 	"runtime"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -9,16 +11,20 @@ import (
 // blobFile is a blob file that is being written. It reserves its space ahead, for two reasons. Pebble panics if the disk is full when it
 // finishes such a file (v2.1.7, blob.FileWriter.Close aborts what it has finished), so that must show in an earlier write. And what
 // has its space can wait for more: Pebble writes a value or two at a time, which costs the kernel several times as much as large pieces.
+//
+// Whole pieces go past the page cache. Filling it was a third of a node's work under long values, let flushes fall behind, and pushed out
+// what is being read. The price is that the first read of such a value comes from the disk.
 type blobFile struct {
 	vfs.File
 	health   *health
 	buffer   []byte
 	size     int64 // with the buffer
 	reserved int64
+	direct   bool // the filesystem has not refused direct writes
 }
 
 const (
-	blobPieceBytes = 256 << 10
+	blobPieceBytes = 1 << 20
 	// blobTailBytes is the size of Pebble's own buffer. A shorter write is the last one.
 	blobTailBytes = 4 << 10
 )
@@ -28,7 +34,7 @@ func reserving(f vfs.File, h *health) (vfs.File, error) {
 	if runtime.GOOS != "linux" || f.Fd() == vfs.InvalidFd {
 		return f, nil
 	}
-	b := &blobFile{File: f, health: h}
+	b := &blobFile{File: f, health: h, direct: true}
 	switch err := b.reserve(blobTailBytes); {
 	case noSpace(err):
 		_ = f.Close() // its error says less
@@ -70,9 +76,29 @@ func (f *blobFile) Write(p []byte) (n int, err error) {
 
 // flush waits for space if a filesystem does not keep what it has reserved.
 func (f *blobFile) flush() error {
-	_, err := fullDiskFile{f.File, f.health}.Write(f.buffer)
+	rest := f.buffer
 	f.buffer = f.buffer[:0]
+	if f.direct && len(rest) == blobPieceBytes {
+		n, err := f.writeDirect(rest)
+		if rest = rest[n:]; err != nil || len(rest) == 0 {
+			return err
+		}
+		f.direct = false
+	}
+	_, err := fullDiskFile{f.File, f.health}.Write(rest)
 	return err
+}
+
+// writeDirect writes as much as the filesystem takes past the page cache. It may want memory and offset aligned otherwise, or have no space.
+func (f *blobFile) writeDirect(piece []byte) (int, error) {
+	if setDirect(f.Fd(), true) != nil {
+		return 0, nil
+	}
+	n, err := f.File.Write(piece)
+	if err != nil && !noSpace(err) && !errors.Is(err, syscall.EINVAL) {
+		return n, err
+	}
+	return n, setDirect(f.Fd(), false)
 }
 
 // Sync is how a file is finished: what is closed without is thrown away.

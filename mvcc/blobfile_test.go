@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -38,14 +40,14 @@ func TestFullDiskShowsBeforeABlobFileIsFinished(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	finished, refused := 0, 0
 	for range 200 {
-		disk := &smallDisk{room: blobTailBytes + rng.Int64N(1<<20)}
+		disk := &smallDisk{room: blobTailBytes + rng.Int64N(4*blobPieceBytes)}
 		f := &blobFile{File: disk, health: &health{}}
 		must(t, f.reserve(blobTailBytes))
 		w := bufio.NewWriter(f) // as Pebble does
 		var want []byte
 		var err error
 		for n := rng.IntN(60); n >= 0 && err == nil; n-- {
-			value := bytes.Repeat([]byte{byte(n)}, 1+rng.IntN(1+n*1000))
+			value := bytes.Repeat([]byte{byte(n)}, 1+rng.IntN(1+n*4000))
 			want = append(want, value...)
 			_, err = w.Write(value)
 		}
@@ -61,5 +63,27 @@ func TestFullDiskShowsBeforeABlobFileIsFinished(t *testing.T) {
 	}
 	if finished < 20 || refused < 20 {
 		t.Errorf("%d files were finished, %d refused", finished, refused)
+	}
+}
+
+// TestBlobFileOnARealDisk: after a sync in the middle of a piece no offset is aligned, and the filesystem refuses direct writes.
+func TestBlobFileOnARealDisk(t *testing.T) {
+	want := make([]byte, 4*blobPieceBytes+12345)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(want) // it never fails
+	for _, syncAt := range []int{0, blobPieceBytes + 7, len(want)} {
+		path := filepath.Join(t.TempDir(), "000001.blob")
+		f, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
+		must(t, err)
+		f, err = reserving(f, &health{})
+		must(t, err)
+		for _, part := range [][]byte{want[:syncAt], want[syncAt:]} {
+			_, err = f.Write(bytes.Clone(part))
+			must(t, err)
+			must(t, f.Sync())
+		}
+		must(t, f.Close())
+		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("with a sync at %d: %d bytes were written, the file has %d, or others: %v", syncAt, len(want), len(got), err)
+		}
 	}
 }

@@ -1,0 +1,16 @@
+package mvcc
+
+import "golang.org/x/sys/unix"
+
+// setDirect says whether writes to an open file go past the page cache.
+func setDirect(fd uintptr, direct bool) error {
+	flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0)
+	if err != nil {
+		return err
+	}
+	if flags &^= unix.O_DIRECT; direct {
+		flags |= unix.O_DIRECT
+	}
+	_, err = unix.FcntlInt(fd, unix.F_SETFL, flags)
+	return err
+}
