@@ -7,22 +7,7 @@ import (
 
 // doorPoints compare kvd with etcd by etcd's own client: whoever has written for etcd finds what changes.
 func doorPoints() []point {
-	var all []point
-	for _, value := range []struct {
-		suffix, text string
-		bytes, keys  int
-		goal         float64
-	}{{"", "100 B", 100, 0, 2}, {"16k", "16 KB", 16 << 10, 10_000, 2.5}} {
-		for _, workers := range []int{64, 256} {
-			text := fmt.Sprintf("puts/s of %s by etcd's client, %d clients", value.text, workers)
-			all = append(all, point{
-				name: fmt.Sprintf("doorput%d%s", workers, value.suffix), title: fmt.Sprintf("puts of %s, %d clients", value.text, workers),
-				workload: "put", workers: workers, valueBytes: value.bytes, keys: value.keys,
-				contenders: bothByDoor(workers, contender{}),
-				verdicts:   []verdict{{text: text, metric: opsPerSecond, of: 1, floor: 1.3, goal: value.goal}},
-			})
-		}
-	}
+	all := doorPuts("", "100 B", 100, 0, 2)
 	all = append(all,
 		point{
 			name: "doorget64", title: "linearizable ranges of one key, 64 clients", workload: "get", workers: 64,
@@ -40,9 +25,24 @@ func doorPoints() []point {
 		contenders: bothByDoor(watchers, contender{}),
 		verdicts:   []verdict{{text: "from put to event at 100 watchers, p99", metric: p99MS, of: 1, floor: 1, goal: 0.7, atMost: true}},
 	}, leasesPoint())
-	all = append(all, largeDoorPoints()...)
+	// Long values come last: what they leave behind, keys of 16 KB and work for compactions, would be part of the other points.
+	all = slices.Concat(all, doorPuts("16k", "16 KB", 16<<10, 10_000, 2.5), largeDoorPoints())
 	for i := range all {
 		all[i].group = groupDoor
+	}
+	return all
+}
+
+// doorPuts are puts of values of one length, by few clients and by many. keys is 0 for all that are loaded.
+func doorPuts(suffix, length string, bytes, keys int, goal float64) (all []point) {
+	for _, workers := range []int{64, 256} {
+		text := fmt.Sprintf("puts/s of %s by etcd's client, %d clients", length, workers)
+		all = append(all, point{
+			name: fmt.Sprintf("doorput%d%s", workers, suffix), title: fmt.Sprintf("puts of %s, %d clients", length, workers),
+			workload: "put", workers: workers, valueBytes: bytes, keys: keys,
+			contenders: bothByDoor(workers, contender{}),
+			verdicts:   []verdict{{text: text, metric: opsPerSecond, of: 1, floor: 1.3, goal: goal}},
+		})
 	}
 	return all
 }
