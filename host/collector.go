@@ -81,7 +81,7 @@ func (c collector) storage(r *running, out scrape) {
 	total("kvd_engine_flushes_total", "Flushes of the engine.", float64(e.Flushes))
 	total("kvd_engine_compactions_total", "Compactions of the engine.", float64(e.Compactions))
 	total("kvd_engine_flush_rest_seconds_total", "Time that flushes have rested, since others needed the CPUs.", r.pace.flushes.seconds())
-	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions have rested for that reason.", r.pace.compactions.seconds())
+	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions and measurements of partitions have rested for that reason.", r.pace.compactions.seconds())
 	total("kvd_engine_cache_hits_total", "Blocks found in the cache.", float64(e.CacheHits))
 	total("kvd_engine_cache_misses_total", "Blocks not found in the cache.", float64(e.CacheMisses))
 	total("kvd_engine_at_hand_hits_total", "Keys that were read, whose newest version was at hand.", float64(e.VersionCacheHits))

@@ -38,14 +38,14 @@ type measuring struct {
 	sampleVersions    int    // versions looked at in each
 }
 
-// Some tens of milliseconds at most, unless a full memtable is counted.
+// Some tens of milliseconds with short values, and a few hundred with those that are just too short for blob files.
 var measuringDefault = measuring{exactDiskBytesMax: 16 << 20, samples: 24, sampleVersions: 16 << 10}
 
 // Measure counts what a span holds: exactly while the span has little in tables, and else
 // by samples: versions per byte of table, looked at in places that are spread evenly over the bytes.
 // What lies behind the last table's last key is counted as well, so only what a
 // memtable adds between the keys of large tables makes the estimate of a large span
-// worse, until it is flushed.
+// worse, until it is flushed. It gives way to other work, as compactions do.
 func (e *Engine) Measure(s kv.Span, threshold kv.Timestamp) (Measured, error) {
 	return e.measure(s, threshold, measuringDefault)
 }
@@ -64,6 +64,7 @@ func (e *Engine) measure(s kv.Span, threshold kv.Timestamp, limits measuring) (M
 		return Measured{}, err
 	}
 	defer r.Close()
+	r.SetYield(e.pace.measuring())
 	if disk > limits.exactDiskBytesMax {
 		m, ok, err := e.sample(&counting{r: r, threshold: threshold}, lo, hi, limits)
 		if ok || err != nil {
@@ -109,7 +110,9 @@ func (c *counting) count(lo, hi []byte, versionsMax int, m *Measured) (next []by
 			}
 		}
 		c.newer = ts
-		m.Examined++
+		if m.Examined++; m.Examined%yieldEvery == 0 && c.r.yield != nil {
+			c.r.yield()
+		}
 	}
 	return nil, wrapError("counting keys", it.Error())
 }

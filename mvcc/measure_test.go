@@ -3,6 +3,7 @@ package mvcc
 import (
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -88,6 +89,23 @@ func TestMeasureCountsWhatIsLive(t *testing.T) {
 	check("with tombstones", 700)
 	must(t, e.Flush())
 	check("with flushed tombstones", 700)
+}
+
+// TestMeasureGivesWay: after a split both halves are measured at once, while writers go on.
+func TestMeasureGivesWay(t *testing.T) {
+	const keys = 10 * yieldEvery
+	var rests atomic.Int64
+	e := openTest(t, Options{FS: NewMemFS(), Pace: func(Background) func() { return func() { rests.Add(1) } }})
+	defer func() { must(t, e.Close()) }()
+	b := e.NewBatch()
+	for i := range keys {
+		must(t, b.Put(kv.MakeKey(7, fmt.Append(nil, i)), 1, kv.TxID{}, nil))
+	}
+	must(t, b.Commit())
+	m, err := e.Measure(measureSpan(), 0)
+	if err != nil || m.Keys != keys || rests.Load() < keys/yieldEvery {
+		t.Errorf("%+v after %d chances to rest: %v", m, rests.Load(), err)
+	}
 }
 
 // TestMeasureSamples holds the estimate of a large span to a few percent of the truth: with keys of

@@ -40,7 +40,7 @@ type Options struct {
 	// a result. Automatic compactions are off, and a store flushes (and after some flushes
 	// compacts) only inside Flush, or inside Commit when the memtable gets full.
 	Deterministic bool
-	// Pace returns a function for each file that a flush or compaction writes. One goroutine at a time calls it after
+	// Pace returns a function for each file that a flush or compaction writes, and for each Measure. One goroutine at a time calls it after
 	// each block, and it may sleep. nil: nobody rests. A deterministic store does not use Pace.
 	Pace   func(Background) (rest func())
 	Logger Logger // nil: silent, and Fatalf panics

@@ -10,9 +10,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Background is a flush or a compaction that writes a file, seen by the one who paces it.
+// Background is a flush or a compaction that writes a file, or a measurement, seen by the one who paces it.
 type Background struct {
-	Flush bool // else a compaction, or a blob file written anew
+	Flush bool // else a compaction, a blob file written anew, or a measurement
 	// Share is the least share of a CPU that the work needs so that the store does not fall behind, above 0; at 1 it
 	// must not rest. It is cheap, except for some tens of µs some times a second, and takes none of the store's locks for long.
 	Share func(now kv.Instant) float64
@@ -29,6 +29,9 @@ const (
 	// all writes would wait (memTablesQueuedMax).
 	flushShare        = 0.1
 	flushBehindTables = 2.5 // bytes of all memtables, by the size of one
+
+	// measureShare ends a measurement within a few seconds: splits by size and quotas wait for it.
+	measureShare = 0.1
 
 	// compactionShare is half of what puts at full speed on two CPUs need in the long run. If a compaction lasts, L0 grows beyond
 	// what it is compacted from, and the share with each sublevel, since every read looks into all of them.
@@ -162,6 +165,14 @@ func (p *pace) paced(f vfs.File, category vfs.DiskWriteCategory) vfs.File {
 		return pacedFile{f, p.begin(Background{Share: p.compactionShare, Ended: p.ended})}
 	}
 	return f
+}
+
+// measuring is what one measurement calls now and then to rest; nil: nobody rests.
+func (p *pace) measuring() (rest func()) {
+	if p.begin == nil {
+		return nil
+	}
+	return p.begin(Background{Share: func(kv.Instant) float64 { return measureShare }, Ended: p.ended})
 }
 
 // Pebble's names (v2.1.7, compaction.go: getDiskWriteCategoryForCompaction).
