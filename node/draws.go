@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/core"
@@ -64,19 +65,12 @@ func (d *draws) askTime() { d.waiting = append(d.waiting, draw{}) }
 
 func (d *draws) idle() bool { return len(d.waiting)+len(d.requests) == 0 }
 
-// forget drops what a replica waited for; a term that ended wants no timestamps.
+// forget drops what a replica waited for; a term that ended wants no timestamps. A request under way then gets more than it needs.
 func (d *draws) forget(r *replica) {
-	for i := range d.waiting {
-		if d.waiting[i].rep == r {
-			d.waiting[i].rep = nil
-		}
-	}
-	for _, a := range d.requests {
-		for i := range a.draws {
-			if a.draws[i].rep == r {
-				a.draws[i].rep = nil
-			}
-		}
+	its := func(w draw) bool { return w.rep == r }
+	d.waiting = slices.DeleteFunc(d.waiting, its)
+	for i := range d.requests {
+		d.requests[i].draws = slices.DeleteFunc(d.requests[i].draws, its)
 	}
 }
 

@@ -35,6 +35,7 @@ var regressions = []struct {
 	{"a turn whose effects wait for the end of a pause is not overtaken", "parallel-crossing", 0, 0, 301296, 60 * time.Second},
 	{"a follower between two promises sends its sum to who asked for it", "followers", 0, 0, 990057, 60 * time.Second},
 	{"both rounds of a parallel commit that come once more when all is over are refused", "parallel-late", 0, 0, 322, 6 * time.Second},
+	{"draws of terms that have ended do not pile up while the oracle cannot be reached", "feeds-moving", 0, 0, 382208188, 0},
 }
 
 func TestRegressions(t *testing.T) {
