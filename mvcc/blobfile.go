@@ -12,8 +12,8 @@ import (
 // finishes such a file (v2.1.7, blob.FileWriter.Close aborts what it has finished), so that must show in an earlier write. And what
 // has its space can wait for more: Pebble writes a value or two at a time, which costs the kernel several times as much as large pieces.
 //
-// Whole pieces go past the page cache. Filling it was a third of a node's work under long values, let flushes fall behind, and pushed out
-// what is being read. The price is that the first read of such a value comes from the disk.
+// Whole pieces go past the page cache. Filling it was a third of a node's work under long values, and let flushes fall behind.
+// The price is that the first read of such a value comes from the disk.
 type blobFile struct {
 	vfs.File
 	health   *health
