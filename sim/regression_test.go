@@ -36,6 +36,7 @@ var regressions = []struct {
 	{"a follower between two promises sends its sum to who asked for it", "followers", 0, 0, 990057, 60 * time.Second},
 	{"both rounds of a parallel commit that come once more when all is over are refused", "parallel-late", 0, 0, 322, 6 * time.Second},
 	{"draws of terms that have ended do not pile up while the oracle cannot be reached", "feeds-moving", 0, 0, 382208188, 0},
+	{"a partition that is split off while replicas are compared is compared too", "split-sizes", 0, 0, 666108628, 0},
 }
 
 func TestRegressions(t *testing.T) {

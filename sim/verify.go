@@ -273,14 +273,18 @@ func (w *World) lostMachine() bool {
 // replicasEqual asks every partition's leader for a comparison, and fails if it is not equal.
 func (w *World) replicasEqual() {
 	c := &comparison{w: w, equal: map[kv.PartitionID]bool{}}
-	for _, id := range w.traps.partitions {
-		c.ask(id)
-	}
-	end := w.now + quiesceMax
+	patience := quiesceMax
 	if w.lostMachine() || w.hist.counts["rot"]+w.hist.counts["older image"] > 0 { // its replicas do not answer: the comparison waits for them, and goes on without
-		end += 70 * s
+		patience += 70 * s
 	}
-	for w.phase.broken == nil && len(c.equal) < len(w.traps.partitions) && w.step(end) {
+	for asked, end := 0, w.now; w.phase.broken == nil && len(c.equal) < len(w.traps.partitions); {
+		for ; asked < len(w.traps.partitions); asked++ { // splits may add more meanwhile
+			c.ask(w.traps.partitions[asked])
+			end = w.now + patience
+		}
+		if !w.step(end) {
+			break
+		}
 	}
 	for _, id := range w.traps.partitions {
 		if !c.equal[id] {
