@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
@@ -282,11 +281,12 @@ func ExampleHooks() {
 func ExampleTopologyEvent() {
 	target, stop := cluster()
 	defer stop()
-	var maps atomic.Int64 // hooks are called beside this goroutine
+	events := make(chan client.TopologyEvent, 1) // hooks are called beside this goroutine
 	c, err := client.Open(context.Background(), target, client.WithHooks(client.Hooks{
 		Topology: func(e client.TopologyEvent) {
-			if e.Kind == "map" {
-				maps.Add(1)
+			select {
+			case events <- e:
+			default: // a hook must not block
 			}
 		},
 	}))
@@ -294,8 +294,8 @@ func ExampleTopologyEvent() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	fmt.Println(maps.Load() > 0)
-	// Output: true
+	fmt.Println((<-events).Kind)
+	// Output: map
 }
 
 // traced is what a transaction of one read and one write sends.
