@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
@@ -146,7 +147,11 @@ func TestSTM(t *testing.T) {
 		all.Go(func() {
 			for i := range transfers {
 				from, to := (w+i)%accounts, (w+i+1+i%(accounts-1))%accounts
-				if _, err := concurrency.NewSTM(u.Client, move(fmt.Sprint("account", from), fmt.Sprint("account", to)), concurrency.WithAbortContext(u.ctx)); err != nil {
+				var err error = rpctypes.ErrFutureRev // its second read goes to any member, which may be behind; nothing is written then
+				for errors.Is(err, rpctypes.ErrFutureRev) {
+					_, err = concurrency.NewSTM(u.Client, move(fmt.Sprint("account", from), fmt.Sprint("account", to)), concurrency.WithAbortContext(u.ctx))
+				}
+				if err != nil {
 					t.Error(err)
 					return
 				}
