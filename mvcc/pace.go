@@ -30,8 +30,8 @@ const (
 	flushShare        = 0.1
 	flushBehindTables = 2.5 // bytes of all memtables, by the size of one
 
-	// measureShare ends a measurement within a few seconds: splits by size and quotas wait for it.
-	measureShare = 0.1
+	// measureShare ends a measurement within some seconds: splits by size and quotas wait for it.
+	measureShare = 0.03
 
 	// compactionShare is half of what puts at full speed on two CPUs need in the long run. If a compaction lasts, L0 grows beyond
 	// what it is compacted from, and the share with each sublevel, since every read looks into all of them.
