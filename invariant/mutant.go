@@ -229,6 +229,7 @@ const (
 	SplitLateDraw  Mutant = "SplitLateDraw"  // or those that waited for their timestamp when it was proposed
 	SplitNoDrain   Mutant = "SplitNoDrain"   // the cut is proposed whatever is latched or locked
 	SplitAskOld    Mutant = "SplitAskOld"    // a partition takes a commit for aborted whose anchor was split off
+	NextKeyspace   Mutant = "NextKeyspace"   // a reverse scan that lacks its last partition asks for the keyspace behind its own
 	SplitTwice     Mutant = "SplitTwice"     // a client gives a commit a new name after a split, though a copy was lost
 	SplitLockStays Mutant = "SplitLockStays" // the question for an anchor does not follow it
 	SplitWideCopy  Mutant = "SplitWideCopy"  // a copy counts whose span was chosen on the other side of a cut

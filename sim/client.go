@@ -42,13 +42,14 @@ type clientCall struct {
 	copy        *sentRequest
 	id          uint64 // grows with each step, so that what is late is ignored
 	ended       bool
+	revised     bool // NotFound may be about a key
 	begun       func(*kv.Commit)
 	done        func(*kv.Response, *kv.Error)
 }
 
 // do begins a call.
 func (c *client) do(op session.Op, k *clientCall, timeout ns) {
-	k.c = c
+	k.c, k.revised = c, op.Request.Revised != nil
 	if k.copyTimeout == 0 {
 		k.copyTimeout = c.w.between(copyTimeoutMin, c.w.cfg.Load.CopyTimeout)
 	}
@@ -86,6 +87,9 @@ func (k *clientCall) act(a session.Action) {
 		})
 	case session.Done:
 		k.ended = true
+		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revised { // no keyspace is ever dropped here
+			w.violate("keyspace", "", "client %d was told: %v", k.c.id, a.Err)
+		}
 		k.done(a.Response, a.Err)
 	}
 }

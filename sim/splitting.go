@@ -135,6 +135,7 @@ func splitMutants() []MutantCase {
 		{Mutant: invariant.SplitLateDraw, Scenarios: []string{"split-behind"}, Seeds: 5},
 		{Mutant: invariant.SplitNoDrain, Scenarios: []string{"split-crossing"}, Seeds: 5},
 		{Mutant: invariant.SplitAskOld, Scenarios: []string{"split-lost"}, Seeds: 10},
+		{Mutant: invariant.NextKeyspace, Scenarios: []string{"split-crashes"}, Seeds: 20},
 		{Mutant: invariant.SplitTwice, Scenarios: []string{"split-lost"}, Seeds: 10},
 		{Mutant: invariant.SplitLockStays, Scenarios: []string{"split-lost"}, Seeds: 10},
 		{Mutant: invariant.SplitWideCopy, Scenarios: []string{"split-missed"}, Seeds: 30},

@@ -242,7 +242,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	doubted, area := r.session.Map.CoreDoubted(), ""
 	if doubted {
-		area = r.session.Map.KeyspaceName(c.Op.Key)
+		area = r.session.Map.KeyspaceName(c.Op.Inside())
 	}
 	r.mu.Unlock()
 	if doubted {

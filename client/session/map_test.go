@@ -187,6 +187,28 @@ func TestReadsAreRouted(t *testing.T) {
 	}
 }
 
+// After a split the map may lack the last partition of a keyspace for a while. A reverse scan waits for it.
+func TestReverseScanWaitsForTheLastPartition(t *testing.T) {
+	for _, next := range [][]kv.Keyspace{nil, {{ID: 2, Name: "next"}}} {
+		s, lower := New(rand.NewPCG(1, 1)), topology(location(4, 2, "", "m"))
+		lower.Keyspaces = append(lower.Keyspaces, next...)
+		s.Map.Learn("", lower)
+		whole := location(4, 1, "", "").Span
+		var c Retrier
+		a := c.Begin(s, Op{Key: whole.End, Before: true, Request: kv.Request{Scan: &kv.Scan{Span: whole, Reverse: true}}})
+		if a.Kind != Refresh || a.Keyspace != "a" {
+			t.Fatalf("beside %v: %+v", next, a)
+		}
+		if a = c.Refreshed(nil); a.Kind != Wait {
+			t.Fatalf("beside %v, after an answer that was of no help: %+v", next, a)
+		}
+		s.Map.LearnDescriptor(location(5, 1, "m", ""))
+		if a = c.Woke(); a.Kind != Send || a.Request.Partition != 5 {
+			t.Errorf("beside %v, with a whole map: %+v", next, a)
+		}
+	}
+}
+
 func TestMapBeside(t *testing.T) {
 	m := newMap()
 	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}

@@ -18,7 +18,7 @@ const (
 // Op is what a Retrier is to do.
 type Op struct {
 	// Key is a full key that decides the partition; with Before, the keys just below it do
-	// (reverse scans; empty = the end of all keys).
+	// (only for reverse scans; empty = the end of all keys).
 	Key    kv.Key
 	Before bool
 	// Request has one part; its generation is filled in, and its partition. What it points to is
@@ -42,6 +42,14 @@ type Op struct {
 	Own kv.NodeID
 	// Kept: who gets the Request may keep it, though the Retrier is used again.
 	Kept bool
+}
+
+// Inside is a key of the keyspace that the request is for. Key need not be one: a keyspace ends where the next one begins.
+func (op *Op) Inside() kv.Key {
+	if op.Before {
+		return op.Request.Scan.Span.Start
+	}
+	return op.Key
 }
 
 // ActionKind is what the caller is asked to do: package router, or the simulator.
@@ -170,7 +178,7 @@ func (c *Retrier) Location() (*Location, bool) {
 func (c *Retrier) route() Action {
 	location, ok := c.s.Map.Find(c.op.Key, c.op.Before)
 	if !ok {
-		return c.noPartition(c.op.Key)
+		return c.noPartition(c.op.Inside())
 	}
 	if c.name.anchor > location.Descriptor.Partition { // it was split off this one, which knows nothing of the name
 		return c.lost(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.name.anchor))

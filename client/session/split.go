@@ -94,7 +94,7 @@ func (c *Retrier) splitCommit(anchor *Location) (missing kv.Key) {
 
 // keyspaceToRefresh is the name of the keyspace whose map the request needs; "" if it is more than one.
 func (c *Retrier) keyspaceToRefresh() string {
-	name := c.s.Map.KeyspaceName(c.op.Key)
+	name := c.s.Map.KeyspaceName(c.op.Inside())
 	if !c.op.Split {
 		return name
 	}
