@@ -139,7 +139,9 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 			c.refresh(keyspace, tried+1, done)
 		}
 	}
-	w.send(to, nil, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: keyspace, Local: tried%2 == 1}}, func(x answer) {
+	q := c.s.Map.Ask(keyspace)
+	q.Local = tried%2 == 1
+	w.send(to, nil, &kv.AdminRequest{Topology: &q.TopologyQuery}, func(x answer) {
 		c.observe(x.heard)
 		switch {
 		case over:
@@ -150,7 +152,7 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 			next()
 		default:
 			over = true
-			c.s.Learn(keyspace, x.admin.Topology)
+			c.s.Learn(q, x.admin.Topology)
 			done(nil)
 		}
 	})

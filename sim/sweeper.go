@@ -184,8 +184,9 @@ func (x sweeps) Partition(k kv.Key) kv.PartitionID {
 func (x sweeps) Keyspaces() (all []kv.Keyspace, err *kv.Error) {
 	err = errEnded()
 	x.wait(func(answered func()) {
-		x.sweeper.p.w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			x.c.s.Learn("", a.admin.Topology)
+		q := x.c.s.Map.Ask("")
+		x.sweeper.p.w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery}, func(a answer) bool { return a.err == nil }, func(a answer) {
+			x.c.s.Learn(q, a.admin.Topology)
 			all, err = a.admin.Topology.Keyspaces, nil
 			answered()
 		})

@@ -57,11 +57,14 @@ func (r *Router) Refresh(ctx context.Context, keyspace string) *kv.Error {
 	defer cancel()
 	var last *kv.Error
 	for failures := 0; ; failures++ {
-		f := r.startRefresh(keyspace)
+		f, joined := r.startRefresh(keyspace)
 		select {
 		case <-f.done:
 		case <-ctx.Done():
 			return contextError(ctx, last)
+		}
+		if joined && failures == 0 && f.err != nil && f.err.Kind == kv.NotFound {
+			continue // that question is older than this call, so the keyspace may have been made in between
 		}
 		if last = f.err; last == nil || last.Kind != kv.Unavailable {
 			return last

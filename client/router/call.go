@@ -295,7 +295,7 @@ func (c *ClientCall) wait(ctx context.Context, d time.Duration) session.Action {
 }
 
 func (c *ClientCall) refresh(ctx context.Context, keyspace string) session.Action {
-	f := c.router.startRefresh(keyspace)
+	f, _ := c.router.startRefresh(keyspace)
 	select {
 	case <-f.done:
 		return c.step(func(m *session.Retrier) session.Action { return m.Refreshed(f.err) })

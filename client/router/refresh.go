@@ -22,28 +22,29 @@ type refresh struct {
 }
 
 // startRefresh asks for the topology of a keyspace ("" = all), or joins who already does.
-func (r *Router) startRefresh(keyspace string) *refresh {
+func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if f := r.refreshes[keyspace]; f != nil {
-		return f
+		return f, true
 	}
 	f := &refresh{done: make(chan struct{})}
 	if r.closed {
 		f.err = errClosed()
 		close(f.done)
-		return f
+		return f, false
 	}
 	r.refreshes[keyspace] = f
+	q := r.session.Map.Ask(keyspace)
 	r.running.Go(func() {
-		t, err := r.askTopology(r.stop, keyspace)
+		t, err := r.askTopology(r.stop, &q.TopologyQuery)
 		r.mu.Lock()
 		switch {
 		case err == nil:
 			r.note(t.Heard)
-			r.session.Learn(keyspace, t)
-		case err.Kind == kv.NotFound:
-			r.session.Map.Forget(keyspace)
+			r.session.Learn(q, t)
+		case err.Kind == kv.NotFound && !r.session.Map.Forget(q):
+			err = nil // it was made since
 		}
 		f.err = err
 		delete(r.refreshes, keyspace)
@@ -53,18 +54,19 @@ func (r *Router) startRefresh(keyspace string) *refresh {
 			r.config.OnTopology(Change{Kind: "map"})
 		}
 	})
-	return f
+	return f, false
 }
 
 // askTopology asks all known nodes in turn, until one answers: first for the core's own
-// answer, then for what the node itself believes.
-func (r *Router) askTopology(ctx context.Context, keyspace string) (*kv.Topology, *kv.Error) {
+// answer, then for what the node itself believes. q.Local says afterwards which of the two it is.
+func (r *Router) askTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topology, *kv.Error) {
 	last := errNobody()
 	for _, local := range []bool{false, true} {
+		q.Local = local
 		var unfit mismatches
 		for _, address := range r.addresses() {
 			try, cancel := context.WithTimeout(ctx, refreshTryMax)
-			a, err := r.adminAt(try, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: keyspace, Local: local}})
+			a, err := r.adminAt(try, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: q.Keyspace, Local: local}})
 			cancel()
 			switch {
 			case ctx.Err() != nil:

@@ -30,3 +30,26 @@ func TestRefreshTellsWhy(t *testing.T) {
 		close(hold)
 	})
 }
+
+// TestKeyspaceMadeDuringAQuestion: who has just made a keyspace finds it, though the answer to an earlier question is still on its way.
+func TestKeyspaceMadeDuringAQuestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, r := newLone(t)
+		hold := make(chan struct{})
+		l.topology = func() (*kv.Topology, *kv.Error) {
+			if l.refreshs > 1 {
+				return whole()
+			}
+			<-hold
+			return nil, kv.Errorf(kv.NotFound, "no such keyspace")
+		}
+		r.startRefresh("a")
+		go func() {
+			synctest.Wait()
+			close(hold)
+		}()
+		if k, err := r.Keyspace(t.Context(), "a"); err != nil || k.ID != 1 {
+			t.Errorf("%+v, %v", k, err)
+		}
+	})
+}

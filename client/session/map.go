@@ -15,7 +15,8 @@ type Map struct {
 	cluster   uint64
 	locations []*Location // sorted by Span.Start. Invariant: no two overlap
 	byID      map[kv.PartitionID]*Location
-	keyspaces map[string]kv.Keyspace
+	keyspaces map[string]knownKeyspace
+	questions uint64        // how many were asked
 	nodes     []kv.NodeInfo // sorted by ID
 	core      kv.NodeID     // that leads the core; 0 = not known
 	coreDoubt bool          // a partition has left that node since CoreDoubted was asked
@@ -30,7 +31,7 @@ type Location struct {
 }
 
 func newMap() Map {
-	return Map{byID: map[kv.PartitionID]*Location{}, keyspaces: map[string]kv.Keyspace{}}
+	return Map{byID: map[kv.PartitionID]*Location{}, keyspaces: map[string]knownKeyspace{}}
 }
 
 // Find is the partition of a full key; with before, the one of the keys just below it
@@ -93,7 +94,7 @@ func (m *Map) Cut(s kv.Span) []kv.Span {
 // Keyspace is the keyspace of a name.
 func (m *Map) Keyspace(name string) (kv.Keyspace, bool) {
 	k, ok := m.keyspaces[name]
-	return k, ok
+	return k.Keyspace, ok
 }
 
 // KeyspaceName is the name of the keyspace that a full key belongs to; "" if not known.
@@ -187,56 +188,6 @@ func (m *Map) DrawsFirst(n int, key func(i int) kv.Key) int {
 		return atCore
 	}
 	return elsewhere
-}
-
-// Learn takes the answer to a TopologyQuery for one keyspace, or for all ("").
-func (m *Map) Learn(keyspace string, t *kv.Topology) {
-	m.cluster = t.ClusterID
-	if t.CoreLeader != 0 {
-		m.core = t.CoreLeader
-	}
-	if len(t.Nodes) > 0 {
-		m.nodes = slices.Clone(t.Nodes)
-		slices.SortFunc(m.nodes, func(a, b kv.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
-	}
-	if keyspace == "" {
-		clear(m.keyspaces)
-	} else {
-		delete(m.keyspaces, keyspace)
-	}
-	for _, k := range t.Keyspaces {
-		m.keyspaces[k.Name] = k
-	}
-	m.forgetDropped()
-	for i := range t.Partitions {
-		p := &t.Partitions[i]
-		m.LearnDescriptor(p.Descriptor)
-		if p.Leader != 0 {
-			m.LearnLeader(p.Descriptor.Partition, p.Leader, p.Term)
-		}
-	}
-	m.coreDoubt = false // this was the answer
-}
-
-// Forget drops the belief that there is a keyspace of a name.
-func (m *Map) Forget(keyspace string) {
-	delete(m.keyspaces, keyspace)
-	m.forgetDropped()
-}
-
-// forgetDropped removes the locations of keyspaces that have no name any more.
-func (m *Map) forgetDropped() {
-	known := map[kv.KeyspaceID]bool{}
-	for _, k := range m.keyspaces {
-		known[k.ID] = true
-	}
-	m.locations = slices.DeleteFunc(m.locations, func(p *Location) bool {
-		gone := !known[p.Descriptor.Keyspace]
-		if gone {
-			delete(m.byID, p.Descriptor.Partition)
-		}
-		return gone
-	})
 }
 
 // LearnDescriptor takes news of one partition; false if the map knew as much. It replaces

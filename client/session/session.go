@@ -34,10 +34,10 @@ func New(rand Rand) *Session { return &Session{rand: rand, Map: newMap()} }
 // Observe takes note of a timestamp that came from a node.
 func (s *Session) Observe(t kv.Timestamp) { s.observed = max(s.observed, t) }
 
-// Learn takes in what a node told of a keyspace ("" = all). The timestamp that came with it makes a client's first
+// Learn takes in what a node has answered. The timestamp that came with it makes a client's first
 // commit a new one (rule I6): without any it would look older than what nodes remember.
-func (s *Session) Learn(keyspace string, t *kv.Topology) {
-	s.Map.Learn(keyspace, t)
+func (s *Session) Learn(q Question, t *kv.Topology) {
+	s.Map.Learn(q, t)
 	s.Observe(t.Heard)
 }
 
