@@ -75,7 +75,14 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 		}
 		rights.NameLease(q.Revised, p.Revisioned)
 	}
-	return p, s.guard.Refused(rights.Request(q, p.Revisioned))
+	if err := s.guard.Refused(rights.Request(q, p.Revisioned)); err != nil {
+		return p, err
+	}
+	// The commit goes on without this copy. If the anchor were made up, nobody could ever say what became of the locks (rule H10).
+	if q.Prepare != nil && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
+		return p, kv.Errorf(kv.Unavailable, "this node does not know that partition %d has the anchor's key and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
+	}
+	return p, nil
 }
 
 // permitted is a plain call that was let in.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -62,6 +63,52 @@ func TestStreamOfDroppedUserEnds(t *testing.T) {
 		defer cancel()
 		if err := s.send(nil, ctx.Done()); err.Kind != kv.Denied {
 			t.Errorf("it ends with %v", err)
+		}
+	})
+}
+
+// mapped is a backend that tells a map.
+type mapped struct {
+	*fake
+	topology kv.Topology
+}
+
+func (m *mapped) Admin(context.Context, *kv.AdminRequest) (*kv.AdminResponse, error) {
+	return &kv.AdminResponse{Topology: &m.topology}, nil
+}
+
+// TestPrepareAheadNeedsAnAnchorThatCanAnswer: a user cannot leave locks whose fate nobody knows.
+func TestPrepareAheadNeedsAnAnchorThatCanAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shop := kv.Keyspace{ID: 1, Name: "shop", Scheme: kv.SchemeRange}
+		anchor, middle := kv.MakeKey(shop.ID, []byte("z")), kv.MakeKey(shop.ID, []byte("m"))
+		b := &mapped{&fake{}, kv.Topology{Keyspaces: []kv.Keyspace{shop}}}
+		for i, span := range []kv.Span{{Start: shop.Span().Start, End: middle}, {Start: middle, End: shop.Span().End}} {
+			d := &kv.Descriptor{Partition: kv.PartitionID(2 + i), Keyspace: shop.ID, Span: span, Generation: 1}
+			b.topology.Partitions = append(b.topology.Partitions, kv.PartitionInfo{Descriptor: d, Leader: 1, Term: 5})
+		}
+		s := &Server{guard: access.NewGuard(false), router: router.New(router.Config{Local: b})}
+		defer s.router.Close()
+		s.guard.SetPolicy(&kv.Policy{Keyspaces: []kv.Keyspace{shop}, Users: []kv.User{{Name: "app", Grants: []kv.Grant{{Verb: kv.VerbWrite, Keyspace: shop.ID}}}}})
+		rights := s.guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "").Rights()
+		for _, x := range []struct {
+			about     string
+			partition kv.PartitionID
+			term      kv.Term
+			taken     bool
+		}{
+			{"before the node has a map", 3, 5, false},
+			{"the true anchor", 3, 5, true},
+			{"a term that has ended", 3, 4, true},
+			{"a term that has not begun", 3, 6, false},
+			{"a partition without the key", 2, 5, false},
+			{"no partition", 9, 5, false},
+		} {
+			q := &kv.Prepare{Ahead: true, Attempt: kv.Attempt{ID: kv.TxID{1}, Partition: x.partition, Term: x.term, Anchor: anchor}}
+			if _, err := s.permit(rights, &kv.Request{Partition: 2, Prepare: q}); (err == nil) != x.taken || err != nil && err.Kind != kv.Unavailable {
+				t.Errorf("%s: %v", x.about, err)
+			}
+			synctest.Wait() // for the map
 		}
 	})
 }

@@ -47,3 +47,18 @@ func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
 	}
 	return id
 }
+
+// KnowsAnchor reports whether the map confirms an attempt: its partition has the anchor's key, and has reached its term. It does not
+// wait: if not, the map is asked for.
+func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
+	r.mu.Lock()
+	p, ok := r.session.Map.Find(a.Anchor, false)
+	if ok && p.Descriptor.Partition == a.Partition && p.Term >= a.Term {
+		r.mu.Unlock()
+		return true
+	}
+	keyspace := r.session.Map.KeyspaceName(a.Anchor)
+	r.mu.Unlock()
+	r.startRefresh(keyspace)
+	return false
+}
