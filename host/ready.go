@@ -13,7 +13,7 @@ import (
 )
 
 // readiness says whether this node does its part in the cluster, so that the next one may be stopped: the core is in reach,
-// the registry has the node's address, and each replica that the core gives it has caught up.
+// the registry has the node's address, each replica that the core gives it has caught up, and it takes part in elections.
 //
 // All of that is looked at until it is so. From then on the core alone has to stay in reach: what other nodes lose is no
 // reason to send clients away from this one. A node that has lost the core begins anew.
@@ -165,6 +165,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 		return summary(lacks)
 	case listed == "": // it comes with the core's replica, or after the first report
 		return "waiting for the cluster's registry"
+	case c.running.clock.Now() < c.running.votesFrom: // a node that stops now could not hand over to this one
+		return "waiting until this node may vote again after its start"
 	case others && c.awaitsMore(member):
 		return c.awaitsReplicas(ctx, a.Topology)
 	}

@@ -1,6 +1,8 @@
 package host
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,5 +79,24 @@ func TestTheNextLookComesSoon(t *testing.T) {
 		if got := untilNextLook(lookMax, took); got != want {
 			t.Errorf("after a look of %v it pauses for %v, want %v", took, got, want)
 		}
+	}
+}
+
+// TestNotReadyBeforeItVotes: else the next node of a rolling restart hands its partitions to one that cannot lead yet.
+func TestNotReadyBeforeItVotes(t *testing.T) {
+	c := newCluster(t, 3)
+	k, p := c.firstPartition()
+	c.put(p, kv.MakeKey(k.ID, []byte("k")), "v")
+	c.hosts[2].Drain(t.Context())
+	c.stop(2)
+	c.open(2, c.list[2])
+	h := c.hosts[2]
+	h.options.Admin = func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+		return c.hosts[slices.Index(c.list, address)].Admin(ctx, q)
+	}
+	c.start(2)
+	r := eventually(t, "ready", func() (*running, error) { return h.running.Load(), h.Ready() })
+	if now := r.clock.Now(); r.votesFrom == 0 || now < r.votesFrom {
+		t.Errorf("it is ready at %v, and votes from %v on", time.Duration(now), time.Duration(r.votesFrom))
 	}
 }

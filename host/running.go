@@ -32,6 +32,7 @@ type running struct {
 	snapshots *snapshots
 	clock     *Clock
 	info      atomic.Pointer[kv.NodeInfo] // of the registry
+	votesFrom kv.Instant                  // after a restart it votes for nobody until then (rule L6)
 	ended     chan struct{}               // closed when no loop turns any more
 
 	backlogBytesMax int64 // may wait for the disks: as much as the writes of all requests may have
@@ -205,6 +206,9 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			node: n, self: s.Node, inbox: newInbox(id.Loop, limits, &h.metrics.requests), clock: r.clock, wall: h.options.Timing.Wall, logger: h.options.Log,
 			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(),
 		})
+	}
+	if !id.Fresh {
+		r.votesFrom = r.clock.Now() + kv.Instant(s.Support)
 	}
 	info := r.loops[0].node.Info()
 	r.info.Store(&info)
