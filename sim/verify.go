@@ -76,7 +76,9 @@ func (w *World) probes(end ns) *int {
 		*left++
 		var try func()
 		try = func() {
-			c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, timeout: max(end-w.now, ms)}, func(o *check.Op) {
+			put := []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}
+			// The most patient client of the scenario: another one may give up each copy before a slow disk has answered.
+			c.commit(change{writes: put, timeout: max(end-w.now, ms), once: w.cfg.Load.CopyTimeout}, func(o *check.Op) {
 				if o.Result == check.Done {
 					*left--
 				} else if w.now < end {
