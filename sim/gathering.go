@@ -40,6 +40,7 @@ func gathering() *Scenario {
 		w.after(12*s, func() {
 			w.hasRoom()
 			w.cfg.Capacity = 100_000
+			w.net.faults.Spike = 0 // a late message can undo a transfer, and the next one waits for long
 		})
 		w.after(24*s, w.gathered)
 	}
