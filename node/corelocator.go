@@ -10,7 +10,7 @@ import (
 
 // A node that holds no replica of the system partition (the sixth and later ones, or one
 // whose replica is damaged) has to find the core's leader: it asks one node after the other until
-// somebody grants, or says who leads. Only loop 0 asks; the others get it from there (CoreLeader).
+// somebody grants, or says who leads (rule L78). Only loop 0 asks; the others get it from there (CoreLeader).
 
 // CoreHint tells who leads the core, as far as the sender knows; 0 = it does not.
 type CoreHint struct{ Leader kv.NodeID }
@@ -23,6 +23,8 @@ type coreLocator struct {
 	loop     *loop
 	draws    *draws
 	presumed kv.NodeID     // the leader, asked next; may be a guess; in loops other than 0 what loop 0 said
+	answered bool          // the presumed one has answered as the leader: it is no guess
+	tried    kv.NodeID     // how far the search has come, whatever hints have said meanwhile; 0: it has not begun
 	term     kv.Term       // of the core, as loop 0 said
 	contact  kv.Instant    // when the newest word of the core came, or when it was asked for
 	nodes    []kv.NodeInfo // sorted by id
@@ -69,33 +71,40 @@ func (o *coreLocator) tick() {
 	if nodes == nil {
 		nodes = o.loop.id.Peers
 	}
-	o.contact = o.loop.now
-	o.presumed = nextNode(nodes, o.presumed, o.loop.id.Node)
+	order := searchOrder(nodes, o.loop.id.Node)
+	if o.tried = after(order, o.tried); o.tried == o.presumed { // that one has just had its turn
+		o.tried = after(order, o.tried)
+	}
+	o.presumed, o.answered, o.contact = o.tried, false, o.loop.now
 }
 
-// nextNode is the node after one in the order of ids, round and round, without self.
-func nextNode(nodes []kv.NodeInfo, after, self kv.NodeID) kv.NodeID {
-	var ids []kv.NodeID
-	for _, i := range nodes {
-		if i.ID != self && !i.Replaced {
-			ids = append(ids, i.ID)
+// searchOrder is the other nodes: first the voters of the core, which know its leader, then the rest, since the list may be old.
+func searchOrder(nodes []kv.NodeInfo, self kv.NodeID) []kv.NodeID {
+	var voters, rest []kv.NodeID
+	for _, n := range nodes {
+		switch {
+		case n.ID == self || n.Replaced:
+		case n.Core:
+			voters = append(voters, n.ID)
+		default:
+			rest = append(rest, n.ID)
 		}
 	}
-	if len(ids) == 0 {
-		return 0
-	}
-	slices.Sort(ids)
-	i, found := slices.BinarySearch(ids, after)
-	if found {
-		i++
-	}
-	return ids[i%len(ids)]
+	return append(voters, rest...)
 }
 
-// contacted notes an answer of the node that was taken for the leader.
+// after is the next node of a list, round and round; the first if the list lacks n, and 0 if it is empty.
+func after(order []kv.NodeID, n kv.NodeID) kv.NodeID {
+	if len(order) == 0 {
+		return 0
+	}
+	return order[(slices.Index(order, n)+1)%len(order)]
+}
+
+// contacted notes an answer that only the leader gives. It ends the search if it is from the node that was taken for that.
 func (o *coreLocator) contacted(from kv.NodeID) {
 	if o.presumed == from {
-		o.contact = o.loop.now
+		o.answered, o.tried, o.contact = true, 0, o.loop.now
 	}
 }
 
@@ -105,18 +114,24 @@ func (o *coreLocator) set(l CoreLeader) {
 	o.draws.retry()
 }
 
-// redirect answers a node that took this one for the core's leader.
+// redirect answers a node that took this one for the core's leader. It passes no guess on: two nodes would keep each other waiting for
+// a leader that is gone.
 func (o *coreLocator) redirect(to kv.NodeID) {
-	if to != o.loop.id.Node {
-		o.loop.send(to, Message{CoreHint: &CoreHint{Leader: o.leader()}})
+	if to == o.loop.id.Node {
+		return
 	}
+	h := &CoreHint{}
+	if o.isMember() || o.answered {
+		h.Leader = o.leader()
+	}
+	o.loop.send(to, Message{CoreHint: h})
 }
 
 func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 	if o.isMember() || o.presumed != from {
 		return
 	}
-	o.contact = o.loop.now
+	o.answered, o.contact = false, o.loop.now
 	if h.Leader == 0 || h.Leader == o.loop.id.Node {
 		o.contact = 0 // it does not know either: the next one is asked
 		return
@@ -130,7 +145,8 @@ func (o *coreLocator) registry(from kv.NodeID, r *Registry) {
 	if o.isMember() {
 		return
 	}
-	o.presumed, o.contact = from, o.loop.now
+	o.presumed = from
+	o.contacted(from)
 	slices.SortFunc(r.Nodes, func(a, b kv.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
 	if slices.Equal(o.nodes, r.Nodes) {
 		return

@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/sim/check"
@@ -96,6 +97,18 @@ func liveLoop() *Scenario {
 		}
 	})
 	c.LoopsMin = 3 // the partition falls to loop 2
+	return c
+}
+
+// liveOutside: the core's leader is lost for good. Two nodes have no replica of the core, and come next in the order of ids: they must
+// find the new leader, or what they lead gets no timestamps (L78).
+func liveOutside() *Scenario {
+	const lastVoter = core.CoreVotersMax
+	c := stage("live-outside", "nodes outside the core lose its leader", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+		w.transfer(kv.SystemPartition, lastVoter)
+		w.after(2*s+w.upTo(s), func() { w.machine(lastVoter).crash(3600 * s) })
+	})
+	c.Nodes, c.Partitions = lastVoter+2, lastVoter+2
 	return c
 }
 

@@ -51,6 +51,7 @@ func livenessMutants() []MutantCase {
 		{Mutant: invariant.AckOfOtherLoop, Scenarios: []string{"looptraps"}, Seeds: 5},
 		{Mutant: invariant.RenewWhileStalled, Scenarios: []string{"live-loop"}, Seeds: 3},
 		{Mutant: invariant.StalledLeads, Scenarios: []string{"live-core"}, Seeds: 12},
+		{Mutant: invariant.GuessPassedOn, Scenarios: []string{"live-outside"}, Seeds: 5},
 		{Mutant: invariant.NoPatience, Scenarios: []string{"live-large"}, Seeds: 3},
 		{Mutant: invariant.TransferBlind, Scenarios: []string{"live-behind"}, Seeds: 3},
 		{Mutant: invariant.NoFarewell, Scenarios: []string{"enginerot"}, Seeds: 80},
