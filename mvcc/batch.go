@@ -21,6 +21,8 @@ type Batch struct {
 	rows    pendingRows // written at once
 	// outcomes has the transactions that were committed in this batch: only for the check of rule C7.
 	outcomes map[kv.TxID]kv.Timestamp
+	// holders has who took the exclusive lock of each key last in this batch: only for checkExclusive.
+	holders map[string]kv.TxID
 	// resolved has the engine keys of the versions that were resolved in this batch.
 	resolved map[string]bool
 	deletes  int // of single engine keys
@@ -44,6 +46,7 @@ func (e *Engine) newBatch(p *pebble.Batch) *Batch {
 	b := &Batch{e: e, b: p}
 	if invariant.Expensive {
 		b.written, b.outcomes = make(map[string]Version), make(map[kv.TxID]kv.Timestamp)
+		b.holders = make(map[string]kv.TxID)
 	}
 	return b
 }

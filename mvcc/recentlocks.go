@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"sync"
 
@@ -139,11 +138,12 @@ func (b *Batch) checkExclusive(l *Lock) error {
 			holder = other.ID
 		}
 	}
-	for ek, x := range b.locks.at { // in any order: one stands there at most
-		if k, s, id, err := splitLockKey([]byte(ek)); err == nil && x.stored != nil && s == Exclusive && bytes.Equal(k, l.Key) {
-			holder = id
+	if last, ok := b.holders[string(l.Key)]; ok {
+		if stored, _ := b.locks.get(appendLockKey(nil, l.Key, Exclusive, last), l.Key); stored != nil {
+			holder = last
 		}
 	}
 	invariant.Check(holder == l.ID, "the key %x is locked by %v already when %v locks it", l.Key, holder, l.ID)
+	b.holders[string(l.Key)] = l.ID
 	return nil
 }
