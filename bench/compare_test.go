@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvd-db/kvd/bench/machine"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -108,8 +109,9 @@ func TestUsageOfThisProcess(t *testing.T) {
 	var span usageSpan
 	span.begin(m)
 	sum := 0
-	for began := time.Now(); time.Since(began) < 100*time.Millisecond; {
-		sum++
+	first, err := machine.ReadProcess(os.Getpid())
+	for now, began := first, time.Now(); err == nil && now.CPU < first.CPU+50*time.Millisecond && time.Since(began) < time.Minute; sum++ {
+		now, err = machine.ReadProcess(os.Getpid())
 	}
 	runtime.GC()
 	span.end(m)

@@ -47,10 +47,12 @@ func TestThisMachine(t *testing.T) {
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Skip("no /proc here")
 	}
-	for began := time.Now(); time.Since(began) < 50*time.Millisecond; { // use some CPU
-	}
 	self := os.Getpid()
-	if p, err := ReadProcess(self); err != nil || p.CPU <= 0 || p.Parent != os.Getppid() {
+	p, err := ReadProcess(self)
+	for began := time.Now(); err == nil && p.CPU == 0 && time.Since(began) < time.Minute; { // CPU time is counted in ticks
+		p, err = ReadProcess(self)
+	}
+	if err != nil || p.CPU <= 0 || p.Parent != os.Getppid() {
 		t.Errorf("this process is %+v, %v", p, err)
 	}
 	if _, err := ReadProcess(-1); err == nil {
