@@ -208,9 +208,12 @@ func TestOneFullDisk(t *testing.T) {
 		}
 		return err
 	})
-	if body, code := ready(t, n); code != http.StatusServiceUnavailable || !strings.Contains(body, "full") {
-		t.Errorf("/readyz says %d, %q", code, body)
-	}
+	c.Eventually(t, "the node says that it is full", func() error { // it is behind the others, and may have found room once more
+		if body, code := ready(t, n); code != http.StatusServiceUnavailable || !strings.Contains(body, "full") {
+			return fmt.Errorf("/readyz says %d, %q", code, body)
+		}
+		return nil
+	})
 	c.Eventually(t, "the others lead", func() error {
 		all, err := c.Partitions(t)
 		for _, p := range all {
