@@ -37,7 +37,7 @@ var regressions = []struct {
 	{"both rounds of a parallel commit that come once more when all is over are refused", "parallel-late", 0, 0, 322, 6 * time.Second},
 	{"draws of terms that have ended do not pile up while the oracle cannot be reached", "feeds-moving", 0, 0, 382208188, 0},
 	{"a partition that is split off while replicas are compared is compared too", "split-sizes", 0, 0, 666108628, 0},
-	{"a reverse scan whose last partition is not in the map yet is not told that its keyspace was dropped", "split-crashes", 0, 0, 4, 7 * time.Second},
+	{"the copy of the core at a node that has just started is no proof that a keyspace was dropped", "split-crashes", 0, 0, 4, 7 * time.Second},
 }
 
 func TestRegressions(t *testing.T) {

@@ -16,6 +16,7 @@ type Map struct {
 	locations []*Location // sorted by Span.Start. Invariant: no two overlap
 	byID      map[kv.PartitionID]*Location
 	keyspaces map[string]knownKeyspace
+	local     bool          // the newest answer was from a node's own copy of the core
 	questions uint64        // how many were asked
 	nodes     []kv.NodeInfo // sorted by ID
 	core      kv.NodeID     // that leads the core; 0 = not known

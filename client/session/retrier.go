@@ -213,7 +213,7 @@ func (c *Retrier) route() Action {
 
 // noPartition: the map has no partition for a key.
 func (c *Retrier) noPartition(key kv.Key) Action {
-	if c.state == stateRefreshing && c.s.Map.KeyspaceName(key) == "" {
+	if c.state == stateRefreshing && c.s.Map.dropped(key) {
 		return c.end(kv.Errorf(kv.NotFound, "keyspace %d is not known: it has been dropped", key.Keyspace()))
 	}
 	return c.lost(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no partition is known that holds the key"})

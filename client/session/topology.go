@@ -35,7 +35,7 @@ func (q Question) disproves(k knownKeyspace) bool {
 
 // Learn takes the answer to a question.
 func (m *Map) Learn(q Question, t *kv.Topology) {
-	m.cluster = t.ClusterID
+	m.cluster, m.local = t.ClusterID, q.Local
 	if t.CoreLeader != 0 {
 		m.core = t.CoreLeader
 	}
@@ -60,6 +60,9 @@ func (m *Map) Forget(q Question) bool {
 	_, known := m.keyspaces[q.Keyspace]
 	return !known
 }
+
+// dropped reports, after an answer, whether the keyspace of a key is gone.
+func (m *Map) dropped(key kv.Key) bool { return !m.local && m.KeyspaceName(key) == "" }
 
 // learnKeyspaces takes all keyspaces of an answer. Of two with one name, that with the higher id was made later.
 func (m *Map) learnKeyspaces(q Question, told []kv.Keyspace) {

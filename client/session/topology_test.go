@@ -1,6 +1,7 @@
 package session
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -51,6 +52,20 @@ func TestLateAnswerBringsNoOlderKeyspaceBack(t *testing.T) {
 		m.Learn(one, withID(order[1]))
 		if k, _ := m.Keyspace("a"); k.ID != 2 {
 			t.Errorf("after answers with the ids %v it is %d", order, k.ID)
+		}
+	}
+}
+
+func TestOnlyTheLeaderEndsACallForAnUnknownKeyspace(t *testing.T) {
+	for local, want := range map[bool]ActionKind{true: Wait, false: Done} {
+		s := New(rand.NewPCG(1, 1))
+		var c Retrier
+		c.Begin(s, Op{Key: key("k"), Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{key("k")}}}})
+		q := s.Map.Ask("")
+		q.Local = local
+		s.Learn(q, &kv.Topology{})
+		if a := c.Refreshed(nil); a.Kind != want {
+			t.Errorf("after an answer without the keyspace (local: %v): %+v", local, a)
 		}
 	}
 }
