@@ -84,6 +84,7 @@ var smoke = []struct {
 	{"users", []uint64{1}, 8 * time.Second, 0},
 	{"split-lost", []uint64{1}, 4 * time.Second, 0},
 	{"split-behind", []uint64{1}, 0, 0},
+	{"split-gap", []uint64{1}, 0, 0},
 }
 
 // TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run.

@@ -43,7 +43,7 @@ func splitScenarios() []*Scenario {
 	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
 
 	return []*Scenario{
-		all, crashes, births, missed, lost, sizes, splitBehind(),
+		all, crashes, births, missed, lost, sizes, splitBehind(), splitGap(),
 		splitting("split-crossing", "splits under transactions over several partitions, and feeds", feedScenarios()[0]),
 		splitting("split-parallel", "splits under transactions that commit in parallel, and feeds", feedScenarios()[2]),
 		splitting("split-followers", "splits under reads at any replica", followers()),
@@ -135,7 +135,7 @@ func splitMutants() []MutantCase {
 		{Mutant: invariant.SplitLateDraw, Scenarios: []string{"split-behind"}, Seeds: 5},
 		{Mutant: invariant.SplitNoDrain, Scenarios: []string{"split-crossing"}, Seeds: 5},
 		{Mutant: invariant.SplitAskOld, Scenarios: []string{"split-lost"}, Seeds: 10},
-		{Mutant: invariant.NextKeyspace, Scenarios: []string{"split-crashes"}, Seeds: 20},
+		{Mutant: invariant.NextKeyspace, Scenarios: []string{"split-gap"}, Seeds: 3},
 		{Mutant: invariant.SplitTwice, Scenarios: []string{"split-lost"}, Seeds: 10},
 		{Mutant: invariant.SplitLockStays, Scenarios: []string{"split-lost"}, Seeds: 10},
 		{Mutant: invariant.SplitWideCopy, Scenarios: []string{"split-missed"}, Seeds: 30},
