@@ -34,9 +34,9 @@ const (
 	// of upgrades
 	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster's version rises while older programs can still open a store
 
+	GuessPassedOn Mutant = "GuessPassedOn" // nodes outside the core tell each other their guesses, and search on from there
 	// of docs/adr/0008: several loops a node
 	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease counts loop 0's promise for the followers of every loop
-	GuessPassedOn     Mutant = "GuessPassedOn"     // nodes outside the core tell each other their guesses, and search on from there
 	StalledLeads      Mutant = "StalledLeads"      // loop 0 keeps its leaderships, without leases, while another loop stands still
 	RenewWhileStalled Mutant = "RenewWhileStalled" // a node asks for support while one of its loops stands still
 	ReleaseByOneLoop  Mutant = "ReleaseByOneLoop"  // log segments go that another loop needs
