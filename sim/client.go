@@ -152,7 +152,7 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 			next()
 		default:
 			over = true
-			c.s.Learn(q, x.admin.Topology)
+			c.s.LearnAnswer(q, x.admin.Topology)
 			done(nil)
 		}
 	})

@@ -80,7 +80,7 @@ func TestCommitsAreParted(t *testing.T) {
 		d.Span = kv.Span{Start: key(at), End: key(string(rune('b' + i)))}
 		topology.Partitions = append(topology.Partitions, kv.PartitionInfo{Descriptor: d})
 	}
-	c.s.Map.Learn(c.s.Map.Ask(""), topology)
+	c.s.Map.Learn("", topology)
 	put := func(k string) kv.Write { return kv.Write{Kind: kv.WritePut, Key: key(k)} }
 	x := change{
 		start: 7, age: kv.Age{1}, writes: []kv.Write{put("b1"), put("c1"), put("a1"), put("b2"), put("a2")},

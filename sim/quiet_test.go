@@ -66,7 +66,7 @@ func (q *quiet) place(leaders []kv.NodeID) {
 	}
 	known := false
 	q.w.send(q.oracle, nil, &kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) {
-		q.s.Learn(q.s.Map.Ask(""), a.admin.Topology)
+		q.s.Learn("", a.admin.Topology)
 		known = true
 	})
 	q.wait(func() bool { return known })

@@ -186,7 +186,7 @@ func (x sweeps) Keyspaces() (all []kv.Keyspace, err *kv.Error) {
 	x.wait(func(answered func()) {
 		q := x.c.s.Map.Ask("")
 		x.sweeper.p.w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			x.c.s.Learn(q, a.admin.Topology)
+			x.c.s.LearnAnswer(q, a.admin.Topology)
 			all, err = a.admin.Topology.Keyspaces, nil
 			answered()
 		})

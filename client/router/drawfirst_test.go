@@ -31,7 +31,7 @@ func threeLeaders(t *testing.T, core kv.NodeID) *Router {
 			m.Partitions = append(m.Partitions, kv.PartitionInfo{Descriptor: d, Leader: kv.NodeID(i + 1), Term: 3})
 		}
 	}
-	r.session.Learn(r.session.Map.Ask(""), m)
+	r.session.Learn("", m)
 	return r
 }
 

@@ -38,7 +38,7 @@ func BenchmarkLargeMap(b *testing.B) {
 		if err := proto.Unmarshal(data, m); err != nil {
 			b.Fatal(err)
 		}
-		s.Learn(s.Map.Ask("k"), wire.TopologyOf(m))
+		s.Learn("k", wire.TopologyOf(m))
 		return s
 	}
 	before := heapBytes()

@@ -18,7 +18,7 @@ func threeZones() *session.Location {
 func routerIn(t *testing.T, locality string) *Router {
 	r := New(Config{Locality: locality})
 	t.Cleanup(func() { _ = r.Close() })
-	r.session.Map.Learn(r.session.Map.Ask(""), &kv.Topology{Nodes: []kv.NodeInfo{
+	r.session.Map.Learn("", &kv.Topology{Nodes: []kv.NodeInfo{
 		{ID: 1, Locality: "region=a,zone=1"}, {ID: 2, Locality: "region=b,zone=1"}, {ID: 3, Locality: "region=b,zone=2"},
 	}})
 	return r

@@ -42,8 +42,8 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 		switch {
 		case err == nil:
 			r.note(t.Heard)
-			r.session.Learn(q, t)
-		case err.Kind == kv.NotFound && !r.session.Map.Forget(q):
+			r.session.LearnAnswer(q, t)
+		case err.Kind == kv.NotFound && !r.session.Map.LearnNotFound(q):
 			err = nil // it was made since
 		}
 		f.err = err

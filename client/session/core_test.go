@@ -29,21 +29,21 @@ func TestMapLearnsCoreLeader(t *testing.T) {
 	if m.CoreLeader() != 0 || m.Anchor(writes("a", "h")) != 0 {
 		t.Error("a map that knows nothing knows who leads the core")
 	}
-	m.Learn(m.Ask(""), led(2))
+	m.Learn("", led(2))
 	if m.CoreLeader() != 2 || m.Anchor(writes("a", "q", "h")) != 2 {
 		t.Errorf("node %d leads the core", m.CoreLeader())
 	}
-	if m.Learn(m.Ask(""), led(0)); m.CoreLeader() != 2 {
+	if m.Learn("", led(0)); m.CoreLeader() != 2 {
 		t.Error("a node that does not know has made the map forget")
 	}
 	if m.ForgetLeader(5, 2); m.Anchor(writes("a", "h")) != 0 {
 		t.Error("nobody is known to lead partition 5")
 	}
-	if m.Learn(m.Ask(""), led(3)); m.CoreLeader() != 3 || m.Anchor(writes("a", "h", "q")) != 2 {
+	if m.Learn("", led(3)); m.CoreLeader() != 3 || m.Anchor(writes("a", "h", "q")) != 2 {
 		t.Errorf("node %d leads the core", m.CoreLeader())
 	}
 	m = newMap()
-	m.Learn(m.Ask(""), led(0))
+	m.Learn("", led(0))
 	if m.ForgetLeader(4, 1); m.Anchor(writes("h", "a")) != 0 {
 		t.Error("an unknown leader is taken for the unknown leader of the core")
 	}
@@ -72,7 +72,7 @@ func TestAnchor(t *testing.T) {
 		{"one further", 2, append(far[:len(far):len(far)], "h"), 0},
 	} {
 		m := newMap()
-		m.Learn(m.Ask(""), led(x.core))
+		m.Learn("", led(x.core))
 		all := writes(x.keys...)
 		for i, k := range x.keys {
 			if k == "" {
@@ -88,7 +88,7 @@ func TestAnchor(t *testing.T) {
 // TestCoreDoubted: when a partition leaves the node that leads the core, the map is to be asked for, once.
 func TestCoreDoubted(t *testing.T) {
 	m := newMap()
-	if m.Learn(m.Ask(""), led(2)); m.CoreDoubted() {
+	if m.Learn("", led(2)); m.CoreDoubted() {
 		t.Error("fresh news is in doubt")
 	}
 	if m.LearnLeader(4, 3, 6); m.CoreDoubted() {
@@ -113,11 +113,11 @@ func TestCoreDoubted(t *testing.T) {
 	}
 	m.LearnLeader(5, 2, 10)
 	m.LearnLeader(5, 1, 11)
-	if m.Learn(m.Ask(""), led(2)); m.CoreDoubted() {
+	if m.Learn("", led(2)); m.CoreDoubted() {
 		t.Error("the answer has come, and is in doubt")
 	}
 	m = newMap()
-	m.Learn(m.Ask(""), led(0))
+	m.Learn("", led(0))
 	m.ForgetLeader(4, 1)
 	if m.LearnLeader(4, 2, 6); m.CoreDoubted() {
 		t.Error("nothing was believed")

@@ -39,7 +39,7 @@ func (m *Map) at(k kv.Key, before bool) kv.PartitionID {
 
 func TestMapFind(t *testing.T) {
 	m := newMap()
-	m.Learn(m.Ask(""), topology(location(4, 1, "", "g"), location(5, 1, "g", "p"), location(6, 1, "s", "")))
+	m.Learn("", topology(location(4, 1, "", "g"), location(5, 1, "g", "p"), location(6, 1, "s", "")))
 	for _, x := range []struct {
 		key    kv.Key
 		before bool
@@ -78,7 +78,7 @@ func TestMapFind(t *testing.T) {
 
 func TestMapNews(t *testing.T) {
 	m := newMap()
-	m.Learn(m.Ask("a"), topology(location(4, 2, "", "")))
+	m.Learn("a", topology(location(4, 2, "", "")))
 	if m.LearnDescriptor(location(4, 1, "", "z")) || m.LearnDescriptor(location(4, 2, "", "z")) {
 		t.Error("old news was taken")
 	}
@@ -105,7 +105,7 @@ func TestMapNews(t *testing.T) {
 	if m.LearnDescriptor(d); m.byID[5].Leader != 0 || m.byID[5].Term != 4 {
 		t.Errorf("%+v", m.byID[5])
 	}
-	m.Forget(m.Ask("a"))
+	m.Forget("a")
 	if len(m.locations) != 0 || len(m.byID) != 0 {
 		t.Error("the locations of a dropped keyspace are still there")
 	}
@@ -116,7 +116,7 @@ func TestMapNeverOverlaps(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
 		m := newMap()
-		m.Learn(m.Ask(""), topology())
+		m.Learn("", topology())
 		for range 60 {
 			a, b := string(rune('a'+rng.IntN(26))), string(rune('a'+rng.IntN(26)))
 			m.LearnDescriptor(location(kv.PartitionID(2+rng.IntN(9)), kv.Generation(rng.IntN(60)), a, b))
@@ -150,7 +150,7 @@ func TestJitter(t *testing.T) {
 
 func TestReadsAreRouted(t *testing.T) {
 	s := New(rand.NewPCG(1, 1))
-	s.Map.Learn(s.Map.Ask(""), topology(location(4, 7, "", "m"), location(5, 1, "m", "")))
+	s.Map.Learn("", topology(location(4, 7, "", "m"), location(5, 1, "m", "")))
 	var c Retrier
 	a := c.Begin(s, Op{Key: key("a"), Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{key("a"), key("z")}}}})
 	if a.Kind != Done || a.Err.Kind != kv.WrongPartition {
@@ -192,7 +192,7 @@ func TestReverseScanWaitsForTheLastPartition(t *testing.T) {
 	for _, next := range [][]kv.Keyspace{nil, {{ID: 2, Name: "next"}}} {
 		s, lower := New(rand.NewPCG(1, 1)), topology(location(4, 2, "", "m"))
 		lower.Keyspaces = append(lower.Keyspaces, next...)
-		s.Map.Learn(s.Map.Ask(""), lower)
+		s.Map.Learn("", lower)
 		whole := location(4, 1, "", "").Span
 		var c Retrier
 		a := c.Begin(s, Op{Key: whole.End, Before: true, Request: kv.Request{Scan: &kv.Scan{Span: whole, Reverse: true}}})
@@ -222,7 +222,7 @@ func TestMapBeside(t *testing.T) {
 		all.Partitions = append(all.Partitions, kv.PartitionInfo{Descriptor: &kv.Descriptor{Partition: kv.PartitionID(10 + i), Keyspace: 2, Span: kv.Span{Start: start, End: end}}, Leader: leader})
 	}
 	all.Partitions[1].Leader = 2
-	m.Learn(m.Ask(""), all)
+	m.Learn("", all)
 	for _, x := range []struct {
 		key    string
 		choice uint64

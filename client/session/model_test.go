@@ -247,7 +247,7 @@ func (m *model) refresh(s *session.Session, c *session.Retrier) session.Action {
 	if m.rng.IntN(3) == 0 {
 		return c.Refreshed(kv.Errorf(kv.Unavailable, "no node answers"))
 	}
-	s.Map.Learn(s.Map.Ask("a"), m.topology())
+	s.Map.Learn("a", m.topology())
 	return c.Refreshed(nil)
 }
 

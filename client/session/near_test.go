@@ -12,7 +12,7 @@ import (
 // byNearness is a session that knows which nodes are near; 0 ends the list.
 func byNearness(nodes ...kv.NodeID) *session.Session {
 	s := session.New(rand.NewPCG(1, 1))
-	s.Map.Learn(s.Map.Ask(""), newModel(1).topology())
+	s.Map.Learn("", newModel(1).topology())
 	s.Nearest = func(_ *session.Location, _ kv.Timestamp, tried []kv.NodeID) kv.NodeID {
 		for _, n := range nodes {
 			if !slices.Contains(tried, n) {

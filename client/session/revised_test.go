@@ -10,7 +10,7 @@ import (
 
 func revisedSession() *session.Session {
 	s := session.New(rand.NewPCG(1, 1))
-	s.Learn(s.Map.Ask(""), newModel(1).topology())
+	s.Learn("", newModel(1).topology())
 	return s
 }
 

@@ -34,10 +34,13 @@ func New(rand Rand) *Session { return &Session{rand: rand, Map: newMap()} }
 // Observe takes note of a timestamp that came from a node.
 func (s *Session) Observe(t kv.Timestamp) { s.observed = max(s.observed, t) }
 
-// Learn takes in what a node has answered. The timestamp that came with it makes a client's first
+// Learn takes in a topology of a keyspace ("" = all) that is newer than all the map has.
+func (s *Session) Learn(keyspace string, t *kv.Topology) { s.LearnAnswer(s.Map.Ask(keyspace), t) }
+
+// LearnAnswer takes in what a node has answered. The timestamp that came with it makes a client's first
 // commit a new one (rule I6): without any it would look older than what nodes remember.
-func (s *Session) Learn(q Question, t *kv.Topology) {
-	s.Map.Learn(q, t)
+func (s *Session) LearnAnswer(q Question, t *kv.Topology) {
+	s.Map.LearnAnswer(q, t)
 	s.Observe(t.Heard)
 }
 

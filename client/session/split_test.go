@@ -48,7 +48,7 @@ func cut(generation kv.Generation, at ...string) *kv.Topology {
 func knowing(t *kv.Topology) *session.Session {
 	s := session.New(rand.New(rand.NewPCG(1, 1)))
 	s.Observe(100)
-	s.Map.Learn(s.Map.Ask("a"), t)
+	s.Map.Learn("a", t)
 	return s
 }
 
@@ -110,7 +110,7 @@ func TestSplitWithoutMap(t *testing.T) {
 	if a.Kind != session.Refresh {
 		t.Fatalf("%+v", a)
 	}
-	s.Map.Learn(s.Map.Ask("a"), cut(1, "f"))
+	s.Map.Learn("a", cut(1, "f"))
 	if got := sent(t, c.Refreshed(nil)); len(got.Parts) != 1 {
 		t.Errorf("%+v", got)
 	}
@@ -216,7 +216,7 @@ func TestSplitMoved(t *testing.T) {
 	if a := c.Refused(&kv.Error{Kind: kv.WrongPartition}); a.Kind != session.Refresh {
 		t.Fatalf("%+v", a)
 	}
-	s.Map.Learn(s.Map.Ask("a"), cut(2, "f", "p"))
+	s.Map.Learn("a", cut(2, "f", "p"))
 	if next = sent(t, c.Refreshed(nil)); next.ID == first.ID || len(next.Parts) != 2 {
 		t.Errorf("%+v", next)
 	}

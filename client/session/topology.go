@@ -33,8 +33,14 @@ func (q Question) disproves(k knownKeyspace) bool {
 	return !q.Local && q.number > k.since && (q.Keyspace == "" || q.Keyspace == k.Name)
 }
 
-// Learn takes the answer to a question.
-func (m *Map) Learn(q Question, t *kv.Topology) {
+// Learn takes a topology of one keyspace, or of all (""), that is newer than all the map has.
+func (m *Map) Learn(keyspace string, t *kv.Topology) { m.LearnAnswer(m.Ask(keyspace), t) }
+
+// Forget drops the belief that there is a keyspace of a name.
+func (m *Map) Forget(keyspace string) { m.LearnNotFound(m.Ask(keyspace)) }
+
+// LearnAnswer takes the answer to a question.
+func (m *Map) LearnAnswer(q Question, t *kv.Topology) {
 	m.cluster, m.local = t.ClusterID, q.Local
 	if t.CoreLeader != 0 {
 		m.core = t.CoreLeader
@@ -54,8 +60,8 @@ func (m *Map) Learn(q Question, t *kv.Topology) {
 	m.coreDoubt = false // this was the answer
 }
 
-// Forget takes the answer that there is no such keyspace. It reports false if the map knows better.
-func (m *Map) Forget(q Question) bool {
+// LearnNotFound takes the answer that there is no such keyspace. It reports false if the map knows better.
+func (m *Map) LearnNotFound(q Question) bool {
 	m.learnKeyspaces(q, nil)
 	_, known := m.keyspaces[q.Keyspace]
 	return !known

@@ -21,8 +21,8 @@ func TestOnlyANewAnswerOfTheLeaderDropsAKeyspace(t *testing.T) {
 	} {
 		m := newMap()
 		earlier := m.Ask("")
-		m.Learn(m.Ask("a"), topology(location(4, 1, "", "")))
-		m.Learn(x.question(&m, earlier), &kv.Topology{})
+		m.Learn("a", topology(location(4, 1, "", "")))
+		m.LearnAnswer(x.question(&m, earlier), &kv.Topology{})
 		if _, known := m.Keyspace("a"); known == x.dropped || (m.at(key("k"), false) == 0) != x.dropped {
 			t.Errorf("%s: the keyspace is known: %v; its partition is %d", name, known, m.at(key("k"), false))
 		}
@@ -32,11 +32,11 @@ func TestOnlyANewAnswerOfTheLeaderDropsAKeyspace(t *testing.T) {
 func TestLateNotFoundIsNotBelieved(t *testing.T) {
 	m := newMap()
 	earlier := m.Ask("a")
-	m.Learn(m.Ask(""), topology(location(4, 1, "", "")))
-	if m.Forget(earlier) || m.at(key("k"), false) != 4 {
+	m.Learn("", topology(location(4, 1, "", "")))
+	if m.LearnNotFound(earlier) || m.at(key("k"), false) != 4 {
 		t.Error("an answer from before the keyspace was made has dropped it")
 	}
-	if !m.Forget(m.Ask("a")) || m.at(key("k"), false) != 0 {
+	if !m.LearnNotFound(m.Ask("a")) || m.at(key("k"), false) != 0 {
 		t.Error("a new answer has not dropped it")
 	}
 }
@@ -48,8 +48,8 @@ func TestLateAnswerBringsNoOlderKeyspaceBack(t *testing.T) {
 	for _, order := range [][2]kv.KeyspaceID{{1, 2}, {2, 1}} {
 		m := newMap()
 		all, one := m.Ask(""), m.Ask("a")
-		m.Learn(all, withID(order[0]))
-		m.Learn(one, withID(order[1]))
+		m.LearnAnswer(all, withID(order[0]))
+		m.LearnAnswer(one, withID(order[1]))
 		if k, _ := m.Keyspace("a"); k.ID != 2 {
 			t.Errorf("after answers with the ids %v it is %d", order, k.ID)
 		}
@@ -63,7 +63,7 @@ func TestOnlyTheLeaderEndsACallForAnUnknownKeyspace(t *testing.T) {
 		c.Begin(s, Op{Key: key("k"), Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{key("k")}}}})
 		q := s.Map.Ask("")
 		q.Local = local
-		s.Learn(q, &kv.Topology{})
+		s.LearnAnswer(q, &kv.Topology{})
 		if a := c.Refreshed(nil); a.Kind != want {
 			t.Errorf("after an answer without the keyspace (local: %v): %+v", local, a)
 		}
