@@ -30,11 +30,13 @@ const (
 	VotesTellNothing   Mutant = "VotesTellNothing" // who campaigns and votes does not say what is committed
 	ToTheSilent        Mutant = "ToTheSilent"      // a leader hands over to a node that does not answer
 	NoPatience         Mutant = "NoPatience"       // what is large may take no longer than what is small
+	GuessPassedOn      Mutant = "GuessPassedOn"    // nodes outside the core tell each other their guesses, and search on from there
+	RemovedTrusted     Mutant = "RemovedTrusted"   // a node goes by its replica of the core though that one's leader says that it leads no more
+	RemovedWaits       Mutant = "RemovedWaits"     // a node waits for ever until its replica of the core has a leader again
 
 	// of upgrades
 	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster's version rises while older programs can still open a store
 
-	GuessPassedOn Mutant = "GuessPassedOn" // nodes outside the core tell each other their guesses, and search on from there
 	// of docs/adr/0008: several loops a node
 	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease counts loop 0's promise for the followers of every loop
 	StalledLeads      Mutant = "StalledLeads"      // loop 0 keeps its leaderships, without leases, while another loop stands still

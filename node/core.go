@@ -152,7 +152,7 @@ func (c *coreReplica) announce() {
 	}
 	c.announced = c.machine.Revision()
 	if c.locator.isMember() {
-		c.loop.connect(c.machine.Nodes())
+		c.locator.learn(c.machine.Nodes())
 	}
 }
 

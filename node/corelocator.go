@@ -10,7 +10,8 @@ import (
 
 // A node that holds no replica of the system partition (the sixth and later ones, or one
 // whose replica is damaged) has to find the core's leader: it asks one node after the other until
-// somebody grants, or says who leads (rule L78). Only loop 0 asks; the others get it from there (CoreLeader).
+// somebody grants, or says who leads (rule L78). So does a node whose replica may have been removed without knowing it (L79).
+// Only loop 0 asks; the others get it from there (CoreLeader).
 
 // CoreHint tells who leads the core, as far as the sender knows; 0 = it does not.
 type CoreHint struct{ Leader kv.NodeID }
@@ -30,6 +31,7 @@ type coreLocator struct {
 	nodes    []kv.NodeInfo // sorted by id
 	// leaderless is since when this node's own replica of the system partition has known no leader; 0: it knows one, or there is no replica.
 	leaderless kv.Instant
+	refuted    kv.Term    // that replica's leader in this term has said that it leads no more, or grants nothing
 	sent       CoreLeader // to the other loops
 }
 
@@ -44,10 +46,26 @@ func (o *coreLocator) isMember() bool {
 	return o.loop.replicas[kv.SystemPartition] != nil && !o.orphaned()
 }
 
-// orphaned reports whether this node's replica of the system partition may have been removed while the node was
-// away: nobody speaks to it any more, and only the core, which has to be found by asking others, can order it to be dropped.
-func (o *coreLocator) orphaned() bool {
-	return o.leaderless != 0 && o.loop.now-o.leaderless >= orphanedAfter
+// orphaned reports whether this node's replica of the system partition has been without a leader for so long that its state is of no use.
+func (o *coreLocator) orphaned() bool { return o.leaderlessFor(orphanedAfter) }
+
+func (o *coreLocator) leaderlessFor(d kv.Instant) bool {
+	return o.leaderless != 0 && o.loop.now-o.leaderless >= d
+}
+
+// byReplica is the leader that this node's replica of the system partition knows, and whether to go by that. Nobody speaks to a replica
+// that was removed. If it has missed that, it keeps its last leader for as long as that one's node lives, and has none afterwards.
+func (o *coreLocator) byReplica() (leader kv.NodeID, trusted bool) {
+	switch r := o.loop.replicas[kv.SystemPartition]; {
+	case r == nil:
+		return 0, false
+	case r.group.Leads():
+		return o.loop.id.Node, true
+	case r.group.LeaderNode() == 0:
+		return 0, !o.leaderlessFor(coreSilence)
+	default:
+		return r.group.LeaderNode(), r.group.Term() != o.refuted
+	}
 }
 
 // noteLeaderless notes since when the replica of the system partition has known no leader.
@@ -61,14 +79,26 @@ func (o *coreLocator) noteLeaderless() {
 	}
 }
 
+// noteSilence gives the replica's leader up if that has not answered for long.
+func (o *coreLocator) noteSilence() {
+	switch l, trusted := o.byReplica(); {
+	case !trusted || l == 0 || l == o.loop.id.Node:
+	case l != o.presumed:
+		o.presumed, o.answered, o.contact = l, false, o.loop.now
+	case o.loop.now-o.contact >= orphanedAfter:
+		o.refuted = o.coreTerm()
+	}
+}
+
 // tick tries the next node when nothing came from the core for a while.
 func (o *coreLocator) tick() {
 	o.noteLeaderless()
-	if o.isMember() || o.loop.id.Loop != 0 || o.presumed != 0 && o.loop.now-o.contact < coreSilence {
+	o.noteSilence()
+	if _, trusted := o.byReplica(); trusted || o.loop.id.Loop != 0 || o.presumed != 0 && o.loop.now-o.contact < coreSilence {
 		return
 	}
 	nodes := o.nodes
-	if nodes == nil {
+	if len(nodes) == 0 {
 		nodes = o.loop.id.Peers
 	}
 	order := searchOrder(nodes, o.loop.id.Node)
@@ -103,6 +133,9 @@ func after(order []kv.NodeID, n kv.NodeID) kv.NodeID {
 
 // contacted notes an answer that only the leader gives. It ends the search if it is from the node that was taken for that.
 func (o *coreLocator) contacted(from kv.NodeID) {
+	if l, _ := o.byReplica(); l == from {
+		o.presumed, o.refuted = from, 0
+	}
 	if o.presumed == from {
 		o.answered, o.tried, o.contact = true, 0, o.loop.now
 	}
@@ -121,19 +154,22 @@ func (o *coreLocator) redirect(to kv.NodeID) {
 		return
 	}
 	h := &CoreHint{}
-	if o.isMember() || o.answered {
+	if _, trusted := o.byReplica(); trusted || o.answered {
 		h.Leader = o.leader()
 	}
 	o.loop.send(to, Message{CoreHint: h})
 }
 
 func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
-	if o.isMember() || o.presumed != from {
+	if l, trusted := o.byReplica(); trusted && l == from && h.Leader != from {
+		o.presumed, o.refuted = from, o.coreTerm()
+	}
+	if _, trusted := o.byReplica(); trusted || o.presumed != from {
 		return
 	}
 	o.answered, o.contact = false, o.loop.now
 	if h.Leader == 0 || h.Leader == o.loop.id.Node {
-		o.contact = 0 // it does not know either: the next one is asked
+		o.contact -= coreSilence // it does not know either: the next one is asked
 		return
 	}
 	o.presumed = h.Leader
@@ -148,11 +184,15 @@ func (o *coreLocator) registry(from kv.NodeID, r *Registry) {
 	o.presumed = from
 	o.contacted(from)
 	slices.SortFunc(r.Nodes, func(a, b kv.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
-	if slices.Equal(o.nodes, r.Nodes) {
-		return
+	if !slices.Equal(o.nodes, r.Nodes) {
+		o.learn(r.Nodes)
 	}
-	o.nodes = r.Nodes
-	o.loop.connect(r.Nodes)
+}
+
+// learn makes the nodes of the registry known, also to a later search.
+func (o *coreLocator) learn(nodes []kv.NodeInfo) {
+	o.nodes = nodes
+	o.loop.connect(nodes)
 }
 
 // node is a node of the registry that the core's leader has sent.
@@ -166,13 +206,8 @@ func (o *coreLocator) node(id kv.NodeID) (kv.NodeInfo, bool) {
 
 // leader is the node that leads the core, 0 if it is not known.
 func (o *coreLocator) leader() kv.NodeID {
-	if r := o.loop.replicas[kv.SystemPartition]; r != nil {
-		if r.group.Leads() {
-			return o.loop.id.Node
-		}
-		if l := r.group.LeaderNode(); l != 0 || !o.orphaned() {
-			return l
-		}
+	if l, trusted := o.byReplica(); trusted {
+		return l
 	}
 	return o.presumed
 }

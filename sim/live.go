@@ -112,6 +112,29 @@ func liveOutside() *Scenario {
 	return c
 }
 
+// liveRemoved: a replica of the core is removed and does not hear of it. Then the leader that it knows hands over, or is lost for good. Its
+// node must find the next one all the same (L79).
+func liveRemoved() *Scenario {
+	const outside = 4 // of four nodes, three are in the core
+	c := stage("live-removed", "a replica of the core that does not know of its removal", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+		p, _ := w.leader(kv.SystemPartition)
+		if p == nil {
+			return
+		}
+		removed := p.m.id%3 + 1
+		w.net.cut(p.m.id, removed, s, true)
+		p.admin(&kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: kv.SystemPartition, Add: outside, Remove: removed}}, func(answer) {
+			if w.chance(0.5) {
+				w.transfer(kv.SystemPartition, outside)
+			} else {
+				w.after(0, func() { p.m.crash(3600 * s) })
+			}
+		})
+	})
+	c.Nodes, c.Partitions = outside, outside
+	return c
+}
+
 // liveCore: another loop than that of the core stands still on the node that leads the core: loop 0 must give the core
 // away, since without support it grants no timestamps (L9).
 func liveCore() *Scenario {

@@ -52,6 +52,8 @@ func livenessMutants() []MutantCase {
 		{Mutant: invariant.RenewWhileStalled, Scenarios: []string{"live-loop"}, Seeds: 3},
 		{Mutant: invariant.StalledLeads, Scenarios: []string{"live-core"}, Seeds: 12},
 		{Mutant: invariant.GuessPassedOn, Scenarios: []string{"live-outside"}, Seeds: 5},
+		{Mutant: invariant.RemovedTrusted, Scenarios: []string{"live-removed"}, Seeds: 10},
+		{Mutant: invariant.RemovedWaits, Scenarios: []string{"live-removed"}, Seeds: 10},
 		{Mutant: invariant.NoPatience, Scenarios: []string{"live-large"}, Seeds: 3},
 		{Mutant: invariant.TransferBlind, Scenarios: []string{"live-behind"}, Seeds: 3},
 		{Mutant: invariant.NoFarewell, Scenarios: []string{"enginerot"}, Seeds: 80},

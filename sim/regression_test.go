@@ -38,6 +38,7 @@ var regressions = []struct {
 	{"draws of terms that have ended do not pile up while the oracle cannot be reached", "feeds-moving", 0, 0, 382208188, 0},
 	{"a partition that is split off while replicas are compared is compared too", "split-sizes", 0, 0, 666108628, 0},
 	{"the copy of the core at a node that has just started is no proof that a keyspace was dropped", "split-crashes", 0, 0, 4, 7 * time.Second},
+	{"a node whose replica of the core was removed behind its back finds the next leader", "live-removed", 0, 0, 5, 0},
 }
 
 func TestRegressions(t *testing.T) {
