@@ -179,7 +179,13 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 		return nil
 	}
 	g.conf = conf
-	g.desc = NextDescriptor(g.desc, cc, g.conf)
+	before := g.desc
+	g.desc = NextDescriptor(before, cc, g.conf)
+	if g.last.role == Leader {
+		for _, r := range before.Replicas {
+			g.learnNode(r.ID, r.Node) // one that is removed is still to be told that this is committed
+		}
+	}
 	g.wake()
 	if g.bind.node != 0 && !g.isVoter(g.bind.leader) { // L11: our leader is no member any more
 		g.bind = binding{}

@@ -101,3 +101,16 @@ func TestLeaderLostWhileReplacing(t *testing.T) {
 		t.Errorf("the new voter applied %q", got)
 	}
 }
+
+// TestRemovedReplicaHearsOfIt: the leader says that a removal is committed, though the descriptor no longer names who is to hear it.
+func TestRemovedReplicaHearsOfIt(t *testing.T) {
+	w, lead := withLearner(t)
+	w.drop = func(to kv.NodeID, _ *raftpb.Message) bool { return to != 4 && to != lead.id } // so that the learner answers first
+	lead.changes(Remove(4, lead.next()))
+	w.run(50 * time.Millisecond)
+	w.drop = nil
+	w.run(time.Second)
+	if d := w.nodes[3].set.Group(1).Descriptor(); d.NodeOf(4) != 0 {
+		t.Errorf("the removed replica knows %+v, its leader %+v", d, lead.set.Group(1).Descriptor())
+	}
+}
