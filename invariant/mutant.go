@@ -29,6 +29,7 @@ const (
 	RemovedAtOnce      Mutant = "RemovedAtOnce"    // a voter loses its vote and its place in one change
 	VotesTellNothing   Mutant = "VotesTellNothing" // who campaigns and votes does not say what is committed
 	ToTheSilent        Mutant = "ToTheSilent"      // a leader hands over to a node that does not answer
+	ToTheRestarted     Mutant = "ToTheRestarted"   // a leader hands over to a node that may not campaign yet
 	NoPatience         Mutant = "NoPatience"       // what is large may take no longer than what is small
 	GuessPassedOn      Mutant = "GuessPassedOn"    // nodes outside the core tell each other their guesses, and search on from there
 	RemovedTrusted     Mutant = "RemovedTrusted"   // a node goes by its replica of the core though that one's leader says that it leads no more

@@ -8,7 +8,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -257,20 +256,13 @@ func (g *Group) tickUnhealthy() {
 	g.StepDown()
 }
 
-// HandOver transfers leadership to the supporting voter that has most of the log, however much that is, else steps down: who must
+// HandOver transfers leadership to the best voter, however much of the log that lacks, else steps down: who must
 // not lead on has no better choice.
 func (g *Group) HandOver() {
 	if len(g.conf.Voters) == 1 && !g.joint() {
 		return // there is nobody, and the only voter cannot step down: its lease must stay
 	}
-	best, most := kv.ReplicaID(0), uint64(0)
-	g.rn.WithProgress(func(id uint64, t raft.ProgressType, pr tracker.Progress) {
-		ok := g.set.Supported(g.nodeOf(kv.ReplicaID(id)), g.id)
-		if id != uint64(g.replica) && t == raft.ProgressTypePeer && slices.Contains(g.conf.Voters, id) && ok && (best == 0 || pr.Match > most) {
-			best, most = kv.ReplicaID(id), pr.Match
-		}
-	})
-	if best == 0 || !g.handTo(best) {
+	if best := g.bestSuccessor(); best == 0 || !g.handTo(best) {
 		g.lead.noLease = g.last.term
 		g.lead.revoke()
 		g.StepDown()

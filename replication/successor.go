@@ -3,6 +3,9 @@ package replication
 import (
 	"slices"
 
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -21,6 +24,9 @@ func (g *Group) mayLead(to kv.ReplicaID) *kv.Error {
 	if !g.set.Supported(node, g.id) {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now, since it does not answer: start it, or name another node", node, g.id)
 	}
+	if g.restarted(to) {
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it has only just started: try again in a second", node, g.id)
+	}
 	var f FollowerLog
 	g.FollowerLogs(func(x FollowerLog) {
 		if x.Replica == to {
@@ -37,4 +43,28 @@ func (g *Group) mayLead(to kv.ReplicaID) *kv.Error {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it lacks %d MiB of its log: %s", node, g.id, lacks>>20, remedy)
 	}
 	return nil
+}
+
+// restarted reports whether a replica would ignore a transfer, since its node has only just started again.
+func (g *Group) restarted(id kv.ReplicaID) bool {
+	return g.set.support.restarted(g.set.env.Now(), g.nodeOf(id))
+}
+
+// bestSuccessor is the supporting voter that has most of the log, of those that may campaign if there are any; 0 if none supports.
+func (g *Group) bestSuccessor() (best kv.ReplicaID) {
+	var most uint64
+	g.rn.WithProgress(func(n uint64, t raft.ProgressType, pr tracker.Progress) {
+		id := kv.ReplicaID(n)
+		if id == g.replica || t != raft.ProgressTypePeer || !slices.Contains(g.conf.Voters, n) || !g.set.Supported(g.nodeOf(id), g.id) {
+			return
+		}
+		better := pr.Match > most
+		if g.restarted(id) != g.restarted(best) {
+			better = g.restarted(best)
+		}
+		if best == 0 || better {
+			best, most = id, pr.Match
+		}
+	})
+	return best
 }

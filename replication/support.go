@@ -33,8 +33,9 @@ type pair struct {
 	active           bool       // the promise runs
 
 	// as requester: their promises to this node
-	promisedIncarnation uint64    // their newest incarnation that promised anything: the upper half of its epochs
-	promises            []promise // by their loop, as many as that incarnation runs
+	promisedIncarnation uint64     // their newest incarnation that promised anything: the upper half of its epochs
+	promises            []promise  // by their loop, as many as that incarnation runs
+	refusesUntil        kv.Instant // they have started again, and may not campaign before (L6); rather late than early
 }
 
 // promise is that of one loop of another node.
@@ -143,7 +144,7 @@ func (s *Support) heartbeat(now kv.Instant, n kv.NodeID, h Heartbeat) (Heartbeat
 // ack is a promise of a loop of node n. It counts from the time at which it was asked for (L2).
 func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	p := s.add(n)
-	q := s.promise(p, &a)
+	q := s.promise(now, p, &a)
 	if q == nil || a.Epoch < q.epoch {
 		return
 	}
@@ -160,7 +161,7 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 // promise is where the answer of a loop is noted, nil if it is of an earlier incarnation. A newer incarnation begins
 // without promises: it may run another number of loops, and all that is left of a promise after a restart
 // is the refusal to vote for a while (L6).
-func (s *Support) promise(p *pair, a *HeartbeatAck) *promise {
+func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 	const incarnationShift = 32 // an epoch is incarnation << 32 | counter
 	if a.Incarnation != s.incarnation || a.Loop < 0 || a.Loop >= a.Loops {
 		return nil
@@ -168,6 +169,9 @@ func (s *Support) promise(p *pair, a *HeartbeatAck) *promise {
 	switch incarnation := a.Epoch >> incarnationShift; {
 	case incarnation > p.promisedIncarnation:
 		had := slices.ContainsFunc(p.promises, func(q promise) bool { return q.valid })
+		if p.promisedIncarnation != 0 {
+			p.refusesUntil = now.Add(s.params.SupportDuration)
+		}
 		p.promisedIncarnation, p.promises = incarnation, make([]promise, a.Loops)
 		if had { // L28
 			s.onChange(p, allLoops)
@@ -193,4 +197,10 @@ func (s *Support) supported(now kv.Instant, n kv.NodeID, g kv.PartitionID) (epoc
 	}
 	q := p.promises[g.Loop(len(p.promises))]
 	return q.epoch, q.until, now < q.until
+}
+
+// restarted reports whether node n has started again so recently that it may not campaign yet (L6).
+func (s *Support) restarted(now kv.Instant, n kv.NodeID) bool {
+	p := s.pair(n)
+	return p != nil && now < p.refusesUntil
 }

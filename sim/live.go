@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/core"
@@ -71,6 +72,23 @@ func liveSilent() *Scenario {
 				return
 			}
 		}
+	})
+}
+
+// liveRestarted: a follower has only just started again, and may not campaign yet (L6). Its leader is told to hand over to it, and leads on;
+// or is about to stop, and hands over to the other one.
+func liveRestarted() *Scenario {
+	return stage("live-restarted", "a transfer to a node that has only just started again", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+		core, _ := w.leader(kv.SystemPartition)
+		i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.id != x && (core == nil || m.id != core.m.id) })
+		w.machines[i].crash(10 * ms)
+		w.after(250*ms+w.upTo(200*ms), func() {
+			if w.chance(0.5) {
+				w.transfer(id, w.machines[i].id)
+			} else if p := w.machine(x).alive(); p != nil {
+				p.every(fromAnywhere, func(n *node.Node, now kv.Instant) { n.Drain(now) })
+			}
+		})
 	})
 }
 
