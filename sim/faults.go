@@ -172,7 +172,7 @@ func (w *World) moveReplica() {
 	if len(w.traps.partitions) == 0 {
 		return
 	}
-	id := w.traps.partitions[w.rng.IntN(len(w.traps.partitions))]
+	id := w.somePartition()
 	p, _ := w.leader(id)
 	if p == nil {
 		return
@@ -187,7 +187,7 @@ func (w *World) moveReplica() {
 				used = append(used, m.id)
 			}
 		}
-		if len(free) == 0 || len(used) != 3 || len(d.Replicas) != 3 {
+		if len(free) == 0 || len(used) < 3 || len(used)%2 == 0 || len(d.Replicas) != len(used) {
 			return // a move is under way: placement finishes what its leader does not
 		}
 		req := &kv.ChangeReplicas{Partition: id, Add: free[w.rng.IntN(len(free))], Remove: used[w.rng.IntN(len(used))]}

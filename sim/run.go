@@ -120,6 +120,7 @@ func (w *World) live() {
 	w.drained()
 	w.resolved()
 	w.repaired()
+	w.heard()
 	w.replicasEqual()
 	w.judge()
 	w.judgeRevised()

@@ -71,6 +71,14 @@ func moving() *Scenario {
 	return c
 }
 
+// movingCore has a node outside the core, so that the core's replicas move too.
+func movingCore() *Scenario {
+	c := moving()
+	c.Name, c.About = "moving-core", "four nodes, of which the core has three: its replicas and its leader move with all others"
+	c.Nodes, c.Process.Move, c.Process.Transfer = 4, 400*time.Millisecond, 700*time.Millisecond
+	return c
+}
+
 // unordered is a network that keeps no order, and brings messages twice: nothing may rest on
 // the order of a stream (rule L8).
 func unordered() *Scenario {
@@ -110,7 +118,7 @@ func trapped(name, about string, t Trap) *Scenario {
 // scenarios builds all scenarios anew.
 func scenarios() []*Scenario {
 	all := []*Scenario{
-		general(), loops(), moving(), unordered(), hot(), quorum(), storage(), rolling(), transactions(),
+		general(), loops(), moving(), movingCore(), unordered(), hot(), quorum(), storage(), rolling(), transactions(),
 		trapped("iso", "the lease rests on one follower, which crashes and is back at once", Trap{"iso", 2 * time.Second}),
 		xfer(), drifty(), paused(), slowapply(), slowread(), joint(), spiky(),
 		trapped("marky", "a new leader's messages never reach one follower, whose node supports it all the same", Trap{"mark", 2500 * time.Millisecond}),

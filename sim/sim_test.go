@@ -22,6 +22,7 @@ var smoke = []struct {
 }{
 	{"general", []uint64{1, 2}, 6 * time.Second, 0},
 	{"moving", []uint64{1}, 6 * time.Second, 0},
+	{"moving-core", []uint64{1}, 6 * time.Second, 0},
 	{"quorum", []uint64{1}, 4 * time.Second, 0},
 	{"storage", []uint64{1, 2}, 5 * time.Second, 0},
 	{"bitrot", []uint64{2}, 8 * time.Second, 0},
