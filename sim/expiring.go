@@ -38,8 +38,25 @@ func expiring(c *client, then func()) {
 	case c.lease != 0 && c.marked != c.lease:
 		c.mark(then)
 	default:
-		c.putExpiring(then)
+		c.putExpiring(w.lateness(), then)
 	}
+}
+
+// lateMax is how late a commit may be if its entries are to stay where they are.
+const lateMax = 900 * ms
+
+// overdue writes keys that expire, always late.
+func overdue(c *client, then func()) { c.putExpiring(lateMax, then) }
+
+// lateness is the time from when entries are filed to their commit.
+func (w *World) lateness() ns {
+	switch w.rng.IntN(12) {
+	case 0: // often longer than sweepers look back
+		return w.upTo(6 * s)
+	case 1, 2:
+		return w.upTo(lateMax)
+	}
+	return 0
 }
 
 // keepLease renews the client's lease. The timestamps that it had heard of by then were drawn while the lease lived.
@@ -78,8 +95,8 @@ func (c *client) mark(then func()) {
 	})
 }
 
-// putExpiring writes one key or two, with their entries. Sometimes it takes long from when the entries are filed to the commit.
-func (c *client) putExpiring(then func()) {
+// putExpiring writes one key or two, with their entries, which are filed some time before the commit.
+func (c *client) putExpiring(late ns, then func()) {
 	w := c.w
 	keys := []kv.Key{c.expiringKey(), c.expiringKey()}
 	if string(keys[0]) == string(keys[1]) || w.rng.IntN(2) == 0 {
@@ -106,13 +123,6 @@ func (c *client) putExpiring(then func()) {
 	for i := range x.Entries {
 		key, value := x.Entries[i].Encode()
 		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: index.FullKey(key), Value: value})
-	}
-	late := ns(0)
-	switch w.rng.IntN(12) {
-	case 0: // often longer than sweepers look back
-		late = w.upTo(6 * s)
-	case 1, 2: // so little that the entries stay where they are
-		late = w.upTo(900 * ms)
 	}
 	w.after(late, func() {
 		c.commit(change{writes: writes}, func(o *check.Op) { c.refile(x, o, lives, then) })
@@ -273,7 +283,10 @@ func expiringScenarios() []*Scenario {
 	quorum := expiringAlone()
 	quorum.Name, quorum.About = "expiring-quorum", "expiring, with --read-mode=quorum, and clocks that are no good at all"
 	quorum.QuorumReads, quorum.ClockPPM = true, 300_000
-	return []*Scenario{expiringAlone(), quorum}
+	// Few clients and no faults: entries that stay, and new sweepers, would have a shard swept again from further back.
+	late := base("expiring-late", "entries that are committed behind the place where the last sweep has ended")
+	late.Expiring, late.Revisioned, late.Load.Clients, late.Load.Mix = true, 1, 3, []Share{{"overdue", 1}}
+	return []*Scenario{expiringAlone(), quorum, late}
 }
 
 func expiringAlone() *Scenario {
@@ -304,7 +317,7 @@ func expiringMutants() []MutantCase {
 		{Mutant: invariant.RewrittenExpires, Scenarios: both, Seeds: 5},
 		{Mutant: invariant.EntryWithoutKey, Scenarios: both, Seeds: 10},
 		{Mutant: invariant.KeptUnseen, Scenarios: both, Seeds: 20},
-		{Mutant: invariant.NoLookBack, Scenarios: both, Seeds: 10},
+		{Mutant: invariant.NoLookBack, Scenarios: []string{"expiring-late"}, Seeds: 10},
 		{Mutant: invariant.LeaseUnasked, Scenarios: both, Seeds: 5},
 		{Mutant: invariant.MisfiledStays, Scenarios: both, Seeds: 20},
 	}

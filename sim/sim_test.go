@@ -80,6 +80,7 @@ var smoke = []struct {
 	{"revised-import", []uint64{1, 2}, 0, 0},
 	{"expiring", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},
+	{"expiring-late", []uint64{1}, 6 * time.Second, 0},
 	{"splitting", []uint64{1}, 6 * time.Second, 0},
 	{"split-crashes", []uint64{1}, 6 * time.Second, 0},
 	{"users", []uint64{1}, 8 * time.Second, 0},

@@ -74,6 +74,7 @@ var workloads = map[string]workload{
 	"compact": compact,
 
 	"expiring": expiring,
+	"overdue":  overdue,
 }
 
 // bankTotal is what the accounts of each bank hold together.
