@@ -69,7 +69,7 @@ func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 
 // Partition implements sweep.Cluster.
 func (c cluster) Partition(k kv.Key) kv.PartitionID {
-	p, _ := c.options.Router.Place(k)
+	p, _ := c.options.Router.Lookup(k)
 	return p
 }
 

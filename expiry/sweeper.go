@@ -100,7 +100,7 @@ func (s *Sweeper) run(ctx context.Context) {
 func (s *Sweeper) led(index kv.Keyspace) (all []*shard) {
 	for i := range s.shards {
 		x := &s.shards[i]
-		if _, leader := s.options.Router.Place(index.FullKey(kv.ExpiryDue(x.No, 0))); leader == s.options.Node {
+		if _, leader := s.options.Router.Lookup(index.FullKey(kv.ExpiryDue(x.No, 0))); leader == s.options.Node {
 			all = append(all, x)
 		} else {
 			x.forget()

@@ -17,8 +17,8 @@ func (r *Router) Present() kv.Timestamp {
 	return r.present(time.Now())
 }
 
-// Place is the partition of a key and the node that leads it, as the map has them now; 0 = not known.
-func (r *Router) Place(key kv.Key) (kv.PartitionID, kv.NodeID) {
+// Lookup is the partition of a key and the node that leads it, as the map has them now; 0 = not known.
+func (r *Router) Lookup(key kv.Key) (kv.PartitionID, kv.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p, ok := r.session.Map.Find(key, false)
