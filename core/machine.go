@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
@@ -201,6 +202,17 @@ func (m *Machine) Nodes() []kv.NodeInfo {
 		return true
 	})
 	return all
+}
+
+// Silent are the nodes that the leader has not heard for some time, by id, but for replaced ones.
+func (m *Machine) Silent(d time.Duration) (ids []kv.NodeID) {
+	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		if m.lead != nil && !n.Replaced && m.silence(n.ID) >= d {
+			ids = append(ids, n.ID)
+		}
+		return true
+	})
+	return ids
 }
 
 // Descriptor is the newest descriptor of a partition that was applied. It must not be changed.

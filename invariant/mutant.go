@@ -34,6 +34,7 @@ const (
 	GuessPassedOn      Mutant = "GuessPassedOn"    // nodes outside the core tell each other their guesses, and search on from there
 	RemovedTrusted     Mutant = "RemovedTrusted"   // a node goes by its replica of the core though that one's leader says that it leads no more
 	RemovedWaits       Mutant = "RemovedWaits"     // a node waits for ever until its replica of the core has a leader again
+	SilentUncalled     Mutant = "SilentUncalled"   // the core's leader sends the registry only to nodes that report
 
 	// of upgrades
 	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster's version rises while older programs can still open a store

@@ -2,6 +2,7 @@ package node
 
 import (
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -19,6 +20,7 @@ type coreReplica struct {
 	machine   *core.Machine
 	commands  [][]byte    // for the next entry
 	announced kv.Revision // of the state whose nodes were last announced
+	calledAt  kv.Instant  // when the silent nodes were last sent the registry
 }
 
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
@@ -117,6 +119,20 @@ func (c *coreReplica) tick(wallMillis int64) {
 		c.machine.Tick(c.loop.now, wallMillis)
 		if c.loop.out.Plan == nil {
 			c.loop.out.Plan = c.machine.TakePlan()
+		}
+		c.callSilent()
+	}
+}
+
+// callSilent sends the registry to the nodes that do not report: they may never have heard of this node's address (rule L80).
+func (c *coreReplica) callSilent() {
+	if c.loop.now-c.calledAt < coreSilence {
+		return
+	}
+	c.calledAt = c.loop.now
+	for _, n := range c.machine.Silent(time.Duration(coreSilence)) {
+		if n != c.loop.id.Node {
+			c.loop.send(n, Message{Registry: &Registry{Nodes: c.machine.Nodes()}})
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // CoreHint tells who leads the core, as far as the sender knows; 0 = it does not.
 type CoreHint struct{ Leader kv.NodeID }
 
-// Registry is the node registry, from the core's leader to nodes without the core's state.
+// Registry is the node registry, from the core's leader to nodes without the core's state, and to those that it does not hear.
 type Registry struct{ Nodes []kv.NodeInfo }
 
 // coreLocator knows which node leads the cluster's core, or looks for it.
@@ -178,11 +178,13 @@ func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 
 // registry takes over the list of nodes from the core's leader.
 func (o *coreLocator) registry(from kv.NodeID, r *Registry) {
-	if o.isMember() {
-		return
+	if _, trusted := o.byReplica(); !trusted {
+		if o.presumed != from {
+			o.presumed = from
+			o.draws.retry()
+		}
+		o.contacted(from)
 	}
-	o.presumed = from
-	o.contacted(from)
 	slices.SortFunc(r.Nodes, func(a, b kv.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
 	if !slices.Equal(o.nodes, r.Nodes) {
 		o.learn(r.Nodes)

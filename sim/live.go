@@ -119,10 +119,10 @@ func liveLoop() *Scenario {
 }
 
 // liveOutside: the core's leader is lost for good. Two nodes have no replica of the core, and come next in the order of ids: they must
-// find the new leader, or what they lead gets no timestamps (L78).
+// find the new leader before that calls them (L80), or what they lead gets no timestamps (L78).
 func liveOutside() *Scenario {
 	const lastVoter = core.CoreVotersMax
-	c := stage("live-outside", "nodes outside the core lose its leader", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+	c := stage("live-outside", "nodes outside the core lose its leader", 1600*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
 		w.transfer(kv.SystemPartition, lastVoter)
 		w.after(2*s+w.upTo(s), func() { w.machine(lastVoter).crash(3600 * s) })
 	})
@@ -148,6 +148,19 @@ func liveRemoved() *Scenario {
 				w.after(0, func() { p.m.crash(3600 * s) })
 			}
 		})
+	})
+	c.Nodes, c.Partitions = outside, outside
+	return c
+}
+
+// liveStranger: a node outside the core comes back, and has never heard of the node that leads the core. That one must call it (L80).
+func liveStranger() *Scenario {
+	const outside = 4 // of four nodes, three are in the core
+	c := stage("live-stranger", "a node that has no address of the core's leader", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+		if p, _ := w.leader(kv.SystemPartition); p != nil {
+			w.machine(outside).crash(w.upTo(2 * s))
+			w.machine(outside).stranger = p.m.id
+		}
 	})
 	c.Nodes, c.Partitions = outside, outside
 	return c

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -225,7 +227,9 @@ func (l *eventLoop) effects(fx *node.Effects) {
 		if x.Guard != nil && !x.Guard.Holds(p.m.clock.now()) || x.Message.Draw != nil && p.w.now < p.pauses.drawsLost {
 			continue
 		}
-		p.w.net.send(p.m.id, x.To, &x.Message)
+		if x.To != p.m.stranger {
+			p.w.net.send(p.m.id, x.To, &x.Message)
+		}
 	}
 	p.log.add(fx.Appends)
 	p.applier.add(fx.Applies)
@@ -266,6 +270,9 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 			t.Run()
 			l.post(fromAnywhere, func(now kv.Instant) { l.node.Planned(now, t) })
 		})
+	}
+	if slices.ContainsFunc(fx.Nodes, func(n kv.NodeInfo) bool { return n.ID == p.m.stranger }) {
+		p.m.stranger = 0
 	}
 	if fx.ReleaseLog != 0 {
 		p.log.release(p.low.Raise(l.index, fx.ReleaseLog))

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
@@ -24,7 +25,8 @@ type machine struct {
 	process     *process
 	down        ns // until then, if nothing runs
 	program     program
-	dead        bool // it failed for good, as a fault of this run wanted
+	stranger    kv.NodeID // it has no address of this node until a registry names it
+	dead        bool      // it failed for good, as a fault of this run wanted
 }
 
 const (
@@ -72,6 +74,7 @@ func (m *machine) start() {
 		id.Peers = append(id.Peers, o.info())
 	}
 	id.Founders = core.ChooseCore(id.Peers)
+	id.Peers = slices.DeleteFunc(id.Peers, func(n kv.NodeInfo) bool { return n.ID == m.stranger })
 	p.low = node.NewLowWater(id.Loops)
 	for id.Loop = range id.Loops {
 		l := &eventLoop{p: p, index: id.Loop, turned: w.now, inbox: make([][]input, p.from(kv.NodeID(len(w.machines)), 1)+1)}

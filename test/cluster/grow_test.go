@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 )
@@ -53,3 +54,35 @@ func TestFounderIsNotNeededForEver(t *testing.T) {
 }
 
 func second[T any](_ T, err error) error { return err }
+
+// TestCoreMovesToAStranger: while a node is down another one joins, and comes to lead the core. The first one has never heard
+// of that address, and is reached all the same, whether it has a replica of the core or not (L80).
+func TestCoreMovesToAStranger(t *testing.T) {
+	for name, away := range map[string]int{"member": 2, "outside": 3} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := New(t, 5)
+			all, stranger := c.Nodes, c.Nodes[4]
+			defer func() { c.Nodes = all }() // to be ended
+			c.Nodes = all[:3]
+			c.Restart(t)
+			all[3].Restart(t)
+			c.Nodes = all[:4]
+			c.WaitHealthy(t)
+			all[away].Stop(t)
+			stranger.Restart(t)
+			c.Eventually(t, "the core at the new node", func() error {
+				c.CLI(t, "move-replica", "1", all[0].Address, stranger.Address) // the next one tells whether it is done
+				if r := c.CLI(t, "move-leader", "1", fmt.Sprint(stranger.ID)); r.Code != 0 {
+					return errors.New(r.String())
+				}
+				return nil
+			})
+			all[away].Launch(t) // its --join does not name the stranger
+			c.Nodes = all
+			all[away].WaitReady(t)
+			c.Eventually(t, "the node serves", func() error { return all[away].Serving(t.Context()) })
+			c.WaitHealthy(t)
+		})
+	}
+}
