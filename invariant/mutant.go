@@ -35,6 +35,7 @@ const (
 	RemovedTrusted     Mutant = "RemovedTrusted"   // a node goes by its replica of the core though that one's leader says that it leads no more
 	RemovedWaits       Mutant = "RemovedWaits"     // a node waits for ever until its replica of the core has a leader again
 	SilentUncalled     Mutant = "SilentUncalled"   // the core's leader sends the registry only to nodes that report
+	FormerMapKept      Mutant = "FormerMapKept"    // a node that has left the core goes by the map that it had then
 
 	// of upgrades
 	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster's version rises while older programs can still open a store

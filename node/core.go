@@ -97,13 +97,24 @@ func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
 // drawProven goes on with a request once this node has proven that it leads the core.
 func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) { c.machine.Draw(from, *d) }
 
+// held reports whether the machine is that of a replica. After one is gone its state stays as it was, and must lead nobody astray (rule L81).
+func (c *coreReplica) held() bool { return c.loop.replicas[kv.SystemPartition] != nil }
+
 // descriptor is that of a partition, as far as the core's state is here.
 func (c *coreReplica) descriptor(p kv.PartitionID) (*kv.Descriptor, bool) {
+	if !c.held() {
+		return nil, false
+	}
 	return c.machine.Descriptor(p)
 }
 
 // locate is that of the partition with a key, likewise.
-func (c *coreReplica) locate(key kv.Key) (*kv.Descriptor, bool) { return c.machine.Locate(key) }
+func (c *coreReplica) locate(key kv.Key) (*kv.Descriptor, bool) {
+	if !c.held() {
+		return nil, false
+	}
+	return c.machine.Locate(key)
+}
 
 func (c *coreReplica) topology(keyspace string) *kv.Topology { return c.machine.Topology(keyspace) }
 
@@ -174,7 +185,7 @@ func (c *coreReplica) announce() {
 
 // self is the registry entry of this node.
 func (c *coreReplica) self() kv.NodeInfo {
-	if i, ok := c.machine.Node(c.loop.id.Node); ok {
+	if i, ok := c.machine.Node(c.loop.id.Node); ok && c.held() {
 		return i
 	}
 	if i, ok := c.locator.node(c.loop.id.Node); ok {

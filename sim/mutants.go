@@ -53,6 +53,7 @@ func livenessMutants() []MutantCase {
 		{Mutant: invariant.StalledLeads, Scenarios: []string{"live-core"}, Seeds: 12},
 		{Mutant: invariant.ToTheRestarted, Scenarios: []string{"live-restarted"}, Seeds: 10},
 		{Mutant: invariant.SilentUncalled, Scenarios: []string{"live-stranger"}, Seeds: 3},
+		{Mutant: invariant.FormerMapKept, Scenarios: []string{"live-removed"}, Seeds: 5},
 		{Mutant: invariant.GuessPassedOn, Scenarios: []string{"live-outside"}, Seeds: 5},
 		{Mutant: invariant.RemovedTrusted, Scenarios: []string{"live-removed"}, Seeds: 10},
 		{Mutant: invariant.RemovedWaits, Scenarios: []string{"live-removed"}, Seeds: 10},

@@ -36,47 +36,6 @@ func (w *World) placed() {
 	}
 }
 
-// heardMax is longer than a node takes to find the core's leader, at worst (L79).
-const heardMax = 15 * s
-
-// heard waits until the core knows every node that runs to be live. One that it does not hear gets no timestamps, and holds up all moves.
-func (w *World) heard() {
-	if w.lostMachine() {
-		return // the core may be lost with it
-	}
-	for end := w.now + heardMax; w.phase.broken == nil; w.run(w.now + 500*ms) {
-		what := w.unheard()
-		if what == "" {
-			return
-		}
-		if w.now > end {
-			w.violate("nodes are heard", "", "%d s after the end of all faults %s", heardMax/s, what)
-		}
-	}
-}
-
-// unheard names a node that runs and is not live for the core; "" if there is none.
-func (w *World) unheard() string {
-	a := w.coreSays(&kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if a == nil {
-		return "the core does not answer"
-	}
-	for _, n := range a.Status.Nodes {
-		if !n.Info.Replaced && n.Liveness != kv.NodeLive && w.machine(n.Info.ID).alive() != nil {
-			return fmt.Sprintf("node %d runs, and is %v", n.Info.ID, n.Liveness)
-		}
-	}
-	return ""
-}
-
-// coreSays lets time pass until the core has answered; nil if it does not.
-func (w *World) coreSays(req *kv.AdminRequest) (said *kv.AdminResponse) {
-	w.admin(req, func(a answer) bool { return a.err == nil }, func(a answer) { said = a.admin })
-	for end := w.now + quiesceMax; w.phase.broken == nil && said == nil && w.step(end); {
-	}
-	return said
-}
-
 // misplaced names something that is not as the core's map says, or not whole; "" if there is nothing.
 func (w *World) misplaced() string {
 	a := w.coreSays(&kv.AdminRequest{Topology: &kv.TopologyQuery{}})
