@@ -60,17 +60,22 @@ func (d *draws) add(r *replica, token uint64) {
 // addRound asks for the timestamp of a round of closed timestamps.
 func (d *draws) addRound() { d.waiting = append(d.waiting, draw{closes: true}) }
 
-// askTime asks for a timestamp that nobody gets, to know the time of now.
-func (d *draws) askTime() { d.waiting = append(d.waiting, draw{}) }
+// askTime asks for a timestamp that nobody gets, to know the time of now. It takes the place of an earlier such question.
+func (d *draws) askTime() {
+	d.drop(func(w draw) bool { return w == draw{} })
+	d.waiting = append(d.waiting, draw{})
+}
 
 func (d *draws) idle() bool { return len(d.waiting)+len(d.requests) == 0 }
 
-// forget drops what a replica waited for; a term that ended wants no timestamps. A request under way then gets more than it needs.
-func (d *draws) forget(r *replica) {
-	its := func(w draw) bool { return w.rep == r }
-	d.waiting = slices.DeleteFunc(d.waiting, its)
+// forget drops what a replica waited for; a term that ended wants no timestamps.
+func (d *draws) forget(r *replica) { d.drop(func(w draw) bool { return w.rep == r }) }
+
+// drop forgets some draws. A request under way then gets more than it needs.
+func (d *draws) drop(these func(draw) bool) {
+	d.waiting = slices.DeleteFunc(d.waiting, these)
 	for i := range d.requests {
-		d.requests[i].draws = slices.DeleteFunc(d.requests[i].draws, its)
+		d.requests[i].draws = slices.DeleteFunc(d.requests[i].draws, these)
 	}
 }
 

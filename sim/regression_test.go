@@ -39,6 +39,7 @@ var regressions = []struct {
 	{"a partition that is split off while replicas are compared is compared too", "split-sizes", 0, 0, 666108628, 0},
 	{"the copy of the core at a node that has just started is no proof that a keyspace was dropped", "split-crashes", 0, 0, 4, 7 * time.Second},
 	{"a node whose replica of the core was removed behind its back finds the next leader", "live-removed", 0, 0, 5, 0},
+	{"questions for the time do not pile up while leaderships begin and the oracle is silent", "moving-core", 0, 0, 4, 8 * time.Second},
 }
 
 func TestRegressions(t *testing.T) {
