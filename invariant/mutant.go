@@ -23,7 +23,7 @@ const (
 	NoCheckQuorum      Mutant = "NoCheckQuorum"
 	NoWakeOnEpoch      Mutant = "NoWakeOnEpoch"
 	NoIncRelease       Mutant = "NoIncRelease"
-	HeldDropped        Mutant = "HeldDropped"   // of L23
+	HeldDropped        Mutant = "HeldDropped"   // of L23 and L82: a leader that has lost its vote tells nobody
 	TransferBlind      Mutant = "TransferBlind" // a leader hands over to whoever is named, however much of the log that one lacks
 	NoFarewell         Mutant = "NoFarewell"
 	RemovedAtOnce      Mutant = "RemovedAtOnce"    // a voter loses its vote and its place in one change

@@ -19,6 +19,7 @@ type election struct {
 	wanted bool       // a request waits for a leader: goes ahead of others
 	eager  uint8      // campaigns that are still to follow each other quickly
 	after  string     // what became of the last leader, for the operator
+	led    kv.Term    // the newest term in which this replica has stepped down
 }
 
 // campaignAfterLapse plans the turn of this replica among the survivors (L32, L34).
@@ -113,7 +114,7 @@ func (g *Group) campaignDue() bool {
 	if g.state.gone || g.elect.at == 0 || g.set.env.Now() < due || g.bound() {
 		return false
 	}
-	if g.last.leader != 0 || g.last.role == Leader || !g.isVoter(g.replica) {
+	if g.last.leader != 0 || g.last.role == Leader || !g.isVoter(g.replica) && g.elect.led != g.last.term {
 		g.elect.at = 0
 		return false
 	}
@@ -123,7 +124,11 @@ func (g *Group) campaignDue() bool {
 func (g *Group) campaign() {
 	p, env := g.set.params, g.set.env
 	g.elect.wanted = false
-	_ = g.rn.Campaign()
+	if g.isVoter(g.replica) {
+		_ = g.rn.Campaign()
+	} else {
+		g.release()
+	}
 	g.elect.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
 	if g.elect.eager > 0 {
 		g.elect.eager--

@@ -244,6 +244,7 @@ func (g *Group) refresh() {
 		g.lead.end()
 		if now.role == Follower && now.leader == 0 {
 			g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait) // L33: our own pre-vote releases those bound to us
+			g.elect.led = now.term
 		}
 	}
 	if now.role == Leader && (was.role != Leader || now.term != was.term) {

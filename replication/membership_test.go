@@ -114,3 +114,24 @@ func TestRemovedReplicaHearsOfIt(t *testing.T) {
 		t.Errorf("the removed replica knows %+v, its leader %+v", d, lead.set.Group(1).Descriptor())
 	}
 }
+
+// TestLeaderLosesItsVote: nobody hears that the change is committed by which the leader becomes a learner. Its followers are bound to
+// it, and it cannot campaign: it must set them free all the same (L82).
+func TestLeaderLosesItsVote(t *testing.T) {
+	w, lead := withLearner(t)
+	g := lead.set.Group(1)
+	leave := uint64(g.Commit()) + 2
+	w.drop = func(_ kv.NodeID, m *raftpb.Message) bool { return m.GetCommit() >= leave }
+	lead.changes(Swap(4, g.Replica(), lead.next()))
+	w.run(5 * time.Second)
+	if g.Leads() || g.isVoter(g.Replica()) {
+		t.Fatal("the leader has kept its vote: this shows nothing")
+	}
+	w.drop = nil
+	w.run(3 * time.Second)
+	w.propose(1, "after")
+	w.run(200 * time.Millisecond)
+	if got := w.nodes[3].applied[1]; len(got) == 0 || got[len(got)-1] != "after" {
+		t.Errorf("the new voter applied %q", got)
+	}
+}

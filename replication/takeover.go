@@ -44,3 +44,11 @@ func (g *Group) Takeovers() []Takeover {
 	}
 	return out
 }
+
+// release sets the followers of a leader free that has lost its vote, and so cannot campaign either (L82). It asks for pre-votes
+// as one with an empty log: nobody grants that, or waits for it.
+func (g *Group) release() {
+	for _, id := range g.conf.Voters {
+		g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.last.term) + 1)})
+	}
+}

@@ -166,6 +166,39 @@ func liveStranger() *Scenario {
 	return c
 }
 
+// liveDemoted: a leader is lost when it has sent the change that takes a follower's vote. That follower may be elected, and then commits
+// the change itself: it must step down and set the others free (L23, L82).
+func liveDemoted() *Scenario {
+	c := stage("live-demoted", "a leader that commits the loss of its own vote", 3*time.Second, func(w *World, id kv.PartitionID, x kv.NodeID) {
+		core, _ := w.leader(kv.SystemPartition)
+		p, changes := w.machine(x).alive(), 0
+		if core == nil {
+			return
+		}
+		w.traps.onChange = func(by *process, of kv.PartitionID) {
+			if by != p || of != id {
+				return
+			}
+			if changes++; changes == 2 { // the first one adds the learner
+				w.after(0, func() { p.m.crash(3600 * s) })
+			}
+		}
+		w.describePartition(core, id, func(d *kv.Descriptor) {
+			change := &kv.ChangeReplicas{Partition: id}
+			for _, m := range w.machines {
+				if _, has := d.ReplicaOn(m.id); !has {
+					change.Add = m.id
+				} else if m.id != x && (change.Remove == 0 || w.chance(0.5)) {
+					change.Remove = m.id
+				}
+			}
+			p.admin(&kv.AdminRequest{ChangeReplicas: change}, ignoreAnswer)
+		})
+	})
+	c.Nodes = 4
+	return c
+}
+
 // liveCore: another loop than that of the core stands still on the node that leads the core: loop 0 must give the core
 // away, since without support it grants no timestamps (L9).
 func liveCore() *Scenario {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -8,6 +9,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/wal"
 )
 
 // Trap is a sequence of faults that is aimed at one rule. It is sprung every so often, or, with no
@@ -32,6 +34,7 @@ type traps struct {
 	copies     map[member]copies  // to the newest replica there
 	calls      callTraps
 	loss       loss
+	onChange   func(*process, kv.PartitionID) // if set, hears of each change of a configuration that a process appends
 }
 
 // member is a replica by its place.
@@ -211,6 +214,9 @@ func (t *traps) sent(w *World, from, to kv.NodeID, f *replication.Frame) {
 func (t *traps) appended(w *World, p *process, a *replication.Append) {
 	t.raised(w, p, a)
 	t.loss.appended(w, p, a)
+	if t.onChange != nil && slices.ContainsFunc(a.Log.Entries, func(e wal.Entry) bool { return e.Type == uint8(raftpb.EntryConfChangeV2) }) {
+		t.onChange(p, a.Partition())
+	}
 	if !t.byEvent["joint"] || w.phase.calm {
 		return
 	}
