@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo a binary runs in any image, an empty one too. The engine then keeps its caches in Go's heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak elastic bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
+.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -75,6 +75,9 @@ soak: ## real processes under SIGKILL, SIGSTOP, cuts of the network and load: tr
 
 elastic: ## real processes are upgraded, grow to five, split into 64 partitions, lose a node and give up another, under load; throughput and p99 of each phase
 	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic
+
+churn: ## real processes come, go and fail in an order that SEED chooses, and the core moves among them, under load; two minutes
+	KVD_CHURN=$(SEED) $(GO) test -timeout 20m -count=1 -v -run '^TestChurn$$' ./test/elastic
 
 same: ## OLD=commit: a change of structure alone leaves the digests of the simulator as that commit's, in all scenarios
 	$(GO) run ./test/same $(OLD)

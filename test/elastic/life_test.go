@@ -55,8 +55,8 @@ func TestLife(t *testing.T) {
 	m := startMirror(t, l.client)
 	load.phase("grow to five", l.grow)
 	load.phase(fmt.Sprintf("load to %d partitions", l.partitions), l.fill)
-	load.phase("lose a node for good", l.lose)
-	load.phase("take a node out", l.takeOut)
+	load.phase("lose a node for good", func() { l.lose(l.BusiestLeader(t)) })
+	load.phase("take a node out", func() { l.takeOut(l.BusiestLeader(t)) })
 	load.phase("restart one by one", l.restartOneByOne)
 	load.phase("three nodes again", func() { l.Check(t) })
 	m.compare()
@@ -143,9 +143,8 @@ func (l *life) fill() {
 	})
 }
 
-// lose kills the node that leads most. When it comes back after all, it is told that it may not.
-func (l *life) lose() {
-	n := l.BusiestLeader(l.t)
+// lose kills a node. When it comes back after all, it is told that it may not.
+func (l *life) lose(n *cluster.Node) {
 	n.Kill(l.t)
 	l.MustCLI(l.t, "decommission", fmt.Sprint(n.ID), "--lost", "--yes")
 	n.Launch(l.t)
@@ -153,8 +152,7 @@ func (l *life) lose() {
 	l.ends(n, denied)
 }
 
-func (l *life) takeOut() {
-	n := l.BusiestLeader(l.t)
+func (l *life) takeOut(n *cluster.Node) {
 	l.MustCLI(l.t, "decommission", n.Address)
 	l.ends(n, 0)
 }
