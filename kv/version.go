@@ -10,7 +10,7 @@ type Version uint32
 // The versions that this program speaks.
 const (
 	VersionOldest = 7 // of the first release, commit dce36af
-	VersionNewest = 8
+	VersionNewest = 9
 )
 
 // VersionRevisioned is the first version in which clusters can have keyspaces of SchemeRevisioned.
@@ -21,6 +21,13 @@ const VersionSplits = 8
 
 // VersionUsers is the first version in which clusters have users, and keyspaces quotas.
 const VersionUsers = 8
+
+// VersionHealth is the first version in which nodes report the health of their disks to each other.
+const VersionHealth = 9
+
+// VersionReceipts is the first version in which writes to revisioned keyspaces carry an ID and leave
+// a receipt, so that their outcome is known after a change of leader.
+const VersionReceipts = 9
 
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
