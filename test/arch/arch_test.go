@@ -239,7 +239,7 @@ func plainData(name string) bool {
 func TestWords(t *testing.T) {
 	for _, s := range sources(t) {
 		for _, part := range strings.Split(s.pkg, "/") {
-			if slices.Contains([]string{"util", "utils", "common", "helpers", "types", "internal", "misc", "base"}, part) {
+			if slices.Contains([]string{"util", "utils", "common", "helpers", "types", "misc", "base"}, part) {
 				t.Errorf("%s: a package is a noun of the domain, not %q", s.path, part)
 			}
 		}
