@@ -20,6 +20,7 @@ type Client struct {
 type shared struct {
 	router    *router.Router
 	hooks     Hooks
+	lazy      bool // WithLazySnapshots
 	unsettled unsettled
 	settled   settled
 	hot       hot
@@ -49,7 +50,7 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 		return nil, typed(err)
 	}
 	s.hooks.configure(&config)
-	c := &Client{keyspace: t.keyspace, shared: &shared{router: router.New(config), hooks: s.hooks, leases: newLeases()}}
+	c := &Client{keyspace: t.keyspace, shared: &shared{router: router.New(config), hooks: s.hooks, lazy: s.lazy, leases: newLeases()}}
 	if err := c.router.Refresh(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {
 		c.close()
 		return nil, typed(err)

@@ -21,6 +21,7 @@ type settings struct {
 	locality string
 	farFrom  time.Duration // router.Config.FarFrom
 	hooks    Hooks
+	lazy     bool // WithLazySnapshots
 }
 
 // WithCerts encrypts all connections with a folder that `kvd cert client` has made. The client trusts the nodes that its ca.crt
@@ -55,6 +56,13 @@ func WithLocality(l string) Option { return func(s *settings) { s.locality = l }
 
 // WithHooks sets functions that hear of what the client does.
 func WithHooks(h Hooks) Option { return func(s *settings) { s.hooks = h } }
+
+// WithLazySnapshots lets a View or a transaction choose its state as late as possible, so that its
+// first read does not involve the timestamp oracle. All reads still see one state, which includes
+// every commit that ended before the first read began. But that state may also include what other
+// clients commit after the first read has returned. It never includes this client's own later
+// commits. The option saves a request, and a long round trip if the oracle is far away.
+func WithLazySnapshots() Option { return func(s *settings) { s.lazy = true } }
 
 // ScanOption changes one Scan or Count.
 type ScanOption interface{ scan(*scanSettings) }
