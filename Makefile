@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo a binary runs in any image, an empty one too. The engine then keeps its caches in Go's heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build demo test check lint generate verify-generate sim same mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
+.PHONY: help build demo test check lint api generate verify-generate sim same mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -26,7 +26,7 @@ test: build check ## everything that CI runs, but for the race detector and test
 	$(GO) test -C client/kvotel -tags invariants ./...
 	$(MAKE) --no-print-directory mutants
 
-check: lint verify-generate ## formatting, vet, staticcheck, generated code, other platforms
+check: lint api verify-generate ## formatting, vet, staticcheck, compatibility with releases, generated code, other platforms
 	@$(MAKE) --no-print-directory cross PLATFORMS="linux/arm64 darwin/arm64"
 
 # $(call lint-module,DIR) is for a nested module, which ./... leaves out.
@@ -36,6 +36,9 @@ lint:
 	$(GO) vet ./...
 	$(TOOL) staticcheck ./...
 	$(call lint-module,client/kvotel)
+
+api: ## programs written for a release still compile: apidiff over all packages
+	$(GO) run -C tools ./api
 
 generate: ## regenerate proto/*/*.pb.go
 	$(GO) run -C tools ./protogen
