@@ -62,6 +62,9 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	if req.NodeStatus != nil && req.NodeStatus.Slow { // it is wanted most when the loops are slow
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Slow: h.metrics.requests.slow.all()}}, nil
 	}
+	if a, err := h.answerStale(ctx, req); a != nil || err != nil {
+		return a, err
+	}
 	a, err := r.loops.admin(ctx, req)
 	if err == nil && a.Node != nil {
 		a.Node.Peers = r.peers.status()

@@ -33,6 +33,7 @@ type Host struct {
 	net       network
 	metrics   *metrics
 	guard     *access.Guard
+	lastKnown lastKnown
 
 	policy atomic.Pointer[kv.Policy]
 	quotas atomic.Pointer[quotas] // nil: no keyspace has one

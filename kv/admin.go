@@ -67,6 +67,9 @@ type JoinCluster struct {
 // StatusQuery asks for the state of the cluster.
 type StatusQuery struct {
 	Operators bool // for what the core is doing to partitions only
+	// Local asks for the last status that the node received from the core's leader. The answer is
+	// Stale. Nodes before version 9 ignore the field.
+	Local bool
 }
 
 // NodeQuery asks one node about itself.
@@ -114,6 +117,10 @@ type Topology struct {
 	Heard      Timestamp // the answering node's observed timestamp
 	// CoreLeader is who leads the core, as the answering node believes: there a timestamp is drawn without a message. 0 = not known.
 	CoreLeader NodeID
+	// Stale is set if the answer does not come from the core's leader. Age is then the time since
+	// the leader last confirmed it; 0 = not known.
+	Stale bool
+	Age   time.Duration
 }
 
 // PartitionInfo is a descriptor with the last known leader.
@@ -176,6 +183,9 @@ type Status struct {
 	HeldUntil Timestamp
 	Version   Version // of the cluster; 0: the answering node does not know versions
 	Upgrade   string  // what the next version waits for, in a sentence; empty: none is to come
+	// Stale and Age are as in Topology. A stale status has no CoreLeader and is never healthy.
+	Stale bool
+	Age   time.Duration
 }
 
 // NodeReport is one node in a Status.

@@ -54,6 +54,10 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 	}
 }
 
+// outageAfter is how long the core has had no leader when requests for its map and status stop
+// waiting for one. Several elections would have ended by then, and callers can use a stale answer.
+const outageAfter = kv.Instant(3 * time.Second)
+
 // withLeader runs fn if this node leads the partition, keeps the request if nobody does,
 // and says who does otherwise.
 func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID, fn func(*replica, RequestID, *kv.AdminRequest)) {
@@ -69,6 +73,9 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 		a.reply(id, nil, a.requests.wrongPartition(p))
 	case r.leading:
 		fn(r, id, req)
+	case (req.Topology != nil || req.Status != nil) && r.group.LeaderNode() == 0 && a.locator.leaderlessFor(outageAfter):
+		r.group.Wanted()
+		a.reply(id, nil, leaderless(r))
 	default:
 		a.requests.wait(r, waitingRequest{id: id, admin: req})
 	}

@@ -80,8 +80,8 @@ func (svc *adminService) Join(ctx context.Context, m *kvpb.JoinRequest) (*kvpb.J
 }
 
 // Status implements kvpb.AdminServer.
-func (svc *adminService) Status(ctx context.Context, _ *kvpb.StatusRequest) (*kvpb.StatusResponse, error) {
-	q := &kv.AdminRequest{Status: &kv.StatusQuery{}}
+func (svc *adminService) Status(ctx context.Context, m *kvpb.StatusRequest) (*kvpb.StatusResponse, error) {
+	q := &kv.AdminRequest{Status: &kv.StatusQuery{Local: m.GetLocal()}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Status { return r.Status }, wire.StatusMessage))
 }
 

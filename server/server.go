@@ -50,7 +50,8 @@ type Server struct {
 	stop    chan struct{} // closed by Close: streams end
 	closing sync.Once
 
-	policies *policyFollower
+	policies     *policyFollower
+	stopTracking func() // ends trackCluster
 }
 
 // GRPCOptions is what a gRPC server must be made with for Register to keep its promises.
@@ -78,6 +79,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	kvpb.RegisterKVServer(g, &kvService{server: s})
 	kvpb.RegisterAdminServer(g, &adminService{server: s})
 	s.policies = s.followPolicy()
+	s.stopTracking = s.trackCluster()
 	if r, ok := g.(reflection.GRPCServer); ok && o.Dev {
 		reflection.Register(r)
 	}
@@ -122,6 +124,7 @@ func (s *Server) Close() error {
 	s.closing.Do(func() {
 		close(s.stop)
 		s.policies.close()
+		s.stopTracking()
 		_ = s.router.Close() // it never fails
 		s.peers.close()
 	})

@@ -2436,6 +2436,8 @@ type TopologyResponse struct {
 	Nodes         []*NodeInfo            `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"`                             // the newest timestamp that the answering node has heard of
 	CoreLeader    uint64                 `protobuf:"varint,6,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"` // who leads the core, as the answering node believes; 0: not known
+	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                             // the answer does not come from the core's leader
+	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`       // if stale: the time since the leader last confirmed it; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2508,6 +2510,20 @@ func (x *TopologyResponse) GetHeard() uint64 {
 func (x *TopologyResponse) GetCoreLeader() uint64 {
 	if x != nil {
 		return x.CoreLeader
+	}
+	return 0
+}
+
+func (x *TopologyResponse) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *TopologyResponse) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
 	}
 	return 0
 }
@@ -2978,6 +2994,7 @@ func (x *JoinResponse) GetNodes() []*NodeInfo {
 
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Local         bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"` // take the last status that this node received from the core's leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3012,6 +3029,13 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
+func (x *StatusRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -3023,6 +3047,8 @@ type StatusResponse struct {
 	HeldUntil     uint64                 `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"` // it stands while no timestamp above this may be granted, if nobody renews it; 0 = nothing is held
 	Version       uint32                 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`                      // of the cluster
 	Upgrade       string                 `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`                       // what the next version waits for; empty: none is to come
+	Stale         bool                   `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`                         // as in TopologyResponse
+	AgeNanos      int64                  `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3118,6 +3144,20 @@ func (x *StatusResponse) GetUpgrade() string {
 		return x.Upgrade
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *StatusResponse) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
 }
 
 type NodeReport struct {
@@ -5560,7 +5600,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0fTopologyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\bR\x06detail\"\xf7\x01\n" +
+	"\x06detail\x18\x03 \x01(\bR\x06detail\"\xaa\x02\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -5571,7 +5611,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05nodes\x18\x04 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05heard\x18\x05 \x01(\x04R\x05heard\x12\x1f\n" +
 	"\vcore_leader\x18\x06 \x01(\x04R\n" +
-	"coreLeader\"\x8f\x01\n" +
+	"coreLeader\x12\x14\n" +
+	"\x05stale\x18\a \x01(\bR\x05stale\x12\x1b\n" +
+	"\tage_nanos\x18\b \x01(\x03R\bageNanos\"\x8f\x01\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -5611,8 +5653,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
-	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"\x0f\n" +
-	"\rStatusRequest\"\xb8\x02\n" +
+	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
+	"\rStatusRequest\x12\x14\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xeb\x02\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -5627,7 +5670,10 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"held_until\x18\a \x01(\x04R\theldUntil\x12\x18\n" +
 	"\aversion\x18\b \x01(\rR\aversion\x12\x18\n" +
-	"\aupgrade\x18\t \x01(\tR\aupgrade\"\xba\x02\n" +
+	"\aupgrade\x18\t \x01(\tR\aupgrade\x12\x14\n" +
+	"\x05stale\x18\n" +
+	" \x01(\bR\x05stale\x12\x1b\n" +
+	"\tage_nanos\x18\v \x01(\x03R\bageNanos\"\xba\x02\n" +
 	"\n" +
 	"NodeReport\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x12\x1a\n" +

@@ -10,7 +10,7 @@ import (
 // TopologyMessage is a topology as a message.
 func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m := &kvpb.TopologyResponse{ClusterId: t.ClusterID, Nodes: nodeMessages(t.Nodes), Heard: uint64(t.Heard), CoreLeader: uint64(t.CoreLeader)}
-	m.Keyspaces = keyspaceMessages(t.Keyspaces)
+	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
 	for _, p := range t.Partitions {
 		m.Partitions = append(m.Partitions, &kvpb.PartitionInfo{
 			Partition: descriptorMessage(p.Descriptor), Leader: uint64(p.Leader), Term: uint64(p.Term),
@@ -25,6 +25,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 	t := &kv.Topology{
 		ClusterID: m.GetClusterId(), Nodes: nodesOf(m.GetNodes()),
 		Heard: kv.Timestamp(m.GetHeard()), CoreLeader: kv.NodeID(m.GetCoreLeader()),
+		Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
 	}
 	t.Keyspaces = keyspacesOf(m.GetKeyspaces())
 	for _, p := range m.GetPartitions() {
@@ -95,7 +96,7 @@ func JoinOf(m *kvpb.JoinResponse) *kv.JoinAnswer {
 func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 	m := &kvpb.StatusResponse{
 		ClusterId: s.ClusterID, CoreLeader: uint64(s.CoreLeader), Unhealthy: s.Unhealthy, Held: uint64(s.Held), HeldUntil: uint64(s.HeldUntil),
-		Version: uint32(s.Version), Upgrade: s.Upgrade,
+		Version: uint32(s.Version), Upgrade: s.Upgrade, Stale: s.Stale, AgeNanos: int64(s.Age),
 		Partitions: &kvpb.PartitionCounts{
 			Total: int64(s.Partitions.Total), UnderReplicated: int64(s.Partitions.UnderReplicated),
 			Unavailable: int64(s.Partitions.Unavailable), Unknown: int64(s.Partitions.Unknown),
@@ -116,7 +117,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 	c := m.GetPartitions()
 	s := &kv.Status{
 		ClusterID: m.GetClusterId(), CoreLeader: kv.NodeID(m.GetCoreLeader()), Unhealthy: m.GetUnhealthy(), Held: kv.Timestamp(m.GetHeld()), HeldUntil: kv.Timestamp(m.GetHeldUntil()),
-		Version: kv.Version(m.GetVersion()), Upgrade: m.GetUpgrade(),
+		Version: kv.Version(m.GetVersion()), Upgrade: m.GetUpgrade(), Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
 		Partitions: kv.PartitionCounts{
 			Total: int(c.GetTotal()), UnderReplicated: int(c.GetUnderReplicated()), Unavailable: int(c.GetUnavailable()), Unknown: int(c.GetUnknown()),
 		},

@@ -37,7 +37,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Join(ctx, &kvpb.JoinRequest{Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce}, opts...)
 		return &kv.AdminResponse{Join: JoinOf(m)}, err
 	case q.Status != nil && !q.Status.Operators:
-		m, err := c.Status(ctx, &kvpb.StatusRequest{}, opts...)
+		m, err := c.Status(ctx, &kvpb.StatusRequest{Local: q.Status.Local}, opts...)
 		return &kv.AdminResponse{Status: StatusOf(m)}, err
 	case q.NodeStatus != nil:
 		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow}, opts...)

@@ -42,7 +42,7 @@ var floors = []struct {
 	{4, "host/child", []string{"kv"}, false},
 	{4, "host/heat", []string{"kv"}, false},
 	{4, "host/logging", []string{"kv"}, false},
-	{5, "host", []string{"access", "certs", "host/heat", "host/mux", "host/logging", "kv", "invariant", "proto", "proto/peerpb", "proto/wire", "wal", "mvcc", "replication", "core", "partition", "partition/view", "node", "recovery"}, false},
+	{5, "host", []string{"access", "certs", "host/heat", "host/mux", "host/logging", "kv", "invariant", "proto", "proto/kvpb", "proto/peerpb", "proto/wire", "wal", "mvcc", "replication", "core", "partition", "partition/view", "node", "recovery"}, false},
 	{5, "sim", []string{"kv", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/machine", "partition/view", "txn", "node", "client/session", "expiry/sweep", "sim/check", "sim/check/revised"}, false},
 	{5, "sim/check", []string{"kv", "invariant"}, false},
 	{5, "sim/check/revised", []string{"kv", "sim/check"}, false},

@@ -1,0 +1,202 @@
+package host
+
+import (
+	"context"
+	"encoding/binary"
+	"hash/crc32"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+// The layout of DATA/last-known, numbers big-endian. The file is a cache: it is not synced, and one
+// that is missing or damaged is ignored.
+//
+//	magic     8 bytes  "KVDKNOWN"
+//	time      8 bytes  Unix nanoseconds, by this node's clock
+//	length    4 bytes  of the status
+//	status    a kvpb.StatusResponse
+//	topology  a kvpb.TopologyResponse
+//	crc       4 bytes  CRC32C of everything before
+const (
+	lastKnownFile        = "last-known"
+	lastKnownMagic       = "KVDKNOWN"
+	lastKnownHeaderBytes = len(lastKnownMagic) + 12
+	// lastKnownVersion is the first cluster version at which the file is written.
+	lastKnownVersion kv.Version = 9
+)
+
+// replicaTimeSlack is how far the time of an up-to-date replica of the core can trail the newest
+// timestamp: that time only moves when the oracle extends its bound.
+const replicaTimeSlack = 3 * time.Second
+
+// clusterRecord is what the core's leader reported at one time. It is read only.
+type clusterRecord struct {
+	at       time.Time
+	status   *kv.Status
+	topology *kv.Topology
+}
+
+// lastKnown holds the newest clusterRecord, from which the node answers without the core's leader.
+type lastKnown struct {
+	load   sync.Once
+	record atomic.Pointer[clusterRecord]
+}
+
+// Remember keeps an answer of the core's leader for requests that are marked Local, also across a
+// restart. Calls do not overlap.
+func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
+	r := &clusterRecord{at: time.Now(), status: s, topology: t}
+	h.lastKnown.record.Store(r)
+	if s.Version < lastKnownVersion {
+		return
+	}
+	path := h.dir.file(lastKnownFile)
+	b, err := r.encode()
+	if err == nil {
+		err = os.WriteFile(path+".new", b, 0o640)
+	}
+	if err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	if err != nil { // The log and the engine report a full or failing disk.
+		_ = os.Remove(path + ".new")
+	}
+}
+
+// remembered returns the newest record, or nil if there is none.
+func (h *Host) remembered() *clusterRecord {
+	h.lastKnown.load.Do(func() {
+		b, _ := os.ReadFile(h.dir.file(lastKnownFile))
+		if r := decodeClusterRecord(b); r != nil && r.topology.ClusterID == h.dir.current().Cluster {
+			h.lastKnown.record.CompareAndSwap(nil, r)
+		}
+	})
+	return h.lastKnown.record.Load()
+}
+
+// answerStale answers a request that is marked Local. It returns nothing for other requests, and if
+// only the core's leader can answer.
+func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	switch {
+	case q.Status != nil && q.Status.Local:
+		r := h.remembered()
+		if r == nil {
+			return nil, kv.Errorf(kv.Unavailable, "this node has not received a status from the core's leader yet: ask another node")
+		}
+		s := *r.status
+		s.Stale, s.Age, s.CoreLeader = true, ageOf(r.at), 0
+		s.Unhealthy = append([]string{"this status is stale: it does not come from the core's leader"}, s.Unhealthy...)
+		return &kv.AdminResponse{Status: &s}, nil
+	case q.Topology != nil && q.Topology.Local:
+		if t := h.staleTopology(ctx); t != nil && narrow(t, q.Topology.Keyspace) {
+			return &kv.AdminResponse{Topology: t}, nil
+		}
+	}
+	return nil, nil
+}
+
+// staleTopology returns a copy of the newest map that this node has. It returns nil if the node has
+// none, or leads the core.
+func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
+	var replica *kv.Topology
+	if a, err := h.CoreState(ctx, 1); err == nil {
+		if replica = a.Topology; replica.CoreLeader == h.Info().ID {
+			return nil
+		}
+	}
+	t := mergeTopology(replica, h.remembered())
+	if t != nil {
+		t.Heard, t.Nodes = h.Observed(), h.withCurrentAddresses(t.Nodes)
+	}
+	return t
+}
+
+// mergeTopology takes the map from this node's replica of the core, unless that is behind the
+// record: it may have been removed from the core without knowing it. Sizes come from the record,
+// because only the core's leader has them. Either argument may be nil; replica is modified.
+func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
+	switch {
+	case r == nil && replica == nil:
+		return nil
+	case r == nil:
+		if replica.Stale = true; replica.Heard != 0 {
+			replica.Age = ageOf(time.UnixMilli(replica.Heard.UnixMillis()))
+		}
+		return replica
+	}
+	t := replica
+	if t == nil || t.Heard.UnixMillis()+replicaTimeSlack.Milliseconds() < r.topology.Heard.UnixMillis() {
+		old := r.topology
+		t = &kv.Topology{ClusterID: old.ClusterID, Keyspaces: slices.Clone(old.Keyspaces), Partitions: slices.Clone(old.Partitions), Nodes: old.Nodes}
+	}
+	reported := make(map[kv.PartitionID]kv.PartitionInfo, len(r.topology.Partitions))
+	for _, p := range r.topology.Partitions {
+		reported[p.Descriptor.Partition] = p
+	}
+	for i, p := range t.Partitions {
+		info := reported[p.Descriptor.Partition]
+		info.Descriptor, info.Leader = p.Descriptor, 0 // The leader of that time may be gone.
+		t.Partitions[i] = info
+	}
+	t.Stale, t.Age = true, ageOf(r.at)
+	return t
+}
+
+// narrow reduces a map to one keyspace ("" = all), and reports whether that exists.
+func narrow(t *kv.Topology, keyspace string) bool {
+	if keyspace == "" {
+		return true
+	}
+	t.Keyspaces = slices.DeleteFunc(t.Keyspaces, func(k kv.Keyspace) bool { return k.Name != keyspace })
+	if len(t.Keyspaces) == 0 {
+		return false
+	}
+	t.Partitions = slices.DeleteFunc(t.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Keyspace != t.Keyspaces[0].ID })
+	return true
+}
+
+// ageOf is positive even if the clock was set back, since an age of 0 means "not known".
+func ageOf(t time.Time) time.Duration { return max(time.Since(t), 1) }
+
+func (r *clusterRecord) encode() ([]byte, error) {
+	status, err := proto.Marshal(wire.StatusMessage(r.status))
+	if err != nil {
+		return nil, err
+	}
+	b := binary.BigEndian.AppendUint64([]byte(lastKnownMagic), uint64(r.at.UnixNano()))
+	b = append(binary.BigEndian.AppendUint32(b, uint32(len(status))), status...)
+	if b, err = (proto.MarshalOptions{}).MarshalAppend(b, wire.TopologyMessage(r.topology)); err != nil {
+		return nil, err
+	}
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), nil
+}
+
+// decodeClusterRecord returns nil if the file is damaged.
+func decodeClusterRecord(b []byte) *clusterRecord {
+	end := len(b) - crc32.Size
+	if end < lastKnownHeaderBytes || string(b[:len(lastKnownMagic)]) != lastKnownMagic ||
+		crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
+		return nil
+	}
+	header, body := b[len(lastKnownMagic):], b[lastKnownHeaderBytes:end]
+	n := uint64(binary.BigEndian.Uint32(header[8:]))
+	var status kvpb.StatusResponse
+	var topology kvpb.TopologyResponse
+	if n > uint64(len(body)) || proto.Unmarshal(body[:n], &status) != nil || proto.Unmarshal(body[n:], &topology) != nil {
+		return nil
+	}
+	r := &clusterRecord{at: time.Unix(0, int64(binary.BigEndian.Uint64(header))), status: wire.StatusOf(&status), topology: wire.TopologyOf(&topology)}
+	if slices.ContainsFunc(r.topology.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor == nil }) {
+		return nil
+	}
+	return r
+}

@@ -1,0 +1,61 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// trackEvery is the shortest interval at which a node fetches the status and the map.
+	trackEvery = 2 * time.Second
+	// trackPerPartition stretches the interval in large clusters, so that the core's leader lists
+	// at most 1,000 partitions a second for all nodes together.
+	trackPerPartition = time.Millisecond
+	// trackFirst is the interval until the first fetch has succeeded.
+	trackFirst = 250 * time.Millisecond
+)
+
+// rememberer is a backend that keeps the last answers of the core's leader for outages.
+type rememberer interface {
+	Remember(*kv.Status, *kv.Topology)
+}
+
+// trackCluster keeps the backend supplied with the status and the map until stop is called.
+func (s *Server) trackCluster() (stop func()) {
+	to, ok := s.backend.(rememberer)
+	if !ok {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var group sync.WaitGroup
+	group.Go(func() {
+		for pause := trackFirst; s.router.Wait(ctx, pause); {
+			if status, t := s.fetchCluster(ctx); t != nil {
+				to.Remember(status, t)
+				pause = max(trackEvery, trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
+			}
+		}
+	})
+	return func() {
+		cancel()
+		group.Wait()
+	}
+}
+
+// fetchCluster asks the core's leader once. Both results are nil if it does not answer.
+func (s *Server) fetchCluster(ctx context.Context) (*kv.Status, *kv.Topology) {
+	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutDefault)
+	defer cancel()
+	status, err := s.admin(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{}})
+	if err != nil {
+		return nil, nil
+	}
+	topology, err := s.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
+	if err != nil {
+		return nil, nil
+	}
+	return status.Status, topology.Topology
+}
