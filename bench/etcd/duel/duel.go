@@ -17,6 +17,7 @@ import (
 type settings struct {
 	kvd, etcdnode string // binaries
 	postgres      string // binary
+	baseline      string // binary of another build of kvd; "": none
 	dir           string // where the data of all servers lies
 	points        string
 	sides         []string
@@ -32,6 +33,7 @@ type settings struct {
 	scale         float64       // of the large points
 	delay         time.Duration // of every link, one way; with regions: of those within one
 	ground        *ground
+	syncs         slowSyncs // of all servers, from their start
 	modes
 }
 
@@ -42,6 +44,12 @@ type modes struct {
 	idle       int // partitions
 	regions    distances
 	size       float64 // GB of a large store
+
+	badDay   bool
+	rows     []string // situations of a bad day; none: all
+	clients  []string
+	stops    int // kills, and freezes, of the leader
+	parallel bool
 }
 
 // duel is one run: the sides, and what is loaded.

@@ -41,23 +41,24 @@ func main() {
 // parse reads the flags.
 func parse(args []string) (settings, error) {
 	var s settings
-	var sides string
+	var sides, rows, clients string
 	f := flag.NewFlagSet("duel", flag.ContinueOnError)
 	f.StringVar(&s.kvd, "kvd", "../../bin/kvd", "the kvd binary")
+	f.StringVar(&s.baseline, "baseline", "", "the `BINARY` of another build of kvd, whose gaps after a kill or a freeze -bad-day compares with")
 	f.StringVar(&s.etcdnode, "etcdnode", "", "the etcdnode binary (default: built by go build)")
 	f.StringVar(&s.postgres, "postgres", "postgres", "the postgres binary, of PostgreSQL 15 or newer; without one that side is left out")
 	f.StringVar(&s.dir, "dir", os.TempDir(), "where the data of all servers is put, in a directory of its own that is removed at the end")
 	f.StringVar(&s.points, "points", "", "points or groups of them to measure, with commas between (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
 	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "sides that take part, as far as points need them")
 	f.IntVar(&s.rounds, "rounds", 3, "rounds of each contender")
-	f.Float64Var(&s.seconds, "seconds", 0, "measured part of a round, 10 by default; a quarter of it, 3 at most, is warm-up before it. With -idle: how long is looked on, 30 by default")
+	f.Float64Var(&s.seconds, "seconds", 0, "measured part of a round, 10 by default; a quarter of it, 3 at most, is warm-up before it. With -idle: how long is looked on, 30 by default. With -bad-day: how long a lasting fault lasts, 15 to 60 by default")
 	f.IntVar(&s.keys, "keys", 100_000, "keys that are loaded")
 	f.DurationVar(&s.rest, "rest", time.Second, "pause after a side was resumed")
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
 	f.Float64Var(&s.scale, "scale", 1, "part of the objects that large points have, as 0.01 for a quick run")
 	f.StringVar(&s.kvdFlags, "kvd-flags", "", "more flags for kvd start, as \"--memory-limit 512MiB\"")
 	f.BoolVar(&s.tls, "tls", false, "etcd and kvd encrypt all connections, and check the certificates of clients and peers; postgres is left out")
-	f.BoolVar(&s.keep, "keep", false, "keep the directory with data and logs")
+	f.BoolVar(&s.keep, "keep", false, "keep the directory with data and logs; with -bad-day, only the logs")
 	f.DurationVar(&s.delay, "delay", 0, "run the client and the three servers of each side on hosts of their own, whose links are late by so much one way, as 0.5ms; needs Linux and root")
 	f.IntVar(&s.failovers, "failover", 0, "instead: kill -9 of the node that leads, so many times, on each side")
 	f.IntVar(&s.partitions, "partitions", 300, "with -failover: hash partitions of kvd")
@@ -68,14 +69,19 @@ func parse(args []string) (settings, error) {
 		s.regions, err = parseDistances(text)
 		return err
 	})
+	f.BoolVar(&s.badDay, "bad-day", false, "instead: slow disks, busy CPUs, lost leaders and restarts, each against its target; slow disks need strace")
+	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ","))
+	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: whose client libraries send the requests")
+	f.IntVar(&s.stops, "stops", 20, "with -bad-day: how often the leader is killed, and how often it is frozen")
+	f.BoolVar(&s.parallel, "parallel", false, "with -bad-day: run clusters side by side in the situations that need little CPU")
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
-	s.sides = splitList(sides)
+	s.sides, s.rows, s.clients = splitList(sides), splitList(rows), splitList(clients)
 	if s.points == "" && s.delay > 0 {
 		s.points = groupCloud
 	}
-	if s.seconds == 0 {
+	if s.seconds == 0 && !s.badDay {
 		s.seconds = 10
 		if s.idle > 0 {
 			s.seconds = 30
@@ -95,7 +101,7 @@ func describeGroups() string {
 
 // given counts the modes.
 func (m modes) given() (n int) {
-	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0} {
+	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay} {
 		if is {
 			n++
 		}
@@ -109,7 +115,7 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("what is %q? there are only flags", rest[0])
 	case s.rounds < 1 || s.rounds > bench.RoundsMax:
 		return fmt.Errorf("-rounds is %d, it must lie in 1..%d", s.rounds, bench.RoundsMax)
-	case s.seconds < 0.1:
+	case s.seconds < 0.1 && s.seconds != 0:
 		return fmt.Errorf("-seconds is %v, it must be 0.1 or more", s.seconds)
 	case s.scale <= 0 || s.scale > 1:
 		return fmt.Errorf("-scale is %v, it must be more than 0 and at most 1", s.scale)
@@ -118,13 +124,21 @@ func (s settings) validate(rest []string) error {
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
 		return fmt.Errorf("-partitions is %d, it must lie in 1..%d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -idle, -regions and -size are modes of their own: give one of them")
+		return errors.New("-failover, -idle, -regions, -size and -bad-day are modes of their own: give one of them")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
 		return errors.New("-failover, -idle and -size must not be negative")
 	case s.delay < 0 || s.delay > delayMax:
 		return fmt.Errorf("-delay is %v, it must lie in 0s..%v", s.delay, delayMax)
 	case s.delay > 0 && s.idle > 0:
 		return errors.New("-idle asks for nothing that late links would change: leave out -delay")
+	case s.delay > 0 && s.badDay:
+		return errors.New("-bad-day runs on the loopback interface: leave out -delay")
+	case s.stops < 1:
+		return fmt.Errorf("-stops is %d, it must be 1 or more", s.stops)
+	case len(s.rows) > 0 && !s.badDay:
+		return errors.New("-rows selects situations of -bad-day: add that flag, or select with -points")
+	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
+		return fmt.Errorf("-clients is %q: there are only etcd and kvd", s.clients)
 	}
 	for _, side := range s.sides {
 		if side != "etcd" && side != "kvd" && side != "postgres" {
@@ -177,6 +191,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	about += links
 	fmt.Fprint(out, about)
 	switch {
+	case s.badDay:
+		return runBadDay(ctx, s, about, out)
 	case s.failovers > 0:
 		return runFailover(ctx, s, about, out)
 	case s.idle > 0:
@@ -196,7 +212,7 @@ func (s *settings) partake(out io.Writer) ([]point, error) {
 	without := func(name string) []string {
 		return slices.DeleteFunc(slices.Clone(s.sides), func(side string) bool { return side == name })
 	}
-	if s.failovers > 0 || s.idle > 0 || s.size > 0 {
+	if s.failovers > 0 || s.idle > 0 || s.size > 0 || s.badDay {
 		s.sides = without("postgres")
 		return nil, nil
 	}
@@ -263,8 +279,8 @@ func startSide(ctx context.Context, s settings, name string, out io.Writer) (sta
 		}
 	}()
 	switch name {
-	case "kvd":
-		k, err := startKvd(ctx, s)
+	case "kvd", sideBaseline:
+		k, err := startKvd(ctx, s, name)
 		if err != nil {
 			return nil, err
 		}
@@ -298,6 +314,11 @@ func (s *settings) binaries(ctx context.Context) error {
 			return fmt.Errorf("the kvd binary: %w: build it with make build, or name it with -kvd", err)
 		}
 	}
+	if s.baseline != "" {
+		if s.baseline, err = exec.LookPath(s.baseline); err != nil {
+			return fmt.Errorf("-baseline: %w", err)
+		}
+	}
 	if !slices.Contains(s.sides, "etcd") {
 		return nil
 	}
@@ -322,12 +343,10 @@ func (s settings) about(ctx context.Context) string {
 		b.WriteString("TLS on all connections, with certificates of clients and peers\n")
 	}
 	if slices.Contains(s.sides, "kvd") {
-		version, err := exec.CommandContext(ctx, s.kvd, "version").Output()
-		if err != nil {
-			version = []byte(err.Error())
-		}
-		first, _, _ := strings.Cut(strings.TrimSpace(string(version)), "\n")
-		fmt.Fprintf(&b, "kvd: %s\n", strings.TrimPrefix(first, "kvd "))
+		fmt.Fprintf(&b, "kvd: %s\n", kvdVersion(ctx, s.kvd))
+	}
+	if s.baseline != "" {
+		fmt.Fprintf(&b, "baseline: %s\n", kvdVersion(ctx, s.baseline))
 	}
 	if slices.Contains(s.sides, "etcd") {
 		fmt.Fprintf(&b, "etcd: %s\n", moduleVersions(s.etcdnode, "go.etcd.io/etcd/server/v3", "go.etcd.io/raft/v3", "go.etcd.io/bbolt", "google.golang.org/grpc"))
@@ -340,6 +359,15 @@ func (s settings) about(ctx context.Context) string {
 		fmt.Fprintf(&b, "postgres: %s\n", strings.TrimPrefix(strings.TrimSpace(string(version)), "postgres "))
 	}
 	return b.String()
+}
+
+func kvdVersion(ctx context.Context, binary string) string {
+	version, err := exec.CommandContext(ctx, binary, "version").Output()
+	if err != nil {
+		return err.Error()
+	}
+	first, _, _ := strings.Cut(strings.TrimSpace(string(version)), "\n")
+	return strings.TrimPrefix(first, "kvd ")
 }
 
 // hardware is one line on where this runs.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"time"
@@ -30,6 +29,7 @@ type process struct {
 	serves  func(line string) bool // tells the line by which it says that it serves; nil: as kvd and etcdnode say it
 	family  bool                   // it works in children, which are suspended and resumed with it
 	as      *syscall.Credential
+	syncs   slowSyncs
 	host    *lab.Host      // where it runs; nil: where this program does
 	child   *child.Process // the newest run; nil before the first one
 }
@@ -43,7 +43,7 @@ func (p *process) pid() int { return p.child.PID() }
 
 // start begins the process; waitReady waits until it serves.
 func (p *process) start() error {
-	cmd := exec.Command(p.path, p.args...)
+	cmd := p.syncs.command(p)
 	cmd.SysProcAttr = attributes(p.as)
 	start := func() error {
 		started, err := child.Start(cmd, child.Options{Log: p.logPath, Serves: p.serves})

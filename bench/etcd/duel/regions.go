@@ -69,7 +69,7 @@ var regionPoints = []point{
 
 // runRegions measures what it costs a client to be in one region, its leaders in another one.
 func runRegions(ctx context.Context, s settings, about string, out io.Writer) error {
-	started, err := startKvd(ctx, s)
+	started, err := startKvd(ctx, s, "kvd")
 	if err != nil {
 		return fmt.Errorf("starting kvd: %w", err)
 	}

@@ -43,7 +43,7 @@ func startEtcd(ctx context.Context, settings settings) (*etcdSide, error) {
 	for i := range nodes {
 		name := fmt.Sprint("etcd", i+1)
 		s.cluster.processes = append(s.cluster.processes, &process{
-			name: name, path: settings.etcdnode, logPath: filepath.Join(dir, name+".log"), host: g.host(i),
+			name: name, path: settings.etcdnode, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs,
 			args: []string{
 				"-name", name, "-data", filepath.Join(dir, name), "-client", ports[i], "-peer", ports[nodes+i],
 				"-cluster", strings.Join(peers, ","), "-quota", fmt.Sprint(etcdQuota), "-certs", g.certs.node,

@@ -29,17 +29,23 @@ type kvdSide struct {
 	client    *client.Client
 }
 
-// startKvd forms a cluster in a directory.
-func startKvd(ctx context.Context, settings settings) (*kvdSide, error) {
+// sideBaseline is the build of kvd that -baseline names.
+const sideBaseline = "baseline"
+
+// startKvd forms a cluster in a directory. The side is "kvd" or sideBaseline.
+func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, error) {
 	g, dir := settings.ground, settings.dir
+	if side == sideBaseline {
+		settings.kvd = settings.baseline
+	}
 	all, err := g.addresses(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
 	ports, doors := all[:nodes], all[nodes:]
-	s := &kvdSide{cluster: cluster{side: "kvd"}, members: make([]child.Ready, nodes), addresses: doors, certs: g.certs}
+	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), addresses: doors, certs: g.certs}
 	for i, address := range ports {
-		name := fmt.Sprint("kvd", i+1)
+		name := fmt.Sprint(side, i+1)
 		locality := ""
 		if g.regions != nil {
 			locality = regionName(i)
@@ -58,7 +64,7 @@ func startKvd(ctx context.Context, settings settings) (*kvdSide, error) {
 			args = append(args, "--etcd-listen", doors[i])
 		}
 		s.cluster.processes = append(s.cluster.processes, &process{
-			name: name, path: settings.kvd, logPath: filepath.Join(dir, name+".log"), host: g.host(i),
+			name: name, path: settings.kvd, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs,
 			args: append(args, strings.Fields(settings.kvdFlags)...),
 		})
 	}
@@ -87,6 +93,13 @@ func (s *kvdSide) open(ctx context.Context, locality string) error {
 	if s.client != nil {
 		_ = s.client.Close()
 	}
+	var err error
+	s.client, err = s.newClient(ctx, locality)
+	return err
+}
+
+// newClient opens a client that the caller closes.
+func (s *kvdSide) newClient(ctx context.Context, locality string) (*client.Client, error) {
 	var addresses []string
 	for _, m := range s.members {
 		addresses = append(addresses, m.Address)
@@ -97,9 +110,7 @@ func (s *kvdSide) open(ctx context.Context, locality string) error {
 	if s.certs.client != "" {
 		options = append(options, client.WithCerts(s.certs.client))
 	}
-	var err error
-	s.client, err = client.Open(ctx, strings.Join(addresses, ","), options...)
-	return err
+	return client.Open(ctx, strings.Join(addresses, ","), options...)
 }
 
 func (s *kvdSide) processes() *cluster { return &s.cluster }

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// The client libraries through which a bad day is measured.
+const (
+	clientEtcd = "etcd"
+	clientKvd  = "kvd"
+)
+
+// plannedRun is one situation on one cluster, which all of the given clients load at once.
+type plannedRun struct {
+	situation *situation
+	side      string
+	clients   []string
+}
+
+// planBadDay returns the runs of one round. The runs of a batch take place at the same time.
+func planBadDay(s settings) (batches [][]plannedRun, err error) {
+	chosen, err := chooseSituations(s.rows)
+	if err != nil {
+		return nil, err
+	}
+	previous := ""
+	for _, sit := range chosen {
+		for _, run := range runsOf(sit, s) {
+			if s.parallel && sit.batch != "" && sit.batch == previous {
+				batches[len(batches)-1] = append(batches[len(batches)-1], run)
+			} else {
+				batches = append(batches, []plannedRun{run})
+			}
+			previous = sit.batch
+		}
+	}
+	if len(batches) == 0 {
+		return nil, errors.New("-sides and -clients leave nothing to measure: only etcd's client can talk to etcd")
+	}
+	return batches, nil
+}
+
+// runsOf returns the runs of one situation. The baseline runs only where the target refers to it.
+func runsOf(sit *situation, s settings) (runs []plannedRun) {
+	sides := slices.Clone(s.sides)
+	if s.baseline != "" && slices.ContainsFunc(sit.target, func(c check) bool { return c.against == sideBaseline }) {
+		sides = append(sides, sideBaseline)
+	}
+	for _, side := range sides {
+		clients := slices.DeleteFunc(slices.Clone(s.clients), func(c string) bool { return side == "etcd" && c != clientEtcd })
+		perRun := max(1, len(clients))
+		if sit.crowd > 0 {
+			perRun = 1 // two crowds would be twice the situation
+		}
+		for some := range slices.Chunk(clients, perRun) {
+			runs = append(runs, plannedRun{sit, side, some})
+		}
+	}
+	return runs
+}
+
+// runBadDay measures all rounds and prints the table. A run that fails does not stop the others.
+func runBadDay(ctx context.Context, s settings, about string, out io.Writer) error {
+	batches, err := planBadDay(s)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(slices.Concat(batches...), func(p plannedRun) bool { return p.situation.syncs.delay > 0 }) {
+		if _, err := exec.LookPath("strace"); err != nil {
+			return fmt.Errorf("slow disks are made with strace: %w: install strace 5.3 or newer, or select other rows with -rows", err)
+		}
+	}
+	var all []observation
+	var errs []error
+	for round := 1; round <= s.rounds && ctx.Err() == nil; round++ {
+		for _, batch := range batches {
+			seen := runBatch(ctx, s, batch, round)
+			if ctx.Err() != nil {
+				errs = append(errs, errInterrupted)
+				break
+			}
+			for _, o := range seen {
+				fmt.Fprintf(out, "round %d  %v\n", round, o)
+				if o.failure != nil {
+					errs = append(errs, fmt.Errorf("%v: %w", o.row, o.failure))
+				}
+			}
+			all = append(all, seen...)
+		}
+	}
+	tables := badDayTables(all)
+	fmt.Fprintf(out, "\n%s", tables)
+	return errors.Join(append(errs, writeFile(s.markdown, "# A bad day\n\n"+about+"\n"+tables))...)
+}
+
+// runBatch takes all its runs through each phase together, so that no cluster starts or stops
+// while another one is measured.
+func runBatch(ctx context.Context, s settings, batch []plannedRun, round int) (seen []observation) {
+	runs := make([]*faultRun, len(batch))
+	for i, p := range batch {
+		runs[i] = &faultRun{plannedRun: p, settings: s}
+		runs[i].settings.dir = filepath.Join(s.dir, fmt.Sprintf("%s.%s.%s.%d", p.situation.name, p.side, strings.Join(p.clients, "+"), round))
+	}
+	each := func(do func(r *faultRun)) {
+		var group sync.WaitGroup
+		for _, r := range runs {
+			group.Go(func() { do(r) })
+		}
+		group.Wait()
+	}
+	defer each((*faultRun).close)
+	for _, phase := range []func(*faultRun, context.Context) error{(*faultRun).start, (*faultRun).perform, (*faultRun).audit} {
+		writeBack()
+		each(func(r *faultRun) {
+			if r.failure == nil {
+				r.failure = phase(r, ctx)
+			}
+		})
+	}
+	for _, r := range runs {
+		seen = append(seen, r.observations()...)
+	}
+	return seen
+}
+
+// removeData leaves only the logs in the directory of a run: a round writes gigabytes of data.
+func removeData(dir string) {
+	entries, _ := os.ReadDir(dir) // the run may have failed before it had a directory
+	for _, e := range entries {
+		if e.IsDir() {
+			_ = os.RemoveAll(filepath.Join(dir, e.Name()))
+		}
+	}
+}

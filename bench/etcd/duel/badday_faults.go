@@ -1,0 +1,115 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kvd-db/kvd/host/child"
+)
+
+// slowSyncs makes a disk slow: strace holds a server's fsync and fdatasync calls back.
+type slowSyncs struct {
+	delay time.Duration // 0: the disk is healthy
+	every int           // of so many calls of a thread, one is delayed
+}
+
+// straceArgs are the arguments that trace the syncs of p into a file beside its log.
+func (s slowSyncs) straceArgs(p *process) []string {
+	return []string{
+		"-f", "-o", tracePath(p), "-e", "signal=none", "-e", "trace=fsync,fdatasync",
+		"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_enter=%d:when=%[2]d+%[2]d", s.delay.Microseconds(), s.every),
+	}
+}
+
+func tracePath(p *process) string { return strings.TrimSuffix(p.logPath, ".log") + ".syncs" }
+
+// command runs a server with these syncs from its start. With -D the server stays our own child,
+// and with seccomp-bpf its other system calls run at full speed.
+func (s slowSyncs) command(p *process) *exec.Cmd {
+	if s.delay == 0 {
+		return exec.Command(p.path, p.args...)
+	}
+	args := append(s.straceArgs(p), "-D", "-qq", "--seccomp-bpf", p.path)
+	return exec.Command("strace", append(args, p.args...)...)
+}
+
+// verify checks that strace did delay a sync: a fault without effect would meet every target.
+func (s slowSyncs) verify(victims []*process) error {
+	mark := "(DELAYED)"
+	if s.every == 1 {
+		mark = "sync(" // a call that hangs has no result yet
+	}
+	for _, p := range victims {
+		trace, err := os.ReadFile(tracePath(p))
+		if err != nil {
+			return err
+		}
+		if !bytes.Contains(trace, []byte(mark)) {
+			return fmt.Errorf("strace delayed no sync of %s: make the run longer with -seconds", p.name)
+		}
+	}
+	return nil
+}
+
+// helpers are child processes that cause a fault until they are stopped. The kernel kills them if
+// this program dies.
+type helpers []*child.Process
+
+// attach slows the syncs of a running server. strace cannot install its filter there, so it also
+// stops the server briefly at every other system call.
+func (h *helpers) attach(ctx context.Context, p *process, s slowSyncs) error {
+	cmd := exec.Command("strace", append(s.straceArgs(p), "-p", fmt.Sprint(p.pid()))...)
+	cmd.SysProcAttr = attributes(nil)
+	log := tracePath(p) + ".log"
+	tracer, err := child.Start(cmd, child.Options{Log: log, Serves: func(line string) bool { return strings.Contains(line, " attached") }})
+	if err != nil {
+		return err
+	}
+	*h = append(*h, tracer)
+	if _, err := tracer.WaitReady(ctx, startMax); err != nil {
+		return fmt.Errorf("strace did not attach to %s (it needs root, or kernel.yama.ptrace_scope=0): %w: %s", p.name, err, lastLine(log))
+	}
+	return nil
+}
+
+const loopsPerCPU = 20
+
+// busyLoop ends by itself after two minutes of CPU time, which at its share is 40 minutes.
+const busyLoop = "ulimit -t 120; while :; do :; done"
+
+// spin starts the busy loops. Each waits until all exist, since starting a process takes long once
+// the CPUs are busy.
+func (h *helpers) spin() error {
+	gate, open, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer gate.Close()
+	defer open.Close()
+	for range loopsPerCPU * runtime.NumCPU() {
+		cmd := exec.Command("/bin/sh", "-c", "read _; "+busyLoop)
+		cmd.Stdin = gate
+		loop, err := child.Start(cmd, child.Options{})
+		if err != nil {
+			return fmt.Errorf("starting a busy loop: %w", err)
+		}
+		*h = append(*h, loop)
+	}
+	return nil
+}
+
+func (h *helpers) stop() {
+	for _, p := range *h {
+		_ = p.Signal(syscall.SIGKILL) // all at once: a starved process takes long to exit
+	}
+	for _, p := range *h {
+		<-p.Ended()
+	}
+}

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"log"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	writesPerSecond = 60
+	writesPerRead   = 3
+	// requestDeadline is the one that Kubernetes' API server gives its requests.
+	requestDeadline = 34 * time.Second
+)
+
+// request is a finished read or write. The load never repeats one.
+type request struct {
+	span
+	number int // of the write, or of the acknowledged write that was read
+	read   bool
+	err    error
+	wrong  bool // a write found its own key, or a read did not find its key
+}
+
+// load sends the requests of one client library and records them.
+type load struct {
+	name    string
+	events  *log.Logger
+	group   sync.WaitGroup
+	stopped atomic.Bool
+
+	mu       sync.Mutex
+	client   loadClient
+	writes   int // begun; the numbers start at 1
+	inFlight map[*request]bool
+	done     []request
+	newest   request // the acknowledged write that began last
+
+	applied map[int]int // read back at the end
+	resumed []float64   // seconds until each client of a crowd could write, ascending
+}
+
+func newLoad(name string, c loadClient, events *log.Logger) *load {
+	return &load{name: name, client: c, events: events, inFlight: map[*request]bool{}}
+}
+
+// start runs so many workers in a closed loop. With none, it sends requests at a fixed rate however
+// many are in flight; the deadline bounds their number.
+func (l *load) start(ctx context.Context, workers int) {
+	running := func() bool { return ctx.Err() == nil && !l.stopped.Load() }
+	for range workers {
+		l.group.Go(func() {
+			for running() {
+				if !l.write(ctx, nil) {
+					pause(ctx, probeEvery)
+				}
+			}
+		})
+	}
+	if workers > 0 {
+		return
+	}
+	l.group.Go(func() {
+		began := time.Now()
+		for n := 1; running(); n++ {
+			l.group.Go(func() { l.write(ctx, nil) })
+			if n%writesPerRead == 0 {
+				l.group.Go(func() { l.read(ctx) })
+			}
+			pause(ctx, time.Until(began.Add(time.Duration(n)*time.Second/writesPerSecond)))
+		}
+	})
+}
+
+// use sends all further requests through another client.
+func (l *load) use(c loadClient) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.client = c
+}
+
+// write reports whether the next write was acknowledged. A nil client is the load's own.
+func (l *load) write(ctx context.Context, c loadClient) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestDeadline)
+	defer cancel()
+	q, own := l.begin(false)
+	if c == nil {
+		c = own
+	}
+	wrong, err := c.write(ctx, q.number)
+	l.end(q, wrong, err)
+	return err == nil
+}
+
+// read looks for the newest acknowledged write.
+func (l *load) read(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestDeadline)
+	defer cancel()
+	q, c := l.begin(true)
+	times, err := c.read(ctx, q.number)
+	l.end(q, err == nil && q.number > 0 && times == 0, err)
+}
+
+func (l *load) begin(read bool) (*request, loadClient) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	q := &request{span: span{from: time.Now()}, read: read, number: l.newest.number}
+	if !read {
+		l.writes++
+		q.number = l.writes
+	}
+	l.inFlight[q] = true
+	return q, l.client
+}
+
+func (l *load) end(q *request, wrong bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	q.to, q.wrong, q.err = time.Now(), wrong, err
+	delete(l.inFlight, q)
+	l.done = append(l.done, *q)
+	if !q.read && err == nil && q.number > l.newest.number {
+		l.newest = *q
+	}
+	if took := q.to.Sub(q.from); err != nil || wrong || took > recoveryAllowed {
+		l.events.Printf("%s's client: key %s, read %t, took %v, wrong result %t, error %v", l.name, loadKey(q.number), q.read, took, wrong, err)
+	}
+}
+
+// servedSince reports whether all requests from before t have returned and a later write succeeded.
+func (l *load) servedSince(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for q := range l.inFlight {
+		if !q.from.After(t) {
+			return false
+		}
+	}
+	return l.newest.from.After(t)
+}

@@ -1,0 +1,217 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// recoverMax bounds each wait for a cluster that should recover. It only keeps a broken run from
+// hanging, and is far above every target.
+const recoverMax = 2 * time.Minute
+
+// faultRun is a plannedRun in progress.
+type faultRun struct {
+	plannedRun
+	settings settings // with a directory of its own
+	cluster  faultSide
+	loads    []*load // by client
+	events   *log.Logger
+	cleanup  []func()
+
+	calm    span   // before the first fault; zero if the fault is there from the start
+	faults  []span // during each fault
+	changes float64
+	failure error
+}
+
+// span is the time from one moment until another.
+type span struct{ from, to time.Time }
+
+func (s span) contains(t time.Time) bool { return !t.Before(s.from) && t.Before(s.to) }
+
+// start forms the cluster and connects the clients.
+func (r *faultRun) start(ctx context.Context) error {
+	s := r.settings
+	if err := os.Mkdir(s.dir, 0o755); err != nil {
+		return err
+	}
+	events, err := os.Create(filepath.Join(s.dir, "events.log"))
+	if err != nil {
+		return err
+	}
+	r.cleanup = append(r.cleanup, func() { _ = events.Close() })
+	r.events = log.New(events, "", log.LstdFlags|log.Lmicroseconds|log.LUTC)
+
+	s.doors, s.kvdFlags = true, "--log-level info "+s.kvdFlags
+	if r.situation.syncs.every > 1 {
+		s.syncs = r.situation.syncs
+	}
+	if r.situation.crowd > 0 && !s.tls {
+		s.tls, s.ground = true, &ground{}
+		if s.ground.certs, err = makeCertificates(s.dir, s.ground); err != nil {
+			return err
+		}
+	}
+	started, err := startSide(ctx, s, r.side, events)
+	if err != nil {
+		return err
+	}
+	r.cluster = started.(faultSide)
+	r.cleanup = append(r.cleanup, func() {
+		for _, p := range started.processes().processes {
+			p.child.Kill() // an orderly stop of all nodes on slow disks takes long
+		}
+		started.stop()
+	})
+	if err := retry(ctx, "creating the keyspace", r.cluster.prepareFaults); err != nil {
+		return err
+	}
+	for _, name := range r.clients {
+		c, err := r.connect(ctx, name, r.cluster.doors())
+		if err != nil {
+			return err
+		}
+		r.loads = append(r.loads, newLoad(name, c, r.events))
+	}
+	return nil
+}
+
+// connect opens a client that lives as long as the run, and waits until it can read. kvd's client
+// finds the leaders by itself, so the endpoints are only for etcd's.
+func (r *faultRun) connect(ctx context.Context, name string, endpoints []string) (loadClient, error) {
+	var c loadClient
+	if name == clientEtcd {
+		opened, err := openEtcd(endpoints, r.cluster.doorTLS())
+		if err != nil {
+			return nil, err
+		}
+		r.cleanup = append(r.cleanup, func() { _ = opened.Close() })
+		c = etcdLoadClient{opened}
+	} else {
+		opened, err := r.cluster.(*kvdSide).newClient(ctx, "")
+		if err != nil {
+			return nil, err
+		}
+		r.cleanup = append(r.cleanup, func() { _ = opened.Close() })
+		c = kvdLoadClient{opened.In(spaceHash1)}
+	}
+	return c, retry(ctx, "the first read", func(ctx context.Context) error {
+		_, err := c.read(ctx, 0)
+		return err
+	})
+}
+
+// perform plays the situation.
+func (r *faultRun) perform(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer r.finishLoad()
+	defer cancel()
+	return r.situation.script(ctx, r)
+}
+
+func (r *faultRun) startLoad(ctx context.Context) {
+	for _, l := range r.loads {
+		l.start(ctx, r.situation.workers)
+	}
+}
+
+// finishLoad sends no more requests and waits for those in flight.
+func (r *faultRun) finishLoad() {
+	for _, l := range r.loads {
+		l.stopped.Store(true)
+	}
+	for _, l := range r.loads {
+		l.group.Wait()
+	}
+}
+
+// length is how long the fault lasts.
+func (r *faultRun) length() time.Duration {
+	if r.settings.seconds > 0 {
+		return time.Duration(r.settings.seconds * float64(time.Second))
+	}
+	return r.situation.length
+}
+
+// countChanges runs play and records the leader changes a minute of the partition that had most.
+func (r *faultRun) countChanges(ctx context.Context, play func() error) error {
+	var before, after map[kv.PartitionID]uint64
+	read := func(terms *map[kv.PartitionID]uint64) error {
+		return retry(ctx, "reading the terms", func(ctx context.Context) (err error) {
+			*terms, err = r.cluster.terms(ctx)
+			return err
+		})
+	}
+	if err := read(&before); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := play(); err != nil {
+		return err
+	}
+	if err := read(&after); err != nil {
+		return err
+	}
+	r.events.Printf("terms by partition: %v before, %v after", before, after)
+	r.changes = changesPerMinute(before, after, time.Since(began))
+	return nil
+}
+
+// audit reads back all that the clients wrote.
+func (r *faultRun) audit(ctx context.Context) error {
+	errs := []error{r.cluster.processes().checkAlive()}
+	for _, l := range r.loads {
+		errs = append(errs, retry(ctx, "reading all keys back", func(ctx context.Context) (err error) {
+			l.applied, err = l.client.readAll(ctx)
+			return err
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+// observations has one element for each client.
+func (r *faultRun) observations() (all []observation) {
+	for i, name := range r.clients {
+		o := observation{}
+		if r.failure == nil {
+			l := r.loads[i]
+			o = observe(l.done, l.applied, r.calm, r.faults)
+			o.changes, o.resumed = r.changes, l.resumed
+		}
+		o.row, o.failure = row{r.situation, r.side, name}, r.failure
+		all = append(all, o)
+	}
+	return all
+}
+
+func (r *faultRun) close() {
+	for i := len(r.cleanup) - 1; i >= 0; i-- {
+		r.cleanup[i]()
+	}
+	removeData(r.settings.dir)
+}
+
+// retry calls try until it succeeds, for recoverMax at most. Right after a fault every kind of
+// error may be transient, so the last one is reported only then.
+func retry(ctx context.Context, what string, try func(ctx context.Context) error) error {
+	for deadline := time.Now().Add(recoverMax); ; pause(ctx, 5*lookEvery) {
+		opCtx, cancel := context.WithTimeout(ctx, requestDeadline)
+		err := try(opCtx)
+		cancel()
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case time.Now().After(deadline):
+			return fmt.Errorf("%s: no success within %v: %w", what, recoverMax, err)
+		}
+	}
+}

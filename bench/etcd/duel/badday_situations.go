@@ -1,0 +1,378 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// situation is one kind of bad day, with the target that kvd must meet in it.
+type situation struct {
+	name, title string
+	// batch is shared by neighbours that need little CPU and may run side by side. A situation
+	// without one always has the machine to itself.
+	batch   string
+	length  time.Duration // of the fault, unless -seconds is given
+	syncs   slowSyncs
+	workers int // that write in a closed loop; 0: requests are sent at a fixed rate
+	crowd   int // TLS clients that reconnect
+	script  func(ctx context.Context, r *faultRun) error
+	target  []check
+}
+
+const (
+	warmUp     = 2 * time.Second  // of load before anything is measured
+	calmLength = 10 * time.Second // of load before a fault: 600 writes for the normal p99
+	// recoveryAllowed is how long after the start of a fault the p99 must be back to normal.
+	recoveryAllowed = 5 * time.Second
+	rollingPasses   = 2 // over all nodes
+)
+
+var situations = []*situation{
+	everyTenthSync(400 * time.Millisecond),
+	everyTenthSync(800 * time.Millisecond),
+	everyTenthSync(2 * time.Second),
+	{
+		name: "all-slow", title: "every fsync takes 0.5 s on all nodes, 64 writers", batch: "syncs", length: 40 * time.Second,
+		syncs: slowSyncs{delay: 500 * time.Millisecond, every: 1}, workers: 64,
+		script: slowAllDisks, target: []check{noFailedWrite, throughputOfEtcd},
+	},
+	{
+		name: "leader-slow", title: "the leader's disk takes 0.1 s per sync", batch: "leader-slow", length: 15 * time.Second,
+		syncs:  slowSyncs{delay: 100 * time.Millisecond, every: 1},
+		script: slowLeaderDisk, target: []check{noFailedWrite, latencyRecovers},
+	},
+	{
+		name: "leader-hung", title: "the leader's disk hangs", batch: "leader-hung", length: 15 * time.Second,
+		syncs:  slowSyncs{delay: time.Hour, every: 1},
+		script: slowLeaderDisk, target: []check{noFailedWrite, latencyRecovers},
+	},
+	{
+		name: "busy", title: "20 busy loops per CPU", length: 30 * time.Second,
+		script: starveCPUs, target: []check{noFailedWrite, fewLeaderChanges},
+	},
+	{
+		name: "kill", title: "the leader is killed", batch: "stops",
+		script: func(ctx context.Context, r *faultRun) error { return stopLeaders(ctx, r, syscall.SIGKILL) },
+		target: []check{noFailedWrite, gapOfBaseline},
+	},
+	{
+		name: "freeze", title: "the leader is frozen", batch: "stops",
+		script: func(ctx context.Context, r *faultRun) error { return stopLeaders(ctx, r, syscall.SIGSTOP) },
+		target: []check{noFailedWrite, gapOfBaseline},
+	},
+	{
+		name: "rolling", title: "rolling restart with SIGTERM", batch: "stops",
+		script: restartOneByOne, target: []check{noFailedWrite, noFailedRead},
+	},
+	{
+		name: "restart", title: "all nodes restart, 500 TLS clients reconnect, CPUs busy", crowd: 500,
+		script: restartAll, target: []check{resumesWithEtcd},
+	},
+}
+
+func everyTenthSync(delay time.Duration) *situation {
+	return &situation{
+		name: fmt.Sprint("tenth-", delay.Seconds()), title: fmt.Sprintf("every tenth fsync takes %v s on all nodes", delay.Seconds()),
+		batch: "syncs", length: time.Minute, syncs: slowSyncs{delay: delay, every: 10},
+		script: sometimesSlowDisks, target: []check{noFailedWrite, fewLeaderChanges},
+	}
+}
+
+func situationNames() (names []string) {
+	for _, s := range situations {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+// chooseSituations returns those of a list of names, and all for an empty list.
+func chooseSituations(names []string) ([]*situation, error) {
+	for _, name := range names {
+		if !slices.Contains(situationNames(), name) {
+			return nil, fmt.Errorf("-rows: there is no row %q, only %s", name, strings.Join(situationNames(), ", "))
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(situations), func(s *situation) bool {
+		return len(names) > 0 && !slices.Contains(names, s.name)
+	}), nil
+}
+
+// beCalm starts the load on the healthy cluster and measures it there.
+func (r *faultRun) beCalm(ctx context.Context, length time.Duration) error {
+	if _, err := r.leader(ctx); err != nil {
+		return err
+	}
+	r.startLoad(ctx)
+	pause(ctx, warmUp)
+	r.calm.from = time.Now()
+	pause(ctx, length)
+	r.calm.to = time.Now()
+	return ctx.Err()
+}
+
+// leader returns the index of the node that leads all partitions that the clients depend on.
+func (r *faultRun) leader(ctx context.Context) (index int, err error) {
+	err = retry(ctx, "gathering the leaders on one node", func(ctx context.Context) (err error) {
+		index, err = r.cluster.gatherLeaders(ctx)
+		return err
+	})
+	return index, err
+}
+
+// endure keeps the load going under a lasting fault, which inject starts. The fault must outlast
+// the last request, or it would rescue those that hang.
+func (r *faultRun) endure(ctx context.Context, inject func(*helpers) error) error {
+	return r.countChanges(ctx, func() error {
+		var h helpers
+		defer h.stop() // before the terms are read: a node may not answer under the fault
+		began := time.Now()
+		r.events.Print("the fault begins")
+		if err := inject(&h); err != nil {
+			return err
+		}
+		pause(ctx, r.length())
+		r.faults = append(r.faults, span{began, time.Now()})
+		r.finishLoad()
+		return ctx.Err()
+	})
+}
+
+// sometimesSlowDisks measures nodes that run under strace from their start.
+func sometimesSlowDisks(ctx context.Context, r *faultRun) error {
+	if err := r.endure(ctx, func(*helpers) error { r.startLoad(ctx); return nil }); err != nil {
+		return err
+	}
+	return r.situation.syncs.verify(r.cluster.processes().processes)
+}
+
+func slowAllDisks(ctx context.Context, r *faultRun) error {
+	if _, err := r.leader(ctx); err != nil {
+		return err
+	}
+	// The writers start after the fault: on healthy disks they would take all CPUs.
+	return r.slowDisks(ctx, r.cluster.processes().processes, func() { r.startLoad(ctx) })
+}
+
+func slowLeaderDisk(ctx context.Context, r *faultRun) error {
+	if err := r.beCalm(ctx, calmLength); err != nil {
+		return err
+	}
+	index, err := r.leader(ctx)
+	if err != nil {
+		return err
+	}
+	return r.slowDisks(ctx, r.cluster.processes().processes[index:index+1], func() {})
+}
+
+// slowDisks delays the syncs of running nodes, calls then, and endures the fault.
+func (r *faultRun) slowDisks(ctx context.Context, victims []*process, then func()) error {
+	err := r.endure(ctx, func(tracers *helpers) error {
+		for _, p := range victims {
+			r.events.Printf("the disk of %s is slow", p.name)
+			if err := tracers.attach(ctx, p, r.situation.syncs); err != nil {
+				return err
+			}
+		}
+		then()
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.situation.syncs.verify(victims)
+}
+
+func starveCPUs(ctx context.Context, r *faultRun) error {
+	if err := r.beCalm(ctx, calmLength/2); err != nil {
+		return err
+	}
+	return r.endure(ctx, (*helpers).spin)
+}
+
+// stopLeaders kills or freezes the leader again and again, while etcd's client uses the other nodes.
+func stopLeaders(ctx context.Context, r *faultRun, signal syscall.Signal) error {
+	var without [nodes]loadClient
+	for i := range without {
+		var err error
+		if without[i], err = r.connect(ctx, clientEtcd, slices.Delete(slices.Clone(r.cluster.doors()), i, i+1)); err != nil {
+			return err
+		}
+	}
+	if err := r.beCalm(ctx, 0); err != nil {
+		return err
+	}
+	return r.countChanges(ctx, func() error {
+		for range r.settings.stops {
+			index, err := r.avoidLeader(ctx, without)
+			if err != nil {
+				return err
+			}
+			if err := r.stopLeader(ctx, index, signal); err != nil {
+				return err
+			}
+		}
+		r.finishLoad()
+		return ctx.Err()
+	})
+}
+
+// avoidLeader returns the leader once etcd's client has no request in flight there.
+func (r *faultRun) avoidLeader(ctx context.Context, without [nodes]loadClient) (int, error) {
+	avoided := -1
+	err := retry(ctx, "waiting for a leader that stays", func(ctx context.Context) error {
+		for range 2 {
+			index, err := r.cluster.gatherLeaders(ctx)
+			if err != nil || index == avoided {
+				return err
+			}
+			for _, l := range r.loads {
+				if l.name == clientEtcd {
+					l.use(without[index])
+				}
+			}
+			if err := r.awaitServed(ctx, time.Now()); err != nil {
+				return err
+			}
+			avoided = index
+		}
+		return errors.New("the leader has moved")
+	})
+	return avoided, err
+}
+
+// stopLeader keeps a node away until writes succeed without it and all requests that were in flight
+// have returned. An earlier return would rescue requests that wait for it.
+func (r *faultRun) stopLeader(ctx context.Context, index int, signal syscall.Signal) error {
+	p := r.cluster.processes().processes[index]
+	r.events.Printf("%s leads and gets signal %d", p.name, signal)
+	began := time.Now()
+	p.signal(signal)
+	if err := r.awaitServed(ctx, time.Now()); err != nil {
+		return err
+	}
+	pause(ctx, afterwards)
+	r.faults = append(r.faults, span{began, time.Now()})
+	if signal == syscall.SIGSTOP {
+		p.signal(syscall.SIGCONT)
+	} else if err := r.revive(ctx, index); err != nil {
+		return err
+	}
+	return r.awaitWhole(ctx, index)
+}
+
+// awaitServed waits until every client has finished the requests that began before t and has
+// completed a write that began after t.
+func (r *faultRun) awaitServed(ctx context.Context, t time.Time) error {
+	for _, l := range r.loads {
+		for !l.servedSince(t) {
+			if pause(ctx, lookEvery); ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if time.Since(t) > recoverMax {
+				return fmt.Errorf("no write of %s's client succeeded for %v", l.name, recoverMax)
+			}
+		}
+	}
+	return nil
+}
+
+// revive starts a node again after a signal that ends it.
+func (r *faultRun) revive(ctx context.Context, index int) error {
+	p := r.cluster.processes().processes[index]
+	if _, err := p.child.Wait(recoverMax); err != nil {
+		return fmt.Errorf("%s %w", p.name, err)
+	}
+	r.events.Printf("%s starts", p.name)
+	if err := p.start(); err != nil {
+		return err
+	}
+	_, err := p.waitReady(ctx)
+	return err
+}
+
+// awaitWhole waits until a node has caught up, and lets the cluster rest.
+func (r *faultRun) awaitWhole(ctx context.Context, index int) error {
+	err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return r.cluster.whole(ctx, index) })
+	pause(ctx, betweenKill)
+	return err
+}
+
+func restartOneByOne(ctx context.Context, r *faultRun) error {
+	if err := r.beCalm(ctx, 0); err != nil {
+		return err
+	}
+	return r.countChanges(ctx, func() error {
+		began := time.Now()
+		for n := range rollingPasses * nodes {
+			p := r.cluster.processes().processes[n%nodes]
+			r.events.Printf("%s gets SIGTERM", p.name)
+			p.signal(syscall.SIGTERM)
+			if err := r.revive(ctx, n%nodes); err != nil {
+				return err
+			}
+			if err := r.awaitWhole(ctx, n%nodes); err != nil {
+				return err
+			}
+		}
+		r.faults = append(r.faults, span{began, time.Now()})
+		r.finishLoad()
+		return ctx.Err()
+	})
+}
+
+// restartAll kills all nodes under a crowd of connected clients and starts them on busy CPUs. Each
+// client then writes until it succeeds once.
+func restartAll(ctx context.Context, r *faultRun) error {
+	l, doors := r.loads[0], r.cluster.doors()
+	crowd := make([]loadClient, r.situation.crowd)
+	for i := range crowd {
+		var err error
+		if crowd[i], err = r.connect(ctx, l.name, doors[i%nodes:i%nodes+1]); err != nil {
+			return err
+		}
+		l.write(ctx, crowd[i]) // must survive the restart
+	}
+	var loops helpers
+	defer loops.stop()
+	if err := loops.spin(); err != nil {
+		return err
+	}
+	all := r.cluster.processes().processes
+	for _, p := range all {
+		p.signal(syscall.SIGKILL)
+	}
+	for _, p := range all {
+		<-p.child.Ended()
+	}
+	r.events.Print("all nodes were killed and start")
+	began := time.Now()
+	for _, p := range all {
+		if err := p.start(); err != nil {
+			return err
+		}
+	}
+	resumed := make([]float64, len(crowd))
+	var group sync.WaitGroup
+	for i, c := range crowd {
+		group.Go(func() {
+			resumed[i] = math.Inf(1)
+			for ; ctx.Err() == nil && time.Since(began) < recoverMax; pause(ctx, probeEvery) {
+				if l.write(ctx, c) {
+					resumed[i] = time.Since(began).Seconds()
+					return
+				}
+			}
+		})
+	}
+	group.Wait()
+	slices.Sort(resumed)
+	l.resumed, r.changes = resumed, math.NaN()
+	return ctx.Err()
+}
