@@ -11,6 +11,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/bench/machine"
 )
 
 // The client libraries through which a bad day is measured.
@@ -83,7 +86,7 @@ func runBadDay(ctx context.Context, s settings, about string, out io.Writer) err
 	var errs []error
 	for round := 1; round <= s.rounds && ctx.Err() == nil; round++ {
 		for _, batch := range batches {
-			seen := runBatch(ctx, s, batch, round)
+			seen := runBatch(ctx, s, batch, round, out)
 			if ctx.Err() != nil {
 				errs = append(errs, errInterrupted)
 				break
@@ -104,31 +107,34 @@ func runBadDay(ctx context.Context, s settings, about string, out io.Writer) err
 
 // runBatch takes all its runs through each phase together, so that no cluster starts or stops
 // while another one is measured.
-func runBatch(ctx context.Context, s settings, batch []plannedRun, round int) (seen []observation) {
+func runBatch(ctx context.Context, s settings, batch []plannedRun, round int, out io.Writer) (seen []observation) {
 	runs := make([]*faultRun, len(batch))
 	for i, p := range batch {
 		runs[i] = &faultRun{plannedRun: p, settings: s}
 		runs[i].settings.dir = filepath.Join(s.dir, fmt.Sprintf("%s.%s.%s.%d", p.situation.name, p.side, strings.Join(p.clients, "+"), round))
 	}
-	each := func(do func(r *faultRun)) {
+	each := func(phase func(*faultRun, context.Context) error) {
 		var group sync.WaitGroup
 		for _, r := range runs {
-			group.Go(func() { do(r) })
+			if r.failure == nil {
+				group.Go(func() { r.failure = phase(r, ctx) })
+			}
 		}
 		group.Wait()
 	}
-	defer each((*faultRun).close)
-	for _, phase := range []func(*faultRun, context.Context) error{(*faultRun).start, (*faultRun).perform, (*faultRun).audit} {
-		writeBack()
-		each(func(r *faultRun) {
-			if r.failure == nil {
-				r.failure = phase(r, ctx)
-			}
-		})
-	}
+	began := time.Now()
+	each((*faultRun).start)
+	writeBack()
+	busyBefore, totalBefore, _ := machine.CPUTime() // all zero where the system does not tell
+	each((*faultRun).perform)
+	busy, total, _ := machine.CPUTime()
+	each((*faultRun).audit)
 	for _, r := range runs {
 		seen = append(seen, r.observations()...)
+		r.close()
 	}
+	fmt.Fprintf(out, "round %d  %d clusters in %.0f s; the CPUs were %s %% busy under load\n", round, len(runs), time.Since(began).Seconds(),
+		format(100*ratio((busy-busyBefore).Seconds(), (total-totalBefore).Seconds())))
 	return seen
 }
 

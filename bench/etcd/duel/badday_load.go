@@ -27,7 +27,6 @@ type request struct {
 // load sends the requests of one client library and records them.
 type load struct {
 	name    string
-	events  *log.Logger
 	group   sync.WaitGroup
 	stopped atomic.Bool
 
@@ -42,8 +41,8 @@ type load struct {
 	resumed []float64   // seconds until each client of a crowd could write, ascending
 }
 
-func newLoad(name string, c loadClient, events *log.Logger) *load {
-	return &load{name: name, client: c, events: events, inFlight: map[*request]bool{}}
+func newLoad(name string, c loadClient) *load {
+	return &load{name: name, client: c, inFlight: map[*request]bool{}}
 }
 
 // start runs so many workers in a closed loop. With none, it sends requests at a fixed rate however
@@ -63,13 +62,15 @@ func (l *load) start(ctx context.Context, workers int) {
 		return
 	}
 	l.group.Go(func() {
-		began := time.Now()
+		// A ticker drops what a starved driver misses. Catching up in bursts would starve it further.
+		tick := time.NewTicker(time.Second / writesPerSecond)
+		defer tick.Stop()
 		for n := 1; running(); n++ {
 			l.group.Go(func() { l.write(ctx, nil) })
 			if n%writesPerRead == 0 {
 				l.group.Go(func() { l.read(ctx) })
 			}
-			pause(ctx, time.Until(began.Add(time.Duration(n)*time.Second/writesPerSecond)))
+			<-tick.C
 		}
 	})
 }
@@ -124,8 +125,15 @@ func (l *load) end(q *request, wrong bool, err error) {
 	if !q.read && err == nil && q.number > l.newest.number {
 		l.newest = *q
 	}
-	if took := q.to.Sub(q.from); err != nil || wrong || took > recoveryAllowed {
-		l.events.Printf("%s's client: key %s, read %t, took %v, wrong result %t, error %v", l.name, loadKey(q.number), q.read, took, wrong, err)
+}
+
+// logTrouble lists the requests that failed, were slow or had a wrong result.
+func (l *load) logTrouble(events *log.Logger) {
+	for _, q := range l.done {
+		if took := q.to.Sub(q.from); q.err != nil || q.wrong || took > time.Second {
+			events.Printf("%s's client: began %s, key %s, read %t, took %v, wrong result %t, error %v",
+				l.name, q.from.UTC().Format("15:04:05.000"), loadKey(q.number), q.read, took, q.wrong, q.err)
+		}
 	}
 }
 

@@ -78,7 +78,7 @@ func (r *faultRun) start(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.loads = append(r.loads, newLoad(name, c, r.events))
+		r.loads = append(r.loads, newLoad(name, c))
 	}
 	return nil
 }
@@ -192,6 +192,9 @@ func (r *faultRun) observations() (all []observation) {
 }
 
 func (r *faultRun) close() {
+	for _, l := range r.loads {
+		l.logTrouble(r.events)
+	}
 	for i := len(r.cleanup) - 1; i >= 0; i-- {
 		r.cleanup[i]()
 	}

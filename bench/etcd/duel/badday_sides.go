@@ -82,35 +82,42 @@ func (s *kvdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error) 
 	return terms, err
 }
 
-// gatherLeaders uses the core's leader, which also serves the timestamps. kvd itself moves the
-// leaders of partitions that are written to there, but only after some seconds.
-func (s *kvdSide) gatherLeaders(ctx context.Context) (int, error) {
-	return s.gather(ctx, spaceDoor, spaceHash1)
-}
-
-// gather is gatherLeaders for the partitions of the given keyspaces.
-func (s *kvdSide) gather(ctx context.Context, spaces ...string) (int, error) {
-	var partitions []kv.PartitionInfo
-	for _, space := range spaces {
-		some, err := s.client.In(space).Admin().Partitions(ctx)
+// gatherLeaders uses the core's leader, which also serves the timestamps. Losing that node is the
+// worst case, and it is where kvd gathers the leaders itself if the nodes are in several zones.
+func (s *kvdSide) gatherLeaders(ctx context.Context) (process int, err error) {
+	loaded := map[kv.PartitionID]bool{}
+	for _, space := range []string{spaceDoor, spaceHash1} {
+		partitions, err := s.client.In(space).Admin().Partitions(ctx)
 		if err != nil {
 			return 0, err
 		}
-		partitions = append(partitions, some...)
+		for _, p := range partitions {
+			loaded[p.Descriptor.Partition] = true
+		}
 	}
+	err = s.moveLeaders(ctx, func(id kv.PartitionID, core kv.NodeID) (kv.NodeID, bool) {
+		process = s.memberOf(core)
+		return core, loaded[id]
+	})
+	return process, err
+}
+
+// moveLeaders returns nil if each partition is led by the node that place gives, if it gives one.
+// Otherwise it requests the transfers. core is the leader of the core.
+func (s *kvdSide) moveLeaders(ctx context.Context, place func(id kv.PartitionID, core kv.NodeID) (kv.NodeID, bool)) error {
 	replicas, err := s.newestReplicas(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	node := replicas[kv.SystemPartition].Leader
-	if node == 0 {
-		return 0, errors.New("the core has no leader")
+	core := replicas[kv.SystemPartition].Leader
+	if core == 0 {
+		return errors.New("the core has no leader")
 	}
 	var errs []error
-	for _, p := range partitions {
-		if id := p.Descriptor.Partition; replicas[id].Leader != node {
+	for id, r := range replicas {
+		if node, ok := place(id, core); ok && r.Leader != node {
 			errs = append(errs, fmt.Errorf("node %d does not lead partition %d", node, id), s.client.Admin().MoveLeader(ctx, id, node))
 		}
 	}
-	return s.memberOf(node), errors.Join(errs...)
+	return errors.Join(errs...)
 }

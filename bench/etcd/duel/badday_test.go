@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"maps"
 	"math"
 	"slices"
@@ -215,7 +214,7 @@ func (forgetfulClient) write(context.Context, int) (bool, error) { return false,
 func (forgetfulClient) read(context.Context, int) (int, error) { return 0, nil }
 
 func TestLoadReadsItsNewestWrite(t *testing.T) {
-	l := newLoad("test", forgetfulClient{}, log.New(io.Discard, "", 0))
+	l := newLoad("test", forgetfulClient{})
 	l.read(t.Context())
 	l.write(t.Context(), nil)
 	l.read(t.Context())
@@ -225,7 +224,7 @@ func TestLoadReadsItsNewestWrite(t *testing.T) {
 }
 
 func TestServedSince(t *testing.T) {
-	l := newLoad("test", forgetfulClient{}, log.New(io.Discard, "", 0))
+	l := newLoad("test", forgetfulClient{})
 	fault := time.Now()
 	old, _ := l.begin(false)
 	fresh, _ := l.begin(false)

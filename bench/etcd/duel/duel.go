@@ -45,12 +45,17 @@ type modes struct {
 	regions    distances
 	size       float64 // GB of a large store
 
+	snapshotCost bool
+
 	badDay   bool
 	rows     []string // situations of a bad day; none: all
 	clients  []string
 	stops    int // kills, and freezes, of the leader
 	parallel bool
 }
+
+// paired reports whether kvd is compared with itself, in alternating turns.
+func (s settings) paired() bool { return s.snapshotCost || s.baseline != "" && !s.badDay }
 
 // duel is one run: the sides, and what is loaded.
 type duel struct {
@@ -169,7 +174,7 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 // how far these are from each other is what is measured there.
 func (d *duel) alone(s side) {
 	for _, other := range d.order {
-		if other != s && !other.processes().suspended && !d.ground.late() {
+		if other != s && !other.processes().suspended && !d.ground.late() && !d.paired() {
 			other.processes().suspend()
 		}
 	}
@@ -179,7 +184,7 @@ func (d *duel) alone(s side) {
 func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error) {
 	s := d.side(c.side)
 	d.alone(s)
-	t, err := d.target(s, c)
+	t, err := d.target(ctx, s, c)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -195,7 +200,10 @@ func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error
 }
 
 // target is a side as the contender drives it.
-func (d *duel) target(s side, c contender) (bench.Target, error) {
+func (d *duel) target(ctx context.Context, s side, c contender) (bench.Target, error) {
+	if c.lazy {
+		return s.(*kvdSide).lazyTarget(ctx, c.space)
+	}
 	if c.connections == 0 {
 		return s.target(c.space), nil
 	}
@@ -304,20 +312,32 @@ func (d *duel) round(ctx context.Context, p point, c contender, number int) (f f
 
 // drive has package bench work on a contender.
 func (d *duel) drive(ctx context.Context, p point, c contender, number int) (*bench.Result, figures, error) {
-	s, t, err := d.turn(ctx, c)
+	s, t, err := d.ready(ctx, c)
 	if err != nil {
 		return nil, figures{}, err
 	}
+	return d.work(ctx, p, c, t, d.options(p, c, number, s))
+}
+
+// ready gives a contender its turn and prepares its target for a workload.
+func (d *duel) ready(ctx context.Context, c contender) (side, bench.Target, error) {
+	s, t, err := d.turn(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
 	if c.stale > 0 {
 		if t, err = d.stale(ctx, c, t); err != nil {
-			return nil, figures{}, err
+			return nil, nil, err
 		}
 	}
 	if x, ok := t.(preparer); ok {
-		if err := x.prepare(ctx); err != nil {
-			return nil, figures{}, err
-		}
+		err = x.prepare(ctx)
 	}
+	return s, t, err
+}
+
+// work runs a workload, and what the contender does beside it.
+func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o bench.Options) (*bench.Result, figures, error) {
 	seen := newWitness(t)
 	leases, err := startRenewals(ctx, t, c.leases)
 	if err != nil {
@@ -327,7 +347,7 @@ func (d *duel) drive(ctx context.Context, p point, c contender, number int) (*be
 	if err != nil {
 		return nil, figures{}, err
 	}
-	r, err := bench.Run(ctx, seen, d.options(p, c, number, s))
+	r, err := bench.Run(ctx, seen, o)
 	rate := beside.stop()
 	renewed, leasesErr := leases.stop(ctx)
 	if err := cmp.Or(err, leasesErr); err != nil {

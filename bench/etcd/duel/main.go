@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"debug/buildinfo"
 	"errors"
@@ -44,7 +45,8 @@ func parse(args []string) (settings, error) {
 	var sides, rows, clients string
 	f := flag.NewFlagSet("duel", flag.ContinueOnError)
 	f.StringVar(&s.kvd, "kvd", "../../bin/kvd", "the kvd binary")
-	f.StringVar(&s.baseline, "baseline", "", "the `BINARY` of another build of kvd, whose gaps after a kill or a freeze -bad-day compares with")
+	f.StringVar(&s.baseline, "baseline", "", "instead: compare kvd with the `BINARY` of another build, in short turns. With -bad-day: the build whose gaps kvd must match")
+	f.BoolVar(&s.snapshotCost, "snapshot-cost", false, "instead, or with -baseline: compare the default snapshots of kvd's client with lazy ones, in short turns")
 	f.StringVar(&s.etcdnode, "etcdnode", "", "the etcdnode binary (default: built by go build)")
 	f.StringVar(&s.postgres, "postgres", "postgres", "the postgres binary, of PostgreSQL 15 or newer; without one that side is left out")
 	f.StringVar(&s.dir, "dir", os.TempDir(), "where the data of all servers is put, in a directory of its own that is removed at the end")
@@ -72,7 +74,7 @@ func parse(args []string) (settings, error) {
 	f.BoolVar(&s.badDay, "bad-day", false, "instead: slow disks, busy CPUs, lost leaders and restarts, each against its target; slow disks need strace")
 	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ","))
 	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: whose client libraries send the requests")
-	f.IntVar(&s.stops, "stops", 20, "with -bad-day: how often the leader is killed, and how often it is frozen")
+	f.IntVar(&s.stops, "stops", 10, "with -bad-day: how often the leader is killed, and how often it is frozen")
 	f.BoolVar(&s.parallel, "parallel", false, "with -bad-day: run clusters side by side in the situations that need little CPU")
 	if err := f.Parse(args); err != nil {
 		return s, err
@@ -81,6 +83,9 @@ func parse(args []string) (settings, error) {
 	if s.points == "" && s.delay > 0 {
 		s.points = groupCloud
 	}
+	if s.paired() {
+		s.pairedDefaults(f)
+	}
 	if s.seconds == 0 && !s.badDay {
 		s.seconds = 10
 		if s.idle > 0 {
@@ -88,6 +93,23 @@ func parse(args []string) (settings, error) {
 		}
 	}
 	return s, s.validate(f.Args())
+}
+
+// pairedDefaults replaces the defaults of the flags that were not given.
+func (s *settings) pairedDefaults(f *flag.FlagSet) {
+	given := map[string]bool{}
+	f.Visit(func(x *flag.Flag) { given[x.Name] = true })
+	if !given["rounds"] {
+		s.rounds = pairedRounds
+	}
+	if !given["scale"] {
+		s.scale = pairedScale
+	}
+	if !given["rest"] {
+		s.rest = pairedRest
+	}
+	s.seconds = cmp.Or(s.seconds, pairedSeconds)
+	s.points = cmp.Or(s.points, strings.Join([]string{groupSpeed, groupTransactions, groupDoor}, ","))
 }
 
 // describeGroups names the points of each group.
@@ -125,6 +147,8 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("-partitions is %d, it must lie in 1..%d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
 		return errors.New("-failover, -idle, -regions, -size and -bad-day are modes of their own: give one of them")
+	case s.paired() && s.modes.given() > 0:
+		return errors.New("-baseline and -snapshot-cost compare points, and go with no other mode except -baseline with -bad-day")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
 		return errors.New("-failover, -idle and -size must not be negative")
 	case s.delay < 0 || s.delay > delayMax:
@@ -191,6 +215,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	about += links
 	fmt.Fprint(out, about)
 	switch {
+	case s.paired():
+		return runPaired(ctx, s, about, chosen, out)
 	case s.badDay:
 		return runBadDay(ctx, s, about, out)
 	case s.failovers > 0:
@@ -219,6 +245,11 @@ func (s *settings) partake(out io.Writer) ([]point, error) {
 	if s.regions != nil {
 		s.sides = []string{"kvd"}
 		return nil, nil
+	}
+	if s.paired() {
+		chosen, err := choose(s.points, []string{"etcd", "kvd", "postgres"}) // with all verdicts, which name the figures
+		s.sides = []string{"kvd"}
+		return chosen, err
 	}
 	if s.tls {
 		s.sides = without("postgres")

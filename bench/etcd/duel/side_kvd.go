@@ -27,6 +27,7 @@ type kvdSide struct {
 
 	addresses []string // for etcd's clients
 	client    *client.Client
+	lazy      *client.Client // with WithLazySnapshots; nil until it is needed
 }
 
 // sideBaseline is the build of kvd that -baseline names.
@@ -99,14 +100,14 @@ func (s *kvdSide) open(ctx context.Context, locality string) error {
 }
 
 // newClient opens a client that the caller closes.
-func (s *kvdSide) newClient(ctx context.Context, locality string) (*client.Client, error) {
+func (s *kvdSide) newClient(ctx context.Context, locality string, options ...client.Option) (*client.Client, error) {
 	var addresses []string
 	for _, m := range s.members {
 		addresses = append(addresses, m.Address)
 	}
 	ctx, cancel := context.WithTimeout(ctx, openMax)
 	defer cancel()
-	options := []client.Option{client.WithLogger(slog.New(slog.DiscardHandler)), client.WithLocality(locality)}
+	options = append(options, client.WithLogger(slog.New(slog.DiscardHandler)), client.WithLocality(locality))
 	if s.certs.client != "" {
 		options = append(options, client.WithCerts(s.certs.client))
 	}
@@ -119,8 +120,19 @@ func (s *kvdSide) doors() []string { return s.addresses }
 
 func (s *kvdSide) doorTLS() *tls.Config { return s.certs.config }
 
-func (s *kvdSide) target(space string) bench.Target {
-	t := &kvdTarget{client: s.client.In(space)}
+func (s *kvdSide) target(space string) bench.Target { return targetOf(s.client, space) }
+
+func (s *kvdSide) lazyTarget(ctx context.Context, space string) (_ bench.Target, err error) {
+	if s.lazy == nil {
+		if s.lazy, err = s.newClient(ctx, "", client.WithLazySnapshots()); err != nil {
+			return nil, err
+		}
+	}
+	return targetOf(s.lazy, space), nil
+}
+
+func targetOf(c *client.Client, space string) bench.Target {
+	t := &kvdTarget{client: c.In(space)}
 	if n := bucketsOf(space); n > 0 {
 		return &kvdHashTarget{kvdTarget: t, buckets: n}
 	}
@@ -173,8 +185,10 @@ func (s *kvdSide) memberOf(node kv.NodeID) int {
 }
 
 func (s *kvdSide) stop() {
-	if s.client != nil {
-		_ = s.client.Close()
+	for _, c := range []*client.Client{s.client, s.lazy} {
+		if c != nil {
+			_ = c.Close()
+		}
 	}
 	s.cluster.stop()
 }

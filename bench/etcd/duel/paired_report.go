@@ -1,0 +1,118 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+)
+
+// regressionAllowed is how much worse than its baseline a build may be.
+const regressionAllowed = 0.05
+
+// pairedResult is what came of a pairing. Each array has an element for each variant.
+type pairedResult struct {
+	pairing
+	turns  [2][]figures
+	errors [2]int64
+	// wholeCPU is the CPU time of the variant's cluster during the turns of both, per operation. It
+	// includes the flushes and compactions that run on into the other variant's turn.
+	wholeCPU [2]float64
+	failure  error
+}
+
+// estimate is the median of ratios, with bounds for it.
+type estimate struct{ median, low, high float64 }
+
+// estimateOf returns the median with its 95 % confidence interval by the sign test, which assumes no
+// distribution. Fewer than six ratios have no such interval and get their range.
+func estimateOf(ratios []float64) estimate {
+	sorted := slices.DeleteFunc(slices.Clone(ratios), math.IsNaN)
+	slices.Sort(sorted)
+	n := len(sorted)
+	if n == 0 {
+		return estimate{math.NaN(), math.NaN(), math.NaN()}
+	}
+	// below is the probability that at most k of the n ratios lie below the true median.
+	k, exactly := 0, math.Pow(0.5, float64(n))
+	for below := exactly; ; k++ {
+		exactly *= float64(n-k) / float64(k+1)
+		if below += exactly; below > 0.025 {
+			return estimate{median(sorted), sorted[k], sorted[n-1-k]}
+		}
+	}
+}
+
+// ratios compares the two turns of each pair.
+func (r pairedResult) ratios(m metric) estimate {
+	var all []float64
+	for i := range r.turns[1] {
+		all = append(all, ratio(r.turns[1][i][m], r.turns[0][i][m]))
+	}
+	return estimateOf(all)
+}
+
+// judgeBuild goes by the median, and says so if the interval also allows the opposite verdict.
+func judgeBuild(e estimate, m metric) string {
+	good := func(x float64) bool { return x <= 1+regressionAllowed }
+	if m == opsPerSecond {
+		good = func(x float64) bool { return x >= 1-regressionAllowed }
+	}
+	text := "WORSE"
+	switch {
+	case math.IsNaN(e.median):
+		return "not measured"
+	case good(e.median):
+		text = "met"
+	}
+	if good(e.low) != good(e.high) {
+		text += ", uncertain"
+	}
+	return text
+}
+
+// rows has a row of the table for each metric.
+func (r pairedResult) rows() (rows [][]string) {
+	for _, m := range r.metrics {
+		cells := []string{r.name(), metricNames[m]}
+		if r.failure != nil {
+			rows = append(rows, append(cells, "-", "-", "-", "-", "-", "-", "FAILED: "+oneLine(r.failure.Error())))
+			continue
+		}
+		e, cpu, verdict := r.ratios(m), r.ratios(serverCPUMicros).median, "reported"
+		if r.ofBuilds {
+			verdict = judgeBuild(e, m)
+			if r.point.trial == nil {
+				cpu = ratio(r.wholeCPU[1], r.wholeCPU[0])
+			}
+		}
+		if r.errors != [2]int64{} {
+			verdict += fmt.Sprintf("; %d and %d ERRORS", r.errors[0], r.errors[1])
+		}
+		rows = append(rows, append(cells, format(medians(r.turns[0])[m]), format(medians(r.turns[1])[m]),
+			format(e.median), format(e.low)+" - "+format(e.high), fmt.Sprint(len(r.turns[1])), format(cpu), verdict))
+	}
+	return rows
+}
+
+// pairedTables returns the comparison of builds and that of snapshot semantics, in Markdown.
+func pairedTables(all []pairedResult) string {
+	head := func(reference, other, verdict string) table {
+		return table{head: []string{"point", "figure", reference, other, "ratio", "interval", "pairs", "ratio of server CPU/op", verdict}}
+	}
+	builds, snapshots := head("baseline", "kvd", "at most 5 % worse"), head("lazy snapshots", "default", "verdict")
+	for _, r := range all {
+		t := &snapshots
+		if r.ofBuilds {
+			t = &builds
+		}
+		t.rows = append(t.rows, r.rows()...)
+	}
+	var b strings.Builder
+	for _, t := range []table{builds, snapshots} {
+		if len(t.rows) > 0 {
+			t.writeMarkdown(&b)
+		}
+	}
+	return b.String()
+}
