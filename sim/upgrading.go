@@ -7,9 +7,9 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// A machine of an upgraded cluster runs programs of two releases in turn. The older one is this code,
-// too, speaking one version less: what it must not meet, the checks here look for, and what hosts do
-// about versions (host/handshake.go, host/version.go), these functions do in the simulated network.
+// A machine of an upgraded cluster runs programs of all releases in turn. An older program is this
+// code limited to an older version, and the checks here look for anything that it must not meet.
+// These functions also stand in for host/handshake.go and host/version.go in the simulated network.
 
 // program is what a machine runs, and what its store says of versions.
 type program struct {
@@ -58,8 +58,12 @@ func (m *machine) choose() {
 		return
 	}
 	p.speaks = kv.VersionNewest
-	if !m.w.phase.calm && p.store.Oldest() < kv.VersionNewest && (p.back == goes || m.w.rng.IntN(4) == 0) {
-		p.speaks = kv.VersionNewest - 1
+	if oldest := p.store.Oldest(); !m.w.phase.calm && oldest < kv.VersionNewest {
+		if p.back == goes {
+			p.speaks = oldest
+		} else if m.w.rng.IntN(3) == 0 {
+			p.speaks = oldest + kv.Version(m.w.rng.IntN(int(kv.VersionNewest-oldest)))
+		}
 	}
 	if p.back == goes {
 		p.back = went
@@ -100,11 +104,11 @@ func (l *eventLoop) compatible() {
 	if speaks := l.p.m.program.speaks; v > speaks {
 		w.violate("programs know what they meet", "", "node %d speaks version %d and is in a cluster of version %d", l.p.m.id, speaks, v)
 	}
-	if !w.cfg.Upgrade || v < kv.VersionNewest || w.phase.calm {
+	if !w.cfg.Upgrade || w.phase.calm {
 		return
 	}
 	for _, m := range w.machines {
-		if m.program.back == stays && m.program.store.Oldest() < kv.VersionNewest && m.alive() != nil {
+		if m.program.back == stays && m.program.store.Oldest() < v && m.alive() != nil {
 			m.program.back = goes
 			w.after(w.upTo(20*ms), func() { m.crash(w.upTo(50 * ms)) })
 		}
