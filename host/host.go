@@ -146,6 +146,8 @@ func (h *Host) Start(ctx context.Context) error {
 	plain := mux.Protocols{}
 	if h.options.Services != nil {
 		maps.Copy(plain, h.options.Services(h.net.server, h))
+	} else if h.options.Doors != nil {
+		maps.Copy(plain, h.options.Doors(h.net.server, h))
 	}
 	h.metrics.registry.MustRegister(collector{h}, quotaCollector{&h.quotas})
 	h.net.mux = h.openPort(plain)

@@ -66,6 +66,8 @@ type Options struct {
 	// Services registers what clients are served with on the gRPC server, before it serves, and says which connections
 	// to the same port are served without gRPC.
 	Services func(grpc.ServiceRegistrar, *Host) mux.Protocols
+	// Deprecated: Use Services. Doors is called only if Services is nil.
+	Doors func(grpc.ServiceRegistrar, *Host) mux.Protocols
 	// Admin sends an admin request to another node; nil: this node can found a
 	// cluster, but not join one.
 	Admin AdminCall

@@ -163,11 +163,15 @@ type Metrics struct {
 	VersionCacheMisses  int64
 	OpenIterators       int64
 	WriteStalls         int64
+
+	// Deprecated: Use VersionCacheHits and VersionCacheMisses.
+	AtHandHits, AtHandMisses int64
 }
 
 // Metrics reads them all at once.
 func (e *Engine) Metrics() Metrics {
 	m := e.pebbleMetrics.newest(e)
+	hits, misses := e.versionCache.hits.Load(), e.versionCache.misses.Load()
 	return Metrics{
 		MemTableBytes:       m.MemTable.Size,
 		DiskBytes:           m.DiskSpaceUsage(),
@@ -179,8 +183,10 @@ func (e *Engine) Metrics() Metrics {
 		Compactions:         m.Compact.Count,
 		CacheHits:           m.BlockCache.Hits,
 		CacheMisses:         m.BlockCache.Misses,
-		VersionCacheHits:    e.versionCache.hits.Load(),
-		VersionCacheMisses:  e.versionCache.misses.Load(),
+		VersionCacheHits:    hits,
+		VersionCacheMisses:  misses,
+		AtHandHits:          hits,
+		AtHandMisses:        misses,
 		OpenIterators:       m.TableIters,
 		WriteStalls:         e.health.stalls.Load(),
 	}

@@ -16,9 +16,13 @@ type Candidate struct {
 	Replicas int
 	Leaders  int
 	Bytes    int64
-	// Reluctant ones are taken only if there are not enough others, whatever their domain.
+	// Avoid marks a node that is taken only if there are not enough others, whatever its domain.
 	Avoid bool
+	// Deprecated: Use Avoid.
+	Reluctant bool
 }
+
+func (c *Candidate) avoided() bool { return c.Avoid || c.Reluctant }
 
 // Choose picks up to n nodes for new replicas of one partition, the best first. existing are
 // the nodes that hold one already, or did until now; they need not be candidates, but only
@@ -123,7 +127,7 @@ func (c *chooser) best(byLoad bool) int {
 		if slices.Contains(c.taken, i) {
 			continue
 		}
-		if byLoad && best >= 0 && x.Avoid && !c.nodes[best].Avoid {
+		if byLoad && best >= 0 && x.avoided() && !c.nodes[best].avoided() {
 			break
 		}
 		if best < 0 || c.better(x, &c.nodes[best]) {
@@ -139,8 +143,8 @@ func (c *chooser) best(byLoad bool) int {
 // better compares lexicographically: willing, a domain of its own, spread over the tiers from the
 // coarsest, load, id.
 func (c *chooser) better(x, o *choice) bool {
-	if x.Avoid != o.Avoid {
-		return o.Avoid
+	if x.avoided() != o.avoided() {
+		return o.avoided()
 	}
 	if d := c.shared(x.place, len(x.place)) - c.shared(o.place, len(o.place)); d != 0 {
 		return d < 0
@@ -170,8 +174,8 @@ func (c *chooser) sortByLoad() {
 
 func (c *chooser) beforeByLoad(i, j int) int {
 	x, o := &c.nodes[i], &c.nodes[j]
-	if x.Avoid != o.Avoid {
-		if o.Avoid {
+	if x.avoided() != o.avoided() {
+		if o.avoided() {
 			return -1
 		}
 		return 1
@@ -240,7 +244,7 @@ func Place(nodes []Candidate, count, voters int) [][]kv.NodeID {
 		first := 0
 		for i := range c.taken {
 			x, f := &c.nodes[c.taken[i]], &c.nodes[c.taken[first]]
-			if !x.Avoid && x.Leaders < f.Leaders {
+			if !x.avoided() && x.Leaders < f.Leaders {
 				first = i
 			}
 		}

@@ -38,7 +38,7 @@ func Run(c Config) (*Result, error) {
 	if c.Scenario == nil {
 		return nil, kv.Errorf(kv.Invalid, "no scenario is named: choose one of %s", strings.Join(Names(), ", "))
 	}
-	cfg := *c.Scenario
+	cfg := c.Scenario.withDeprecatedFields()
 	if c.Nodes != 0 {
 		cfg.Nodes = c.Nodes
 	}

@@ -73,6 +73,9 @@ type ProcessFaults struct {
 	Split    time.Duration // of a partition, at any key
 	Duty     time.Duration // a node is drained, or begins to leave, for a while
 	WallJump time.Duration // of a wall clock, to anywhere within an hour
+
+	// Deprecated: Use LogDiskFaults.
+	DiskTroubles LogDiskFaults
 }
 
 // LinkFaults strike pairs of nodes, or all pairs of one node.

@@ -26,6 +26,9 @@ type Load struct {
 	ValueBytes  int     // values are filled up to so many bytes
 	Cross       float64 // share of transactions over several partitions
 	Ahead       bool    // clients send copies of the Prepares beside their commits
+
+	// Deprecated: Use CopyTimeout, TimeoutMin and TimeoutMax.
+	CopyPatience, PatienceMin, PatienceMax ns
 }
 
 // Share is a workload with its weight.
