@@ -42,7 +42,7 @@ var needs = map[string]kv.Verb{
 	".Read.Keys": kv.VerbRead, ".Scan.Span": kv.VerbRead, ".Reads.Key": kv.VerbRead, ".Spans": kv.VerbRead,
 	".Range.Keys": kv.VerbRead, ".Compares.Keys": kv.VerbRead, ".Changes.Keys": kv.VerbRead,
 	".Writes.Key": kv.VerbWrite, ".Anchor": kv.VerbWrite, ".Put.Key": kv.VerbWrite, ".Delete.Keys": kv.VerbWrite,
-	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser,
+	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser,
 	".Value": noKey, ".Locality": noKey, ".Feed": noKey, ".Lease.Grant": noKey, ".Lease.Look": noKey,
 }
 
@@ -141,4 +141,18 @@ func TestReadersHoldUpNobody(t *testing.T) {
 	expect(t, "a pause", r.revised(&kv.Revised{State: &kv.StateQuery{Pause: true}}, etcd.ID), kv.Denied)
 	expect(t, "a compaction", r.revised(&kv.Revised{Compact: &kv.Compact{}}, etcd.ID), kv.Denied)
 	expect(t, "own keys at another partition", r.revised(&kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key(etcd, "k")}}}, leases.ID), kv.Denied)
+}
+
+// TestOnlyNodesUseWriteIDs: anybody else could overwrite a receipt, or read another caller's response.
+func TestOnlyNodesUseWriteIDs(t *testing.T) {
+	id := kv.WriteID{Node: 1, Seq: 1, Term: 1}
+	put := &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: key(etcd, "k")}}}}
+	for name, q := range map[string]*kv.Revised{
+		"a write with an ID": {ID: id, Transaction: put},
+		"a query":            {Receipt: &kv.ReceiptQuery{ID: id, Write: &kv.Revised{Transaction: put}}},
+	} {
+		expect(t, name+" of a user", rightsWith(writes(etcd, "")).Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
+		expect(t, name+" of an admin", ofAdmin.Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
+		expect(t, name+" of a node", ofNode.Request(&kv.Request{Revised: q}, etcd.ID), allowed)
+	}
 }

@@ -173,6 +173,9 @@ func writesBytes(writes []kv.Write) (n int64) {
 }
 
 func revisedBytes(q *kv.Revised) (n int64) {
+	if q.Receipt != nil && q.Receipt.Write != nil {
+		q = q.Receipt.Write
+	}
 	if q.Transaction != nil {
 		return int64(q.Transaction.WriteBytes())
 	}

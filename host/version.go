@@ -5,6 +5,9 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
+// Version is the cluster version, as far as this node knows.
+func (h *Host) Version() kv.Version { return h.dir.current().Version() }
+
 // mark writes down what the node has to know of the cluster's versions before it goes on. From then
 // on nobody is heard, nor sent anything, who does not speak the version that the store is marked for.
 func (h *Host) mark(r *running, v node.Versions) error {

@@ -24,6 +24,9 @@ type Revised struct {
 	Digest      *RevisionDigest
 	State       *StateQuery
 	Import      *Import
+	Receipt     *ReceiptQuery
+	// ID, of a write that TakesID, makes it leave a receipt.
+	ID WriteID
 	// Local, of a Range or a Digest: any replica may answer, at what it has applied.
 	Local bool
 }

@@ -45,8 +45,10 @@ type Config struct {
 	Partition   partition.Options
 	// RecentBytesMax bounds the newest changes of a revisioned keyspace that are in memory for those who follow it; 0 = revision.RecentBytesMaxDefault.
 	RecentBytesMax int
-	Flow           replication.Flow
-	Core           core.Options
+	// ReceiptWindow is how long the outcome of a write to a revisioned keyspace is kept; 0 = kv.ReceiptWindow.
+	ReceiptWindow time.Duration
+	Flow          replication.Flow
+	Core          core.Options
 	// LogKeepBytes is how much log may stand before groups that hold it back are flushed or rewritten forward.
 	LogKeepBytes    int64
 	LogSegmentBytes int64  // size of the log's segments; 0 = wal.SegmentBytesDefault

@@ -85,7 +85,7 @@ func (x *creations) deciderOf(d *kv.Descriptor) decider {
 	if d.Keyspace.Revisioned() {
 		r := revision.New(p, revision.Options{
 			RequestsMax: opts.RequestsMax, CommitBytesMax: opts.CommitBytesMax, WaitMax: opts.WaitMax, Node: opts.Node,
-			RecentBytesMax: x.loop.cfg.RecentBytesMax, TimeAll: opts.TimeAll,
+			RecentBytesMax: x.loop.cfg.RecentBytesMax, TimeAll: opts.TimeAll, ReceiptWindow: x.loop.cfg.ReceiptWindow,
 		}, revisionSink{x.sink})
 		return decider{leader: r, server: r}
 	}

@@ -9,6 +9,13 @@ import (
 // those of this very node as well.
 func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 	switch {
+	case q.ID != kv.WriteID{} && (q.ID.Seq == 0 || !q.TakesID()):
+		return kv.Errorf(kv.Invalid, "only a write can have an ID, and its sequence number must not be 0")
+	case q.Receipt != nil:
+		if w := q.Receipt.Write; q.Receipt.ID.Seq == 0 || w == nil || !w.TakesID() || w.UsesID() {
+			return kv.Errorf(kv.Invalid, "a query for a receipt must have the ID of a write, and that write")
+		}
+		return check(q.Receipt.Write, keyspace)
 	case q.Range != nil:
 		return checkKeys(q.Range.Keys, keyspace)
 	case q.Changes != nil:

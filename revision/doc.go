@@ -20,6 +20,7 @@
 //
 // The parts of a leader own their state: history (the revisions of the term, and changes on their way to the engine), sequencer, reads,
 // leases (who keeps their time), feed. An evaluation decides one transaction, and has no effect of its own.
+// receipts and rebuild.go tell a node the outcome of a write whose response was lost.
 // moment.go ties revisions to timestamps, for backups.
 //
 // # Invariants
@@ -31,5 +32,6 @@
 //   - A read shows the state at one revision, and that is at least the newest one that was committed when it came.
 //   - What reveals the state and is no write is answered under the node's lease.
 //   - Changes are told when they are committed, in order and whole revisions, and the mark beside them promises nothing more.
+//   - A write ID is executed at most once, and never after a query was told "not executed".
 //   - A lease lasts for its TTL at least: see leases.
 package revision

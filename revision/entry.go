@@ -11,6 +11,7 @@ import (
 // entry is a decision on its way through the log.
 type entry struct {
 	leader    *leader
+	id        kv.WriteID   // zero: it leaves no receipt
 	revision  kv.Revision  // 0: it uses none
 	gc        kv.Timestamp // the new GC threshold; 0: as it is
 	compacted kv.Revision  // what is compacted then; 0: as it is
@@ -66,6 +67,7 @@ func (e *entry) Committed() (waits bool) {
 	}
 	if e.compacted != 0 {
 		l.history.compacted = e.compacted
+		l.holdBack()
 	}
 	if e.ticket != nil && l.requests.Has(e.ticket) {
 		l.requests.Answer(e.ticket, e.response(), nil)

@@ -15,7 +15,7 @@ type evaluation struct {
 	next     int      // want of the next comparison or operation
 	history  *history // nil: the engine had everything
 	readable readable
-	leases   *leases // nil: nothing is written
+	leases   *leases // nil: nothing is written, or a response is rebuilt
 	revision kv.Revision
 	changes  []change
 	byKey    map[string]int // position in changes, once there are many
@@ -154,7 +154,7 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err *kv.Error) {
 	switch {
 	case before == nil && (q.KeepValue || q.KeepLease):
 		return r, kv.Errorf(kv.NotFound, "the key %q is absent, so it has no value or lease to keep", []byte(q.Key[kv.KeyspacePrefixBytes:]))
-	case !q.KeepLease && q.Lease != 0 && !e.leases.has(q.Lease):
+	case !q.KeepLease && q.Lease != 0 && e.leases != nil && !e.leases.has(q.Lease):
 		return r, noLease(q.Lease)
 	case before != nil:
 		x.CreateRevision, x.Version = before.CreateRevision, before.Version+1

@@ -21,6 +21,7 @@ type history struct {
 	compacted kv.Revision // reads below it are refused; 0: none are
 	// compacting is what compacted will be once all that is proposed is committed. Nobody is told before: it may be lost with this leader.
 	compacting kv.Revision
+	threshold  kv.Timestamp // of garbage collection, including what is proposed
 
 	byKey *btree.BTreeG[*recent]
 	order txn.FIFO[*recent]

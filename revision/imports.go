@@ -49,8 +49,8 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 		x.versions[i].Revision = c.ModRevision
 	}
 	x.rows = s.rows(q)
-	if q.Newest != 0 && q.Compacted > 1 {
-		x.gc = kv.Timestamp(q.Compacted - 1) // see leader.compact
+	if q.Newest != 0 {
+		x.gc = thresholdOf(q.Compacted)
 	}
 	s.underWay, s.id, s.ends = true, q.ID, q.Newest != 0
 	l.requests.Add(&x.ticket, id, x)

@@ -25,6 +25,7 @@ type leader struct {
 	leases    leases
 	feed      feed
 	imports   imports
+	receipts  receipts
 	endpoints []kv.Endpoint // by node
 }
 
@@ -52,6 +53,9 @@ func (l *leader) read(r *view.Result) {
 	l.history.begin(found.newest, found.compacted)
 	l.leases.begin(found)
 	l.feed.begin()
+	l.receipts.begin(found.writers)
+	l.history.threshold = found.threshold
+	l.holdBack()
 	l.endpoints = found.endpoints
 	l.imports.underWay, l.imports.id, l.imports.ends = found.importing, found.importID, false
 	for _, t := range slices.Collect(l.requests.All()) { // admitting some adds others
@@ -68,6 +72,9 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	if err == nil {
 		err = l.imports.refuses(q)
 	}
+	if err == nil && q.Transaction == nil { // a transaction is decided later, all else right here
+		err = l.receipts.refuses(q.ID)
+	}
 	if err != nil {
 		l.partition.sink.Reply(id, nil, err)
 		return
@@ -78,13 +85,15 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	case q.Range != nil:
 		l.reads.admitRange(id, q.Range)
 	case q.Transaction != nil:
-		l.sequencer.admit(id, q.Transaction)
+		l.sequencer.admit(id, q.ID, q.Transaction)
 	case q.Changes != nil:
 		l.feed.admit(id, q.Changes)
 	case q.Lease != nil:
-		l.leases.admit(id, q.Lease)
+		l.leases.admit(id, q.ID, q.Lease)
 	case q.Compact != nil:
-		l.compact(id, q.Compact.Revision)
+		l.compact(id, q.ID, q.Compact.Revision)
+	case q.Receipt != nil:
+		l.admitQuery(id, q.Receipt)
 	case q.Digest != nil:
 		l.reads.admitDigest(id, q.Digest.Revision)
 	case q.State != nil:
@@ -100,6 +109,7 @@ func (l *leader) run() {
 		return
 	}
 	l.sequencer.run()
+	l.receipts.sweep()
 	l.reads.run()
 	l.feed.run()
 }

@@ -17,13 +17,13 @@ type leaseRequest struct {
 	proposed bool
 }
 
-func (s *leases) admit(id RequestID, q *kv.LeaseRequest) {
+func (s *leases) admit(id RequestID, write kv.WriteID, q *kv.LeaseRequest) {
 	s.listen()
 	switch {
 	case q.Grant != nil:
-		s.grant(id, q.Grant)
+		s.grant(id, write, q.Grant)
 	case q.Revoke != 0:
-		s.end(id, q.Revoke)
+		s.end(id, write, q.Revoke)
 	case len(q.Renew) > 0:
 		s.renew(id, q.Renew)
 	case q.Look != nil:
@@ -67,8 +67,10 @@ func (s *leases) state(id kv.LeaseID, keys bool) kv.LeaseState {
 	return st
 }
 
-func (s *leases) grant(id RequestID, q *kv.LeaseGrant) {
-	x := &lease{id: q.ID, ttl: min(max(q.TTL, leaseTTLMin), leaseTTLMax)}
+func grantedTTL(q *kv.LeaseGrant) time.Duration { return min(max(q.TTL, leaseTTLMin), leaseTTLMax) }
+
+func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
+	x := &lease{id: q.ID, ttl: grantedTTL(q)}
 	switch {
 	case q.TTL > leaseTTLMax:
 		s.say(id, nil, kv.LimitError("the TTL of a lease in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter one"))
@@ -84,18 +86,18 @@ func (s *leases) grant(id RequestID, q *kv.LeaseGrant) {
 	w := s.wait(id, true)
 	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: []kv.LeaseState{s.state(x.id, false)}}
 	row := command.Row{Key: leaseRow(s.leader.desc.Keyspace, x.id), Value: binary.AppendUvarint(nil, uint64(x.ttl.Milliseconds()))}
-	s.leader.sequencer.propose(&entry{leader: s.leader, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
+	s.leader.sequencer.propose(&entry{leader: s.leader, id: write, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
 }
 
 // end ends a lease that somebody revokes.
-func (s *leases) end(id RequestID, lease kv.LeaseID) {
+func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 	x := s.get(lease)
 	if x == nil {
 		s.say(id, nil, noLease(lease))
 		return
 	}
 	w := s.wait(id, true)
-	e := &entry{leader: s.leader, ticket: &w.ticket, answer: &kv.RevisedAnswer{}}
+	e := &entry{leader: s.leader, id: write, ticket: &w.ticket, answer: &kv.RevisedAnswer{}}
 	s.revoke(x, e)
 	e.answer.Revision = s.leader.history.proposed
 }

@@ -50,7 +50,13 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if x.q.Digest != nil && x.q.Digest.Revision != 0 {
 		at = x.q.Digest.Revision
 	}
-	if err := (readable{newest: newest}).check(at); err != nil {
+	shown := readable{newest: newest}
+	if at != newest { // the GC threshold lags behind the compaction
+		if shown.oldest, err = compactedShown(r, x.descriptor.Keyspace); err != nil {
+			return view.Failed(err)
+		}
+	}
+	if err := shown.check(at); err != nil {
 		return view.Failed(err)
 	}
 	if x.q.Range != nil {

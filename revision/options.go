@@ -16,6 +16,8 @@ type Options struct {
 	RecentBytesMax int
 	// WaitMax is how long a request may wait for anything here.
 	WaitMax time.Duration
+	// ReceiptWindow is how long receipts, and the versions needed to rebuild responses, are kept.
+	ReceiptWindow time.Duration
 	// Node is which one this is.
 	Node kv.NodeID
 	// TimeAll: the answers to writes say where the time went.
@@ -35,6 +37,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.CommitBytesMax, CommitBytesMaxDefault)
 	setDefault(&o.RecentBytesMax, RecentBytesMaxDefault)
 	setDefault(&o.WaitMax, WaitMaxDefault)
+	setDefault(&o.ReceiptWindow, kv.ReceiptWindow)
 }
 
 func setDefault[T int | time.Duration](field *T, value T) {

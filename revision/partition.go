@@ -37,6 +37,7 @@ type Partition struct {
 	opts Options
 	sink Sink
 	lead *leader // nil while the node does not lead
+	held heldBack
 }
 
 // New makes a partition that does not lead.
@@ -58,7 +59,7 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, _, _ kv.Timestamp) {
 		history: newHistory(),
 	}
 	l.sequencer.leader, l.reads.leader, l.leases.leader, l.feed.leader = l, l, l, l
-	l.imports.leader = l
+	l.imports.leader, l.receipts.leader = l, l
 	p.lead = l
 	l.restore()
 }
@@ -174,6 +175,7 @@ func (p *Partition) Tick() {
 	case !l.restoring:
 		l.leases.tick()
 		l.feed.tick()
+		l.release()
 	case l.failed:
 		l.restore()
 	}
@@ -188,7 +190,8 @@ func (p *Partition) Inflight() (commands, bytes int) {
 	return p.lead.proposals.InFlight()
 }
 
-// Waiting is how much is under way; leases count, since their time passes, and so does the beginning of the term, which tells of them.
+// Waiting is how much is under way; leases and held back compactions count, since their time passes,
+// and so does the beginning of the term, which tells of them.
 func (p *Partition) Waiting() int {
 	switch {
 	case p.lead == nil:
@@ -196,7 +199,7 @@ func (p *Partition) Waiting() int {
 	case p.lead.restoring:
 		return 1 + p.lead.requests.Len()
 	}
-	return p.lead.requests.Len() + p.lead.leases.len()
+	return p.lead.requests.Len() + p.lead.leases.len() + p.held.Len()
 }
 
 // Load looks at the queues of the partition.

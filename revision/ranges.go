@@ -92,7 +92,7 @@ func oldestShown(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
 	case gc == 0:
 		return 0, nil
 	}
-	return kv.Revision(gc) + 1, nil // see leader.compact
+	return kv.Revision(gc) + 1, nil // see thresholdOf
 }
 
 func leftNode(p kv.PartitionID) *kv.Error {

@@ -176,7 +176,14 @@ func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err := checkShown(r, t.Partition, x.at); err != nil {
 		return view.Failed(err)
 	}
-	gc, _ := r.GCThreshold(t.Partition)
+	oldest, err := compactedShown(r, x.span.Start.Keyspace())
+	if err != nil {
+		return view.Failed(err)
+	}
+	if x.at < oldest {
+		return view.Failed(compacted(x.at, oldest))
+	}
+	gc := thresholdOf(oldest) // the same on all replicas, whether or not the versions are gone yet
 	d, err := r.DigestVersions(x.span, gc, kv.Timestamp(x.at))
 	if err != nil {
 		return view.Failed(err)

@@ -15,7 +15,7 @@ func Jump(b *mvcc.Batch, s *mvcc.ReplicaState, to kv.Revision) error {
 	if _, importing, err := b.Row(rowKey(k, rowImport)); err != nil || importing {
 		return err // an import brings its own revisions
 	}
-	s.GC, s.Horizon = kv.Timestamp(to-1), kv.Timestamp(to-1) // see leader.compact
+	s.GC, s.Horizon = thresholdOf(to), thresholdOf(to)
 	value := binary.BigEndian.AppendUint64(nil, uint64(to))
 	if err := b.PutRow(command.RevisionRow(k), value); err != nil {
 		return err

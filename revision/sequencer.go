@@ -27,6 +27,7 @@ type sequencer struct {
 type transaction struct {
 	in     *sequencer
 	ticket lead.Ticket
+	id     kv.WriteID
 	t      *kv.Transaction
 	gather *gather // nil until the engine has answered
 	since  kv.Revision
@@ -53,7 +54,7 @@ type undecisive struct {
 	err    *kv.Error
 }
 
-func (s *sequencer) admit(id RequestID, t *kv.Transaction) {
+func (s *sequencer) admit(id RequestID, write kv.WriteID, t *kv.Transaction) {
 	l := s.leader
 	if !writes(t) {
 		l.reads.admitTransaction(id, t)
@@ -64,7 +65,7 @@ func (s *sequencer) admit(id RequestID, t *kv.Transaction) {
 		l.partition.sink.Reply(id, nil, l.overloaded("bytes of transactions that are not applied", most))
 		return
 	}
-	x := &transaction{in: s, t: t, size: size, since: l.history.applied}
+	x := &transaction{in: s, id: write, t: t, size: size, since: l.history.applied}
 	s.admitted += size
 	l.requests.Add(&x.ticket, id, x)
 	s.queue.Push(x)
@@ -118,6 +119,9 @@ func (s *sequencer) run() {
 
 func (s *sequencer) decide(x *transaction) {
 	l, h := s.leader, &s.leader.history
+	if x.err == nil {
+		x.err = l.receipts.refuses(x.id)
+	}
 	if x.err != nil {
 		s.admitted -= x.size
 		l.requests.Answer(&x.ticket, nil, x.err)
@@ -134,7 +138,7 @@ func (s *sequencer) decide(x *transaction) {
 	}
 	a.Revision = e.revision
 	x.state = proposed
-	s.propose(&entry{leader: l, revision: e.revision, changes: e.changes, ticket: &x.ticket, answer: a, admitted: x.size})
+	s.propose(&entry{leader: l, id: x.id, revision: e.revision, changes: e.changes, ticket: &x.ticket, answer: a, admitted: x.size})
 }
 
 // sayOnceSettled answers a request that has changed nothing, once all is committed that its answer may reveal.
@@ -155,6 +159,7 @@ func (s *sequencer) propose(e *entry) {
 		e.versions = append(e.versions, version(c))
 		e.rows = s.leader.leases.changed(e.rows, c)
 	}
+	s.leader.receipts.record(e)
 	s.decided++
 	e.decided = s.leader.partition.sink.Now()
 	s.leader.proposals.Add(e)

@@ -2,7 +2,6 @@ package revision
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 	"time"
 
@@ -23,6 +22,8 @@ type restored struct {
 	endpoints         []kv.Endpoint
 	importing         bool
 	importID          uint64
+	threshold         kv.Timestamp
+	writers           map[kv.NodeID]*writer
 }
 
 // firstRevision is that of an empty keyspace.
@@ -35,8 +36,9 @@ func (x *restore) Length() view.Length { return view.Long }
 func (x *restore) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 // Execute implements view.Look.
-func (x *restore) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
-	found := &restored{newest: firstRevision}
+func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
+	found := &restored{newest: firstRevision, writers: map[kv.NodeID]*writer{}}
+	found.threshold, _ = r.GCThreshold(t.Partition)
 	revision, observed := command.RevisionRow(x.keyspace), command.ObservedRow(x.keyspace)
 	keys := map[kv.LeaseID]map[string]struct{}{}
 	err := r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
@@ -65,6 +67,14 @@ func (x *restore) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 			found.endpoints = append(found.endpoints, kv.Endpoint{Node: kv.NodeID(id.Uint64()), URL: string(value.Rest())})
 		case rowImport:
 			found.importing, found.importID = true, value.Uint64()
+		case rowReceipt:
+			x := writerOf(found.writers, kv.NodeID(id.Uint64())).slot(uint16(id.Uvarint()))
+			x.receipt = receipt{seq: value.Uint64(), revision: kv.Revision(value.Uvarint()), lease: kv.LeaseID(value.Uvarint())}
+			x.closed = x.receipt.seq
+		case rowDiscarded:
+			w := writerOf(found.writers, kv.NodeID(id.Uint64()))
+			w.discarded = value.Uint64()
+			w.closed = w.discarded
 		default:
 			return kv.Newer("the row %x of a revisioned keyspace has an unknown kind", []byte(k))
 		}
@@ -77,27 +87,6 @@ func (x *restore) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(err)
 	}
 	return &view.Result{Found: found}
-}
-
-// compact has old versions go. Reads below the revision are refused once that is committed. The GC threshold is the revision before it: a
-// deletion at the revision itself must stay, since those who watch from there on must hear of it.
-func (l *leader) compact(id RequestID, at kv.Revision) {
-	h := &l.history
-	w := l.leases.wait(id, true)
-	a := &kv.RevisedAnswer{Revision: h.proposed, Compacted: at}
-	switch {
-	case at <= h.compacting:
-		w.proposed = false
-		l.sequencer.sayOnceSettled(&w.ticket, nil, compacted(at, h.compacting))
-		return
-	case at > h.proposed:
-		w.proposed = false
-		l.sequencer.sayOnceSettled(&w.ticket, nil, h.readable().check(at))
-		return
-	}
-	h.compacting = at
-	row := command.Row{Key: rowKey(l.desc.Keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(at))}
-	l.sequencer.propose(&entry{leader: l, gc: kv.Timestamp(at - 1), compacted: at, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
 }
 
 // admitState says how the keyspace is, and takes note of where a node serves etcd's clients.

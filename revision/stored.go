@@ -6,6 +6,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/kv/codec"
 	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/command"
 )
 
 // What is stored of a key at a revision is a head and the user's value. Durable:
@@ -51,6 +52,8 @@ const (
 	rowLeaseKey  byte = 'k' // [id 8][key without the keyspace] -> nothing
 	rowEndpoint  byte = 'm' // [node 8] -> URL
 	rowImport    byte = 'i' // an import is under way -> [its id 8]
+	rowReceipt   byte = 'w' // [node 8][slot, uvarint] -> [sequence number 8][revision, uvarint][lease, uvarint]
+	rowDiscarded byte = 'x' // [node 8] -> [highest sequence number of its deleted receipts 8]
 )
 
 func rowKey(k kv.KeyspaceID, kind byte) kv.Key { return append(kv.MakeKey(k, nil), kind) }
@@ -68,4 +71,21 @@ func leaseKeyRow(id kv.LeaseID, key kv.Key) kv.Key {
 
 func endpointRow(k kv.KeyspaceID, n kv.NodeID) kv.Key {
 	return binary.BigEndian.AppendUint64(rowKey(k, rowEndpoint), uint64(n))
+}
+
+func appendSlotKey(dst []byte, k kv.KeyspaceID, n kv.NodeID, slot uint16) kv.Key {
+	dst = append(binary.BigEndian.AppendUint32(dst, uint32(k)), rowReceipt)
+	return binary.AppendUvarint(binary.BigEndian.AppendUint64(dst, uint64(n)), uint64(slot))
+}
+
+// receiptRow puts key and value into one allocation: every write has such a row.
+func receiptRow(k kv.KeyspaceID, n kv.NodeID, slot uint16, r receipt) command.Row {
+	key := appendSlotKey(make([]byte, 0, 32), k, n, slot)
+	value := binary.BigEndian.AppendUint64(key[len(key):], r.seq)
+	value = binary.AppendUvarint(binary.AppendUvarint(value, uint64(r.revision)), uint64(r.lease))
+	return command.Row{Key: key, Value: value}
+}
+
+func discardedRow(k kv.KeyspaceID, n kv.NodeID) kv.Key {
+	return binary.BigEndian.AppendUint64(rowKey(k, rowDiscarded), uint64(n))
 }

@@ -22,6 +22,14 @@ type local struct {
 	server *Server
 }
 
+// Version forwards the cluster version of a backend that knows it, as a host does.
+func (l local) Version() kv.Version {
+	if b, ok := l.Backend.(router.Versioned); ok {
+		return b.Version()
+	}
+	return kv.VersionOldest
+}
+
 // Submit hands over those requests that are within the limits.
 func (l local) Submit(batch []*kv.Submission) {
 	within := make([]*kv.Submission, 0, len(batch))

@@ -32,6 +32,8 @@ func checkRevised(q *kv.Revised) *kv.Error {
 		if e := q.State.Announce; e != nil && len(e.URL) > kv.AddressBytesMax {
 			return kv.LimitError("bytes of an endpoint's URL", kv.AddressBytesMax, int64(len(e.URL)), "announce a shorter one")
 		}
+	case q.Receipt != nil && q.Receipt.Write != nil:
+		return checkRevised(q.Receipt.Write)
 	case q.Import != nil:
 		return c.imported(q.Import)
 	case q.Compact == nil && q.Digest == nil:

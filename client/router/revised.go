@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"time"
 
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
@@ -9,17 +10,27 @@ import (
 
 // Revised asks the partition of a revisioned keyspace: its leader, or with q.Local this process's own node if it has a replica.
 //
-// What writes (a Transaction, a Compact, the Grant or Revoke of a lease) has no id, and is never done twice: if it may have been
-// done and nobody can say, the error is Ambiguous, at once. All else is sent again until there is an answer.
+// A write (a Transaction, a Compact, the Grant or Revoke of a lease) is never executed twice. The
+// router of a node gives it an ID once the cluster has reached kv.VersionReceipts, and learns the
+// outcome if the response is lost. Without an ID, a lost response is Ambiguous at once. All other
+// requests are retried until there is a response.
 //
-// Without a deadline the call ends after kv.RequestTimeoutDefault, and the Wait of Changes. q must not be changed any more.
+// Without a deadline the call ends after kv.RequestTimeoutDefault plus the Wait of Changes, and a
+// write with an ID after kv.ReceiptWindow. q must not be changed any more.
 func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv.Response, *kv.Error) {
 	if k.Scheme != kv.SchemeRevisioned {
 		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: revisions are for revisioned keyspaces", k.Name, k.Scheme)
 	}
-	if _, ok := ctx.Deadline(); !ok && q.Changes != nil && q.Changes.Wait > 0 {
+	var timeout time.Duration // 0: the default of all calls
+	switch {
+	case q.TakesID() && r.startWriter():
+		timeout = kv.ReceiptWindow
+	case q.Changes != nil && q.Changes.Wait > 0:
+		timeout = min(q.Changes.Wait, kv.ChangesWaitMax) + kv.RequestTimeoutDefault
+	}
+	if _, ok := ctx.Deadline(); !ok && timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, min(q.Changes.Wait, kv.ChangesWaitMax)+kv.RequestTimeoutDefault)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	c := r.NewCall()
@@ -37,6 +48,29 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 		a = &own
 	}
 	return a, err
+}
+
+// Versioned is a Backend that knows the cluster version. Only then do writes get IDs.
+type Versioned interface{ Version() kv.Version }
+
+// startWriter reports whether writes get IDs, and begins with that once the cluster version allows it.
+func (r *Router) startWriter() bool {
+	if r.writer.Load() {
+		return true
+	}
+	if b, ok := r.config.Local.(Versioned); !ok || b.Version() < kv.VersionReceipts {
+		return false
+	}
+	node := r.config.Local.Info().ID
+	if node == 0 { // it is not running
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.writer.Swap(true) {
+		r.session.Writer = session.NewWriter(node, uint64(max(time.Now().UnixNano(), 0)), session.WriteSlotsDefault)
+	}
+	return true
 }
 
 // isBulk reports whether the answer of a request may be long.
@@ -57,6 +91,8 @@ func revisedMethod(q *kv.Revised) string {
 		return "changes"
 	case q.Lease != nil:
 		return "lease"
+	case q.Receipt != nil:
+		return "receipt"
 	case q.Digest != nil:
 		return "digest"
 	}

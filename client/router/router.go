@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -110,6 +111,7 @@ type Router struct {
 
 	changing changing
 	undated  undated
+	writer   atomic.Bool // the session has its Writer
 
 	mu         sync.Mutex
 	session    *session.Session

@@ -16,6 +16,7 @@ func (c *Retrier) Answered(a *kv.Response) Action {
 		return c.backoff(kv.Errorf(kv.Unavailable, "the outcome of %s cannot be had now", c.op.Request.Outcome.ID))
 	}
 	c.state = stateDone
+	c.freeSlot()
 	return Action{Kind: Done, Response: a}
 }
 
@@ -29,7 +30,7 @@ func (c *Retrier) Lost(why *kv.Error) Action {
 	if c.Near() {
 		return c.nextNear(why)
 	}
-	if c.Once() {
+	if c.Once() && !c.hasID() {
 		return c.end(why)
 	}
 	return c.backoff(why)
@@ -57,6 +58,9 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		c.s.Map.ForgetLeader(c.req.Partition, c.node)
 		return c.backoff(e)
 	case kv.StaleTerm, kv.Aborted:
+		if c.hasID() {
+			return c.idRefused(e)
+		}
 		return c.dead(e)
 	case kv.Expired:
 		return c.expired(e)
@@ -64,16 +68,25 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		// The copy may or may not be executed; the same one again finds out.
 		c.name.unsure = true
 		c.s.Map.ForgetLeader(c.req.Partition, c.node)
-		if c.Once() {
+		if c.Once() && !c.hasID() {
 			return c.end(e)
 		}
 		return c.backoff(e)
 	case kv.NotFound:
 		return c.notFound(e)
 	case kv.Conflict, kv.Expectation, kv.TooOld:
-		return c.fail(e) // about the name: final, whatever copies there were
+		if !c.querying() {
+			return c.fail(e) // about the name: final, whatever copies there were
+		}
+	case kv.Corruption:
+		if c.querying() { // the damaged replica stops, and another one will lead
+			return c.backoff(e)
+		}
 	case kv.Internal:
 		c.name.unsure = true
+		if c.hasID() { // it may be an I/O error of that node, and a receipt tells the outcome
+			return c.backoff(e)
+		}
 	}
 	return c.end(e)
 }
@@ -224,7 +237,7 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 
 // reads reports whether the request changes nothing, as far as it was sent.
 func (c *Retrier) reads() bool {
-	return c.req == nil || !once(c.req) && (c.req.Commit == nil || len(c.req.Commit.Writes) == 0)
+	return c.req == nil || !once(&c.op.Request) && (c.req.Commit == nil || len(c.req.Commit.Writes) == 0)
 }
 
 // end is the end by an error that is not about the name: if a copy may have been executed,
@@ -233,7 +246,7 @@ func (c *Retrier) end(e *kv.Error) Action {
 	if c.reads() || !c.name.unsure && !c.name.inFlight {
 		return c.fail(e)
 	}
-	if e.Kind == kv.Invalid || e.Kind == kv.Limit {
+	if (e.Kind == kv.Invalid || e.Kind == kv.Limit) && !c.querying() {
 		return c.fail(e) // every node refuses every copy
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}

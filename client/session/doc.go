@@ -25,7 +25,8 @@
 //     again: its reads must be made again (rule I5).
 //   - A copy whose answer was lost leaves the Retrier unsure. An unsure one never ends with an
 //     error that means "not done", unless that error is about the id.
-//   - A request to a revisioned keyspace that writes has no id. It is sent again only if the copy before was surely not done.
+//   - A request to a revisioned keyspace that writes is sent again only if the copy before was surely not done. A node
+//     gives it an ID, and asks for its receipt if the response is lost (writeid.go).
 //   - A read that any replica may answer is tried at NearTriesMax near ones at most, then it goes on like all
 //     others. Which ones those are the caller knows (Session.Nearest).
 //   - Every wait is bounded, with full jitter; the number of retries is not: the caller ends a

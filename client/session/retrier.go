@@ -90,6 +90,7 @@ type Retrier struct {
 	nextReplica int         // which replica is next when nobody is known to lead
 	state       retrierState
 	name        name
+	write       namedWrite
 	tries       tries
 	stats       Stats
 	first       copies
@@ -204,6 +205,9 @@ func (c *Retrier) route() Action {
 			return c.noPartition(missing)
 		}
 	}
+	if !c.takeSlot(location.Descriptor.Keyspace) {
+		return c.backoff(kv.Errorf(kv.Unavailable, "this node has %d writes to the keyspace in flight, the limit: try again", c.s.Writer.slots))
+	}
 	c.node = node
 	c.addressTo(location)
 	c.state, c.name.inFlight = stateSent, true
@@ -284,6 +288,10 @@ func (c *Retrier) fits(p *Location) bool {
 // copy of it may still be on its way.
 func (c *Retrier) addressTo(p *Location) {
 	d := p.Descriptor
+	if c.hasID() {
+		c.addressWrite(p)
+		return
+	}
 	if c.req != nil && c.req.Partition == d.Partition && c.req.Generation == d.Generation {
 		return // a resend
 	}
@@ -380,6 +388,7 @@ func (c *Retrier) redirect(why *kv.Error) Action {
 
 func (c *Retrier) fail(e *kv.Error) Action {
 	c.state = stateDone
+	c.freeSlot()
 	return Action{Kind: Done, Err: e}
 }
 

@@ -147,3 +147,74 @@ func TestRevisedQuietLeader(t *testing.T) {
 		t.Errorf("node %d was asked, though the leader was heard", n)
 	}
 }
+
+var compaction = &kv.Revised{Compact: &kv.Compact{Revision: 3}}
+
+// resumed goes through waits and refreshes to the next request.
+func resumed(t *testing.T, c *session.Retrier, a session.Action) *kv.Revised {
+	t.Helper()
+	for {
+		switch a.Kind {
+		case session.Wait:
+			a = c.Woke()
+		case session.Refresh:
+			a = c.Refreshed(nil)
+		case session.Send:
+			return a.Request.Revised
+		default:
+			t.Fatalf("the call ended: %v", a.Err)
+		}
+	}
+}
+
+func TestLostWriteIsQueriedUntilItsOutcomeIsKnown(t *testing.T) {
+	var c session.Retrier
+	s := revisedSession()
+	s.Writer = session.NewWriter(4, 100, 1)
+	id := sendRevised(t, &c, s, compaction, 0).Request.Revised.ID
+	if id.Node != 4 || id.Seq != 101 || compaction.UsesID() {
+		t.Fatalf("the ID is %+v, and the caller's request has %+v", id, compaction.ID)
+	}
+	a := c.Lost(kv.Errorf(kv.Unavailable, "the connection ended"))
+	for _, k := range []kv.Kind{kv.NotLeader, kv.Unavailable, kv.StaleTerm, kv.Timeout, kv.Ambiguous, kv.Corruption, kv.Internal, kv.Aborted} {
+		if q := resumed(t, &c, a); q.Receipt == nil || q.Receipt.ID != id {
+			t.Fatalf("before %s it sent %+v", k, q)
+		}
+		a = c.Refused(&kv.Error{Kind: k})
+	}
+	if q := resumed(t, &c, a); q.Compact == nil || q.ID.Seq != id.Seq+1 {
+		t.Fatalf("after \"not executed\" it sent %+v", q)
+	}
+	if q := resumed(t, &c, c.Refused(&kv.Error{Kind: kv.Aborted, Got: 5000})); q.ID.Seq <= 5000 {
+		t.Fatalf("it continues at %d, below an earlier process", q.ID.Seq)
+	}
+}
+
+// TestFailedQueryIsAmbiguous: the refusal of a query says nothing about the write.
+func TestFailedQueryIsAmbiguous(t *testing.T) {
+	s := revisedSession()
+	s.Writer = session.NewWriter(4, 0, 1)
+	for _, k := range []kv.Kind{kv.Expired, kv.TooOld, kv.Invalid, kv.Limit, kv.Denied} {
+		var c session.Retrier
+		sendRevised(t, &c, s, compaction, 0)
+		resumed(t, &c, c.Refused(&kv.Error{Kind: kv.Ambiguous}))
+		if a := c.Refused(&kv.Error{Kind: k}); a.Err == nil || a.Err.Kind != kv.Ambiguous {
+			t.Errorf("%s: %+v", k, a)
+		}
+	}
+}
+
+func TestWritesWaitForSlots(t *testing.T) {
+	var first, second session.Retrier
+	s := revisedSession()
+	s.Writer = session.NewWriter(4, 0, 1)
+	id := sendRevised(t, &first, s, compaction, 0).Request.Revised.ID
+	a := second.Begin(s, session.Op{Key: key, Request: kv.Request{Revised: compaction}})
+	if a.Kind != session.Wait {
+		t.Fatalf("without a free slot: %+v", a)
+	}
+	first.Ended(kv.Errorf(kv.Timeout, "late"))
+	if next := resumed(t, &second, a).ID; next.Slot != id.Slot || next.Seq <= id.Seq {
+		t.Errorf("%+v follows %+v", next, id)
+	}
+}

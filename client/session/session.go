@@ -26,6 +26,8 @@ type Session struct {
 	Nearest func(p *Location, bound kv.Timestamp, tried []kv.NodeID) kv.NodeID
 	// Quiet, if set, reports whether a node has said nothing lately: it may lead no more.
 	Quiet func(kv.NodeID) bool
+	// Writer, if set, gives IDs to writes to revisioned keyspaces. Only the session of a node has one.
+	Writer *Writer
 }
 
 // New is a session that knows nothing yet.

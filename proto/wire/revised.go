@@ -18,8 +18,10 @@ const (
 	revisedDigest      = 6
 	revisedState       = 7
 	revisedImport      = 8
+	revisedWithID      = 9  // a write ID, then the write
+	revisedReceipt     = 10 // the same, as a query for its outcome
 
-	revisedLocal = 0x80 // beside any of them
+	revisedLocal = 0x80 // beside any of the first eight
 )
 
 // The flags of a question for the state.
@@ -75,7 +77,12 @@ const (
 
 func appendRevised(b []byte, q *kv.Revised) []byte {
 	local := flag(q.Local, revisedLocal)
+	if q.ID != (kv.WriteID{}) {
+		b = appendWriteID(append(b, revisedWithID), q.ID)
+	}
 	switch {
+	case q.Receipt != nil && q.Receipt.Write != nil:
+		return appendRevised(appendWriteID(append(b, revisedReceipt), q.Receipt.ID), q.Receipt.Write)
 	case q.Range != nil:
 		return appendRange(append(b, revisedRange|local), q.Range)
 	case q.Transaction != nil:
@@ -98,6 +105,11 @@ func appendRevised(b []byte, q *kv.Revised) []byte {
 		return appendImport(append(b, revisedImport|local), q.Import)
 	}
 	return append(b, 0)
+}
+
+func appendWriteID(b []byte, id kv.WriteID) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(id.Node)), uint64(id.Slot))
+	return binary.AppendUvarint(binary.BigEndian.AppendUint64(b, id.Seq), uint64(id.Term))
 }
 
 func appendImport(b []byte, q *kv.Import) []byte {
@@ -220,6 +232,24 @@ type smallTransaction struct {
 
 func decodeRevised(r *reader) *kv.Revised {
 	what := r.Byte()
+	if what != revisedWithID && what != revisedReceipt {
+		return decodeRevisedPart(r, what)
+	}
+	node, slot := kv.NodeID(r.Uvarint()), r.Uvarint()
+	id := kv.WriteID{Node: node, Slot: uint16(slot), Seq: r.Uint64(), Term: kv.Term(r.Uvarint())}
+	q := decodeRevisedPart(r, r.Byte())
+	switch {
+	case slot > math.MaxUint16 || id.Seq == 0 || q == nil || !q.TakesID():
+		r.fail()
+		return nil
+	case what == revisedReceipt:
+		return &kv.Revised{Receipt: &kv.ReceiptQuery{ID: id, Write: q}}
+	}
+	q.ID = id
+	return q
+}
+
+func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 	local := what&revisedLocal != 0
 	switch what &^ revisedLocal {
 	case revisedRange:

@@ -97,6 +97,14 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 			q.State.Announce = &kv.Endpoint{Node: 3, URL: "http://a:2379"}
 		}
 	}
+	if !q.TakesID() || rng.IntN(3) == 0 {
+		return q
+	}
+	id := kv.WriteID{Node: kv.NodeID(rng.Uint64()), Slot: uint16(rng.Uint32()), Seq: 1 + rng.Uint64()>>1, Term: kv.Term(randomRevision(rng))}
+	if rng.IntN(2) == 0 {
+		return &kv.Revised{Receipt: &kv.ReceiptQuery{ID: id, Write: q}}
+	}
+	q.ID = id
 	return q
 }
 

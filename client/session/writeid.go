@@ -1,0 +1,118 @@
+package session
+
+import (
+	"maps"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// WriteSlotsDefault is how many writes with an ID a node can have in flight per keyspace. It equals
+// the number of requests that one link carries. Further writes wait for a slot.
+const WriteSlotsDefault = 16 << 10
+
+// Writer issues the write IDs of one node (rule R21).
+type Writer struct {
+	node  kv.NodeID
+	seq   uint64 // the last one issued
+	slots int
+	pools map[kv.KeyspaceID]*slotPool // separate, so that an unavailable keyspace blocks no other
+}
+
+// slotPool reuses the most recently freed slot first, which keeps the number of receipts as low as
+// the peak number of writes in flight.
+type slotPool struct {
+	free []uint16
+	used int // slots below this number were handed out at some time
+}
+
+// NewWriter returns the Writer of a node, with at most 65536 slots per keyspace. Sequence numbers
+// start above after, which should exceed those of the node's earlier processes: the wall clock in
+// nanoseconds does. If it does not, the leader reports where to continue.
+func NewWriter(node kv.NodeID, after uint64, slots int) *Writer {
+	return &Writer{node: node, seq: after, slots: slots, pools: map[kv.KeyspaceID]*slotPool{}}
+}
+
+// namedWrite is the state of a write to a revisioned keyspace that carries an ID.
+type namedWrite struct {
+	pool *slotPool  // of its slot; nil: it has none
+	id   kv.WriteID // of the newest attempt
+}
+
+// takeSlot reports whether the request may be sent: it needs no slot, or has one now.
+func (c *Retrier) takeSlot(k kv.KeyspaceID) bool {
+	w, q := c.s.Writer, c.op.Request.Revised
+	if w == nil || q == nil || !q.TakesID() || c.write.pool != nil {
+		return true
+	}
+	p := w.pools[k]
+	if p == nil {
+		maps.DeleteFunc(w.pools, func(k kv.KeyspaceID, p *slotPool) bool {
+			return len(p.free) == p.used && c.s.Map.KeyspaceName(kv.MakeKey(k, nil)) == "" // dropped
+		})
+		p = &slotPool{}
+		w.pools[k] = p
+	}
+	switch n := len(p.free); {
+	case n > 0:
+		c.write.id.Slot, p.free = p.free[n-1], p.free[:n-1]
+	case p.used < w.slots:
+		c.write.id.Slot = uint16(p.used)
+		p.used++
+	default:
+		return false
+	}
+	c.write.pool = p
+	return true
+}
+
+// freeSlot is called when the call ends. An attempt that is still in flight cannot overwrite the
+// receipt of the slot's next write, whose sequence number is higher.
+func (c *Retrier) freeSlot() {
+	if p := c.write.pool; p != nil {
+		p.free, c.write.pool = append(p.free, c.write.id.Slot), nil
+	}
+}
+
+// hasID reports whether the request is a write that carries an ID.
+func (c *Retrier) hasID() bool { return c.write.pool != nil }
+
+// querying reports whether an attempt may have been executed. Until that is settled, only queries
+// for its receipt are sent.
+func (c *Retrier) querying() bool { return c.hasID() && c.name.unsure }
+
+// addressWrite builds the next request of a write with an ID: a query, or a new attempt.
+func (c *Retrier) addressWrite(p *Location) {
+	x := &struct {
+		request kv.Request
+		revised kv.Revised
+	}{request: c.op.Request}
+	if id := &c.write.id; c.querying() {
+		x.revised.Receipt = &kv.ReceiptQuery{ID: *id, Write: c.op.Request.Revised}
+	} else {
+		w := c.s.Writer
+		w.seq++
+		id.Node, id.Seq, id.Term = w.node, w.seq, p.Term
+		x.revised = *c.op.Request.Revised
+		x.revised.ID = *id
+	}
+	x.request.Partition, x.request.Generation, x.request.Revised = p.Descriptor.Partition, p.Descriptor.Generation, &x.revised
+	c.req = &x.request
+}
+
+// idRefused handles StaleTerm and Aborted for a write with an ID, or for its query.
+func (c *Retrier) idRefused(e *kv.Error) Action {
+	switch {
+	case e.Kind == kv.Aborted:
+		c.name.unsure = false
+		if w, closed := c.s.Writer, uint64(e.Got); closed > w.seq {
+			// An earlier process got further. The random gap avoids the numbers it used elsewhere.
+			w.seq = closed + 1<<40 + c.s.rand.Uint64()>>24
+		}
+	case c.querying(): // a deposed leader knows nothing of the write's term
+		c.s.Map.ForgetLeader(c.req.Partition, c.node)
+		return c.backoff(e)
+	default:
+		c.learnTerm(e)
+	}
+	return c.redirect(e)
+}

@@ -1,0 +1,77 @@
+package revision
+
+import (
+	"math"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/view"
+)
+
+// admitQuery answers a query for the outcome of a write (rules R23 and R24).
+func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
+	r, err := l.receipts.settle(q.ID)
+	if err != nil { // it holds whether or not this node still leads
+		l.partition.sink.Reply(id, nil, err)
+		return
+	}
+	a := &kv.RevisedAnswer{Revision: r.revision}
+	switch w := q.Write; {
+	case w.Transaction != nil: // once its revision is applied, the receipt is committed as well
+		l.reads.await(id, r.revision, newRebuild(w.Transaction, r.revision))
+		return
+	case w.Compact != nil:
+		a.Compacted = w.Compact.Revision
+	case w.Lease.Grant != nil:
+		ttl := grantedTTL(w.Lease.Grant)
+		a.Leases = []kv.LeaseState{{ID: r.lease, TTL: ttl, Left: ttl}}
+	}
+	l.sequencer.sayOnceSettled(&l.leases.wait(id, false).ticket, a, nil)
+}
+
+// rebuild recomputes the response of an executed transaction by evaluating it again, without
+// effects, on the state before its revision.
+type rebuild struct {
+	t        *kv.Transaction
+	revision kv.Revision
+	gather   *gather
+}
+
+func newRebuild(t *kv.Transaction, revision kv.Revision) *rebuild {
+	g := newGather(t, false)
+	g.at = revision - 1
+	for i := range g.wants { // a branch that was not taken may name a later revision
+		g.wants[i].at = min(g.wants[i].at, g.at)
+	}
+	// The original passed the limits without counting unapplied changes. These are bounded too.
+	g.room = room{keys: math.MaxInt, bytes: math.MaxInt, single: math.MaxInt}
+	return &rebuild{t: t, revision: revision, gather: g}
+}
+
+// Length implements view.Look.
+func (x *rebuild) Length() view.Length { return x.gather.Length() }
+
+// Execute implements view.Look.
+func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
+	gc, ok := r.GCThreshold(t.Partition)
+	if !ok {
+		return view.Failed(leftNode(t.Partition))
+	}
+	stored := readable{oldest: kv.Revision(gc), newest: x.revision - 1}
+	if stored.newest < stored.oldest {
+		return view.Failed(outcomeGone("the state before it was compacted"))
+	}
+	if err := x.gather.read(r); err != nil {
+		return view.Failed(err)
+	}
+	e := evaluation{gathered: x.gather, readable: stored, revision: x.revision}
+	done, err := e.transaction(x.t)
+	if err != nil {
+		return view.Failed(outcomeGone("its response cannot be rebuilt (" + err.Message + ")"))
+	}
+	a := &kv.RevisedAnswer{Revision: x.revision, Succeeded: done.Succeeded, Results: done.Results}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+}
+
+// ExecuteAtHand implements view.Look.
+func (x *rebuild) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

@@ -1,0 +1,172 @@
+package revision
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition/command"
+)
+
+// receipts decides which write IDs may still be executed, and records the newest executed write of
+// each slot (rules R21 to R23 and R27). Like the leases, it includes what is proposed.
+//
+// Invariant: the sequence numbers of the receipts in a slot increase. A receipt below an ID
+// therefore proves that the ID was not executed.
+type receipts struct {
+	leader  *leader
+	writers map[kv.NodeID]*writer // nil until the first restore of the term
+	swept   kv.Instant
+}
+
+// writer is the state of one node that sends write IDs.
+type writer struct {
+	slots     map[uint16]*slot
+	discarded uint64     // the receipts up to this sequence number were deleted
+	closed    uint64     // applies to every slot, in addition to its own
+	used      kv.Instant // when it last sent a write or a query
+}
+
+type slot struct {
+	receipt receipt
+	closed  uint64 // no sequence number up to this one is executed any more
+}
+
+// receipt holds the parts of a response that do not follow from the request and the history.
+type receipt struct {
+	seq      uint64 // 0: there is none
+	revision kv.Revision
+	lease    kv.LeaseID // of a grant
+}
+
+// begin takes over the stored receipts. The restore after an import keeps the present state,
+// because that includes the IDs which were closed in this term.
+func (s *receipts) begin(stored map[kv.NodeID]*writer) {
+	if s.writers != nil {
+		return
+	}
+	s.writers, s.swept = stored, s.leader.partition.sink.Now()
+	for _, w := range stored { // the order does not matter
+		w.used = s.swept
+	}
+}
+
+func writerOf(all map[kv.NodeID]*writer, n kv.NodeID) *writer {
+	w := all[n]
+	if w == nil {
+		w = &writer{slots: map[uint16]*slot{}}
+		all[n] = w
+	}
+	return w
+}
+
+func (w *writer) slot(i uint16) *slot {
+	x := w.slots[i]
+	if x == nil {
+		x = &slot{}
+		w.slots[i] = x
+	}
+	return x
+}
+
+func (s *receipts) use(id kv.WriteID) (*writer, *slot) {
+	w := writerOf(s.writers, id.Node)
+	w.used = s.leader.partition.sink.Now()
+	return w, w.slot(id.Slot)
+}
+
+// refuses returns why a write may not be executed. It must be called when the write is decided,
+// because a query can close the ID while the write waits for the engine.
+func (s *receipts) refuses(id kv.WriteID) *kv.Error {
+	if id.Seq == 0 {
+		return nil
+	}
+	if id.Term != s.leader.term {
+		return s.leader.otherTerm(id)
+	}
+	w, x := s.use(id)
+	if closed := max(w.closed, x.closed); id.Seq <= closed {
+		e := notExecuted(id)
+		e.Got = int64(closed) // a node whose clock went back across a restart continues above it
+		return e
+	}
+	return nil
+}
+
+// record adds the receipt of a write to its entry, so that both are committed or neither is.
+func (s *receipts) record(e *entry) {
+	if e.id.Seq == 0 {
+		return
+	}
+	_, x := s.use(e.id)
+	x.closed, x.receipt = e.id.Seq, receipt{seq: e.id.Seq, revision: s.leader.history.proposed}
+	if len(e.answer.Leases) > 0 {
+		x.receipt.lease = e.answer.Leases[0].ID
+	}
+	e.rows = append(e.rows, receiptRow(s.leader.desc.Keyspace, e.id.Node, e.id.Slot, x.receipt))
+}
+
+// settle closes an ID and returns its receipt. The error says that there is none, and why.
+func (s *receipts) settle(id kv.WriteID) (receipt, *kv.Error) {
+	if id.Term > s.leader.term { // a later leader may execute it
+		return receipt{}, s.leader.otherTerm(id)
+	}
+	w, x := s.use(id)
+	x.closed = max(x.closed, id.Seq)
+	switch {
+	case x.receipt.seq == id.Seq:
+		return x.receipt, nil
+	case x.receipt.seq > id.Seq, w.discarded >= id.Seq:
+		return receipt{}, outcomeGone("its receipt was deleted")
+	}
+	return receipt{}, notExecuted(id)
+}
+
+// sweep deletes the receipts of the nodes that have been silent for a whole window. Without it,
+// the slots of removed nodes would stay for ever.
+func (s *receipts) sweep() {
+	p := s.leader.partition
+	before := p.sink.Now().Add(-p.opts.ReceiptWindow)
+	if s.swept > before {
+		return
+	}
+	s.swept = p.sink.Now()
+	for _, n := range slices.Sorted(maps.Keys(s.writers)) {
+		if w := s.writers[n]; w.used <= before {
+			s.discard(n, w)
+		}
+	}
+}
+
+// discard replaces the receipts of a node by one row with their highest sequence number.
+func (s *receipts) discard(n kv.NodeID, w *writer) {
+	keyspace := s.leader.desc.Keyspace
+	var rows []command.Row
+	for _, i := range slices.Sorted(maps.Keys(w.slots)) {
+		x := w.slots[i]
+		w.closed, w.discarded = max(w.closed, x.closed), max(w.discarded, x.receipt.seq)
+		if x.receipt.seq != 0 {
+			rows = append(rows, command.Row{Key: appendSlotKey(nil, keyspace, n, i)})
+		}
+	}
+	w.slots = map[uint16]*slot{}
+	if len(rows) > 0 {
+		rows = append(rows, command.Row{Key: discardedRow(keyspace, n), Value: binary.BigEndian.AppendUint64(nil, w.discarded)})
+		s.leader.sequencer.propose(&entry{leader: s.leader, rows: rows})
+	}
+}
+
+func (l *leader) otherTerm(id kv.WriteID) *kv.Error {
+	e := kv.Errorf(kv.StaleTerm, "the write names term %d, and this node leads partition %d in term %d", id.Term, l.partition.id, l.term)
+	e.Partition, e.Term = l.partition.id, l.term
+	return e
+}
+
+func notExecuted(id kv.WriteID) *kv.Error {
+	return kv.Errorf(kv.Aborted, "write %d of node %d was not executed and never will be: retry it with a new ID", id.Seq, id.Node)
+}
+
+func outcomeGone(why string) *kv.Error {
+	return kv.Errorf(kv.Expired, "the outcome of the write is no longer known, because %s: read the keys to find out", why)
+}
