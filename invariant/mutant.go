@@ -207,6 +207,16 @@ const (
 	ImportForgotten      Mutant = "ImportForgotten"      // a new leader does not know that an import is under way
 	LatePageShown        Mutant = "LatePageShown"        // a late copy of a page brings old versions into the version cache
 	RevisedTwice         Mutant = "RevisedTwice"         // the client sends a write again whose answer was lost
+	WriteRepeated        Mutant = "WriteRepeated"        // a node retries a write under a new ID without asking for its receipt
+	IDLeftOpen           Mutant = "IDLeftOpen"           // a leader answers "not executed" and still executes the write when it arrives
+	OlderTermExecuted    Mutant = "OlderTermExecuted"    // a leader executes a write that names an earlier term
+	DeposedDenies        Mutant = "DeposedDenies"        // a leader answers "not executed" for a write that names a later term
+	ReceiptUnlogged      Mutant = "ReceiptUnlogged"      // receipts are kept in memory only
+	ReceiptUncommitted   Mutant = "ReceiptUncommitted"   // a query is answered from a receipt that is not committed yet
+	ReceiptOverwritten   Mutant = "ReceiptOverwritten"   // a late write replaces the receipt of a newer one in its slot
+	RebuiltAtNewest      Mutant = "RebuiltAtNewest"      // a response is rebuilt from the newest state
+	CollectedAtOnce      Mutant = "CollectedAtOnce"      // a compaction raises the GC threshold without waiting
+	DiscardedDenied      Mutant = "DiscardedDenied"      // a write whose receipt was deleted counts as not executed
 )
 
 // The mutants of keys that expire.

@@ -95,6 +95,9 @@ func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell
 	switch {
 	case w.chance(f.LoseRequest):
 		w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
+	case req != nil && req.Revised != nil && req.Revised.UsesID() && w.chance(f.Double): // it arrives once, but late
+		w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
+		w.after(w.upTo(f.DoubleLate), c.arrive)
 	default:
 		w.after(w.net.delay(), c.arrive)
 		if req != nil && req.Revised == nil && w.chance(f.Double) { // a revisioned keyspace does what comes twice twice

@@ -25,6 +25,7 @@ type revisedSpace struct {
 	over      bool         // nobody writes any more
 	recorded  bool         // the recorder is at the end
 	unborn    bool         // nothing may be written before its import has begun
+	gateways  [gateways]gateway
 }
 
 // keyspacesToMake are those of the scenario.
@@ -83,6 +84,12 @@ func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*rev
 	if k.wait > 0 {
 		call.copyTimeout = k.wait + s
 	}
+	var writer *session.Writer
+	g := w.gatewayOf(x, c)
+	if g != nil && q.TakesID() {
+		writer, g.calls[c.id] = g.writer, call
+	}
+	c.s.Writer = writer
 	call.done = func(r *kv.Response, err *kv.Error) {
 		switch {
 		case err == nil:
@@ -90,6 +97,9 @@ func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*rev
 			x.heard = max(x.heard, op.Answer.Revision)
 		case err.Kind != kv.Ambiguous:
 			op.Refused, op.Return = err.Kind, w.now
+		}
+		if writer != nil {
+			w.judgeOutcome(op, err, g.writer != writer)
 		}
 		w.endRevised(op, err)
 		then(op)

@@ -14,7 +14,10 @@ var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch"
 
 // revisedScenarios are those with revisioned keyspaces.
 func revisedScenarios() []*Scenario {
-	return []*Scenario{revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(), revisedCut(), revisedImport()}
+	return []*Scenario{
+		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
+		revisedCut(), revisedImport(), revisedOnce(), revisedForgetful(),
+	}
 }
 
 // revisedGeneral is general with revisioned keyspaces beside the ordinary one.
@@ -71,7 +74,9 @@ func revisedAlone(name, about string) *Scenario {
 
 // forgetsSoon lets old versions go as soon as they may, and keeps so few changes in memory that watchers are told of them from there
 // and from the engine in turns.
-func forgetsSoon(n *node.Config) { n.RetainInterval, n.RecentBytesMax = time.Second, 1<<10 }
+func forgetsSoon(n *node.Config) {
+	n.RetainInterval, n.RecentBytesMax, n.ReceiptWindow = time.Second, 1<<10, 3*time.Second
+}
 
 // revisedQuick is clients that leave no time between a write and the next one, and engines that lag behind the log.
 func revisedQuick() *Scenario {
@@ -146,6 +151,7 @@ func revisedCut() *Scenario {
 // revisedMutants are those of revisioned keyspaces.
 func revisedMutants() []MutantCase {
 	quick := []string{"revised-quick"}
+	once := []string{"revised-once"}
 	return []MutantCase{
 		{Mutant: invariant.OverlayEarly, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.NothingUnlogged, Scenarios: quick, Seeds: 10},
@@ -160,5 +166,15 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.LeaseKept, Scenarios: []string{"revised-lessees"}, Seeds: 5},
 		{Mutant: invariant.OldLeaseDeletes, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.OlderTermExecuted, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.DeposedDenies, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.ReceiptUnlogged, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.ReceiptUncommitted, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.ReceiptOverwritten, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.RebuiltAtNewest, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.CollectedAtOnce, Scenarios: once, Seeds: 10},
+		{Mutant: invariant.DiscardedDenied, Scenarios: []string{"revised-forgetful"}, Seeds: 10},
 	}
 }

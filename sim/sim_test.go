@@ -77,6 +77,8 @@ var smoke = []struct {
 	{"revised-quick", []uint64{1}, 3 * time.Second, 0},
 	{"revised-still", []uint64{1}, 8 * time.Second, 0},
 	{"revised-cut", []uint64{1}, 8 * time.Second, 0},
+	{"revised-once", []uint64{1}, 4 * time.Second, 0},
+	{"revised-forgetful", []uint64{1}, 4 * time.Second, 0},
 	{"revised-import", []uint64{1, 2}, 0, 0},
 	{"expiring", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},

@@ -170,17 +170,36 @@ func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 		break
 	}
 	id, whole := j.ended(r, changes)
+	var repeated *Op
+	if !explained && !whole {
+		repeated = j.repeated(r, changes)
+	}
 	switch {
 	case explained:
 	case whole:
 		j.lease(id).ended = r
 	case refused != nil:
 		j.found("refused is final", fmt.Sprintf("the client was told that nothing was done, and it has made revision %d: %s", r, changed(changes)), refused)
+	case repeated != nil:
+		j.found("writes happen once", fmt.Sprintf("it has also made revision %d: %s", r, changed(changes)), repeated)
 	case id != 0:
 		j.found("leases end at once", fmt.Sprintf("revision %d has deleted %s, of lease %d, which had %q", r, changed(changes), id, j.m.attached(id, r-1)))
 	default:
 		j.found("no ghosts", fmt.Sprintf("nobody has asked for revision %d: %s", r, changed(changes)))
 	}
+}
+
+// repeated is an answered transaction that would have made a revision besides the one it was told of.
+func (j *judge) repeated(r kv.Revision, changes []kv.Change) *Op {
+	for _, o := range j.h.Ops {
+		if o.Asked.Transaction == nil || o.Answer == nil || o.Call > j.known[r] {
+			continue
+		}
+		if _, d := j.m.do(o.Asked.Transaction, r-1); d.refused == 0 && slices.EqualFunc(d.changes, changes, sameChange) {
+			return o
+		}
+	}
+	return nil
 }
 
 // makes reports whether a transaction would have made a revision, and has not made another one.

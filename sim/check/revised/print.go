@@ -34,6 +34,12 @@ func Asked(q *kv.Revised) string {
 		local = " anywhere"
 	}
 	switch {
+	case q.Receipt != nil:
+		return fmt.Sprintf("receipt of %v", q.Receipt.ID)
+	case q.ID.Seq != 0:
+		write := *q
+		write.ID = kv.WriteID{}
+		return fmt.Sprintf("%v %s", q.ID, Asked(&write))
 	case q.Range != nil:
 		return askedRange(q.Range) + local
 	case q.Transaction != nil:

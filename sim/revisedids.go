@@ -1,0 +1,102 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/sim/check/revised"
+)
+
+// A gateway stands for the part of a node that serves etcd's clients: several clients share its
+// write IDs. It does not crash with the machines, so its clients must learn every outcome.
+type gateway struct {
+	writer *session.Writer
+	calls  map[int]*clientCall // in flight, by client
+}
+
+const (
+	gateways     = 3 // every fourth client has none, like kvd's own client
+	gatewaySlots = 6 // fewer than it has clients, so that some wait
+)
+
+// gatewayOf returns the gateway of a client; nil: its writes have no ID.
+func (w *World) gatewayOf(x *revisedSpace, c *client) *gateway {
+	i := c.id / len(w.spaces.revised) % (gateways + 1)
+	if i == gateways || w.machines[i%len(w.machines)].program.store.Version() < kv.VersionReceipts {
+		return nil
+	}
+	g := &x.gateways[i]
+	if g.writer == nil {
+		g.writer, g.calls = session.NewWriter(kv.NodeID(i+1), uint64(w.now), gatewaySlots), map[int]*clientCall{}
+	}
+	return g
+}
+
+// restartGateway ends the calls of one gateway. Their requests may still arrive.
+func (w *World) restartGateway() {
+	x := w.spaces.revised[w.rng.IntN(len(w.spaces.revised))]
+	g := &x.gateways[w.rng.IntN(gateways)]
+	calls := g.calls
+	*g = gateway{}
+	for _, id := range slices.Sorted(maps.Keys(calls)) {
+		if k := calls[id]; !k.ended {
+			k.act(k.machine.Ended(kv.Errorf(kv.Canceled, "the gateway restarted")))
+		}
+	}
+}
+
+// judgeOutcome counts the writes with an ID. Their outcome may stay unknown only if the deadline
+// passed, the gateway restarted, or the call took longer than receipts are kept.
+func (w *World) judgeOutcome(op *revised.Op, err *kv.Error, restarted bool) {
+	w.hist.counts["writes with an ID"]++
+	if err == nil || err.Kind != kv.Ambiguous {
+		return
+	}
+	config := node.Config{ReceiptWindow: kv.ReceiptWindow}
+	if w.cfg.Node != nil {
+		w.cfg.Node(&config)
+	}
+	window := float64(config.ReceiptWindow) * (1 - float64(w.cfg.ClockPPM)/1e6)
+	switch took := w.now - op.Call; {
+	case restarted:
+		w.hist.counts["outcomes unknown after a restart"]++
+	case err.Late && took < outcomeMax, float64(took) >= window:
+		w.hist.counts["outcomes unknown for lack of time"]++
+	default:
+		w.violate("outcomes become known", "", "after %d ms: %v: %s", took/ms, err, op)
+	}
+}
+
+// outcomeMax exceeds the time for which the faults of any scenario keep a keyspace unavailable.
+const outcomeMax = 60 * s
+
+// revisedOnce has clients that wait for every outcome, while leaders change and requests, responses
+// and gateways are lost.
+func revisedOnce() *Scenario {
+	c := revisedAlone("revised-once", "writes with IDs while leaders change, connections break and requests arrive late")
+	c.Load.Keys, c.Load.Mix = 4, []Share{{"objects", 3}, {"revise", 5}, {"lessee", 3}, {"lookups", 1}, {"compact", 2}}
+	c.Load.TimeoutMin, c.Load.TimeoutMax = outcomeMax, outcomeMax
+	c.Clients = ClientFaults{LoseRequest: 0.01, LoseAnswer: 0.05, Double: 0.05, DoubleLate: 400 * ms, Cancel: 0.5}
+	c.Disk.ApplyMax, c.Disk.ReadMax = 10*ms, 10*ms
+	c.Process.Transfer, c.Process.Crash, c.Process.Pause = 500*time.Millisecond, 3*time.Second, 4*time.Second
+	c.Links.Cut = 3 * time.Second
+	c.Script.Act = func(w *World) { w.regularly(2*time.Second, w.phase.endOf, w.restartGateway) }
+	c.Duration = 10 * time.Second
+	return c
+}
+
+// revisedForgetful keeps receipts for so short a time that clients come too late for them.
+func revisedForgetful() *Scenario {
+	c := revisedOnce()
+	c.Name, c.About = "revised-forgetful", "revised-once, with receipts and old versions that are deleted after 20 ms"
+	c.Load.Clients = 12
+	c.Node = func(n *node.Config) {
+		forgetsSoon(n)
+		n.RetainInterval, n.ReceiptWindow = 50*time.Millisecond, 20*time.Millisecond
+	}
+	return c
+}
