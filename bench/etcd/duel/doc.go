@@ -50,6 +50,14 @@
 // store against a small one, by etcd's client), and -regions DELAYS (what a client waits for beside
 // each node of kvd, if each is in a region of its own).
 //
+// -bad-day puts both sides through slow disks, busy CPUs, lost leaders and restarts:
+//
+//	situation ─► faultRun (a new cluster, a load for each client) ─► observation ─► checks ─► table
+//
+// -baseline BINARY compares two builds of kvd on the points, and -snapshot-cost two kinds of
+// snapshots of its client. Both alternate short turns and compare within each pair of them.
+// docs/benchmarks.md has the methods.
+//
 // Everything that is started is stopped, at SIGINT too, and by the kernel if the driver dies; what that cannot
 // reach is PostgreSQL's children while they are suspended: SIGCONT lets them end.
 package main

@@ -67,10 +67,17 @@ func (p pairing) name() string {
 	return p.point.name
 }
 
+func (p pairing) subject() string {
+	if p.ofBuilds {
+		return "builds"
+	}
+	return "snapshots"
+}
+
 // schedule returns the number of pairs and the length of a turn. Whatever takes long to set up, or
 // runs beside the load for seconds, gets fewer and longer turns.
 func (p pairing) schedule(s settings) (pairs int, seconds float64) {
-	const longer = 3
+	const longer = 2
 	if c := p.variants[1]; p.point.apart || c.snapshots+c.leases > 0 {
 		return (s.rounds + longer - 1) / longer, s.seconds * longer
 	}
@@ -138,7 +145,7 @@ func comparePairings(ctx context.Context, s settings, pairings []pairing, out io
 		}
 		all = append(all, r)
 		for _, cells := range r.rows() {
-			fmt.Fprintf(out, "%s  (%.0f s)\n", strings.Join(cells, "  "), time.Since(began).Seconds())
+			fmt.Fprintf(out, "%s  %s  (%.0f s)\n", p.subject(), strings.Join(cells, "  "), time.Since(began).Seconds())
 		}
 		if r.failure != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", p.name(), r.failure))

@@ -24,8 +24,11 @@ type pairedResult struct {
 // estimate is the median of ratios, with bounds for it.
 type estimate struct{ median, low, high float64 }
 
+// pairsMin is the fewest ratios whose range is a 95 % confidence interval for their median.
+const pairsMin = 6
+
 // estimateOf returns the median with its 95 % confidence interval by the sign test, which assumes no
-// distribution. Fewer than six ratios have no such interval and get their range.
+// distribution. Fewer than pairsMin ratios get their range.
 func estimateOf(ratios []float64) estimate {
 	sorted := slices.DeleteFunc(slices.Clone(ratios), math.IsNaN)
 	slices.Sort(sorted)
@@ -53,7 +56,7 @@ func (r pairedResult) ratios(m metric) estimate {
 }
 
 // judgeBuild goes by the median, and says so if the interval also allows the opposite verdict.
-func judgeBuild(e estimate, m metric) string {
+func judgeBuild(e estimate, pairs int, m metric) string {
 	good := func(x float64) bool { return x <= 1+regressionAllowed }
 	if m == opsPerSecond {
 		good = func(x float64) bool { return x >= 1-regressionAllowed }
@@ -65,7 +68,7 @@ func judgeBuild(e estimate, m metric) string {
 	case good(e.median):
 		text = "met"
 	}
-	if good(e.low) != good(e.high) {
+	if pairs < pairsMin || good(e.low) != good(e.high) {
 		text += ", uncertain"
 	}
 	return text
@@ -81,7 +84,7 @@ func (r pairedResult) rows() (rows [][]string) {
 		}
 		e, cpu, verdict := r.ratios(m), r.ratios(serverCPUMicros).median, "reported"
 		if r.ofBuilds {
-			verdict = judgeBuild(e, m)
+			verdict = judgeBuild(e, len(r.turns[1]), m)
 			if r.point.trial == nil {
 				cpu = ratio(r.wholeCPU[1], r.wholeCPU[0])
 			}

@@ -35,7 +35,7 @@ func TestJudgeBuild(t *testing.T) {
 		{estimate{1.06, 1, 1.1}, serverCPUMicros, "WORSE, uncertain"},
 		{estimateOf(nil), opsPerSecond, "not measured"},
 	} {
-		if got := judgeBuild(c.e, c.m); got != c.want {
+		if got := judgeBuild(c.e, pairsMin, c.m); got != c.want {
 			t.Errorf("%v of %s: %q, want %q", c.e, metricNames[c.m], got, c.want)
 		}
 	}
@@ -50,7 +50,7 @@ func TestPairedTables(t *testing.T) {
 	failed := r
 	failed.failure = errors.New("no start")
 	text := pairedTables([]pairedResult{r, failed})
-	for _, want := range []string{"| put64 | ops/s | 2000 | 1800 | 0.900 | 0.900 - 0.900 | 3 | 1.50 | WORSE; 0 and 7 ERRORS |", "| FAILED: no start |"} {
+	for _, want := range []string{"| put64 | ops/s | 2000 | 1800 | 0.900 | 0.900 - 0.900 | 3 | 1.50 | WORSE, uncertain; 0 and 7 ERRORS |", "| FAILED: no start |"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in:\n%s", want, text)
 		}
