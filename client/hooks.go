@@ -72,7 +72,7 @@ func (c hookedCall) end(err *error) {
 // RPCInfo is one request to one node, or, in a Trace and among Participants, one to a participant of a
 // commit, which the leader of the anchor's partition made.
 type RPCInfo struct {
-	Method, Node string // read, scan, commit, outcome; prepare
+	Method, Node string // read, scan, draw, commit, outcome; prepare
 	Role         Role
 	Partition    uint64
 	Start        time.Time

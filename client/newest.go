@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 
@@ -16,8 +17,10 @@ const newestKeysMax = 1024
 // overlap is what a view has read without a timestamp (rule D12).
 type overlap struct {
 	keys []kv.Key
-	held session.Held    // when all of them were as they were read
-	open *router.Undated // since the first read, until there is a timestamp
+	held session.Held // when all of them were as they were read
+	// The first read sets one of the next two, which bound the timestamp that the view may get.
+	fixed Timestamp       // no later commit of any client is below it (rule D13)
+	open  *router.Undated // of a lazy view: it tracks the later commits of this client
 }
 
 // readNewest reads keys of a view that has no timestamp, and leaves it without. It is not ok if they have to be read at one.
@@ -25,8 +28,21 @@ func (v *view) readNewest(ctx context.Context, keys []kv.Key, claim kv.Age) (fou
 	if !v.mayReadNewest(keys, claim) {
 		return nil, false, nil
 	}
-	found, held, err := v.router.ReadNewest(ctx, keys, v.meter)
-	return found, err == nil && v.join(keys, held), err
+	var held session.Held
+	var fixed Timestamp
+	if v.needsFixing() {
+		found, held, fixed, err = v.router.ReadFirst(ctx, keys, v.meter)
+	} else {
+		found, held, err = v.router.ReadNewest(ctx, keys, v.meter)
+	}
+	return found, err == nil && v.join(keys, held, fixed), err
+}
+
+// needsFixing reports whether the next read has to fix the state that the view sees.
+func (v *view) needsFixing() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return !v.lazy && v.overlap.fixed == 0
 }
 
 // mayReadNewest reports whether keys may be read without a timestamp. Those that are claimed get one with their first read.
@@ -43,7 +59,8 @@ func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 }
 
 // join adds what was read to what was read before, if there is a timestamp at which all of it held.
-func (v *view) join(keys []kv.Key, held session.Held) bool {
+// fixed is the bound that came with a first read. Of concurrent first reads the first to join counts.
+func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	o := &v.overlap
@@ -56,7 +73,8 @@ func (v *view) join(keys []kv.Key, held session.Held) bool {
 	if held.Empty() || v.at != 0 || len(v.drawing) > 0 { // who is finding out the timestamp does not know of these keys
 		return false
 	}
-	if o.open == nil && !v.closed {
+	o.fixed = cmp.Or(o.fixed, fixed)
+	if v.lazy && o.open == nil && !v.closed {
 		o.open = v.router.Undated()
 		if v.loose {
 			runtime.AddCleanup(v, (*router.Undated).Release, o.open)
@@ -70,11 +88,10 @@ func (v *view) join(keys []kv.Key, held session.Held) bool {
 	return true
 }
 
-// latest is the latest timestamp that a view may get: what its client has committed since the first read is not in it;
-// 0 = any.
+// latest is the latest timestamp that a view may get; 0 = any.
 func (o *overlap) latest() Timestamp {
 	if o.open == nil {
-		return 0
+		return o.fixed
 	}
 	return o.open.Latest()
 }

@@ -178,9 +178,11 @@ func TestOneState(t *testing.T) {
 		about string
 		deaf  bool
 		first []kv.NodeID
+		opts  []client.Option
 	}{
 		{about: "nodes that know all"},
 		{about: "nodes that know little", deaf: true},
+		{about: "lazy snapshots", deaf: true, opts: []client.Option{client.WithLazySnapshots()}},
 		{about: "one of the first release", first: []kv.NodeID{2}},
 		{about: "all of the first release", first: []kv.NodeID{1, 2, 3}},
 	} {
@@ -191,7 +193,7 @@ func TestOneState(t *testing.T) {
 			if err := w.open(t).Admin().CreateKeyspace(t.Context(), "rounds", client.ByRange(r.keys[1:]...)); err != nil {
 				t.Fatal(err)
 			}
-			r.run(t, func() *client.Client { return w.open(t).In("rounds") })
+			r.run(t, func() *client.Client { return w.open(t, x.opts...).In("rounds") })
 			w.do(func() {
 				if all := len(x.first) == 3; w.newest == 0 != all {
 					t.Errorf("%d reads of newest versions", w.newest)
@@ -251,8 +253,8 @@ func (x *rounds) run(t *testing.T, open func() *client.Client) {
 // is asked, too: the last one at which nothing that it has read had changed.
 func TestSettleAtFirstRelease(t *testing.T) {
 	for _, first := range [][]kv.NodeID{nil, {1, 2, 3}} {
-		w, c := opened(t)
-		other := w.open(t)
+		w, other := opened(t)
+		c := w.open(t, client.WithLazySnapshots())
 		put(t, other, "changes", "1")
 		put(t, other, "new", "1")
 		err := c.View(t.Context(), func(ctx context.Context, s *client.Snapshot) error {
@@ -307,7 +309,7 @@ func TestFirstReleaseIsLeftAlone(t *testing.T) {
 
 // TestOwnWritesAreNotInAnOpenSnapshot: a program may read a snapshot, change what is there, and read on as it was.
 func TestOwnWritesAreNotInAnOpenSnapshot(t *testing.T) {
-	_, c := opened(t)
+	c := newWorld(t, 3).open(t, client.WithLazySnapshots())
 	for _, k := range []string{"a", "x", "rests"} {
 		put(t, c, k, "1")
 	}

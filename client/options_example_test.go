@@ -322,6 +322,7 @@ func ExampleRPCInfo() {
 	}
 	// Output:
 	// read reader true <nil>
+	// draw reader true <nil>
 	// commit anchor true <nil>
 }
 
@@ -336,6 +337,7 @@ func ExampleRole() {
 	}
 	// Output:
 	// reads: read
+	// reads: draw
 	// writes: commit
 }
 
@@ -346,6 +348,7 @@ func ExampleSpent() {
 	}
 	// Output:
 	// read and the network: true
+	// draw and the network: true
 	// commit and the network: true
 }
 

@@ -118,7 +118,7 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 		return 0, kv.Errorf(kv.Invalid, "stale by %v: it must not be negative", b.stale)
 	}
 	if heard, _ := c.router.Observed(); heard == 0 {
-		v := newView(c.router, nil, 0)
+		v := newView(c, nil, 0)
 		if err := v.draw(ctx, c.keyspace); err != nil {
 			return 0, err
 		}

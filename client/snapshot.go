@@ -41,6 +41,7 @@ type frozen struct {
 }
 
 // View runs fn with a snapshot, which is closed when fn returns; its error is returned as it is.
+// The first read fixes the state: later reads see no commit that began after it had returned.
 func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption) (failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "view", Keyspace: c.keyspace}, nil)
 	defer call.end(&failure)
@@ -88,7 +89,7 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 	if err != nil {
 		return nil, err
 	}
-	v := newView(c.router, nil, at)
+	v := newView(c, nil, at)
 	v.stale = at != 0
 	return &Snapshot{keyspace: c.keyspace, frozen: &frozen{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }

@@ -175,7 +175,7 @@ func TestOnlyWhatIsTracedIsMeasured(t *testing.T) {
 	overTwo(t, c)
 	last := heard[len(heard)-1]
 	if asked() != 0 || last.Method != "commit" || last.Spent != (client.Spent{}) || len(last.Participants) != 1 || last.Participants[0].Spent != (client.Spent{}) ||
-		last.Participants[0].Partition != heard[len(heard)-2].Partition {
+		last.Participants[0].Partition != heard[len(heard)-3].Partition { // the draw follows the reads
 		t.Errorf("%d requests ask for their timing; %+v", asked(), last)
 	}
 	if _, err := c.Put(context.WithValue(t.Context(), mark{}, true), []byte("k"), []byte("v")); err != nil {

@@ -14,7 +14,8 @@ const Buffered = ^Timestamp(0)
 // Tx is one attempt of a transaction that reads and writes, over any keys of any keyspaces. All
 // its reads see one state, in which all is done that had ended before the attempt began, and over it what the transaction
 // has written itself. Writes are kept in the client until the commit, which happens only if
-// nothing that was read has changed since.
+// nothing that was read has changed since. The first read fixes the state: later reads see no
+// commit that began after it had returned.
 //
 // The function given to Client.Update gets one; Client.Begin makes one for callers that end it
 // themselves. It may be used by several goroutines, all of which must be done before its end.
@@ -59,7 +60,7 @@ type anchor struct {
 
 func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	a := &attempt{
-		client: c, run: r, within: r.hooked, view: newView(c.router, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
+		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
 	a.view.claims = claims{age: r.age, keys: r.claims, hot: &c.hot}
 	return &Tx{attempt: a, space: a.in(c.keyspace)}

@@ -227,6 +227,7 @@ func ExampleTrace() {
 	fmt.Println(trace.Attempts, err)
 	// Output:
 	// read
+	// draw
 	// commit
 	// 1 <nil>
 }

@@ -17,7 +17,9 @@ import (
 
 // TestSeveralPartitions looks at the commit that is sent.
 func TestSeveralPartitions(t *testing.T) {
-	w, c := opened(t)
+	w := newWorld(t, 3)
+	w.do(func() { w.core = 0 }) // The anchor is then the first key that is written.
+	c := w.open(t)
 	names := keyspaces(t, c)
 	ranges, hashes := names[1], names[2]
 	sent := w.commits()

@@ -107,7 +107,7 @@ func TestUpdate(t *testing.T) {
 		return nil
 	})
 	q := sent()[1]
-	if q.Start == 0 || len(q.Reads) != 2 || len(q.Spans) != 1 || q.Age.IsZero() || q.Parts != nil || done.Stats.ReadKeys != 2 || done.Stats.RPCs != 5 {
+	if q.Start == 0 || len(q.Reads) != 2 || len(q.Spans) != 1 || q.Age.IsZero() || q.Parts != nil || done.Stats.ReadKeys != 2 || done.Stats.RPCs != 6 {
 		t.Errorf("sent %+v, %+v", q, done.Stats)
 	}
 	mistake := errors.New("mine")

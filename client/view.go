@@ -15,6 +15,7 @@ type view struct {
 	router  *router.Router
 	meter   *router.Meter
 	drawing chan struct{} // held by the read that finds the timestamp out; of one
+	lazy    bool          // WithLazySnapshots
 
 	mu      sync.Mutex
 	at      Timestamp // 0: not found out yet
@@ -32,8 +33,8 @@ type holding struct {
 	closed bool
 }
 
-func newView(r *router.Router, m *router.Meter, at Timestamp) *view {
-	v := &view{router: r, meter: m, drawing: make(chan struct{}, 1), spaces: map[string]kv.Keyspace{}}
+func newView(c *Client, m *router.Meter, at Timestamp) *view {
+	v := &view{router: c.router, meter: m, lazy: c.lazy, drawing: make(chan struct{}, 1), spaces: map[string]kv.Keyspace{}}
 	v.found(at)
 	return v
 }

@@ -39,6 +39,8 @@ type world struct {
 	tooOld int
 	// core is who is said to lead the core; 0: nobody knows.
 	core kv.NodeID
+	// delayDraw, if set, runs before a client's draw is granted. Other requests go on meanwhile.
+	delayDraw func()
 	// closed is up to where nodes that do not lead answer reads.
 	closed kv.Timestamp
 	// deaf nodes observe what they draw and nothing else.
@@ -105,7 +107,7 @@ func newWorld(tb testing.TB, nodes int) *world {
 
 // startWorld starts a world with the keyspace default; stop ends it.
 func startWorld(nodes int) (*world, error) {
-	w := &world{oracle: kv.MakeTimestamp(time.Now().UnixMilli(), 1), executed: map[kv.TxID]int{}}
+	w := &world{oracle: kv.MakeTimestamp(time.Now().UnixMilli(), 1), executed: map[kv.TxID]int{}, core: 1}
 	for i := range nodes {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -318,7 +320,17 @@ func (n *node) observed() kv.Timestamp {
 func (n *node) Cancel(*kv.Submission) {}
 
 func (n *node) Submit(batch []*kv.Submission) {
+	var delay func()
+	n.w.do(func() { delay = n.w.delayDraw })
 	for _, s := range batch {
+		if s.Request.IsDraw() && delay != nil {
+			go func() {
+				delay()
+				a, err, _ := n.handle(s.Request)
+				s.Caller.Answer(a, err)
+			}()
+			continue
+		}
 		a, err, answer := n.handle(s.Request)
 		switch {
 		case !answer:
@@ -384,6 +396,15 @@ func (n *node) prepare(q *kv.Request) (*kv.Response, *kv.Error, bool) {
 
 func (n *node) execute(q *kv.Request) (*kv.Response, *kv.Error) {
 	w := n.w
+	switch {
+	case !q.IsDraw():
+	case slices.Contains(w.first, n.id):
+		return nil, kv.Errorf(kv.WrongPartition, "no replica")
+	case n.id != w.core:
+		return nil, &kv.Error{Kind: kv.NotLeader, Leader: w.core}
+	default:
+		return &kv.Response{Timestamp: w.draw()}, nil
+	}
 	p := w.part(q.Partition)
 	if p == nil {
 		return nil, kv.Errorf(kv.NotFound, "partition %d is not here", q.Partition)

@@ -39,6 +39,7 @@ func kindOf(q *kv.Request) requestKind {
 	switch r := q.Revised; {
 	case q.Read != nil:
 		return kindGet
+	case q.IsDraw():
 	case q.Scan != nil && q.Scan.Feed != nil, r != nil && r.Changes != nil:
 		return kindWatch
 	case q.Scan != nil:

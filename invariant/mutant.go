@@ -181,6 +181,8 @@ const (
 	NewestCollected Mutant = "NewestCollected" // nor is the GC threshold a timestamp before which it does not
 	NewestAnyway    Mutant = "NewestAnyway"    // the client takes answers that do not overlap for one state
 	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot that reads again does so at the upper end of what it has read
+	BoundIgnored    Mutant = "BoundIgnored"    // the timestamp that is drawn beside a first read does not bound the snapshot
+	BoundObserved   Mutant = "BoundObserved"   // the node answers a client's draw with the timestamp that it has observed
 )
 
 // The mutants of bounded queues.

@@ -20,11 +20,11 @@ func (n *Node) assemble() {
 	*reports = coreReports{loop: l, unborn: &n.lifecycle.creations.unborn, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
 	n.core.load = loadReports{loop: l, locator: locator, draws: &n.draws}
 	n.core.orders = coreOrders{loop: l, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
-	n.draws = draws{loop: l, locator: locator, closedSender: closing}
+	n.draws = draws{loop: l, locator: locator, closedSender: closing, clients: clientDraws{loop: l, requests: &n.requests}}
 	*closing = closedSender{loop: l, proposer: &n.leading.proposer, draws: &n.draws, epoch: first}
 	*closed = closedReceiver{loop: l, sources: map[closedLoop]*closedSource{}, partitions: map[kv.PartitionID]*closedPartition{}}
 
-	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows}
+	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows, draws: &n.draws}
 	n.admin = admin{
 		loop: l, health: &n.health, core: replica, locator: locator, requests: &n.requests, load: &n.core.load,
 		checks: &n.maintenance.checks, changes: &n.leading.changes, creations: &n.lifecycle.creations, closedSender: closing, closedReceiver: closed,

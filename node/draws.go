@@ -18,6 +18,7 @@ type draws struct {
 	loop         *loop
 	locator      *coreLocator
 	closedSender *closedSender
+	clients      clientDraws
 	waiting      []draw        // not in a request yet
 	requests     []drawRequest // requests under way, oldest first
 	seq          uint64        // begins with the incarnation; a grant also names the loop
@@ -31,10 +32,11 @@ type draws struct {
 }
 
 type draw struct {
-	rep    *replica
-	term   kv.Term
-	token  uint64
-	closes bool // a round of closed timestamps, instead of a partition
+	rep     *replica
+	term    kv.Term
+	token   uint64
+	closes  bool   // a round of closed timestamps, instead of a partition
+	clients uint64 // instead of a partition: a token of clientDraws
 }
 
 type drawRequest struct {
@@ -81,6 +83,10 @@ func (d *draws) drop(these func(draw) bool) {
 
 // send sends one request for all that waits; it is called once a turn.
 func (d *draws) send() {
+	if token := d.clients.due(); token != 0 { // it also serves the clients of an unsent draw
+		d.waiting = slices.DeleteFunc(d.waiting, func(w draw) bool { return w.clients != 0 })
+		d.waiting = append(d.waiting, draw{clients: token})
+	}
 	for len(d.waiting) > 0 && len(d.requests) < drawRequestsMax {
 		to := d.locator.leader()
 		if to == 0 {
@@ -135,6 +141,9 @@ func (d *draws) handOut(a drawRequest) {
 		if w.rep != nil && w.rep.leading && w.rep.term == w.term {
 			w.rep.timestamped.Drawn(w.token, ts)
 		}
+		if w.clients != 0 {
+			d.clients.drawn(w.clients, ts)
+		}
 		if w.closes {
 			d.closedSender.drawn(ts)
 		}
@@ -156,6 +165,7 @@ func (d *draws) retry() {
 }
 
 func (d *draws) tick() {
+	d.clients.tick()
 	if d.loop.id.Loop == 0 && d.idle() && (d.loop.now-d.idleAt > drawIdle || d.loop.observed == 0) {
 		d.askTime()
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -69,5 +70,44 @@ func TestPatienceWithTheOracle(t *testing.T) {
 	}
 	if want := kv.Instant(400 * time.Millisecond); d.patience != want {
 		t.Errorf("it waits for %s after an answer in 200 ms, want %s", time.Duration(d.patience), time.Duration(want))
+	}
+}
+
+// TestClientDraws: a client gets a timestamp that was requested after its own request had arrived,
+// and only from the core's leader.
+//
+// Shows D13.
+func TestClientDraws(t *testing.T) {
+	f := newFollowed(t)
+	leader := f.nodes[f.leader].core.locator.leader()
+	oracle := slices.IndexFunc(f.nodes[:], func(n *Node) bool { return n.loop.id.Node == leader })
+	n, other := f.nodes[oracle], (oracle+1)%len(f.nodes)
+	f.nodes[other].Request(f.now, 70, kv.DrawRequest())
+	f.turn(other)
+	if r := f.replies[70]; r.Err == nil || r.Err.Kind != kv.NotLeader || r.Err.Leader != leader {
+		t.Errorf("another node answered %+v", r)
+	}
+
+	f.lose = func(m *Message) bool { return m.Grant != nil }
+	for id := RequestID(71); id <= 73; id++ {
+		n.Request(f.now, id, kv.DrawRequest())
+		f.turn(oracle)
+	}
+	n.Cancel(f.now, 73, kv.SystemPartition)
+	ts := n.Observed() + 1
+	n.draws.granted(leader, &core.Grant{Seq: n.draws.requests[0].seq, First: ts, Count: 1})
+	f.turn(oracle)
+	if r := f.replies[71]; r.Response == nil || r.Response.Timestamp != ts {
+		t.Errorf("the first request got %+v, want %v", r, ts)
+	}
+	if r, ok := f.replies[72]; ok {
+		t.Errorf("the second request shared the draw of the first: %+v", r)
+	}
+	f.run(time.Second)
+	if r := f.replies[72]; r.Err == nil || r.Err.Kind != kv.Unavailable {
+		t.Errorf("without a grant, the second request got %+v", r)
+	}
+	if r, ok := f.replies[73]; ok {
+		t.Errorf("a canceled request got %+v", r)
 	}
 }

@@ -16,6 +16,7 @@ type requests struct {
 	admin     *admin
 	inbound   *inboundRequests
 	followers *followerReads
+	draws     *draws
 	waiting   []*replica // have requests that wait for a leader
 }
 
@@ -23,6 +24,8 @@ type requests struct {
 func (q *requests) route(id RequestID, req *kv.Request) {
 	r := q.loop.replicas[req.Partition]
 	switch {
+	case req.IsDraw():
+		q.draws.clients.admit(id, req, q.draws.locator.leader())
 	case r == nil || r.server == nil:
 		q.reply(id, nil, q.wrongPartition(req.Partition))
 	case q.health.draining && !r.leading:
@@ -151,6 +154,7 @@ func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 // cancel forgets a request that nobody waits for any more.
 func (q *requests) cancel(id RequestID, p kv.PartitionID) {
 	q.followers.cancel(id)
+	q.draws.clients.waiting.cancel(id)
 	if p == 0 {
 		for _, r := range q.waiting {
 			r.waiting.cancel(id)

@@ -193,6 +193,8 @@ func newestMutants() []MutantCase {
 		{Mutant: invariant.NewestDeleted, Scenarios: newest, Seeds: 20},
 		{Mutant: invariant.NewestAnyway, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.NewestGoesOn, Scenarios: newest, Seeds: 10},
+		{Mutant: invariant.BoundIgnored, Scenarios: newest, Seeds: 10},
+		{Mutant: invariant.BoundObserved, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.NewestCollected, Scenarios: []string{"collected"}, Seeds: 2, Harmless: "a node observes a new timestamp every second, so no answer ends where versions are collected; the stories of package partition show the bug"},
 	}
 }

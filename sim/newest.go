@@ -10,6 +10,7 @@ import (
 const (
 	newestShare    = 0.7 // the newest versions are read, without a draw (rule D11); the others draw
 	readAgainShare = 0.3 // of these: some keys are read first, and others after a while (rule D12)
+	fixedShare     = 0.5 // of these, too: the first read fixes the state (rule D13); the others are lazy
 )
 
 // newestRead is an operation that reads the newest versions of keys. As long as all that it has read held at one time, it
@@ -46,7 +47,11 @@ func (r *newestRead) next() {
 	if len(left) > 1 && w.chance(readAgainShare) {
 		left = left[:1+w.rng.IntN(len(left)-1)]
 	}
-	r.ask(left, func(found []check.Seen, held session.Held) {
+	ask := r.ask
+	if len(r.op.Reads) == 0 && w.chance(fixedShare) {
+		ask = r.askFirst
+	}
+	ask(left, func(found []check.Seen, held session.Held) {
 		if held = held.And(r.held); held.Empty() {
 			r.goOn()
 			return
@@ -68,6 +73,71 @@ func (r *newestRead) end(err *kv.Error) {
 	r.c.w.end(r.op, err == nil, err)
 	r.then(r.op)
 }
+
+// askFirst is ask with a draw beside it. Without that timestamp the answers are of no use.
+func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, session.Held)) {
+	var found []check.Seen
+	var held session.Held
+	var drawn kv.Timestamp
+	left := 2
+	step := func() {
+		switch left--; {
+		case left > 0:
+		case drawn == 0 || held.Empty():
+			then(nil, session.Never)
+		default:
+			r.c.w.hist.counts["snapshot fixed"]++
+			r.op.FixedAt, r.op.Latest = r.c.w.now, held.Latest(drawn)
+			then(found, held)
+		}
+	}
+	r.c.draw(func(ts kv.Timestamp) {
+		drawn = ts
+		step()
+	})
+	r.ask(keys, func(f []check.Seen, h session.Held) {
+		found, held = f, h
+		step()
+	})
+}
+
+// draw asks the core's leader for a timestamp, once. The result is 0 if that fails.
+func (c *client) draw(then func(kv.Timestamp)) {
+	w := c.w
+	var granted kv.Timestamp
+	for _, other := range w.clients {
+		granted = max(granted, other.s.Observed())
+	}
+	to := c.s.Map.CoreLeader()
+	if to == 0 {
+		to = c.anyNode()
+	}
+	var sent *sentRequest
+	over := false
+	end := func(ts kv.Timestamp) {
+		if !over {
+			over = true
+			sent.forget()
+			then(ts)
+		}
+	}
+	sent = w.send(to, kv.DrawRequest(), nil, func(x answer) {
+		c.observe(x.heard)
+		if x.err != nil {
+			c.s.Map.LearnCoreLeader(x.err.Leader)
+			end(0)
+			return
+		}
+		if x.response.Timestamp <= granted {
+			w.violate("draw", "", "client %d drew %d after %d had been granted", c.id, x.response.Timestamp, granted)
+		}
+		end(x.response.Timestamp)
+	})
+	w.after(drawWaitMax, func() { end(0) })
+}
+
+// drawWaitMax is how long a client waits for such a timestamp.
+const drawWaitMax = 500 * ms
 
 // ask asks all partitions of some keys at once.
 func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
@@ -119,7 +189,7 @@ func (r *newestRead) goOn() {
 		w.hist.counts["read with a draw after all"]++
 		r.c.readGroups(r.op, left, r.opts, r.then)
 	default:
-		r.c.unchanged(r.keys[:done], r.held.Until, func(at kv.Timestamp, err *kv.Error) {
+		r.c.unchanged(r.keys[:done], r.held.Until, r.op.Latest, func(at kv.Timestamp, err *kv.Error) {
 			if err != nil {
 				r.end(err)
 				return
@@ -131,8 +201,8 @@ func (r *newestRead) goOn() {
 }
 
 // unchanged gives a timestamp to a snapshot that has read keys without one (rule D12): the newest one at which they are as they
-// were.
-func (c *client) unchanged(keys []kv.Key, read kv.Timestamp, then func(kv.Timestamp, *kv.Error)) {
+// were, up to latest unless that is 0.
+func (c *client) unchanged(keys []kv.Key, read, latest kv.Timestamp, then func(kv.Timestamp, *kv.Error)) {
 	groups, ok := c.byPartition(keys)
 	if !ok {
 		then(0, kv.Errorf(kv.Unavailable, "the map does not know where key %q is", keys[0]))
@@ -156,7 +226,7 @@ func (c *client) unchanged(keys []kv.Key, read kv.Timestamp, then func(kv.Timest
 			next(a.Timestamp)
 		}}, c.timeout(0))
 	}
-	next(0)
+	next(latest)
 }
 
 // newestPage reads what is left of the span of a scan without a draw. If its pages did not hold at one time, the scan begins

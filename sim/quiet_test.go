@@ -150,6 +150,19 @@ func (q *quiet) getMany(keys []kv.Key) kv.Timestamp {
 	return held.Until
 }
 
+// firstRead is getMany with the draw that fixes the state of a snapshot.
+func (q *quiet) firstRead(keys []kv.Key) kv.Timestamp {
+	var drawn kv.Timestamp
+	q.draw(func(ts kv.Timestamp) {
+		if drawn = ts; ts == 0 {
+			q.t.Fatal("the core's leader gave no timestamp")
+		}
+	})
+	at := q.getMany(keys)
+	q.wait(func() bool { return drawn != 0 })
+	return at
+}
+
 func scanOp(s kv.Span, at kv.Timestamp) session.Op {
 	return session.Op{Key: s.Start, Request: kv.Request{Scan: &kv.Scan{Span: s, Timestamp: at}}}
 }
@@ -198,7 +211,7 @@ func (q *quiet) unused(k kv.Key) kv.Key { return append(slices.Clone(k), q.w.val
 
 // update reads keys and writes them all.
 func (q *quiet) update(keys []kv.Key) {
-	c := &kv.Commit{Age: q.age(), Start: q.getMany(keys), Writes: q.w.puts(keys)}
+	c := &kv.Commit{Age: q.age(), Start: q.firstRead(keys), Writes: q.w.puts(keys)}
 	for _, k := range keys {
 		c.Reads = append(c.Reads, kv.ReadMark{Key: k})
 	}

@@ -35,6 +35,7 @@ var counted = []request{
 	{"get of the past", 0, 1, func(q *quiet, keys []kv.Key) { q.getPast(keys[0]) }},
 	{"keys of 2 partitions", 0, 2, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
 	{"keys of 3 partitions", 0, 3, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
+	{"first read of a `View`, keys of 3 partitions", 0, 3, func(q *quiet, keys []kv.Key) { q.firstRead(keys) }},
 	{"scan of 3 partitions, scheme hash, with a limit", 0, 3, func(q *quiet, _ []kv.Key) { q.scanFew() }},
 	{"scan of 3 partitions, scheme hash", 0, 3, func(q *quiet, _ []kv.Key) { q.scanHash() }},
 	{"scan of 3 partitions, scheme range", 0, 3, func(q *quiet, _ []kv.Key) { q.scanRange() }},

@@ -140,7 +140,7 @@ func (c *client) snapshot(p plan, a *attempt, claim kv.Age, then func(ok bool)) 
 			c.scanAll(p.spans, o.Timestamp, a, then)
 			return
 		}
-		c.unchanged(p.keys, o.Timestamp, func(at kv.Timestamp, err *kv.Error) {
+		c.unchanged(p.keys, o.Timestamp, o.Latest, func(at kv.Timestamp, err *kv.Error) {
 			if err != nil {
 				then(false)
 				return

@@ -426,6 +426,7 @@ func (w *World) judge() {
 	findings := check.Serial(h, l)
 	findings = append(findings, check.Collected(h, l.Complete)...)
 	findings = append(findings, check.Zones(h)...)
+	findings = append(findings, check.Fixed(h)...)
 	findings = append(findings, check.Counters(h)...)
 	findings = append(findings, check.Sets(h)...)
 	var banks []kv.Span

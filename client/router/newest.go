@@ -27,10 +27,15 @@ func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error
 // (rule D11). If there is no such timestamp, they have to be read at one that is drawn: that way also deals with
 // partitions that have moved, long answers and nodes of the first release.
 func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([]Found, session.Held, *kv.Error) {
+	return r.readNewest(ctx, keys, meter, nil)
+}
+
+// readNewest is ReadNewest with a draw that is sent beside the reads, unless it is nil.
+func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *sideDraw) ([]Found, session.Held, *kv.Error) {
 	if !r.asksForNewest() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
 	}
-	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Newest: true}, meter: meter}
+	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Newest: true}, meter: meter, draw: d}
 	held, err := m.newest(ctx)
 	if err == nil {
 		return m.found, held, nil
@@ -48,7 +53,7 @@ func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([
 // newest reads all partitions at once, if they are not too many.
 func (m *multiRead) newest(ctx context.Context) (held session.Held, first *kv.Error) {
 	all := positions(len(m.keys))
-	if len(all) == 1 {
+	if len(all) == 1 && m.draw == nil {
 		c := m.call(all, 0)
 		c.Start(ctx)
 		return m.finishNewest(ctx, c, all)

@@ -78,6 +78,8 @@ func method(q *kv.Request) string {
 	switch {
 	case q.Read != nil:
 		return "read"
+	case q.IsDraw():
+		return "draw"
 	case q.Scan != nil:
 		return "scan"
 	case q.Commit != nil:

@@ -113,14 +113,15 @@ type Router struct {
 	undated  undated
 	writer   atomic.Bool // the session has its Writer
 
-	mu         sync.Mutex
-	session    *session.Session
-	near       nearReplicas
-	observedAt time.Time
-	newestFrom time.Time // from when on newest versions are asked for again; zero: nobody has refused that
-	links      map[linkKey]*link
-	refreshes  map[string]*refresh
-	closed     bool
+	mu          sync.Mutex
+	session     *session.Session
+	near        nearReplicas
+	observedAt  time.Time
+	newestFrom  time.Time // from when on newest versions are asked for again; zero: nobody has refused that
+	oraclePause oraclePause
+	links       map[linkKey]*link
+	refreshes   map[string]*refresh
+	closed      bool
 }
 
 // source draws from the runtime's generator, which every goroutine may use.

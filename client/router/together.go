@@ -11,7 +11,10 @@ import (
 
 // startAll starts calls whose answers are needed together: those that go to one node leave in one
 // message and are answered in one, as far as that is possible. Finish must follow for each.
-func (r *Router) startAll(ctx context.Context, calls []*ClientCall) {
+func (r *Router) startAll(ctx context.Context, calls []*ClientCall) { r.startBeside(ctx, calls, nil) }
+
+// startBeside is startAll that also sends a draw, unless that is nil.
+func (r *Router) startBeside(ctx context.Context, calls []*ClientCall, d *sideDraw) {
 	for _, c := range calls {
 		c.begin(ctx)
 	}
@@ -23,22 +26,28 @@ func (r *Router) startAll(ctx context.Context, calls []*ClientCall) {
 			n++
 		}
 		if a.Kind == session.Send {
-			r.submitAll(ctx, a, byNode[:n])
+			r.submitAll(ctx, a, byNode[:n], d)
 		}
 		byNode = byNode[n:]
 	}
+	d.submitAlone(ctx, r)
 }
 
 // submitAll is submit for calls to one node.
-func (r *Router) submitAll(ctx context.Context, a session.Action, calls []*ClientCall) {
-	if len(calls) == 1 || r.config.Local != nil {
+func (r *Router) submitAll(ctx context.Context, a session.Action, calls []*ClientCall, d *sideDraw) {
+	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil {
 		for _, c := range calls {
 			c.started.copy, c.started.action = c.submit(ctx, c.started.action, c.started.observed)
 		}
 		return
 	}
 	l, err := r.linkTo(ctx, a)
-	if err == nil {
+	switch {
+	case err != nil:
+	case d.goesTo(a.Node):
+		d.link = l
+		l.submitAll(append(slices.Clip(calls), d.call), time.Now())
+	default:
 		l.submitAll(calls, time.Now())
 	}
 	for _, c := range calls {

@@ -29,6 +29,10 @@ func HeldBy(a *kv.Response, observed kv.Timestamp) Held {
 	return h
 }
 
+// Latest is the latest timestamp that a snapshot may get whose first read held during h, given the
+// timestamp that was drawn beside that read (rule D13). Both were granted before the read returned.
+func (h Held) Latest(drawn kv.Timestamp) kv.Timestamp { return max(drawn, h.Until) }
+
 // And is when both held.
 func (h Held) And(o Held) Held {
 	return Held{Since: max(h.Since, o.Since), Until: min(h.Until, o.Until)}

@@ -127,6 +127,9 @@ func (m *Map) Node(id kv.NodeID) (kv.NodeInfo, bool) {
 // CoreLeader is the node that leads the core; 0 = not known. A wrong belief costs messages and nothing else.
 func (m *Map) CoreLeader() kv.NodeID { return m.core }
 
+// LearnCoreLeader takes a node's hint at who leads the core.
+func (m *Map) LearnCoreLeader(n kv.NodeID) { m.core = n }
+
 // CoreDoubted reports, once each time, whether a partition was heard to have left the node that leads the core: the
 // core itself may have too, so it is worth a question for the map.
 func (m *Map) CoreDoubted() bool {

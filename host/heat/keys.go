@@ -19,7 +19,7 @@ func reads(q *kv.Request) bool {
 	if r := q.Revised; r != nil {
 		return r.Range != nil || r.Transaction != nil && operationKey(r.Transaction, false, 0) != nil
 	}
-	return q.Read != nil && len(q.Read.Keys) > 0 || q.Scan != nil && q.Scan.Feed == nil
+	return q.Read != nil && len(q.Read.Keys) > 0 || q.Scan != nil && q.Scan.Feed == nil && !q.IsDraw()
 }
 
 // anyKey is a random one of the keys that a request writes, or else reads. A range counts as its first key.

@@ -59,6 +59,8 @@ type Op struct {
 	Timestamp    kv.Timestamp // Commit: c. Read, Scan: r
 	Strong       bool         // Read of one key at no timestamp: the version says what was read
 	Newest       bool         // Read, Scan of newest versions without a draw: they were so at Timestamp, and stayed so until Call at least
+	FixedAt      Time         // Read: when its first part returned, if that fixed the state (rule D13)
+	Latest       kv.Timestamp // with FixedAt: the latest timestamp that the snapshot may get
 	Past         bool         // Read, Scan at a timestamp that the client chose: real time says nothing
 	Reads        []Seen
 	Scanned      []Scanned
