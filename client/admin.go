@@ -99,22 +99,24 @@ func (a *Admin) Keyspaces(ctx context.Context) ([]kv.Keyspace, error) {
 	return slices.DeleteFunc(t.Keyspaces, kv.Keyspace.Own), nil
 }
 
-// Nodes is the node registry.
+// Nodes is the node registry. Without a leader of the core it returns the last known one, and a
+// *StaleError.
 func (a *Admin) Nodes(ctx context.Context) ([]kv.NodeInfo, error) {
-	t, err := a.Topology(ctx, "")
-	if err != nil {
+	t, err := a.topologyOrStale(ctx, &kv.TopologyQuery{})
+	if t == nil {
 		return nil, err
 	}
-	return t.Nodes, nil
+	return t.Nodes, err
 }
 
-// Partitions is the partitions of the client's keyspace, in key order.
+// Partitions is the partitions of the client's keyspace, in key order. Without a leader of the
+// core it returns the last known ones, and a *StaleError.
 func (a *Admin) Partitions(ctx context.Context) ([]kv.PartitionInfo, error) {
-	t, err := a.Topology(ctx, a.client.keyspace)
-	if err != nil {
+	t, err := a.topologyOrStale(ctx, &kv.TopologyQuery{Keyspace: a.client.keyspace})
+	if t == nil {
 		return nil, err
 	}
-	return t.Partitions, nil
+	return t.Partitions, err
 }
 
 // Locate is the partition that holds a key of the client's keyspace.
@@ -146,10 +148,15 @@ func (a *Admin) MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) 
 	return err
 }
 
-// Status is the state of the cluster, as the core's leader sees it.
+// Status is the state of the cluster, as the core's leader sees it. Without a leader it returns
+// a status that is marked Stale, and a *StaleError. That status combines what the nodes last knew
+// with which of them are reachable now. LastHeard is negative for the others.
 func (a *Admin) Status(ctx context.Context) (*kv.Status, error) {
-	p, err := a.ask(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if err != nil {
+	p, x, err := a.askCore(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{}})
+	switch {
+	case x != nil:
+		return x.status(), x.err()
+	case err != nil:
 		return nil, err
 	}
 	return p.Status, nil
@@ -158,7 +165,7 @@ func (a *Admin) Status(ctx context.Context) (*kv.Status, error) {
 // NodeStatus is one node's view of itself.
 func (a *Admin) NodeStatus(ctx context.Context, node kv.NodeID) (*kv.NodeStatus, error) {
 	s, err := a.Status(ctx)
-	if err != nil {
+	if s == nil { // a stale one has the address too
 		return nil, err
 	}
 	for i := range s.Nodes {

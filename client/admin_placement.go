@@ -43,13 +43,10 @@ func (a *Admin) SetDuty(ctx context.Context, node kv.NodeID, d kv.Duty) error {
 }
 
 // Placement is Topology with the Detail of each partition: its load, its trouble, and why it is where it is. That is nil
-// if a node of the first release has answered.
+// if a node of the first release has answered. Without a leader of the core it returns the last
+// known map, marked Stale, and a *StaleError.
 func (a *Admin) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
-	p, err := a.ask(ctx, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: keyspace, Detail: true}})
-	if err != nil {
-		return nil, err
-	}
-	return p.Topology, nil
+	return a.topologyOrStale(ctx, &kv.TopologyQuery{Keyspace: keyspace, Detail: true})
 }
 
 // Operators is the moves and splits that are under way, the oldest first.

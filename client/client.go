@@ -51,7 +51,7 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	}
 	s.hooks.configure(&config)
 	c := &Client{keyspace: t.keyspace, shared: &shared{router: router.New(config), hooks: s.hooks, lazy: s.lazy, leases: newLeases()}}
-	if err := c.router.Refresh(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {
+	if err := c.router.Connect(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {
 		c.close()
 		return nil, typed(err)
 	}

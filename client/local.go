@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,12 +12,19 @@ import (
 
 // Local is what can be told of a cluster that has no majority: it comes from single nodes, and may be old.
 type Local struct {
-	Topology *kv.Topology     // as one of the nodes has it
+	Topology *kv.Topology     // the newest one that a node has
 	Nodes    []*kv.NodeStatus // of those that answer, each of itself
 }
 
-// localPatience is how long a node may take to tell of itself.
-const localPatience = time.Second
+const (
+	// localPatience is how long a node may take to tell of itself.
+	localPatience = time.Second
+	// unreachedPatience takes its place for a node that none of the others reaches.
+	unreachedPatience = localPatience / 4
+	// outsiderLag is how much newer the map of a node outside the core must be to be preferred. A
+	// replica of the core also has the changes since its map was last confirmed.
+	outsiderLag = 3 * time.Second
+)
 
 // Local asks every node for what it knows by itself. It fails if no node that has the map answers.
 func (a *Admin) Local(ctx context.Context) (*Local, error) { return a.local(ctx, &kv.NodeQuery{}) }
@@ -26,36 +35,92 @@ func (a *Admin) Slow(ctx context.Context) (*Local, error) {
 }
 
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
-	ctx, cancel := context.WithTimeout(ctx, localPatience)
-	defer cancel()
-	nodes := a.client.router.Nodes()
-	answers := make([]Local, len(nodes))
-	var asking sync.WaitGroup
-	for i, n := range nodes {
-		if n.Replaced {
-			continue
-		}
-		asking.Go(func() {
-			if p, err := a.ask(ctx, n.Address, &kv.AdminRequest{NodeStatus: q}); err == nil {
-				answers[i].Nodes = []*kv.NodeStatus{p.Node}
-			}
-		})
-		asking.Go(func() {
-			if p, err := a.ask(ctx, n.Address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}}); err == nil {
-				answers[i].Topology = p.Topology
-			}
-		})
-	}
-	asking.Wait()
-	all := &Local{}
-	for _, x := range answers {
-		all.Nodes = append(all.Nodes, x.Nodes...)
-		if x.Topology != nil {
-			all.Topology = x.Topology
-		}
-	}
-	if all.Topology == nil {
+	x := a.survey(ctx, q, false)
+	if x == nil {
 		return nil, typed(kv.Errorf(kv.Unavailable, "no node that has a map of the cluster answers"))
 	}
-	return all, nil
+	return x.Local, nil
+}
+
+// nodeAnswer is what the node at one address said. Each part may be missing.
+type nodeAnswer struct {
+	id       kv.NodeID // by the client's map; 0: the address is only a seed
+	node     *kv.NodeStatus
+	topology *kv.Topology
+	last     *kv.Status
+}
+
+// mapAge orders the maps of nodes: the one with the lowest value is shown.
+func (n *nodeAnswer) mapAge() time.Duration {
+	switch t := n.topology; {
+	case t == nil || t.Stale && t.Age == 0:
+		return math.MaxInt64
+	case n.node != nil && !n.node.Info.Core:
+		return t.Age + outsiderLag
+	}
+	return n.topology.Age
+}
+
+// survey asks all nodes once, with or without their last status. It returns nil if none has a map.
+func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outage {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, localPatience)
+	defer cancel()
+	ids := map[string]kv.NodeID{}
+	for _, n := range a.client.router.Nodes() {
+		if !n.Replaced {
+			ids[n.Address] = n.ID
+		}
+	}
+	addresses := a.client.router.Addresses()
+	answers := make(chan nodeAnswer, len(addresses))
+	var pending []kv.NodeID
+	for _, address := range addresses {
+		pending = append(pending, ids[address])
+		asking.Go(func() { answers <- a.askNode(ctx, ids[address], address, q, status) })
+	}
+	var all []nodeAnswer
+	for grace := time.After(unreachedPatience); len(pending) > 0; {
+		select {
+		case n := <-answers:
+			i := slices.Index(pending, n.id)
+			all, pending = append(all, n), slices.Delete(pending, i, i+1)
+		case <-grace:
+			grace = nil
+		}
+		if grace == nil && !q.Slow { // answers with slow requests do not say whom a node reaches
+			x := newOutage(all)
+			if x.Topology != nil && len(x.Nodes) > 0 && !slices.ContainsFunc(pending, func(n kv.NodeID) bool { return x.reached[n] }) {
+				return x
+			}
+		}
+	}
+	if x := newOutage(all); x.Topology != nil {
+		return x
+	}
+	return nil
+}
+
+// askNode asks one node for its own state, its map and, if status is set, its last status.
+func (a *Admin) askNode(ctx context.Context, id kv.NodeID, address string, q *kv.NodeQuery, status bool) nodeAnswer {
+	r := a.client.router
+	ask := func(q *kv.AdminRequest) kv.AdminResponse {
+		if p, err := r.AskNode(ctx, address, q); err == nil {
+			return *p
+		}
+		return kv.AdminResponse{}
+	}
+	n := nodeAnswer{id: id}
+	var asking sync.WaitGroup
+	asking.Go(func() { n.node = ask(&kv.AdminRequest{NodeStatus: q}).Node })
+	if status {
+		asking.Go(func() { n.last = ask(&kv.AdminRequest{Status: &kv.StatusQuery{Local: true}}).Status })
+	}
+	n.topology = ask(&kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}}).Topology
+	asking.Wait()
+	if n.topology != nil && n.topology.ClusterID != r.Cluster() { // another cluster uses the address now
+		return nodeAnswer{id: id}
+	}
+	return n
 }

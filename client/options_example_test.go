@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -31,6 +32,22 @@ func ExampleLocal() {
 		}
 	}
 	// Output: node 1 speaks for itself
+}
+
+func ExampleStaleError() {
+	c, stop := connect()
+	defer stop()
+	nodes, err := c.Admin().Nodes(context.Background())
+	var stale *client.StaleError
+	switch {
+	case errors.As(err, &stale): // The core has no leader, and nodes is what was last known.
+		fmt.Println("node", nodes[0].ID, "was a member", stale.Age, "ago")
+	case err != nil:
+		log.Fatal(err)
+	default:
+		fmt.Println("node", nodes[0].ID, "is a member")
+	}
+	// Output: node 1 is a member
 }
 
 func ExampleClient() {

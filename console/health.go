@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -37,6 +38,10 @@ func (s *survey) health(partitions []partitionRow) health {
 		h.Sentence, h.Details = sentence("Degraded", h.Details[:1]), h.Details[1:]
 	default:
 		h.Level, h.Sentence = levelGood, "Healthy: every node answers, and every partition has a leader and all its replicas."
+	}
+	if age := s.topology.Age; s.status == nil && age != 0 {
+		stale := fmt.Sprintf("the map and its sizes are stale: last confirmed %v ago", age.Round(time.Second))
+		h.Details = append([]string{stale}, h.Details...)
 	}
 	if s.status != nil && s.status.Upgrade != "" {
 		h.Details = append(h.Details, s.status.Upgrade)

@@ -24,7 +24,8 @@ type snapshot struct {
 type overview struct {
 	Node         kv.NodeID       `json:"node"` // that serves the page; 0: it has no cluster yet
 	Cluster      string          `json:"cluster"`
-	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0: none has answered, so sizes and the load of partitions are not known
+	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0: none has answered, so the load of partitions is not known
+	StaleAge     float64         `json:"staleAge"`   // then: the age of the map and its sizes; 0: neither is known
 	Health       health          `json:"health"`
 	Nodes        []nodeRow       `json:"nodes"`
 	Keyspaces    []keyspaceRow   `json:"keyspaces"`
@@ -40,7 +41,11 @@ func (c *Console) snapshot() *snapshot {
 	return c.snapshots.get(snapshotFresh, func(old *snapshot) *snapshot {
 		s := c.survey()
 		if s.topology == nil && old != nil {
-			s.topology, s.events = old.survey.topology, old.survey.events
+			t := *old.survey.topology
+			if t.Age != 0 || old.survey.status != nil {
+				t.Age += s.at.Sub(old.survey.at)
+			}
+			s.topology, s.events = &t, old.survey.events
 		}
 		s.topology = cmp.Or(s.topology, &kv.Topology{})
 		return c.describe(s)
@@ -60,6 +65,8 @@ func (c *Console) describe(s *survey) *snapshot {
 	}
 	if s.status != nil {
 		o.CoreLeader = s.status.CoreLeader
+	} else {
+		o.StaleAge = millis(s.topology.Age)
 	}
 	return &snapshot{survey: s, keys: keys, partitions: partitions, overview: o}
 }

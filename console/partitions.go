@@ -35,9 +35,8 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 	rows := make([]partitionRow, len(s.topology.Partitions))
 	for i, p := range s.topology.Partitions {
 		row := newPartitionRow(p.Descriptor, keys)
-		row.Leader = claimed[row.ID]
+		row.Leader, row.Keys, row.Bytes = claimed[row.ID], p.Keys, p.Bytes
 		if s.status != nil {
-			row.Keys, row.Bytes = p.Keys, p.Bytes
 			if up[p.Leader] { // it may be cut off from this node only
 				row.Leader = cmp.Or(row.Leader, p.Leader)
 			}

@@ -25,10 +25,11 @@ const (
 
 // survey is what the cluster has said at one time.
 type survey struct {
+	at       time.Time
 	self     kv.NodeInfo
 	members  []member     // by id
 	status   *kv.Status   // nil: no leader of the core has answered
-	topology *kv.Topology // nil: nobody has told it. Without a status its leaders and sizes say nothing
+	topology *kv.Topology // nil: nobody has told it. Without a status it has no leaders, and its sizes are stale or missing
 	events   []kv.Event
 }
 
@@ -50,7 +51,7 @@ func askContext() (context.Context, context.CancelFunc) {
 func (c *Console) survey() *survey {
 	ctx, cancel := askContext()
 	defer cancel()
-	s := &survey{self: c.node.Info()}
+	s := &survey{at: time.Now(), self: c.node.Info()}
 	known := c.nodes()
 	var group sync.WaitGroup
 	group.Go(func() { s.members = each(known, func(n kv.NodeInfo) member { return c.askMember(ctx, n) }) })
@@ -182,8 +183,26 @@ func (c *Console) askLeader(ctx context.Context, known []kv.NodeInfo) *kv.AdminR
 	return a
 }
 
-// askReplicas asks this node's replica of the core, and without one those of other nodes.
+// askReplicas returns the events from a replica of the core, and the map that this node last knew.
+// A node without such a map shows that of the replica.
 func (c *Console) askReplicas(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
+	var own *kv.AdminResponse
+	var err error
+	var group sync.WaitGroup
+	group.Go(func() { own, err = c.node.Inspect(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}}) })
+	a := c.askCoreState(ctx, known)
+	group.Wait()
+	if err != nil || !own.Topology.Stale {
+		return a
+	}
+	if a != nil {
+		own.Events = a.Events
+	}
+	return own
+}
+
+// askCoreState asks this node's replica of the core, and without one those of other nodes.
+func (c *Console) askCoreState(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	if a, err := c.node.CoreState(ctx, listedMax); err == nil {
 		return a
 	}

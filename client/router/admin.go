@@ -53,11 +53,26 @@ func (r *Router) Cluster() uint64 {
 
 // Refresh asks for the map of a keyspace ("" = all) until a node answers or ctx ends.
 func (r *Router) Refresh(ctx context.Context, keyspace string) *kv.Error {
+	return r.refreshUntil(ctx, keyspace, false)
+}
+
+// Connect is Refresh for a new router. It also accepts a node's stale map that lacks the keyspace,
+// so that a client can ask about a cluster whose core has no leader.
+func (r *Router) Connect(ctx context.Context, keyspace string) *kv.Error {
+	return r.refreshUntil(ctx, keyspace, true)
+}
+
+// refreshUntil asks for the map of a keyspace. With orAll, every second attempt asks for all.
+func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) *kv.Error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	var last *kv.Error
 	for failures := 0; ; failures++ {
-		f, joined := r.startRefresh(keyspace)
+		asked := keyspace
+		if orAll && failures%2 == 1 {
+			asked = ""
+		}
+		f, joined := r.startRefresh(asked)
 		select {
 		case <-f.done:
 		case <-ctx.Done():
@@ -174,6 +189,14 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		}
 	}
 }
+
+// AskNode asks the node at an address once.
+func (r *Router) AskNode(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
+	return r.adminAt(ctx, address, q)
+}
+
+// Addresses returns the addresses of the nodes in the map, and the seeds.
+func (r *Router) Addresses() []string { return r.addresses() }
 
 // partitionOf is the partition whose leader alone can do what is asked; 0 if that is another's business.
 func partitionOf(q *kv.AdminRequest) kv.PartitionID {

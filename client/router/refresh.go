@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -12,8 +13,12 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// How long one node is asked for the map.
-const refreshTryMax = time.Second
+const (
+	// refreshTryMax is how long one node is asked for the map.
+	refreshTryMax = time.Second
+	// refreshNextAfter is when the next node is asked too. At most four requests are in flight.
+	refreshNextAfter = refreshTryMax / 4
+)
 
 // refresh is one question for the map that is under way; all who need it wait for it.
 type refresh struct {
@@ -63,28 +68,66 @@ func (r *Router) askTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topo
 	last := errNobody()
 	for _, local := range []bool{false, true} {
 		q.Local = local
-		var unfit mismatches
-		for _, address := range r.addresses() {
-			try, cancel := context.WithTimeout(ctx, refreshTryMax)
-			a, err := r.adminAt(try, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: q.Keyspace, Local: local}})
-			cancel()
-			switch {
-			case ctx.Err() != nil:
-				return nil, errClosed()
-			case err == nil:
-				return a.Topology, nil
-			case err.Kind == kv.NotFound && !local, err.Kind == kv.Denied:
-				return nil, err
-			}
-			last = err
-			unfit.note(err)
+		t, unfit, err := r.askRound(ctx, *q)
+		switch {
+		case ctx.Err() != nil:
+			return nil, errClosed()
+		case t != nil:
+			return t, nil
+		case err != nil && endsRound(err, local):
+			return nil, err
 		}
 		if err := unfit.final(); err != nil && r.config.Local == nil {
 			return nil, err
 		}
-		last = cmp.Or(unfit.last, last)
+		last = cmp.Or(unfit.last, err, last)
 	}
 	return nil, kv.Errorf(kv.Unavailable, "no node tells where the keys are: %s", last.Error())
+}
+
+// endsRound reports whether all nodes would give the same error.
+func endsRound(err *kv.Error, local bool) bool {
+	return err.Kind == kv.NotFound && !local || err.Kind == kv.Denied
+}
+
+// askRound asks each node once, until one has the map. It goes on to the next node when one has
+// failed or is slow, so that nodes which hang do not add up their timeouts.
+func (r *Router) askRound(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topology, unfit mismatches, last *kv.Error) {
+	type result struct {
+		response *kv.AdminResponse
+		err      *kv.Error
+	}
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	left := r.addresses()
+	results := make(chan result, len(left))
+	for inFlight := 0; inFlight+len(left) > 0 && ctx.Err() == nil; {
+		var next <-chan time.Time
+		if len(left) > 0 {
+			address := left[0]
+			left, inFlight, next = left[1:], inFlight+1, time.After(refreshNextAfter)
+			asking.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, refreshTryMax)
+				defer cancel()
+				a, err := r.adminAt(ctx, address, &kv.AdminRequest{Topology: &q})
+				results <- result{a, err}
+			})
+		}
+		select {
+		case <-next:
+		case x := <-results:
+			if x.err == nil {
+				return x.response.Topology, unfit, nil
+			}
+			if inFlight, last = inFlight-1, x.err; endsRound(last, q.Local) {
+				return nil, unfit, last
+			}
+			unfit.note(last)
+		}
+	}
+	return nil, unfit, last
 }
 
 // addresses is every node that may answer, in an order of chance; the local one first.

@@ -41,9 +41,10 @@ func newStatus(c *invocation) *cobra.Command {
 
 // clusterStatus is what the core's leader reports. If there is none, lost says so, and the status is what the nodes know.
 func clusterStatus(ctx context.Context, s store.Store) (st *kv.Status, lost, err error) {
-	st, without, err := askCore(ctx, s, s.Status)
-	if without != nil {
-		return without.status(), without.err(), nil
+	ctx, cancel := withCoreTimeout(ctx)
+	defer cancel()
+	if st, err = s.Status(ctx); st != nil && st.Stale {
+		return st, err, nil
 	}
 	return st, nil, err
 }
@@ -54,9 +55,9 @@ func statusRecord(st *kv.Status) output.Record {
 		count[n.Liveness]++
 	}
 	p := st.Partitions
-	return output.Record{
+	return append(output.Record{
 		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // text: it may not fit a number of JSON
-		{Name: "healthy", Value: len(st.Unhealthy) == 0},
+		{Name: "healthy", Value: len(st.Unhealthy) == 0 && !st.Stale},
 		{Name: "nodes", Value: output.Record{
 			{Name: "live", Value: count[kv.NodeLive]},
 			{Name: "suspected", Value: count[kv.NodeSuspected]},
@@ -76,7 +77,7 @@ func statusRecord(st *kv.Status) output.Record {
 		{Name: "version", Value: versionOfCluster(st)}, // of the cluster
 		{Name: "upgrade", Value: st.Upgrade},           // what the next version waits for
 		{Name: "advice", Value: adviceOn(st)},
-	}
+	}, staleFields(st.Stale, st.Age)...)
 }
 
 const adviceRecover = "only if most replicas of a partition are lost for good: see kvd recover --help"
@@ -109,9 +110,9 @@ func adviceOn(st *kv.Status) (all []string) {
 	return all
 }
 
-// versionOfCluster is nothing where only the core's leader could tell it. Leaders that do not know versions speak the oldest.
+// versionOfCluster is nothing if no node remembers it during an outage. Leaders that do not know versions speak the oldest.
 func versionOfCluster(st *kv.Status) any {
-	if st.CoreLeader == 0 {
+	if st.CoreLeader == 0 && st.Version == 0 {
 		return nil
 	}
 	return uint64(max(st.Version, kv.VersionOldest))
@@ -138,7 +139,7 @@ func newNodes(c *invocation) *cobra.Command {
 				}
 				l := c.list()
 				for _, n := range st.Nodes {
-					if err := l.Row(nodeRecord(n)); err != nil {
+					if err := l.Row(c.markStale(nodeRecord(n), st.Stale, st.Age)); err != nil {
 						return err
 					}
 				}
@@ -148,12 +149,9 @@ func newNodes(c *invocation) *cobra.Command {
 	}
 }
 
-// lastHeardUnknown is in place of a time that nobody can tell.
-const lastHeardUnknown = time.Duration(-1)
-
 // lastHeard is a time as data, nothing where it is unknown.
 func lastHeard(d time.Duration) *time.Duration {
-	if d == lastHeardUnknown {
+	if d < 0 {
 		return nil
 	}
 	return &d

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -158,26 +161,47 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// TestWithoutALeader: status, nodes and partitions tell what the nodes know, and exit code 5 that it is not healthy.
+// staleStore answers as package client does while the core has no leader.
+type staleStore struct{ store.Store }
+
+var errStale = kv.Errorf(kv.Unavailable, "the cluster's core has no leader")
+
+func (s staleStore) In(string) store.Store { return s }
+
+func (s staleStore) Status(ctx context.Context) (*kv.Status, error) {
+	st, err := s.Store.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	st.Stale, st.Age, st.CoreLeader, st.Unhealthy, st.Nodes[2].LastHeard = true, 90*time.Second, 0, nil, -1
+	return st, errStale
+}
+
+func (s staleStore) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
+	t, err := s.Store.Placement(ctx, keyspace)
+	if err != nil {
+		return nil, err
+	}
+	t.Stale, t.Age = true, 90*time.Second
+	return t, errStale
+}
+
+// TestWithoutALeader: status, nodes and partitions mark a stale answer, and end with exit code 5.
 func TestWithoutALeader(t *testing.T) {
 	a := newTestApp("")
-	a.fake.FailWith(func(op string, _ []byte) error {
-		if op == "status" || op == "topology" {
-			return kv.Errorf(kv.Unavailable, "no leader")
-		}
-		return nil
-	})
+	a.connect = func(context.Context, string, store.Options) (store.Store, error) { return staleStore{a.fake}, nil }
+	const marked = `"stale":true,"stale_age_ms":90000`
 	for command, says := range map[string][]string{
-		"status -o json": {
-			`"cluster_id": "77"`, `"healthy": false`, `"live": 2`, `"suspected": 1`, `"under_replicated": 1`, `"unavailable": 0`, `"core_leader": 0`,
-			"node 1 at 127.0.0.1:7401 answers, and reaches node 2, but not node 3",
-		},
-		"nodes":                         {`"id":2,"address":"127.0.0.1:7402","liveness":"live","last_heard_ms":0`, `"liveness":"suspected","last_heard_ms":null`},
-		"partitions":                    {`"id":10,"keyspace":"default"`, `"leader":1`},
+		"status -o json":                {`"cluster_id": "77"`, `"healthy": false`, `"core_leader": 0`, `"stale": true`, `"stale_age_ms": 90000`},
+		"status -o table":               {"stale", "1m30s"},
+		"nodes":                         {`"liveness":"suspected","last_heard_ms":null`, marked},
+		"nodes -o table":                {"1m30s"},
+		"partitions":                    {`"id":10,"keyspace":"default"`, `"leader":1`, marked},
+		"partitions --big -o table":     {"1m30s"},
 		"partitions --keyspace default": {`"id":10,"keyspace":"default"`},
 	} {
 		out, talk, code := a.run(strings.Fields(command)...)
-		if code != exitUnavailable || !strings.Contains(talk, "the cluster's core has no leader, and nobody reaches node 3: start what does not run") {
+		if code != exitUnavailable || !strings.Contains(talk, "the cluster's core has no leader") {
 			t.Errorf("%s: exit code %d, %s", command, code, talk)
 		}
 		for _, w := range says {

@@ -45,7 +45,8 @@ func newPartitions(c *invocation) *cobra.Command {
 				}
 				l := c.list()
 				for _, p := range chosen {
-					if err := l.Row(view.row(c.format, partitionRecord(t, &p, ages), detailRecord(t, p.Detail))); err != nil {
+					row := view.row(c.format, partitionRecord(t, &p, ages), detailRecord(t, p.Detail))
+					if err := l.Row(c.markStale(row, t.Stale, t.Age)); err != nil {
 						return err
 					}
 				}
@@ -60,18 +61,18 @@ func newPartitions(c *invocation) *cobra.Command {
 // partitions is the map, and how far behind replicas are. If the cluster's core has no leader, lost says so, and the rest
 // is what the nodes know.
 func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, s store.Store) (t *kv.Topology, ages closedAges, lost, err error) {
-	t, without, err := askCore(ctx, s, func(ctx context.Context) (*kv.Topology, error) { return c.topology(ctx, cmd, s.Placement) })
-	switch {
-	case err != nil:
-		return nil, nil, nil, err
-	case without == nil:
+	soon, cancel := withCoreTimeout(ctx)
+	defer cancel()
+	switch t, err = c.topology(soon, cmd, s.Placement); {
+	case err == nil:
 		return t, askClosed(ctx, s), nil, nil
+	case t == nil || !t.Stale:
+		return nil, nil, nil, err
 	}
-	name := ""
-	if cmd.Flags().Changed("keyspace") {
-		name = c.globals.keyspace
+	if local, bad := s.Local(ctx); bad == nil {
+		ages = agesOf(local.Nodes)
 	}
-	return without.topology(name), agesOf(without.Nodes), without.err(), nil
+	return t, ages, err, nil
 }
 
 func partitionRecord(t *kv.Topology, p *kv.PartitionInfo, ages closedAges) output.Record {

@@ -8,8 +8,9 @@ const unknown = "–";
 const detailsFolded = 4;
 const nearlyFull = 0.9;
 
-// Sizes and the load of partitions are known to the core's leader only.
+// The load of partitions is known to the core's leader only. Without a leader, sizes are stale.
 const fromLeader = (overview, cell) => (overview.coreLeader ? cell : () => unknown);
+const lastKnown = (overview, cell) => (overview.coreLeader || overview.staleAge ? cell : () => unknown);
 const tellsActivity = (node) => node.answers && !node.older;
 const fullness = (share) => meter(share, share >= nearlyFull ? "bad" : "plain");
 
@@ -22,7 +23,7 @@ export function health(overview, unfolded) {
   const { nodes } = overview;
   const details = overview.health.details ?? [];
   const figure = (title, value) => el("div", el("dt", title), el("dd", value));
-  const stored = (field, format) => (overview.coreLeader ? format(sum(overview.keyspaces.map((k) => k[field]))) : unknown);
+  const stored = (field, format) => lastKnown(overview, format)(sum(overview.keyspaces.map((k) => k[field])));
   return [
     el("ul.details", (unfolded ? details : details.slice(0, detailsFolded)).map((text) => el("li", text))),
     details.length > detailsFolded && el("button.fold", unfolded ? "Show fewer" : `Show all ${details.length}`),
@@ -67,8 +68,8 @@ export function keyspaces(overview, unfolded) {
     columns: [
       ["Keyspace", (k) => [el("b", k.name), " ", muted(k.scheme)], "wide"],
       ["Partitions", (k) => number(k.partitions), "number"],
-      ["Keys", fromLeader(overview, (k) => number(k.keys)), "number"],
-      ["Size", fromLeader(overview, (k) => bytes(k.bytes)), "number"],
+      ["Keys", lastKnown(overview, (k) => number(k.keys)), "number"],
+      ["Size", lastKnown(overview, (k) => bytes(k.bytes)), "number"],
       ["Quota", (k) => (k.quota ? quota(k) : muted("none")), "number"],
       ["Requests/s", fromLeader(overview, (k) => number(k.requests)), "number"],
     ],
@@ -95,12 +96,14 @@ export function partitions(overview, unfolded) {
         ["Partition", (p) => [el("b.id", p.id), " ", bounds(p), " ", remarks(p)], "wide"],
         ["Leader", (p) => (p.leader ? `node ${p.leader}` : "none")],
         ["Replicas on", (p) => [p.voters?.join(", "), p.learners && muted(` + learner ${p.learners.join(", ")}`)]],
-        ["Keys", fromLeader(overview, (p) => number(p.keys)), "number"],
-        ["Size", fromLeader(overview, (p) => bytes(p.bytes)), "number"],
+        ["Keys", lastKnown(overview, (p) => number(p.keys)), "number"],
+        ["Size", lastKnown(overview, (p) => bytes(p.bytes)), "number"],
         ["Requests/s", fromLeader(overview, (p) => [number(p.requests), meter(p.requests / busiest)]), "number"],
       ],
     }),
-    total > 0 && !overview.coreLeader && note("Without a leader of the core this map may be old, and sizes and load are not known."),
+    total > 0 && !overview.coreLeader && note(overview.staleAge
+      ? `This map is stale: the core's leader last confirmed it ${duration(overview.staleAge)} ago. Load is not known.`
+      : "Without a leader of the core this map may be old, and sizes and load are not known."),
   ];
 }
 

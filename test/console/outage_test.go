@@ -53,7 +53,7 @@ func TestWithoutLeaderOfTheCore(t *testing.T) {
 		n.Kill(t)
 		b.visit(launch(t, c, n))
 		b.awaitText("#verdict", "Unavailable: no leader of the core answers; 2 of 4 nodes do not answer")
-		b.awaitText("#partitions", "the core no leader: 1 of 3 voters up", "default middle to end")
+		b.awaitText("#partitions", "the core no leader: 1 of 3 voters up", "default middle to end", "This map is stale")
 		b.awaitText("#events", "split")
 	}
 	b.screenshot("leaderless")

@@ -1,0 +1,240 @@
+package client
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// outage describes a cluster whose core has no leader, from what its nodes say about themselves now
+// and from what they last heard from that leader.
+type outage struct {
+	*Local
+	last    *kv.Status // the newest one that a node remembers; nil: none does
+	answers map[kv.NodeID]*kv.NodeStatus
+	reached map[kv.NodeID]bool // by another node, or by this client
+}
+
+// newOutage combines the answers of nodes. Its Topology is nil if none of them has a map.
+func newOutage(all []nodeAnswer) *outage {
+	x := &outage{Local: &Local{}, answers: map[kv.NodeID]*kv.NodeStatus{}, reached: map[kv.NodeID]bool{}}
+	var newest time.Duration
+	for _, a := range all {
+		if age := a.mapAge(); a.topology != nil && (x.Topology == nil || age < newest) {
+			x.Topology, newest = a.topology, age
+		}
+		if s := a.last; s != nil && s.Stale && (x.last == nil || s.Age < x.last.Age) {
+			x.last = s
+		}
+		if a.id != 0 && a.topology != nil {
+			x.reached[a.id] = true
+		}
+		if n := a.node; n != nil && x.answers[n.Info.ID] == nil { // a seed may be a second address
+			x.Nodes = append(x.Nodes, n)
+			x.answers[n.Info.ID], x.reached[n.Info.ID] = n, true
+			for _, p := range n.Peers {
+				x.reached[p.Node] = x.reached[p.Node] || p.Reached
+			}
+		}
+	}
+	slices.SortFunc(x.Nodes, func(a, b *kv.NodeStatus) int { return cmp.Compare(a.Info.ID, b.Info.ID) })
+	return x
+}
+
+// certain reports whether the answers show that the core cannot elect a leader: no voter that may
+// be running reaches a majority.
+func (x *outage) certain() bool {
+	i := slices.IndexFunc(x.Topology.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Partition == kv.SystemPartition })
+	if i < 0 {
+		return false
+	}
+	core := x.Topology.Partitions[i].Descriptor
+	live, all := x.voters(core)
+	if live <= all/2 {
+		return true
+	}
+	for _, r := range core.Replicas {
+		if r.Role != kv.RoleVoter || !x.reached[r.Node] {
+			continue
+		}
+		a := x.answers[r.Node]
+		if a == nil || len(a.Peers) == 0 { // its connections are not known
+			return false
+		}
+		votes := 1
+		for _, p := range a.Peers {
+			if peer, ok := core.ReplicaOn(p.Node); ok && p.Reached && peer.Role == kv.RoleVoter {
+				votes++
+			}
+		}
+		if votes > all/2 {
+			return false
+		}
+	}
+	return true
+}
+
+// problem says what is wrong and what to do.
+func (x *outage) problem() string {
+	var silent []string
+	for _, n := range x.Topology.Nodes {
+		if !n.Replaced && !x.reached[n.ID] {
+			silent = append(silent, fmt.Sprint(n.ID))
+		}
+	}
+	if len(silent) == 0 {
+		return "the cluster's core has no leader: its nodes are electing one, or cannot reach each other"
+	}
+	return fmt.Sprintf("the cluster's core has no leader, and nobody reaches %s: start what does not run, or mend the network", nodesNamed(silent))
+}
+
+// err is the error that accompanies a stale answer.
+func (x *outage) err() error {
+	age, stale := x.Topology.Age, "this answer is stale"
+	if age != 0 {
+		stale += fmt.Sprintf(" (last confirmed %v ago)", age.Round(100*time.Millisecond))
+	}
+	return &StaleError{Age: age, cause: kv.Errorf(kv.Unavailable, "%s; %s", x.problem(), stale)}
+}
+
+func nodesNamed(ids []string) string {
+	switch len(ids) {
+	case 0:
+		return "no node"
+	case 1:
+		return "node " + ids[0]
+	}
+	return "nodes " + strings.Join(ids, ", ")
+}
+
+// status is the cluster as its leader would report it.
+func (x *outage) status() *kv.Status {
+	s := &kv.Status{ClusterID: x.Topology.ClusterID, Unhealthy: []string{x.problem()}, Stale: true, Age: x.Topology.Age}
+	reported := map[kv.NodeID]kv.NodeReport{}
+	if x.last != nil {
+		s.Version = x.last.Version
+		for _, r := range x.last.Nodes {
+			reported[r.Info.ID] = r
+		}
+	}
+	leaders := map[kv.NodeID]int{}
+	for _, p := range x.Topology.Partitions {
+		leader := x.leader(p.Descriptor)
+		leaders[leader]++
+		s.Partitions.Total++
+		switch live, voters := x.voters(p.Descriptor); {
+		case live <= voters/2:
+			s.Partitions.Unavailable++
+		case leader == 0:
+			s.Partitions.Unknown++
+		case live < voters:
+			s.Partitions.UnderReplicated++
+		}
+	}
+	for _, n := range x.Topology.Nodes {
+		r := reported[n.ID]
+		r.Info, r.Leaders, r.LastHeard = n, leaders[n.ID], -1
+		switch {
+		case r.Liveness == kv.NodeRemoved:
+		case n.Replaced:
+			r.Liveness = kv.NodeReplaced
+		case x.reached[n.ID]:
+			r.Liveness, r.LastHeard = kv.NodeLive, 0
+		case r.Liveness != kv.NodeDead: // only the core's leader declares a node dead
+			r.Liveness = kv.NodeSuspected
+		}
+		if a := x.answers[n.ID]; a != nil {
+			r.Replicas = len(a.Replicas)
+			s.Unhealthy = append(s.Unhealthy, x.hears(a))
+		}
+		s.Nodes = append(s.Nodes, r)
+	}
+	return s
+}
+
+// hears is a sentence on which nodes another one reaches.
+func (x *outage) hears(a *kv.NodeStatus) string {
+	var up, down []string
+	for _, p := range a.Peers {
+		if p.Reached {
+			up = append(up, fmt.Sprint(p.Node))
+		} else {
+			down = append(down, fmt.Sprint(p.Node))
+		}
+	}
+	said := fmt.Sprintf("node %d at %s answers", a.Info.ID, a.Info.Address)
+	if len(a.Peers) > 0 {
+		said += ", and reaches " + nodesNamed(up)
+	}
+	if len(up) > 0 && len(down) > 0 {
+		said += ", but not " + nodesNamed(down)
+	}
+	return said
+}
+
+// voters counts the voters of a partition, and those on nodes that somebody reaches.
+func (x *outage) voters(d *kv.Descriptor) (live, all int) {
+	for _, r := range d.Replicas {
+		if r.Role != kv.RoleVoter {
+			continue
+		}
+		all++
+		if x.reached[r.Node] {
+			live++
+		}
+	}
+	return live, all
+}
+
+// leader is who leads a partition by its own account; 0 if nobody says so, or most voters are gone.
+func (x *outage) leader(d *kv.Descriptor) kv.NodeID {
+	if live, all := x.voters(d); live <= all/2 {
+		return 0
+	}
+	for _, r := range d.Replicas {
+		a := x.answers[r.Node]
+		if a == nil {
+			continue
+		}
+		for i := range a.Replicas {
+			if s := &a.Replicas[i]; s.Partition == d.Partition && s.Role == "leader" {
+				return r.Node
+			}
+		}
+	}
+	return 0
+}
+
+// topology is the map of one keyspace, or of all for the empty name.
+func (x *outage) topology(keyspace string) *kv.Topology {
+	t := *x.Topology
+	t.Keyspaces, t.Partitions, t.CoreLeader, t.Stale = nil, nil, 0, true
+	wanted := map[kv.KeyspaceID]bool{}
+	for _, k := range x.Topology.Keyspaces {
+		if keyspace == "" || k.Name == keyspace {
+			t.Keyspaces, wanted[k.ID] = append(t.Keyspaces, k), true
+		}
+	}
+	for _, p := range x.Topology.Partitions {
+		if keyspace == "" || wanted[p.Descriptor.Keyspace] {
+			p.Leader, p.Detail = x.leader(p.Descriptor), &kv.PartitionDetail{Trouble: x.trouble(p.Descriptor)}
+			t.Partitions = append(t.Partitions, p)
+		}
+	}
+	return &t
+}
+
+// trouble is what is wrong with a partition; empty: nothing.
+func (x *outage) trouble(d *kv.Descriptor) string {
+	if live, all := x.voters(d); live < all {
+		return fmt.Sprintf("%d of its %d voters can be reached", live, all)
+	}
+	if x.leader(d) == 0 {
+		return "it has no leader"
+	}
+	return ""
+}

@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// StaleError accompanies a result of Admin.Status, Nodes, Partitions or Placement that does not
+// come from the core's leader. The result is what the nodes last knew.
+//
+// These calls return it as soon as the nodes show that the core has no majority. If the deadline of
+// the context is more than ten seconds away, they wait for a leader until shortly before it.
+type StaleError struct {
+	Age   time.Duration // since the core's leader last confirmed the result; 0: not known
+	cause *kv.Error
+}
+
+// Error says what happened.
+func (e *StaleError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap gives an *Error that matches ErrUnavailable.
+func (e *StaleError) Unwrap() error { return &Error{cause: e.cause} }
+
+// outageCheckEvery is how long the core's leader may be silent before the nodes are asked whether
+// it can have a majority, and then the pause between two such checks.
+const outageCheckEvery = 250 * time.Millisecond
+
+// askCore asks the core's leader. If there is none, it returns what the nodes know instead.
+func (a *Admin) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, *outage, error) {
+	left := kv.RequestTimeoutDefault
+	if end, ok := ctx.Deadline(); ok {
+		left = time.Until(end)
+	}
+	soon, cancel := context.WithTimeout(ctx, max(left/2, left-2*localPatience))
+	var found *outage
+	var checking sync.WaitGroup
+	if left <= kv.RequestTimeoutDefault {
+		checking.Go(func() {
+			for a.client.router.Wait(soon, outageCheckEvery) {
+				// A survey that was cut short lacks nodes that would have answered.
+				if x := a.survey(soon, &kv.NodeQuery{}, true); x != nil && soon.Err() == nil && x.certain() {
+					found = x
+					cancel()
+				}
+			}
+		})
+	}
+	p, err := a.ask(soon, "", q)
+	cancel()
+	checking.Wait()
+	if err == nil || ctx.Err() != nil {
+		return p, nil, err
+	}
+	if k := kv.KindOf(err); found == nil && (k == kv.Unavailable || k == kv.Timeout || k == kv.NotLeader) {
+		found = a.survey(ctx, &kv.NodeQuery{}, true)
+	}
+	return nil, found, err
+}
+
+// topologyOrStale returns the map from the core's leader, or a stale one and a *StaleError.
+func (a *Admin) topologyOrStale(ctx context.Context, q *kv.TopologyQuery) (*kv.Topology, error) {
+	p, x, err := a.askCore(ctx, &kv.AdminRequest{Topology: q})
+	switch {
+	case x != nil:
+		return x.topology(q.Keyspace), x.err()
+	case err != nil:
+		return nil, err
+	}
+	return p.Topology, nil
+}
