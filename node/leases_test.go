@@ -12,7 +12,7 @@ func TestLeasesEndUnasked(t *testing.T) {
 	w := newTrio(t)
 	w.run(4 * time.Second)
 	for _, n := range w.nodes {
-		n.Marked(w.now, Versions{Marked: kv.VersionRevisioned})
+		n.Marked(w.now, Versions{Marked: kv.VersionNewest})
 	}
 	w.run(10 * time.Second) // the cluster's version follows
 	core, _ := w.leads(kv.SystemPartition)
