@@ -42,7 +42,8 @@ const (
 	linkBufferBytes   = 256 << 10
 	handshakeBytesMax = 64 << 10
 	pulseEvery        = time.Second
-	// linkSilenceMax ends a link over which nothing comes: heartbeats alone are ten a second.
+	// linkSilenceMax ends a link over which nothing comes: heartbeats alone are ten a second. It exceeds
+	// a promise and the longest grace period together, so the end of a link never ends a leadership.
 	linkSilenceMax = 5 * time.Second
 )
 
@@ -52,7 +53,7 @@ func newLink(c net.Conn) *link {
 
 // handshake reads the first frame.
 func (l *link) handshake() ([]byte, error) {
-	_ = l.conn.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	_ = l.conn.SetReadDeadline(time.Now().Add(handshakeTimeoutMax))
 	return l.frame(handshakeBytesMax)
 }
 
@@ -147,9 +148,9 @@ type refusedError struct {
 
 func (e *refusedError) Error() string { return e.why }
 
-// greet opens a link at the sender, and returns the receiver's handshake.
+// greet opens a link at the sender, and returns the receiver's handshake. The caller sets the
+// deadline of the connection, and a successful handshake clears it.
 func (l *link) greet(h *handshake) (handshake, error) {
-	_ = l.conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	raw := h.append(nil)
 	b := binary.BigEndian.AppendUint32([]byte(linkMagic), uint32(len(raw)))
 	if _, err := l.conn.Write(append(b, raw...)); err != nil {

@@ -19,10 +19,13 @@ import (
 
 // Times of the links between nodes.
 const (
-	reconnectMin     = 20 * time.Millisecond
-	reconnectMax     = 250 * time.Millisecond
-	refusedRetry     = time.Second // after a refusal that will not go away by itself
-	handshakeTimeout = 2 * time.Second
+	reconnectMin = 20 * time.Millisecond
+	reconnectMax = 250 * time.Millisecond
+	refusedRetry = time.Second // after a refusal that will not go away by itself
+	// A handshake may take handshakeTimeout at first. Each attempt that runs out of time doubles that, up
+	// to handshakeTimeoutMax, so that nodes with starved CPUs still connect (L88).
+	handshakeTimeout    = 2 * time.Second
+	handshakeTimeoutMax = 16 * time.Second
 )
 
 // peers are the links from this node to all others: one a node, for this direction.
@@ -175,15 +178,18 @@ func (p *peers) close() {
 // run keeps the link to one peer open.
 func (p *peers) run(ctx context.Context, x *peer) {
 	const patience = time.Second // nodes that start together miss each other at first
-	wait, said, down := reconnectMin, "", time.Now()
+	wait, timeout, said, down := reconnectMin, handshakeTimeout, "", time.Now()
 	for ctx.Err() == nil {
 		begun, elsewhere := time.Now(), false
-		err := p.session(ctx, x)
+		err := p.session(ctx, x, timeout)
 		if x.up.Swap(false) {
 			x.out.shut()
 			p.lost(x.id)
-			wait, said, down = reconnectMin, "", time.Now()
+			wait, timeout, said, down = reconnectMin, handshakeTimeout, "", time.Now()
 		} else {
+			if time.Since(begun) >= timeout {
+				timeout = min(2*timeout, handshakeTimeoutMax)
+			}
 			elsewhere = p.addresses.notFound(x.id, *x.address.Load())
 		}
 		p.duplicates.linkChanged(err, p.linked(), time.Now())
@@ -206,11 +212,11 @@ func (p *peers) run(ctx context.Context, x *peer) {
 }
 
 // session opens a link and sends until it breaks.
-func (p *peers) session(ctx context.Context, x *peer) error {
+func (p *peers) session(ctx context.Context, x *peer, timeout time.Duration) error {
 	p.locate(x)
-	l, err := p.open(ctx, x, PeerProtocol)
+	l, err := p.open(ctx, x, PeerProtocol, timeout)
 	if r := (*refusedError)(nil); errors.As(err, &r) && r.older && p.self().Oldest == protocolFixed {
-		l, err = p.open(ctx, x, protocolFixed)
+		l, err = p.open(ctx, x, protocolFixed, timeout)
 	}
 	if err != nil {
 		return err
@@ -243,8 +249,8 @@ func (p *peers) session(ctx context.Context, x *peer) error {
 }
 
 // open makes a link in a protocol, or an older one that the peer prefers, and checks who answers.
-func (p *peers) open(ctx context.Context, x *peer, protocol uint32) (*link, error) {
-	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
+func (p *peers) open(ctx context.Context, x *peer, protocol uint32, timeout time.Duration) (*link, error) {
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := p.dialer.Dial(dialing, p.dial, *x.address.Load(), certs.ProtocolKVD)
 	if err != nil {
@@ -254,6 +260,7 @@ func (p *peers) open(ctx context.Context, x *peer, protocol uint32) (*link, erro
 	defer stop()
 	l, h := newLink(conn), p.self()
 	h.To, h.Protocol = x.id, protocol
+	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
 	switch {
 	case err != nil:
