@@ -150,6 +150,8 @@ type Report struct {
 	Bytes    int64
 	Draining bool // the node is about to stop
 	DiskFull bool // the disk of its log or of its engine is full: it cannot lead
+	DiskSlow bool // the disk of its log has been slow or stalled for seconds
+	Resting  bool // it should not be given leaderships for now (rule L85)
 }
 
 // covers reports whether a complete report speaks of a partition.

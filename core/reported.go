@@ -13,7 +13,9 @@ type loopState struct {
 	bytes    int64
 	damaged  []ReplicaRef
 	draining bool
-	full     bool       // the node's disk
+	full     bool // the node's disk
+	slow     bool // the node's disk
+	resting  bool
 	known    bool       // a complete report has come
 	load     LoadReport // without its partitions
 }
@@ -34,7 +36,7 @@ func (ns *nodeState) report(now kv.Instant, r *Report) {
 		ns.loops = newLoops(n, now)
 	}
 	l := &ns.loops[r.Loop]
-	*l = loopState{heard: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, known: l.known || r.Complete, load: l.load}
+	*l = loopState{heard: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, known: l.known || r.Complete, load: l.load}
 }
 
 // heard is the time of the last report of the loop that is silent for longest: a loop that hangs makes its whole node
@@ -74,6 +76,12 @@ func (ns *nodeState) draining() bool {
 
 func (ns *nodeState) full() bool {
 	return slices.ContainsFunc(ns.loops, func(l loopState) bool { return l.full })
+}
+
+func (ns *nodeState) slow() bool { return ns.loops[0].slow }
+
+func (ns *nodeState) resting() bool {
+	return slices.ContainsFunc(ns.loops, func(l loopState) bool { return l.resting })
 }
 
 // known reports whether every loop has said all that it leads.

@@ -122,6 +122,8 @@ func (m *Machine) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is full: free some space there", n.ID, n.Address))
 	case placement.NearlyFull(r.Disk):
 		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is nearly full, %d MiB are free: free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
+	case ns.slow():
+		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is slow or stalled: check the device and what else uses it", n.ID, n.Address))
 	case ns.draining():
 		problems.add("nodes", fmt.Sprintf("node %d at %s is draining; partitions that it leads still: %d", n.ID, n.Address, len(ns.leads)))
 	}

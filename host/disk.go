@@ -1,7 +1,6 @@
 package host
 
 import (
-	"os"
 	"sync"
 	"time"
 
@@ -25,10 +24,10 @@ type disk struct {
 	stored    func(stored)
 	low       *node.LowWater       // what the loops need
 	grew      func(segment uint64) // the log has a new newest segment; nil: nobody asks
-	report    func(slow bool)      // to the node
+	report    func(full bool)      // to the node
 	fail      func(error)
 	logger    hclog.Logger
-	probeFile *os.File
+	probeFile wal.File
 
 	health  diskHealth
 	metrics *diskMetrics
@@ -57,7 +56,7 @@ func (w diskWork) bytes() (n int64) {
 }
 
 func startDisk(d *disk, probePath string) error {
-	f, err := os.OpenFile(probePath, os.O_RDWR|os.O_CREATE, 0o640)
+	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so that idle and busy nodes compare
 	if err != nil {
 		return kv.Errorf(kv.Internal, "the file %s cannot be opened: %v", probePath, err)
 	}
@@ -203,7 +202,7 @@ func (d *disk) probe() bool {
 	}
 	d.health.end(w, err == nil)
 	if err != nil {
-		d.fail(kv.Errorf(kv.Internal, "a sync of %s failed: %v: the disk cannot be trusted; replace it", d.probeFile.Name(), err))
+		d.fail(kv.Errorf(kv.Internal, "a sync of the file %q in the data directory failed: %v: the disk cannot be trusted; replace it", probeName, err))
 	}
 	return err == nil
 }

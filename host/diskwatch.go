@@ -1,13 +1,17 @@
 package host
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/delay"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Times of the disk (L9).
 const (
-	syncSlow       = 300 * time.Millisecond // a write with few bytes that takes longer hangs
+	syncSlow       = 300 * time.Millisecond // a small write that takes longer is logged as hanging
 	probeAfter     = 500 * time.Millisecond // without any sync, one is made to see whether the disk still works
 	diskWatchEvery = 50 * time.Millisecond
 	fullRetry      = 100 * time.Millisecond
@@ -38,6 +42,16 @@ type diskHealth struct {
 	largeAt  time.Duration           // when it was done
 	stalled  bool                    // a write hung, and what has queued up meanwhile is written; belongs to the writer
 	segment  uint64                  // the newest that the loops know of; belongs to the writer
+
+	mu    sync.Mutex // guards meter
+	meter delay.Disk
+}
+
+// times returns the figures by which the event loops compare this disk with those of other nodes.
+func (h *diskHealth) times() delay.Times {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.meter.Times(kv.Instant(h.now()))
 }
 
 // writing is a write under way.
@@ -58,6 +72,9 @@ func (h *diskHealth) begin(bytes int64) *writing {
 		w.slow = h.patience(bytes)
 	}
 	h.writing.Store(w)
+	h.mu.Lock()
+	h.meter.Begin(kv.Instant(w.since), w.slow-syncSlow)
+	h.mu.Unlock()
 	return w
 }
 
@@ -75,6 +92,9 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	h.writing.Store(nil)
 	now := h.now()
 	took = now - w.since
+	h.mu.Lock()
+	h.meter.End(kv.Instant(now), synced)
+	h.mu.Unlock()
 	large := w.bytes >= paceAfterBytes
 	hung := took > h.patience(w.bytes) // whatever large writes before it have allowed
 	h.stalled = hung || h.stalled && large
@@ -103,7 +123,7 @@ func (h *diskHealth) hanging() (w *writing, took time.Duration) {
 	return w, took
 }
 
-// watch tells the node when a write hangs, and when it does no more.
+// watch logs writes that hang, and has an idle disk probed so that its figures stay current.
 func (d *disk) watch() {
 	tick := time.NewTicker(diskWatchEvery)
 	defer tick.Stop()
@@ -135,8 +155,5 @@ func (d *disk) logHanging(w, hung *writing, took time.Duration) {
 	} else {
 		took = d.health.now() - hung.since // to within a look or two
 		d.logger.Warn("the disk", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
-	}
-	if !d.health.full.Load() {
-		d.report(w != nil)
 	}
 }

@@ -127,6 +127,7 @@ func (l *loop) turn(now kv.Instant) {
 		if used, ok := l.usage.measure(now); ok {
 			n.InUse(now, used)
 		}
+		n.DiskTimes(now, l.executors.disk.health.times())
 		n.Tick(now, l.wall().UnixMilli())
 	}
 	for _, fn := range in.functions {

@@ -279,11 +279,10 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 func (h *Host) connectDisk(r *running) {
 	d, ls := r.disk, r.loops
 	d.stored, d.low = ls.stored, node.NewLowWater(len(ls))
-	d.report = func(slow bool) {
-		full := d.health.full.Load()
+	d.report = func(full bool) {
 		ls.every(func(n *node.Node, now kv.Instant) {
 			n.DiskFull(now, full)
-			n.DiskSlow(now, slow)
+			n.DiskSlow(now, full)
 		})
 	}
 	dir := h.dir.file(logDirName)

@@ -175,7 +175,7 @@ func (d *draws) tick() {
 	}
 }
 
-var _ replication.Env = env{}
+var _ replication.HealthEnv = env{}
 
 func (d *draws) gauges() []Gauge {
 	under, p := len(d.waiting), d.loop.cfg.Partition.WithDefaults()

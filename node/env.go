@@ -30,6 +30,14 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 	e.n.loop.send(to, Message{Ack: &a})
 }
 
+// SendHealth does not wait for the cluster's version: a report leaves nothing on disk, and a link
+// drops it for a node that does not know it.
+func (e env) SendHealth(to kv.NodeID, h replication.Health) {
+	if e.n.loop.id.Speaks >= kv.VersionHealth {
+		e.n.loop.send(to, Message{Health: &h})
+	}
+}
+
 func (e env) Append(a *replication.Append) {
 	e.n.loop.out.Appends = append(e.n.loop.out.Appends, a)
 	e.n.maintenance.log.wrote(a)

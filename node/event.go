@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
@@ -24,7 +25,8 @@ import (
 //	DigestDone(now, *DigestTask)
 //	Collected(now, *CollectTask)
 //	Flushed(now, []Flushed)            what an engine flush made durable, of all loops' replicas
-//	DiskSlow(now, slow)                an fsync hangs (L9)
+//	DiskTimes(now, delay.Times)        how long the log's writes take, before each Tick (L83)
+//	DiskSlow(now, slow)                the log takes no writes at all (L9)
 //	DiskFull(now, full)                the log finds no space
 //	EngineFull(now, full)              the engine finds no space
 //	Damaged(now, partition, error)     the engine cannot read a replica
@@ -77,6 +79,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.loop.groups.Heartbeat(from, *m.Heartbeat)
 	case m.Ack != nil:
 		n.loop.groups.HeartbeatAck(from, *m.Ack)
+	case m.Health != nil:
+		n.loop.groups.PeerHealth(from, *m.Health)
 	case m.Draw != nil:
 		n.core.replica.draw(from, m.Draw)
 	case m.Grant != nil:
@@ -258,7 +262,13 @@ func (n *Node) EngineFull(now kv.Instant, full bool) {
 	n.loop.groups.DiskSlow(n.health.slow || full)
 }
 
-// DiskSlow says that an fsync hangs, or does no more (L9).
+// DiskTimes passes in how long the writes of the log have lately taken (L83).
+func (n *Node) DiskTimes(now kv.Instant, t delay.Times) {
+	n.at(now)
+	n.loop.groups.DiskTimes(t)
+}
+
+// DiskSlow reports that the log takes no writes at all, or that it does again (L9).
 func (n *Node) DiskSlow(now kv.Instant, slow bool) {
 	n.at(now)
 	n.health.slow = slow

@@ -2,8 +2,10 @@ package node
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/replication"
 )
 
 // health is what stands in this node's way.
@@ -11,7 +13,7 @@ type health struct {
 	loop       *loop
 	logFull    bool
 	engineFull bool
-	slow       bool // an fsync of the log hangs
+	slow       bool // the log takes no writes
 	draining   bool
 	faulty     []string // replicas that must not run (rule 56)
 }
@@ -23,4 +25,25 @@ func (h *health) fault(p kv.PartitionID, err error) {
 	s := fmt.Sprintf("partition %d: %v", p, err)
 	h.faulty = append(h.faulty, s)
 	h.loop.out.Faulty = append(h.loop.out.Faulty, s)
+}
+
+// reportedDelayMax bounds the delays in a health report, so that sums of them cannot overflow.
+const reportedDelayMax = time.Hour
+
+// appendHealth encodes a health report: one byte of flags, then four delays in microseconds.
+func appendHealth(b []byte, h *replication.Health) []byte {
+	b = append(b, flag(h.Blocked)|flag(h.Resting)<<1)
+	for _, d := range [...]time.Duration{h.Disk.Median, h.Disk.Pending, h.Disk.Recent, h.Disk.Worst} {
+		b = words(b, uint64(min(d, reportedDelayMax)/time.Microsecond))
+	}
+	return b
+}
+
+func decodeHealth(d *kv.Decoder) *replication.Health {
+	flags := d.Byte()
+	h := &replication.Health{Blocked: flags&1 != 0, Resting: flags&2 != 0}
+	for _, field := range [...]*time.Duration{&h.Disk.Median, &h.Disk.Pending, &h.Disk.Recent, &h.Disk.Worst} {
+		*field = time.Duration(d.Uvarint(uint64(reportedDelayMax/time.Microsecond))) * time.Microsecond
+	}
+	return h
 }

@@ -20,7 +20,7 @@ func (m *Message) Loop(loops int) int {
 	switch {
 	case m.Raft != nil:
 		return m.Raft.Partition.Loop(loops)
-	case m.Heartbeat != nil, m.Ack != nil:
+	case m.Heartbeat != nil, m.Ack != nil, m.Health != nil:
 		return EveryLoop
 	case m.Grant != nil && m.Grant.Loop < loops:
 		return m.Grant.Loop

@@ -34,10 +34,14 @@ type Message struct {
 	LeaderMoved    *core.LeaderMoved
 	SplitDeclined  *core.SplitDeclined
 	Birth          *Birth
+	Health         *replication.Health
 }
 
 // Since is the version of the cluster's language that has the message: it is not sent to who speaks an older one.
 func (m *Message) Since() kv.Version {
+	if m.Health != nil {
+		return kv.VersionHealth
+	}
 	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
 		return 8
 	}
@@ -48,7 +52,7 @@ func (m *Message) Since() kv.Version {
 }
 
 // Urgent messages overtake all others on a stream (L8).
-func (m *Message) Urgent() bool { return m.Heartbeat != nil || m.Ack != nil }
+func (m *Message) Urgent() bool { return m.Heartbeat != nil || m.Ack != nil || m.Health != nil }
 
 // Digest is one replica's sum over its versions at the index of a digest command.
 type Digest struct {

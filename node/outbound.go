@@ -92,7 +92,7 @@ func (c *outboundRequests) sendForFollower(f *followerRead, i int, req *kv.Reque
 
 func (c *outboundRequests) begin(x *outboundRequest) {
 	to := x.req.Partition
-	x.until = (x.at + outboundTimeout).Add(replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)))
+	x.until = (x.at + outboundTimeout).Add(replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)) + c.loop.groups.Slack())
 	if len(c.byNumber)+len(c.failed) >= outboundMax {
 		c.fail(x, outboundError(kv.Unavailable, to, "%d calls of this node are under way, the most that may", outboundMax))
 		return

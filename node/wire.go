@@ -39,6 +39,7 @@ const (
 	wireLeaderMoved    byte = 20
 	wireSplitDeclined  byte = 21
 	wireBirth          byte = 22
+	wireHealth         byte = 23 // since version 9
 )
 
 // What the first byte of an encoded order says.
@@ -115,6 +116,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return kv.AppendBytes(words(append(b, wireSplitDeclined), uint64(d.Partition), uint64(d.Skew)), d.Key)
 	case m.Birth != nil:
 		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
+	case m.Health != nil:
+		return appendHealth(append(b, wireHealth), m.Health)
 	}
 	return b
 }
@@ -151,7 +154,7 @@ func appendRemoteRequest(b []byte, c *RemoteRequest) []byte {
 }
 
 func appendReport(b []byte, r *core.Report) []byte {
-	b = words(append(b, flag(r.Complete)|flag(r.Draining)<<1|flag(r.DiskFull)<<2), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
+	b = words(append(b, flag(r.Complete)|flag(r.Draining)<<1|flag(r.DiskFull)<<2|flag(r.DiskSlow)<<3|flag(r.Resting)<<4), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
 	b = appendRefs(appendRefs(b, r.Held), r.Damaged)
 	b = words(b, uint64(len(r.Leaders)))
 	for _, l := range r.Leaders {
@@ -253,6 +256,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.SplitDeclined = &core.SplitDeclined{Partition: kv.PartitionID(word(d)), Skew: kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))), Key: d.Bytes(limits.FullKeyBytesMax)}
 	case wireBirth:
 		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
+	case wireHealth:
+		m.Health = decodeHealth(d)
 	default:
 		d.Fail("kind %d is not known", kind)
 	}
@@ -358,7 +363,7 @@ func fromPeers(t raftpb.MessageType) bool {
 
 func decodeReport(d *kv.Decoder) *core.Report {
 	flags := d.Byte()
-	r := &core.Report{Complete: flags&1 != 0, Draining: flags&2 != 0, DiskFull: flags&4 != 0}
+	r := &core.Report{Complete: flags&1 != 0, Draining: flags&2 != 0, DiskFull: flags&4 != 0, DiskSlow: flags&8 != 0, Resting: flags&16 != 0}
 	r.Loop, r.Loops = loopOf(d)
 	r.Bytes, r.Replicas = int64(word(d)), int(d.Uvarint(reportEntriesMax))
 	r.Held, r.Damaged = decodeRefs(d), decodeRefs(d)

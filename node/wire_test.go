@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
 	"github.com/kvd-db/kvd/replication"
@@ -60,6 +61,8 @@ func samples() []Message {
 		{Order: &core.Order{Split: &core.SplitOrder{Partition: 7, Generation: 3, New: 9, At: kv.Key("m"), ByLoad: true}}},
 		{SplitDeclined: &core.SplitDeclined{Partition: 7, Skew: kv.SkewHotKey, Key: kv.Key("k")}},
 		{Birth: &Birth{Partition: 9, First: true}},
+		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
+		{Report: &core.Report{Loops: 1, DiskSlow: true, Resting: true}},
 		{RemoteRequest: &RemoteRequest{Number: 3, Find: 7, Key: kv.Key("k")}},
 	}
 }

@@ -16,7 +16,7 @@ func (p *planner) drain() {
 		if !from.Draining && !from.Leaving || part.touched {
 			continue
 		}
-		if to := p.successor(part); to != nil {
+		if to := cmp.Or(part.successor(part.mayLead), part.successor(part.canLead)); to != nil {
 			p.moveLeader(part, to, ForDrain, fmt.Sprintf("node %d, which leads it, is draining", from.Node))
 		}
 	}
@@ -50,7 +50,7 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 		if seen++; seen > sampleMax && best != nil {
 			break
 		}
-		next := p.successor(part)
+		next := part.successor(part.mayLead)
 		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) || to != nil && next.Leaders >= to.Leaders {
 			continue
 		}
@@ -63,18 +63,21 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 
 // successor is the node of the voter that should lead instead, nil if none can: the one that leads
 // the fewest.
-func (p *planner) successor(part *partition) *Node {
+func (part *partition) successor(fit func(*Node) bool) *Node {
 	var next *Node
 	for _, n := range part.voters {
-		if part.mayLead(n) && (next == nil || n.Leaders < next.Leaders || n.Leaders == next.Leaders && n.Node < next.Node) {
+		if fit(n) && (next == nil || n.Leaders < next.Leaders || n.Leaders == next.Leaders && n.Node < next.Node) {
 			next = n
 		}
 	}
 	return next
 }
 
-// mayLead reports whether one of a partition's voters could lead it instead of the one that does.
-func (part *partition) mayLead(n *Node) bool {
+// mayLead reports whether a voter is a good choice to lead the partition instead of its leader.
+func (part *partition) mayLead(n *Node) bool { return part.canLead(n) && !n.Resting }
+
+// canLead reports whether a voter could lead the partition instead of its leader.
+func (part *partition) canLead(n *Node) bool {
 	return n != part.leader && n.eligible() && !n.Full && !slices.Contains(part.Unready, n.Node)
 }
 

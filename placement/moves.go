@@ -15,7 +15,7 @@ const triesMax = 1024
 func (p *planner) evacuate() {
 	var all []*partition
 	for _, part := range p.parts {
-		if part.leaving() != nil && part.healthy && part.free() && (!part.leader.Leaving || p.successor(part) == nil) {
+		if part.leaving() != nil && part.healthy && part.free() && (!part.leader.Leaving || part.successor(part.canLead) == nil) {
 			all = append(all, part)
 		}
 	}

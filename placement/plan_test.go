@@ -127,6 +127,8 @@ func parseNode(t *testing.T, f []string) Node {
 			n.Disk = kv.DiskSpace{Free: int64(number(t, value)) << 20, Total: 10_000 << 20}
 		case "reluctant":
 			n.Avoid = true
+		case "resting":
+			n.Resting = true
 		case "full":
 			n.Full = true
 		case "overloaded":

@@ -53,6 +53,7 @@ type Node struct {
 	Replaced bool // it will not return
 	Unsteady bool // it has not been live for long: nothing moves there for balance
 	Full     bool // its disk: it cannot lead, and takes no copy
+	Resting  bool // it was slow lately: it takes a leader only if a drain has no other choice
 	Disk     kv.DiskSpace
 	Load     NodeLoad
 	tally

@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"fmt"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -110,6 +112,10 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 		if !force && g.last.leader == kv.ReplicaID(m.GetFrom()) {
 			_ = g.rn.ForgetLeader()
 			g.refresh()
+			if g.aheadOf(m) { // it only sets this replica free, and will not be elected (L82)
+				g.elect.after = fmt.Sprintf("node %d stepped down", g.nodeOf(kv.ReplicaID(m.GetFrom())))
+				g.campaignInTurn(g.nodeOf(kv.ReplicaID(m.GetFrom())))
+			}
 		}
 		g.set.addAwake(g)
 	}
@@ -120,9 +126,11 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 	case g.aheadOf(m): // it cannot win our vote, and we might win with its own
 	case m.GetType() == raftpb.MsgVote: // let the other one try first (L35)
 		g.elect.at = now.Add(p.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*p.CandidateRetry)))
+		g.elect.silent, g.elect.voting = silentLeader{}, true
 		g.set.plan(g)
 	case g.elect.at != 0:
 		g.elect.at = max(g.elect.at, now.Add(p.CampaignRank)+kv.Instant(g.set.env.Rand(int64(p.CampaignRetry))))
+		g.elect.voting = true
 	}
 	return g.last.role != Leader || force || g.LeaseUntil() <= now
 }
@@ -167,6 +175,7 @@ func (s *Set) promiseEnded(p *pair) {
 				g.refresh()
 			}
 			g.campaignAfterLapse(p.node)
+			g.elect.silent = silentLeader{p.node, p.theirIncarnation}
 		}
 		s.addAwake(g)
 	}

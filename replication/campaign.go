@@ -20,13 +20,28 @@ type election struct {
 	eager  uint8      // campaigns that are still to follow each other quickly
 	after  string     // what became of the last leader, for the operator
 	led    kv.Term    // the newest term in which this replica has stepped down
+
+	silent   silentLeader  // the campaign follows this leader's silence, and allows for a grace period (L87)
+	voting   bool          // votes are in flight, and the campaign allows for slow disks (L86)
+	deferred int           // campaigns left to healthier voters since a leader was last known (L84)
+	stretch  time.Duration // progress toward Raft's next tick while its clock is slowed (L86)
 }
+
+// deferralsMax is how many campaigns a replica on a slow disk leaves to others: about 1.5 s, enough
+// for several rounds. After that it may be the only one that can win.
+const deferralsMax = 16
 
 // campaignAfterLapse plans the turn of this replica among the survivors (L32, L34).
 func (g *Group) campaignAfterLapse(dead kv.NodeID) {
+	g.elect.after = fmt.Sprintf("node %d was not heard for %s, or has started again", dead, g.set.params.SupportDuration)
+	g.campaignInTurn(dead)
+}
+
+// campaignInTurn plans a campaign in this replica's turn among the voters on other nodes than one.
+func (g *Group) campaignInTurn(without kv.NodeID) {
 	p, env := g.set.params, g.set.env
-	g.elect.after = fmt.Sprintf("node %d was not heard for %s, or has started again", dead, p.SupportDuration)
-	g.elect.at = env.Now().Add(p.CampaignWait+p.CampaignRank*time.Duration(g.rank(dead))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1))
+	g.elect.at = env.Now().Add(p.CampaignWait+p.CampaignRank*time.Duration(g.rank(without))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1))
+	g.elect.silent, g.elect.voting = silentLeader{}, false
 	g.set.plan(g)
 }
 
@@ -72,7 +87,7 @@ func (s *Set) plan(g *Group) {
 // campaigns starts those that are due, at most CampaignsPerTick: the system partition first,
 // then groups that somebody waits for, then the rest.
 func (s *Set) campaigns() {
-	if s.env.Now() < s.clock.refuseUntil || s.clock.diskSlow || len(s.lists.campaigns) == 0 {
+	if s.env.Now() < s.clock.refuseUntil || len(s.lists.campaigns) == 0 {
 		return
 	}
 	left := s.params.CampaignsPerTick
@@ -107,11 +122,7 @@ func (g *Group) campaignClass() int {
 }
 
 func (g *Group) campaignDue() bool {
-	due := g.elect.at
-	if g.set.unhealthy() {
-		due = due.Add(2 * g.set.params.SupportDuration) // after all others, who may lack the log for it
-	}
-	if g.state.gone || g.elect.at == 0 || g.set.env.Now() < due || g.bound() {
+	if now := g.set.env.Now(); g.state.gone || g.elect.at == 0 || now < g.elect.at || now < g.campaignTime() || g.bound() {
 		return false
 	}
 	if g.last.leader != 0 || g.last.role == Leader || !g.isVoter(g.replica) && g.elect.led != g.last.term {
@@ -121,13 +132,35 @@ func (g *Group) campaignDue() bool {
 	return true
 }
 
+// campaignTime returns the planned time of the campaign, postponed for what is slow right now.
+func (g *Group) campaignTime() kv.Instant {
+	due := g.elect.at
+	if g.elect.silent.node != 0 {
+		due = g.set.graceFor(g.elect.silent, due)
+	}
+	if g.elect.voting {
+		due = due.Add(min(g.diskSlack(), 2*stallMax) + g.set.jitter.grace)
+	}
+	if g.set.health.loopStalled {
+		due = due.Add(2 * g.set.params.SupportDuration) // after all others, who may lack the log for it
+	}
+	return due
+}
+
+// standsAside reports whether this replica leaves the election to healthier voters (L84).
+func (g *Group) standsAside() bool {
+	a := g.outdone()
+	return g.set.health.diskBlocked || a == workingDisk || a == fasterDisk && g.elect.deferred < deferralsMax
+}
+
 func (g *Group) campaign() {
 	p, env := g.set.params, g.set.env
-	g.elect.wanted = false
-	if g.isVoter(g.replica) {
+	g.elect.wanted, g.elect.silent, g.elect.voting = false, silentLeader{}, false
+	if g.isVoter(g.replica) && !g.standsAside() {
 		_ = g.rn.Campaign()
 	} else {
-		g.release()
+		g.elect.deferred++
+		g.release() // others may still be bound to this replica from a term in which it led
 	}
 	g.elect.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
 	if g.elect.eager > 0 {
@@ -141,24 +174,35 @@ func (g *Group) campaign() {
 // Tick is called every 10 ms: heartbeats, campaigns, raft's ticks.
 func (s *Set) Tick() {
 	now := s.env.Now()
-	if s.renews() && now-s.clock.heartbeatAt >= kv.Instant(s.params.HeartbeatInterval) {
+	s.notePause(now)
+	s.compareHealth(now)
+	s.jitter.tickedAt = now
+	if now-s.clock.heartbeatAt >= kv.Instant(s.params.HeartbeatInterval) {
 		s.clock.heartbeatAt = now
-		for _, p := range s.support.pairs {
-			s.env.SendHeartbeat(p.node, Heartbeat{Incarnation: s.support.incarnation, Sent: now})
-		}
+		s.measureGrace(now)
+		s.sendHeartbeats(now)
 	}
 	s.sendDeferred()
 	s.campaigns()
 	if now-s.clock.tickAt >= kv.Instant(s.params.RaftTick) {
 		s.clock.tickAt = now
+		s.clock.ticks++
 		s.tickAwake()
 	}
 }
 
-// renews reports whether this loop asks for support: loop 0 does, for the whole node, unless
-// something of the node does not work (L9).
-func (s *Set) renews() bool {
-	return s.support.loop == 0 && !s.clock.diskSlow && !s.clock.loopStalled
+// sendHeartbeats requests support and reports the node's health. Loop 0 does so for the whole node.
+// While another loop is stalled it requests no support (L9).
+func (s *Set) sendHeartbeats(now kv.Instant) {
+	if s.support.loop != 0 {
+		return
+	}
+	if !s.health.loopStalled {
+		for _, p := range s.support.pairs {
+			s.env.SendHeartbeat(p.node, Heartbeat{Incarnation: s.support.incarnation, Sent: now})
+		}
+	}
+	s.sendHealth()
 }
 
 // needsTick reports whether raft's clock of this replica runs (L22).
@@ -188,14 +232,10 @@ func (s *Set) tickAwake() {
 	for _, g := range awake {
 		if g.needsTick() {
 			switch {
-			case s.clock.diskSlow, s.unhealthy() && g.last.role == Leader:
-				g.tickUnhealthy()
 			case g.last.role == Leader:
 				g.tickLeader()
-			case !refuse:
-				g.rn.Tick()
-				g.refresh()
-				g.touch()
+			case !refuse && !g.standsAside():
+				g.tickRaft(g.diskSlack())
 			}
 		}
 		if g.needsTick() {
@@ -207,11 +247,39 @@ func (s *Set) tickAwake() {
 	s.lists.awake = append(kept, s.lists.awake...)
 }
 
-func (g *Group) tickLeader() {
-	busy := g.state.dirty // something of this turn has not reached raft's outputs yet
-	g.rn.Tick()
+// tickRaft advances Raft's clock, slowed so that an election timeout is longer by diskSlack and the
+// grace period (L86). That timeout also ends a transfer, and a leadership without a quorum. A
+// leader's heartbeats keep their pace.
+func (g *Group) tickRaft(diskSlack time.Duration) {
+	s := g.set
+	timeout := time.Duration(s.params.ElectionTicks) * s.params.RaftTick
+	slowed := timeout + min(diskSlack, 2*stallMax) + s.jitter.grace
+	g.elect.stretch += timeout
+	switch {
+	case g.elect.stretch >= slowed:
+		g.elect.stretch %= slowed
+		g.rn.Tick()
+	case g.last.role == Leader && s.clock.ticks%s.params.HeartbeatTicks == 0:
+		g.stepLocal(raftpb.MsgBeat)
+	}
 	g.refresh()
 	g.touch()
+}
+
+// stepLocal passes Raft one of the messages that its own clock produces.
+func (g *Group) stepLocal(t raftpb.MessageType) {
+	_ = g.rn.Step(&raftpb.Message{Type: t.Enum(), From: new(uint64(raft.LocalAppendThread))})
+}
+
+func (g *Group) tickLeader() {
+	busy := g.state.dirty // something of this turn has not reached raft's outputs yet
+	// Answers to heartbeats do not wait for a disk, but a transfer does. A leader that yields is the
+	// slow one itself, and must not wait for its own disk.
+	var slack time.Duration
+	if g.HandsOver() && !g.shouldYield() {
+		slack = g.diskSlack()
+	}
+	g.tickRaft(slack)
 	if g.state.gone || g.last.role != Leader {
 		return
 	}
@@ -221,10 +289,13 @@ func (g *Group) tickLeader() {
 	switch {
 	case g.lead.noLease == g.last.term && bs.LeadTransferee == 0: // L38: the transfer failed
 		g.renewTerm()
+	case g.HandsOver():
+	case g.shouldYield():
+		g.yield(g.whyYield())
 	case g.stuck():
-		g.lead.why = fmt.Sprintf("nothing was committed for %s", time.Duration(now-g.lead.oldest).Round(time.Millisecond))
+		waited := time.Duration(now - g.lead.oldest)
 		g.lead.oldest = now
-		g.HandOver()
+		g.yield(fmt.Sprintf("nothing was committed for %s", waited.Round(time.Millisecond)))
 	case !busy && g.canSleep(bs):
 		g.lead.awake = false
 	}
@@ -237,28 +308,6 @@ func (g *Group) renewTerm() {
 		g.elect.at = g.set.env.Now()
 		g.set.plan(g)
 	}
-}
-
-// unhealthy reports whether something of the node does not work, so that it should not lead (L9).
-func (s *Set) unhealthy() bool {
-	return s.clock.diskSlow || s.clock.loopStalled
-}
-
-// tickUnhealthy gives leadership away: MsgTimeoutNow needs no disk (L9).
-func (g *Group) tickUnhealthy() {
-	if g.last.role != Leader {
-		return
-	}
-	if g.lead.successor != 0 {
-		g.passOn(true)
-		return
-	}
-	if g.lead.noLease != g.last.term {
-		g.lead.why = "the disk hangs or is full, or an event loop stands still"
-		g.HandOver()
-		return
-	}
-	g.StepDown()
 }
 
 // HandOver transfers leadership to the best voter, however much of the log that lacks, else steps down: who must
@@ -316,7 +365,7 @@ func (g *Group) HandsOver() bool { return g.Leads() && g.lead.noLease == g.last.
 // the second finds no quorum (L41). A group of one voter cannot step down.
 func (g *Group) StepDown() {
 	for range 2 {
-		_ = g.rn.Step(&raftpb.Message{Type: raftpb.MsgCheckQuorum.Enum(), From: new(uint64(raft.LocalAppendThread))})
+		g.stepLocal(raftpb.MsgCheckQuorum)
 	}
 	g.refresh()
 	g.touch()
@@ -324,6 +373,9 @@ func (g *Group) StepDown() {
 
 // PeerLost says that the stream to a node broke or dropped something (L24).
 func (s *Set) PeerLost(n kv.NodeID) {
+	if p := s.support.pair(n); p != nil {
+		p.arrivals.lost = true
+	}
 	for _, g := range s.groups {
 		if g.last.role != Leader || !g.hasReplicaOn(n) {
 			continue
@@ -346,31 +398,6 @@ func (g *Group) SnapshotSent(to kv.ReplicaID, ok bool) {
 	g.rn.ReportSnapshot(uint64(to), status)
 	g.wake()
 	g.touch()
-}
-
-// DiskSlow says that the node's disk hangs, or does no more (L9).
-func (s *Set) DiskSlow(slow bool) {
-	s.clock.diskSlow = slow
-	s.wakeUnhealthy()
-}
-
-// LoopStalled says to loop 0 that another loop of this node hangs, or that all loops run again (L9). The
-// node no longer renews its support, which frees the followers of the loop that hangs: that loop sends no messages which
-// could keep them. The leaders of loop 0 do send, and could keep their followers without ever having a lease again. So they
-// hand over, above all that of the core, since without a lease it grants no timestamps. Leaders of other loops go on
-// without leases, or are replaced.
-func (s *Set) LoopStalled(stalled bool) {
-	s.clock.loopStalled = stalled
-	s.wakeUnhealthy()
-}
-
-// wakeUnhealthy wakes all leaders if the node is unhealthy: the next tick hands them over.
-func (s *Set) wakeUnhealthy() {
-	for _, g := range s.groups {
-		if s.unhealthy() && g.last.role == Leader {
-			g.wake()
-		}
-	}
 }
 
 func readContext(t kv.Term, seq uint64) []byte {

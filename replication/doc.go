@@ -13,7 +13,7 @@
 // argument, randomness from Env, and everything it wants goes out through Env. It never
 // starts a goroutine, opens a file or socket, or reads a clock.
 //
-// The rules are those of docs/design/liveness.md (L1-L77 in comments here) and of the
+// The rules are those of docs/design/liveness.md (L1-L88 in comments here) and of the
 // storage contract in docs/design/storage.md (43-57). In short:
 //
 //   - Node Y, or with several loops each loop of it for its own replicas, promises node X its support for
@@ -22,6 +22,8 @@
 //   - A leader's lease ends when the promises of a quorum of its voters end (lease.go). Only a
 //     replica that acknowledged this leader in this term under the running epoch counts.
 //   - A leader whose followers have everything goes to sleep (sleep.go): no ticks, no messages.
+//   - Disk health (health.go) and late heartbeats (grace.go) decide when a handover or an
+//     election starts, never when a lease ends.
 //   - A log write is answered in order, and only when it and all earlier ones of its group
 //     are durable (append.go).
 //

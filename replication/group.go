@@ -238,6 +238,9 @@ func (g *Group) refresh() {
 	if now.term != was.term {
 		g.elect.eager = 0
 	}
+	if now.leader != 0 {
+		g.elect.silent, g.elect.voting, g.elect.deferred = silentLeader{}, false, 0
+	}
 	g.noteLeaderChange(was, now)
 	if was.role == Leader && (now.role != Leader || now.term != was.term) {
 		g.sendDeferred()
@@ -255,6 +258,7 @@ func (g *Group) refresh() {
 	}
 	if now.role == Candidate && !now.pre && (was.role != Candidate || was.pre) {
 		g.elect.at = g.set.env.Now().Add(g.set.params.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*g.set.params.CandidateRetry))) // L35
+		g.elect.silent, g.elect.voting = silentLeader{}, true
 	}
 	g.set.plan(g)
 	g.set.addAwake(g)

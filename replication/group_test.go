@@ -67,7 +67,7 @@ func TestSleepAndWake(t *testing.T) {
 	}
 	w.run(time.Second)
 	for _, m := range w.nodes {
-		if m.sent > 2*2*11 { // heartbeats and their answers to two peers
+		if m.sent > 3*2*11 { // heartbeats, health reports and answers to two peers
 			t.Errorf("node %d sent %d messages in an idle second", m.id, m.sent)
 		}
 	}

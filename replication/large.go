@@ -95,7 +95,10 @@ func (g *Group) stuck() bool {
 	}
 	b := &g.set.clock.largeWrites
 	since := max(g.lead.oldest, b.until)
-	return g.set.env.Now() > since.Add(g.set.params.ProposalAgeMax+ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes)))
+	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes + b.bytes)))
+	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
+	// Each resting voter may have handed over for the same reason, and that did not help (L85).
+	return now > since.Add(limit) && now > since.Add(limit<<g.restingVoters()+g.diskSlack()+g.set.jitter.grace)
 }
 
 // keepLarge keeps up to ApplyBytesMax, or one entry that is larger.

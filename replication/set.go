@@ -24,6 +24,8 @@ type Set struct {
 	byID    map[kv.PartitionID]*Group
 	lists   lists
 	clock   clock
+	health  ownHealth
+	jitter  jitter
 	logger  raft.Logger
 
 	leaderChanges leaderChanges
@@ -64,8 +66,7 @@ type clock struct {
 	refuseUntil kv.Instant // L6: no votes, no campaigns before
 	heartbeatAt kv.Instant // last sent
 	tickAt      kv.Instant // last raft tick
-	diskSlow    bool       // L9
-	loopStalled bool       // L9: another loop of this node does not turn
+	ticks       int        // raft ticks so far
 	largeWrites largeWrites
 }
 

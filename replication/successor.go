@@ -3,9 +3,6 @@ package replication
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/tracker"
-
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -26,6 +23,9 @@ func (g *Group) mayLead(to kv.ReplicaID) *kv.Error {
 	}
 	if g.restarted(to) {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it has only just started: try again in a second", node, g.id)
+	}
+	if h := g.healthOf(to).report; h.Blocked || g.set.stalled(&h.Disk, &g.set.health.disk) {
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now, since its disk is full or stalled: repair it, or name another node", node, g.id)
 	}
 	var f FollowerLog
 	g.FollowerLogs(func(x FollowerLog) {
@@ -50,21 +50,29 @@ func (g *Group) restarted(id kv.ReplicaID) bool {
 	return g.set.support.restarted(g.set.env.Now(), g.nodeOf(id))
 }
 
-// bestSuccessor is the supporting voter that has most of the log, of those that may campaign if there are any; 0 if none supports.
+// bestSuccessor returns the supporting voter with the fewest drawbacks, and among those the one with
+// the longest log. It returns 0 if no voter supports this node.
 func (g *Group) bestSuccessor() (best kv.ReplicaID) {
-	var most uint64
-	g.rn.WithProgress(func(n uint64, t raft.ProgressType, pr tracker.Progress) {
-		id := kv.ReplicaID(n)
-		if id == g.replica || t != raft.ProgressTypePeer || !slices.Contains(g.conf.Voters, n) || !g.set.Supported(g.nodeOf(id), g.id) {
+	var longest kv.LogIndex
+	var least int
+	g.FollowerLogs(func(f FollowerLog) {
+		if !slices.Contains(g.conf.Voters, uint64(f.Replica)) || !g.set.Supported(g.nodeOf(f.Replica), g.id) {
 			return
 		}
-		better := pr.Match > most
-		if g.restarted(id) != g.restarted(best) {
-			better = g.restarted(best)
-		}
-		if best == 0 || better {
-			best, most = id, pr.Match
+		if d := g.drawbacks(f.Replica); best == 0 || d < least || d == least && f.Match > longest {
+			best, least, longest = f.Replica, d, f.Match
 		}
 	})
 	return best
+}
+
+// drawbacks rates a voter as a successor. Each drawback outweighs all that follow it.
+func (g *Group) drawbacks(id kv.ReplicaID) (n int) {
+	h := g.healthOf(id)
+	for _, has := range [...]bool{g.restarted(id), g.mayLead(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
+		if n <<= 1; has {
+			n++
+		}
+	}
+	return n
 }

@@ -36,6 +36,15 @@ type pair struct {
 	promisedIncarnation uint64     // their newest incarnation that promised anything: the upper half of its epochs
 	promises            []promise  // by their loop, as many as that incarnation runs
 	refusesUntil        kv.Instant // they have started again, and may not campaign before (L6); rather late than early
+
+	// These only decide when elections and handovers start.
+	health   peerHealth
+	arrivals arrivals
+}
+
+// promising reports whether any loop of the other node supports this one.
+func (p *pair) promising() bool {
+	return slices.ContainsFunc(p.promises, func(q promise) bool { return q.valid })
 }
 
 // promise is that of one loop of another node.
@@ -130,8 +139,9 @@ func (s *Support) heartbeat(now kv.Instant, n kv.NodeID, h Heartbeat) (Heartbeat
 			p.active = false
 			s.onEnd(p)
 		}
-		p.theirIncarnation = h.Incarnation
+		p.theirIncarnation, p.health = h.Incarnation, peerHealth{}
 	}
+	p.arrivals.arrived(now, &s.params)
 	if !p.active {
 		s.epochs++
 		p.active, p.epoch = true, s.incarnation<<32|s.epochs
@@ -168,7 +178,7 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 	}
 	switch incarnation := a.Epoch >> incarnationShift; {
 	case incarnation > p.promisedIncarnation:
-		had := slices.ContainsFunc(p.promises, func(q promise) bool { return q.valid })
+		had := p.promising()
 		if p.promisedIncarnation != 0 {
 			p.refusesUntil = now.Add(s.params.SupportDuration)
 		}

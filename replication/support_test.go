@@ -112,6 +112,7 @@ type heartbeats struct {
 }
 
 func (h *heartbeats) SendHeartbeat(kv.NodeID, Heartbeat) { h.asked++ }
+func (h *heartbeats) SendHealth(kv.NodeID, Health)       {}
 
 // TestOneLoopAsksForTheNode: loop 0 does, and not while another one stands still (L9).
 func TestOneLoopAsksForTheNode(t *testing.T) {

@@ -45,10 +45,13 @@ func (g *Group) Takeovers() []Takeover {
 	return out
 }
 
-// release sets the followers of a leader free that has lost its vote, and so cannot campaign either (L82). It asks for pre-votes
-// as one with an empty log: nobody grants that, or waits for it.
+// release frees the followers of a former leader that does not campaign, because it has lost its vote
+// (L82) or is unhealthy (L84). It requests pre-votes with an empty log, which no voter grants or
+// waits for.
 func (g *Group) release() {
 	for _, id := range g.conf.Voters {
-		g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.last.term) + 1)})
+		if id != uint64(g.replica) {
+			g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.last.term) + 1)})
+		}
 	}
 }

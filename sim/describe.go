@@ -39,6 +39,8 @@ func describe(m *node.Message) string {
 			l += fmt.Sprintf(" context %x", x.GetContext())
 		}
 		return l
+	case m.Health != nil:
+		return fmt.Sprintf("health %+v", *m.Health)
 	case m.Draw != nil:
 		return fmt.Sprintf("draw %+v", *m.Draw)
 	case m.Grant != nil:

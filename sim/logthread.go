@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -16,7 +17,8 @@ type logThread struct {
 	busy    bool
 	began   ns // of the write under way
 	batch   []*replication.Append
-	slow    bool   // as the node was told
+	full    bool // as the node was told
+	meter   delay.Disk
 	freed   uint64 // segments below it can go, once what is queued is written
 	freeing uint64 // the same, once the batch is written
 	grown   uint64 // the newest segment that the loops were told of
@@ -41,7 +43,7 @@ func (t *logThread) pump() {
 	if t.busy || len(t.queue) == 0 || p.dead {
 		return
 	}
-	t.busy, t.began = true, p.w.now
+	t.begin()
 	t.batch, t.queue = t.queue, nil
 	t.freeing, t.freed = max(t.freeing, t.freed), 0
 	p.w.after(p.m.disk.writeTime(syncs(t.batch)), func() {
@@ -73,7 +75,8 @@ func (t *logThread) write() ([][]wal.Position, error) {
 func (t *logThread) finish() {
 	p := t.p
 	pos, err := t.write()
-	if kv.KindOf(err) == kv.DiskFull {
+	t.reportFull(kv.KindOf(err) == kv.DiskFull)
+	if t.full {
 		p.w.trace.line("node %d: %v", p.m.id, err)
 		p.later(100*ms, t.finish) // nothing was written: the same again, in the same order
 		return
@@ -91,7 +94,7 @@ func (t *logThread) finish() {
 	}
 	p.w.trace.note(4, uint64(p.m.id), uint64(len(batch)))
 	p.later(0, func() {
-		t.busy, t.batch = false, nil
+		t.end(syncs(batch))
 		t.stored(batch, pos)
 		if t.freeing != 0 {
 			t.dropOld(t.freeing)
@@ -188,16 +191,40 @@ func (t *logThread) dropOld(segment uint64) {
 	}
 }
 
-// watch tells the node when a write hangs, and when it hangs no more (L9).
-func (t *logThread) watch() {
-	hangs := t.busy && t.p.w.now-t.began > hangAfter
-	if hangs == t.slow {
-		return
+// reportFull tells the node when the log finds no space, and when it does again (L9).
+func (t *logThread) reportFull(full bool) {
+	if full != t.full {
+		t.full = full
+		t.p.every(fromLog, func(n *node.Node, now kv.Instant) { n.DiskSlow(now, full) })
 	}
-	t.slow = hangs
-	t.p.w.trace.line("node %d: disk slow %v", t.p.m.id, hangs)
-	t.p.every(fromTimer, func(n *node.Node, now kv.Instant) { n.DiskSlow(now, hangs) })
 }
 
-// hangAfter is how long a write may take before the disk counts as hanging (L9).
-const hangAfter = 300 * ms
+// probeAfter is how long the log may be idle before a sync is made just to measure the disk.
+const probeAfter = 500 * ms
+
+// probe measures an idle disk, as the host does.
+func (t *logThread) probe() {
+	p := t.p
+	if t.busy || p.w.now-t.began < probeAfter {
+		return
+	}
+	t.begin()
+	p.later(p.m.disk.writeTime(true), func() {
+		t.end(true)
+		t.pump()
+		if freed := t.freed; freed != 0 {
+			t.freed = 0
+			t.release(freed)
+		}
+	})
+}
+
+func (t *logThread) begin() {
+	t.busy, t.began = true, t.p.w.now
+	t.meter.Begin(t.p.m.clock.now(), 0)
+}
+
+func (t *logThread) end(synced bool) {
+	t.busy, t.batch = false, nil
+	t.meter.End(t.p.m.clock.now(), synced)
+}

@@ -186,7 +186,7 @@ func (l *eventLoop) tick() {
 	if p.w.now >= p.pauses.paused && len(l.inbox[fromTimer]) == 0 && p.w.now-l.ticked >= p.m.clock.span(ns(l.node.TickEvery())-tickInterval/2) {
 		l.ticked = p.w.now
 		if l.index == 0 {
-			p.log.watch()
+			p.log.probe()
 			p.watchLoops()
 		}
 		l.post(fromTimer, l.tickNow)
@@ -199,6 +199,7 @@ func (l *eventLoop) tickNow(now kv.Instant) {
 		l.node.Observe(now, l.p.heard())
 	}
 	l.measure(now)
+	l.node.DiskTimes(now, l.p.log.meter.Times(now))
 	l.node.Tick(now, l.p.m.clock.wallMillis())
 }
 

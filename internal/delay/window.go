@@ -1,0 +1,47 @@
+// Package delay summarizes recently observed delays, so that timeouts can adapt to them. It reads
+// no clock and takes no lock: the host and the simulator both feed it with their own time.
+package delay
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// WindowSeconds is how far back a Window remembers.
+const WindowSeconds = 60
+
+// Window keeps the longest delay of each recent second. The zero value is empty.
+type Window struct {
+	longest [WindowSeconds]time.Duration // ring, indexed by second
+	newest  int64                        // the second of the last Add
+}
+
+// second offsets the clock so that negative instants, which clocks may show, still index the ring.
+func second(now kv.Instant) int64 { return int64(now)/int64(time.Second) + 1<<40 }
+
+// Add records a delay that ended now.
+func (w *Window) Add(now kv.Instant, d time.Duration) {
+	at := max(second(now), w.newest)
+	for s := max(w.newest+1, at-WindowSeconds+1); s <= at; s++ {
+		w.longest[s%WindowSeconds] = 0
+	}
+	w.newest = at
+	w.longest[at%WindowSeconds] = max(w.longest[at%WindowSeconds], d)
+}
+
+// Longest returns the longest delay that was reached in at least n of the last seconds, counting
+// the current one. An n above 1 ignores isolated incidents.
+func (w *Window) Longest(now kv.Instant, seconds, n int) time.Duration {
+	var buf [WindowSeconds]time.Duration
+	seen := buf[:0]
+	for s := max(second(now)-int64(seconds), w.newest-WindowSeconds) + 1; s <= w.newest; s++ {
+		seen = append(seen, w.longest[s%WindowSeconds])
+	}
+	if len(seen) < n {
+		return 0
+	}
+	slices.Sort(seen)
+	return seen[len(seen)-n]
+}
