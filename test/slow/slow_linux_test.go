@@ -1,0 +1,126 @@
+package slow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+// delaySyncs delays the node's syncs until the test ends or the result is called.
+func delaySyncs(t *testing.T, n *cluster.Node, by time.Duration) (stop func()) {
+	t.Helper()
+	inject := fmt.Sprintf("inject=fdatasync,fsync:delay_enter=%d", by.Microseconds())
+	cmd := exec.Command("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", inject, "-p", strconv.Itoa(n.PID()))
+	cmd.SysProcAttr = cluster.Attributes()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceFunc(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		_ = cmd.Wait()
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// start starts three nodes with a keyspace of several partitions, and writers that must not fail.
+func start(t *testing.T) *cluster.Cluster {
+	t.Helper()
+	if _, err := exec.LookPath("strace"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("install strace to run this test")
+	}
+	t.Parallel()
+	c := cluster.Start(t, 3)
+	c.MustCLI(t, "keyspace", "create", "h", "--scheme", "hash", "--partitions", "6")
+	c.WaitHealthy(t)
+	db := c.Client(t).In("h")
+	running, cancel := context.WithCancel(t.Context())
+	var writers sync.WaitGroup
+	for w := range 4 {
+		writers.Go(func() {
+			for i := 0; running.Err() == nil; i++ {
+				ctx, done := context.WithTimeout(running, time.Minute)
+				_, err := db.Put(ctx, fmt.Appendf(nil, "%d-%d", w, i), []byte("v"))
+				done()
+				if err != nil && running.Err() == nil {
+					t.Errorf("a write failed: %v", err)
+					return
+				}
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+	t.Cleanup(func() {
+		cancel()
+		writers.Wait()
+	})
+	return c
+}
+
+// TestOneSlowDisk: the node leads nothing, status names it, and it counts as healthy again afterwards.
+func TestOneSlowDisk(t *testing.T) {
+	for name, by := range map[string]time.Duration{"slow": 250 * time.Millisecond, "stalled": 6 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			c := start(t)
+			slow := c.BusiestLeader(t)
+			stop := delaySyncs(t, slow, by)
+			c.Eventually(t, "the slow node leads nothing", func() error {
+				all, err := c.Partitions(t)
+				for _, p := range all {
+					if p.Leader == slow.ID || p.Leader == 0 {
+						err = fmt.Errorf("partition %d is led by node %d", p.ID, p.Leader)
+					}
+				}
+				return err
+			})
+			c.Eventually(t, "status names the slow disk", func() error {
+				s, err := c.Status(t)
+				said := strings.Join(s.Unhealthy, "; ")
+				if err == nil && (s.Healthy || !strings.Contains(said, slow.Address+" is slow or stalled")) {
+					err = errors.New("status says: " + said)
+				}
+				return err
+			})
+			stop()
+			c.WaitHealthy(t)
+		})
+	}
+}
+
+// TestAllDisksSlow: no write fails, and a lost leader is replaced although every vote waits for a
+// sync that is longer than the election timeout of a calm cluster.
+func TestAllDisksSlow(t *testing.T) {
+	c := start(t)
+	lost := c.BusiestLeader(t)
+	for _, n := range c.Nodes {
+		delaySyncs(t, n, 700*time.Millisecond)
+	}
+	c.Eventually(t, "status names all disks", func() error {
+		s, err := c.Status(t)
+		if said := strings.Join(s.Unhealthy, "; "); err == nil && strings.Count(said, "is slow or stalled") != len(c.Nodes) {
+			err = errors.New("status says: " + said)
+		}
+		return err
+	})
+	lost.Kill(t)
+	c.Eventually(t, "the other nodes lead everything", func() error {
+		all, err := c.Partitions(t)
+		for _, p := range all {
+			if p.Leader == lost.ID || p.Leader == 0 {
+				err = fmt.Errorf("partition %d is led by node %d", p.ID, p.Leader)
+			}
+		}
+		return err
+	})
+	c.MustCLI(t, "--timeout", "1m", "--keyspace", "h", "put", "after", "v")
+}
