@@ -90,6 +90,7 @@ func (k *clientCall) act(a session.Action) {
 		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revised { // no keyspace is ever dropped here
 			w.violate("keyspace", "", "client %d was told: %v", k.c.id, a.Err)
 		}
+		w.spendRequest(k.c, a.Err)
 		k.done(a.Response, a.Err)
 	}
 }

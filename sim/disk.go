@@ -17,6 +17,10 @@ type disk struct {
 	stall   ns   // nothing completes before
 	applies ns   // nothing is applied before
 	broken  bool // a sync was made to fail
+
+	slowEvery int // one sync in so many takes slowBy longer; 0: none does
+	slowBy    ns
+	syncs     int
 }
 
 const writeWithoutSync = 10 * us
@@ -26,6 +30,9 @@ func (d *disk) writeTime(sync bool) ns {
 	t := writeWithoutSync
 	if sync {
 		t = d.faults.SyncTime/2 + d.w.upTo(d.faults.SyncTime)
+		if d.syncs++; d.slowEvery > 0 && d.syncs%d.slowEvery == 0 {
+			t += d.slowBy
+		}
 	}
 	return t + max(0, d.stall-d.w.now)
 }

@@ -220,7 +220,7 @@ func (w *World) endFaults() {
 	w.net.heal()
 	w.traps.loss = loss{}
 	for _, m := range w.machines {
-		m.disk.stall = 0
+		m.disk.stall, m.disk.slowEvery = 0, 0
 		if m.logFS.FailSync(0) > 0 { // else it has struck, and the next write will tell
 			m.disk.broken = false
 		}

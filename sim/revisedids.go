@@ -26,6 +26,9 @@ const (
 // gatewayOf returns the gateway of a client; nil: its writes have no ID.
 func (w *World) gatewayOf(x *revisedSpace, c *client) *gateway {
 	i := c.id / len(w.spaces.revised) % (gateways + 1)
+	if w.cfg.Limits.Budget.Judged { // only a write with an ID can be held to a budget of failures
+		i %= gateways
+	}
 	if i == gateways || w.machines[i%len(w.machines)].program.store.Version() < kv.VersionReceipts {
 		return nil
 	}

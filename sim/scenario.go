@@ -92,6 +92,7 @@ type Limits struct {
 	Wait   time.Duration // of one of the transactions that are there to want the same
 	Copies int           // whole snapshots that may be sent to one replica; 0 = not judged, noCopies = none
 	Gap    time.Duration // between two acknowledged writes to a partition, where no fault explains more; 0 = not judged
+	Budget Budget
 }
 
 const noCopies = -1

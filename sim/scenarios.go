@@ -132,6 +132,7 @@ func scenarios() []*Scenario {
 		{Name: "jointunion", About: "a joint configuration of which one half promises nothing", Script: Script{Play: playJointUnion}},
 	}
 	all = append(all, splitScenarios()...)
+	all = append(all, grayScenarios()...)
 	all = append(all, usersScenario())
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }

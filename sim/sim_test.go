@@ -89,6 +89,7 @@ var smoke = []struct {
 	{"split-lost", []uint64{1}, 4 * time.Second, 0},
 	{"split-behind", []uint64{1}, 0, 0},
 	{"split-gap", []uint64{1}, 0, 0},
+	{"gray", []uint64{1}, 6 * time.Second, 0},
 }
 
 // TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run.
@@ -125,6 +126,18 @@ func TestScripts(t *testing.T) {
 	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
 			t.Errorf("%s: %s", name, v)
+		}
+	}
+}
+
+// TestGrayFailures: slowness stays within its budget of failed requests and leader changes.
+func TestGrayFailures(t *testing.T) {
+	for _, c := range grayScenarios() {
+		if !c.Limits.Budget.Judged {
+			continue
+		}
+		if v := mustRun(t, Config{Seed: 1, Scenario: c, Duration: min(c.Duration, 20*time.Second)}).Violation; v != nil {
+			t.Errorf("%s: %s", c.Name, v)
 		}
 	}
 }

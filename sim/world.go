@@ -19,6 +19,7 @@ type World struct {
 	clients  []*client
 	hist     *history
 	gaps     gaps
+	spent    spending
 	traps    traps
 	spaces   keyspaces
 	logs     logs
@@ -102,6 +103,7 @@ func (w *World) elected(l *eventLoop) {
 	for _, e := range l.node.Elections() {
 		w.hist.counts["election"]++
 		w.noteBorn(e.Partition)
+		w.spendElection(e.Partition)
 		w.trace.note(50, uint64(p.m.id), uint64(e.Partition), uint64(e.Term))
 		w.trace.line("node %d leads p%d in term %d", p.m.id, e.Partition, e.Term)
 		for _, m := range w.machines {
