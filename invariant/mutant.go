@@ -217,7 +217,8 @@ const (
 	ReceiptUncommitted   Mutant = "ReceiptUncommitted"   // a query is answered from a receipt that is not committed yet
 	ReceiptOverwritten   Mutant = "ReceiptOverwritten"   // a late write replaces the receipt of a newer one in its slot
 	RebuiltAtNewest      Mutant = "RebuiltAtNewest"      // a response is rebuilt from the newest state
-	CollectedAtOnce      Mutant = "CollectedAtOnce"      // a compaction raises the GC threshold without waiting
+	CollectedAtOnce      Mutant = "CollectedAtOnce"      // a compaction removes the versions from which a response is rebuilt
+	PinsForgotten        Mutant = "PinsForgotten"        // a new leader does not keep the versions that stored receipts need
 	DiscardedDenied      Mutant = "DiscardedDenied"      // a write whose receipt was deleted counts as not executed
 )
 

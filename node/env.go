@@ -109,7 +109,6 @@ type revisionSink struct{ partitionSink }
 func (s revisionSink) Propose(p *revision.Partition) { s.propose(p.ID()) }
 func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
-func (s revisionSink) Version() kv.Version           { return s.n.Version() }
 
 // coreSink is the node as the core's machine sees it.
 type coreSink struct{ n *Node }

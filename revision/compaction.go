@@ -30,61 +30,75 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	}
 	h.compacting = at
 	row := command.Row{Key: rowKey(l.desc.Keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(at))}
-	e := &entry{leader: l, id: write, compacted: at, rows: []command.Row{row}, ticket: &w.ticket, answer: a}
-	if !l.hasReceipts() { // older replicas know of a compaction only through the threshold
-		e.gc, h.threshold = thresholdOf(at), thresholdOf(at)
+	l.sequencer.propose(&entry{leader: l, id: write, gc: l.raiseThreshold(), compacted: at, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
+}
+
+// holdsBack reports whether the GC threshold has yet to follow the newest compaction.
+func (h *history) holdsBack() bool { return h.threshold < thresholdOf(h.compacting) }
+
+// raiseThreshold moves the GC threshold as close to the compaction as the pins allow. The caller
+// must propose the result, unless it is 0.
+func (l *leader) raiseThreshold() kv.Timestamp {
+	h, p := &l.history, l.partition
+	if !h.holdsBack() {
+		return 0
 	}
-	l.sequencer.propose(e)
-}
-
-// hasReceipts reports whether the cluster has reached kv.VersionReceipts. A write ID proves that
-// as well, and may arrive before this node is told.
-func (l *leader) hasReceipts() bool {
-	v, ok := l.partition.sink.(versioned)
-	return len(l.receipts.writers) > 0 || ok && v.Version() >= kv.VersionReceipts
-}
-
-// versioned is a Sink that knows the cluster version.
-type versioned interface{ Version() kv.Version }
-
-// heldBack are the committed compactions whose old versions are kept so that responses can be
-// rebuilt (rule R25), oldest first. They outlast a term: otherwise frequent changes of leader
-// would postpone garbage collection indefinitely.
-type heldBack struct{ txn.FIFO[heldCompaction] }
-
-type heldCompaction struct {
-	threshold kv.Timestamp
-	known     kv.Instant
-}
-
-// heldSteps bounds the length of heldBack: compactions within one step of the window share an item.
-const heldSteps = 64
-
-// holdBack starts the wait of the newest committed compaction.
-func (l *leader) holdBack() {
-	held, t := &l.partition.held, thresholdOf(l.history.compacted)
-	now, step := l.partition.sink.Now(), kv.Instant(l.partition.opts.ReceiptWindow/heldSteps+1)
-	known := now - now%step + step
-	switch n := held.Len(); {
-	case t <= l.history.threshold, n > 0 && t <= held.At(n-1).threshold:
-	case n > 0 && held.At(n-1).known == known:
-		held.At(n - 1).threshold = t
-	default:
-		held.Push(heldCompaction{threshold: t, known: known})
+	t := p.pins.limit(thresholdOf(h.compacting), p.sink.Now())
+	if t <= h.threshold {
+		return 0
 	}
+	h.threshold = t
+	return t
 }
 
-// release raises the GC threshold to the compactions that have waited for a whole window.
+// release lets the GC threshold follow the compaction when pins have expired.
 func (l *leader) release() {
-	p, t := l.partition, l.history.threshold
-	for p.held.Len() > 0 && p.held.At(0).known <= p.sink.Now().Add(-p.opts.ReceiptWindow) {
-		c, _ := p.held.Pop()
-		t = max(t, c.threshold)
-	}
-	if t > l.history.threshold {
-		l.history.threshold = t
+	if t := l.raiseThreshold(); t != 0 {
 		l.sequencer.propose(&entry{leader: l, gc: t})
 	}
+}
+
+// pins are the revisions that must stay readable so that recent responses can be rebuilt (rule
+// R25). They outlast a term: if each term pinned all stored receipts again, frequent changes of
+// leader would postpone garbage collection indefinitely.
+type pins struct {
+	queue   txn.FIFO[pin] // by expiry
+	covered kv.Revision   // the stored receipts up to this revision have been pinned
+}
+
+type pin struct {
+	revision kv.Revision
+	expires  kv.Instant
+}
+
+// pinSteps bounds the number of pins: those within one such part of the window share an item.
+const pinSteps = 64
+
+// pin keeps a revision readable for a whole window from now on.
+func (p *Partition) pin(r kv.Revision) {
+	now, step, q := p.sink.Now(), kv.Instant(p.opts.ReceiptWindow/pinSteps+1), &p.pins.queue
+	expires := (now - now%step + step).Add(p.opts.ReceiptWindow)
+	if n := q.Len(); n > 0 && q.At(n-1).expires == expires {
+		q.At(n - 1).revision = min(q.At(n-1).revision, r)
+		return
+	}
+	p.pins.expire(now)
+	q.Push(pin{revision: r, expires: expires})
+}
+
+func (s *pins) expire(now kv.Instant) {
+	for s.queue.Len() > 0 && s.queue.At(0).expires <= now {
+		s.queue.Pop()
+	}
+}
+
+// limit lowers a GC threshold to the oldest pinned revision.
+func (s *pins) limit(t kv.Timestamp, now kv.Instant) kv.Timestamp {
+	s.expire(now)
+	for i := range s.queue.Len() {
+		t = min(t, kv.Timestamp(s.queue.At(i).revision))
+	}
+	return t
 }
 
 // compactedShown is the newest compaction that a replica has applied; 0: there is none.

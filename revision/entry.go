@@ -12,6 +12,7 @@ import (
 type entry struct {
 	leader    *leader
 	id        kv.WriteID   // zero: it leaves no receipt
+	oldest    kv.Revision  // of a transaction: the oldest revision that it may have read
 	revision  kv.Revision  // 0: it uses none
 	gc        kv.Timestamp // the new GC threshold; 0: as it is
 	compacted kv.Revision  // what is compacted then; 0: as it is
@@ -67,7 +68,6 @@ func (e *entry) Committed() (waits bool) {
 	}
 	if e.compacted != 0 {
 		l.history.compacted = e.compacted
-		l.holdBack()
 	}
 	if e.ticket != nil && l.requests.Has(e.ticket) {
 		l.requests.Answer(e.ticket, e.response(), nil)

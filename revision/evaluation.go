@@ -17,6 +17,7 @@ type evaluation struct {
 	readable readable
 	leases   *leases // nil: nothing is written, or a response is rebuilt
 	revision kv.Revision
+	oldest   kv.Revision // the oldest revision that it has read
 	changes  []change
 	byKey    map[string]int // position in changes, once there are many
 	bytes    int            // that the changes have in the log
@@ -140,6 +141,9 @@ func (e *evaluation) operation(o *kv.Operation) (kv.Result, *kv.Error) {
 func (e *evaluation) read(q *kv.Range) (kv.Result, *kv.Error) {
 	if err := e.readable.check(q.Revision); err != nil {
 		return kv.Result{}, err
+	}
+	if q.Revision != 0 {
+		e.oldest = min(e.oldest, q.Revision)
 	}
 	s := newSelection(q)
 	for _, x := range e.rows(q.Keys, q.Revision) {

@@ -53,9 +53,8 @@ func (l *leader) read(r *view.Result) {
 	l.history.begin(found.newest, found.compacted)
 	l.leases.begin(found)
 	l.feed.begin()
-	l.receipts.begin(found.writers)
 	l.history.threshold = found.threshold
-	l.holdBack()
+	l.receipts.begin(found.writers)
 	l.endpoints = found.endpoints
 	l.imports.underWay, l.imports.id, l.imports.ends = found.importing, found.importID, false
 	for _, t := range slices.Collect(l.requests.All()) { // admitting some adds others

@@ -37,7 +37,7 @@ type Partition struct {
 	opts Options
 	sink Sink
 	lead *leader // nil while the node does not lead
-	held heldBack
+	pins pins
 }
 
 // New makes a partition that does not lead.
@@ -190,7 +190,7 @@ func (p *Partition) Inflight() (commands, bytes int) {
 	return p.lead.proposals.InFlight()
 }
 
-// Waiting is how much is under way; leases and held back compactions count, since their time passes,
+// Waiting is how much is under way; leases and a GC threshold that is held back count, since their time passes,
 // and so does the beginning of the term, which tells of them.
 func (p *Partition) Waiting() int {
 	switch {
@@ -198,8 +198,10 @@ func (p *Partition) Waiting() int {
 		return 0
 	case p.lead.restoring:
 		return 1 + p.lead.requests.Len()
+	case p.lead.history.holdsBack():
+		return 1 + p.lead.requests.Len() + p.lead.leases.len()
 	}
-	return p.lead.requests.Len() + p.lead.leases.len() + p.held.Len()
+	return p.lead.requests.Len() + p.lead.leases.len()
 }
 
 // Load looks at the queues of the partition.

@@ -17,6 +17,9 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 	}
 	a := &kv.RevisedAnswer{Revision: r.revision}
 	switch w := q.Write; {
+	case len(r.outline) > 0:
+		t, _ := decodeOutline(r.outline) // it was checked when it was restored
+		a.Succeeded, a.Results = t.Succeeded, t.Results
 	case w.Transaction != nil: // once its revision is applied, the receipt is committed as well
 		l.reads.await(id, r.revision, newRebuild(w.Transaction, r.revision))
 		return

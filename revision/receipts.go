@@ -38,6 +38,9 @@ type receipt struct {
 	seq      uint64 // 0: there is none
 	revision kv.Revision
 	lease    kv.LeaseID // of a grant
+	// A transaction has one of these two.
+	outline []byte
+	oldest  kv.Revision // the oldest revision from which its response is rebuilt
 }
 
 // begin takes over the stored receipts. The restore after an import keeps the present state,
@@ -46,10 +49,17 @@ func (s *receipts) begin(stored map[kv.NodeID]*writer) {
 	if s.writers != nil {
 		return
 	}
-	s.writers, s.swept = stored, s.leader.partition.sink.Now()
+	p, h := s.leader.partition, &s.leader.history
+	s.writers, s.swept = stored, p.sink.Now()
 	for _, w := range stored { // the order does not matter
 		w.used = s.swept
+		for _, x := range w.slots {
+			if r := &x.receipt; r.oldest != 0 && r.revision > p.pins.covered && kv.Timestamp(r.oldest) >= h.threshold {
+				p.pin(r.oldest)
+			}
+		}
 	}
+	p.pins.covered = h.committed
 }
 
 func writerOf(all map[kv.NodeID]*writer, n kv.NodeID) *writer {
@@ -100,9 +110,17 @@ func (s *receipts) record(e *entry) {
 		return
 	}
 	_, x := s.use(e.id)
+	outline := x.receipt.outline // its memory is reused
 	x.closed, x.receipt = e.id.Seq, receipt{seq: e.id.Seq, revision: s.leader.history.proposed}
-	if len(e.answer.Leases) > 0 {
-		x.receipt.lease = e.answer.Leases[0].ID
+	switch a := e.answer; {
+	case len(a.Leases) > 0:
+		x.receipt.lease = a.Leases[0].ID
+	case e.oldest != 0:
+		var ok bool
+		if x.receipt.outline, ok = appendOutline(outline[:0], a.Succeeded, a.Results); !ok {
+			x.receipt.oldest = e.oldest
+			s.leader.partition.pin(e.oldest)
+		}
 	}
 	e.rows = append(e.rows, receiptRow(s.leader.desc.Keyspace, e.id.Node, e.id.Slot, x.receipt))
 }

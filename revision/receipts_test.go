@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // named gives a write an ID of node 5 for the present term.
@@ -146,8 +147,9 @@ func TestOlderWriteKeepsOutOfItsSlot(t *testing.T) {
 func TestGarbageCollectionLags(t *testing.T) {
 	const window = 10 * time.Second
 	w := newWorld(t, Options{ReceiptWindow: window})
-	q := w.named(0, 1, then(put("a", "1")))
+	q := w.named(0, 1, then(put("a", "1"), kv.Operation{Range: &kv.Range{Keys: one("a")}}))
 	w.ok(q)
+	w.newTerm()
 	w.ok(compactTo(w.ok(then(put("a", "2"))).Revision))
 	past := &kv.Revised{Range: &kv.Range{Keys: one("a"), Revision: 2}}
 	digest := w.ok(&kv.Revised{Digest: &kv.RevisionDigest{}})
@@ -175,12 +177,49 @@ func TestGarbageCollectionLags(t *testing.T) {
 	}
 }
 
-func TestOlderClustersCollectAtOnce(t *testing.T) {
+// TestResponsesWithoutKeysHoldNothingBack: the space of deleted keys returns without a delay.
+func TestResponsesWithoutKeysHoldNothingBack(t *testing.T) {
 	w := newWorld(t, Options{})
-	w.ok(compactTo(w.ok(then(put("a", "1"))).Revision))
-	if gc := w.machine.State().GC; gc != 1 || w.receiptRows() != 0 {
-		t.Errorf("the GC threshold is %d, and there are %d receipts", gc, w.receiptRows())
+	w.ok(then(put("a", "1"), put("b", "1")))
+	q := w.named(0, 1, then(
+		kv.Operation{Transaction: &kv.Transaction{
+			Compares: []kv.Compare{{Keys: one("a"), Number: 7}},
+			Else:     []kv.Operation{{Range: &kv.Range{Keys: prefix(""), CountOnly: true}}},
+		}},
+		kv.Operation{Delete: &kv.RevisionDelete{Keys: prefix("")}},
+	))
+	original := w.ok(q)
+	w.newTerm()
+	w.ok(compactTo(w.ok(then(put("a", "2"))).Revision))
+	if gc := w.machine.State().GC; gc != 3 {
+		t.Errorf("the GC threshold is %d, not 3", gc)
 	}
+	if got := w.ok(queryOf(q)); !reflect.DeepEqual(got, original) {
+		t.Errorf("the stored response is %+v, the original %+v", got, original)
+	}
+}
+
+// FuzzReceipt: a stored receipt is refused, or decodes to what encodes to the same again.
+func FuzzReceipt(f *testing.F) {
+	f.Add(receiptRow(1, 1, 1, receipt{seq: 9, revision: 300, lease: 7, oldest: 299}).Value)
+	f.Add(receiptRow(1, 1, 1, receipt{seq: 9, revision: 300, outline: []byte{5, 1, 2, 10, 0}}).Value)
+	f.Fuzz(func(t *testing.T, b []byte) {
+		value := codec.NewReader(b)
+		r := readReceipt(&value)
+		if value.Failed() {
+			return
+		}
+		value = codec.NewReader(receiptRow(1, 1, 1, r).Value)
+		if again := readReceipt(&value); value.Failed() || !reflect.DeepEqual(again, r) {
+			t.Fatalf("%+v became %+v", r, again)
+		}
+		x, _ := decodeOutline(r.outline)
+		if outline, ok := appendOutline(nil, x.Succeeded, x.Results); ok {
+			if again, ok := decodeOutline(outline); !ok || !reflect.DeepEqual(again, x) {
+				t.Fatalf("%+v became %+v", x, again)
+			}
+		}
+	})
 }
 
 func TestReceiptsOfSilentNodesAreDeleted(t *testing.T) {

@@ -127,7 +127,9 @@ func (s *sequencer) decide(x *transaction) {
 		l.requests.Answer(&x.ticket, nil, x.err)
 		return
 	}
-	e := evaluation{gathered: x.gather, history: h, readable: h.readable(), leases: &l.leases, revision: h.proposed + 1}
+	// The answer waits for a proposed compaction, whose GC threshold no pin can hold back any more.
+	shown := readable{oldest: h.compacting, newest: h.proposed}
+	e := evaluation{gathered: x.gather, history: h, readable: shown, oldest: h.proposed, leases: &l.leases, revision: h.proposed + 1}
 	done, err := e.transaction(x.t)
 	a := &kv.RevisedAnswer{Revision: h.proposed, Succeeded: done.Succeeded, Results: done.Results}
 	if err != nil || len(e.changes) == 0 {
@@ -138,7 +140,7 @@ func (s *sequencer) decide(x *transaction) {
 	}
 	a.Revision = e.revision
 	x.state = proposed
-	s.propose(&entry{leader: l, id: x.id, revision: e.revision, changes: e.changes, ticket: &x.ticket, answer: a, admitted: x.size})
+	s.propose(&entry{leader: l, id: x.id, oldest: e.oldest, revision: e.revision, changes: e.changes, ticket: &x.ticket, answer: a, admitted: x.size})
 }
 
 // sayOnceSettled answers a request that has changed nothing, once all is committed that its answer may reveal.

@@ -69,7 +69,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			found.importing, found.importID = true, value.Uint64()
 		case rowReceipt:
 			x := writerOf(found.writers, kv.NodeID(id.Uint64())).slot(uint16(id.Uvarint()))
-			x.receipt = receipt{seq: value.Uint64(), revision: kv.Revision(value.Uvarint()), lease: kv.LeaseID(value.Uvarint())}
+			x.receipt = readReceipt(&value)
 			x.closed = x.receipt.seq
 		case rowDiscarded:
 			w := writerOf(found.writers, kv.NodeID(id.Uint64()))

@@ -2,6 +2,7 @@ package revision
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/kv/codec"
@@ -52,7 +53,7 @@ const (
 	rowLeaseKey  byte = 'k' // [id 8][key without the keyspace] -> nothing
 	rowEndpoint  byte = 'm' // [node 8] -> URL
 	rowImport    byte = 'i' // an import is under way -> [its id 8]
-	rowReceipt   byte = 'w' // [node 8][slot, uvarint] -> [sequence number 8][revision, uvarint][lease, uvarint]
+	rowReceipt   byte = 'w' // [node 8][slot, uvarint] -> [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
 	rowDiscarded byte = 'x' // [node 8] -> [highest sequence number of its deleted receipts 8]
 )
 
@@ -80,10 +81,19 @@ func appendSlotKey(dst []byte, k kv.KeyspaceID, n kv.NodeID, slot uint16) kv.Key
 
 // receiptRow puts key and value into one allocation: every write has such a row.
 func receiptRow(k kv.KeyspaceID, n kv.NodeID, slot uint16, r receipt) command.Row {
-	key := appendSlotKey(make([]byte, 0, 32), k, n, slot)
+	key := appendSlotKey(make([]byte, 0, 48), k, n, slot)
 	value := binary.BigEndian.AppendUint64(key[len(key):], r.seq)
 	value = binary.AppendUvarint(binary.AppendUvarint(value, uint64(r.revision)), uint64(r.lease))
-	return command.Row{Key: key, Value: value}
+	return command.Row{Key: key, Value: append(binary.AppendUvarint(value, uint64(r.oldest)), r.outline...)}
+}
+
+func readReceipt(value *codec.Reader) receipt {
+	r := receipt{seq: value.Uint64(), revision: kv.Revision(value.Uvarint()), lease: kv.LeaseID(value.Uvarint())}
+	r.oldest, r.outline = kv.Revision(value.Uvarint()), slices.Clone(value.Rest())
+	if _, ok := decodeOutline(r.outline); !ok && len(r.outline) > 0 {
+		value.Fail("a receipt has a malformed outline")
+	}
+	return r
 }
 
 func discardedRow(k kv.KeyspaceID, n kv.NodeID) kv.Key {

@@ -96,7 +96,7 @@ func revisedOnce() *Scenario {
 func revisedForgetful() *Scenario {
 	c := revisedOnce()
 	c.Name, c.About = "revised-forgetful", "revised-once, with receipts and old versions that are deleted after 20 ms"
-	c.Load.Clients = 12
+	c.Load.Clients = 14
 	c.Node = func(n *node.Config) {
 		forgetsSoon(n)
 		n.RetainInterval, n.ReceiptWindow = 50*time.Millisecond, 20*time.Millisecond

@@ -175,6 +175,7 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.ReceiptOverwritten, Scenarios: once, Seeds: 20},
 		{Mutant: invariant.RebuiltAtNewest, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.CollectedAtOnce, Scenarios: once, Seeds: 10},
+		{Mutant: invariant.PinsForgotten, Scenarios: once, Seeds: 20},
 		{Mutant: invariant.DiscardedDenied, Scenarios: []string{"revised-forgetful"}, Seeds: 10},
 	}
 }

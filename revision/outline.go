@@ -1,0 +1,68 @@
+package revision
+
+import (
+	"encoding/binary"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/kv/codec"
+)
+
+// An outline is the response of a transaction that returns no keys. It is so short that the
+// receipt stores it, and then no old versions are needed to rebuild it. Durable, all uvarint:
+//
+//	outline = [2 * number of results + succeeded][result]...
+//	result  = [4 * count + 2 * more], or [1][outline] for a nested transaction
+const outlineBytesMax = 256
+
+const (
+	outlineNested = 1
+	outlineMore   = 2
+)
+
+// appendOutline reports false if the response has keys, or if its outline is too long.
+func appendOutline(dst []byte, succeeded bool, results []kv.Result) (_ []byte, ok bool) {
+	head := uint64(len(results)) << 1
+	if succeeded {
+		head++
+	}
+	dst = binary.AppendUvarint(dst, head)
+	for i := range results {
+		switch r := &results[i]; {
+		case len(r.Rows) > 0 || len(dst) > outlineBytesMax:
+			return nil, false
+		case r.Transaction != nil:
+			if dst, ok = appendOutline(append(dst, outlineNested), r.Transaction.Succeeded, r.Transaction.Results); !ok {
+				return nil, false
+			}
+		case r.More:
+			dst = binary.AppendUvarint(dst, uint64(r.Count)<<2|outlineMore)
+		default:
+			dst = binary.AppendUvarint(dst, uint64(r.Count)<<2)
+		}
+	}
+	return dst, true
+}
+
+// decodeOutline reports false if the outline is damaged.
+func decodeOutline(b []byte) (kv.TransactionResult, bool) {
+	r := codec.NewReader(b)
+	t := readOutline(&r, 1)
+	return t, r.Done()
+}
+
+func readOutline(r *codec.Reader, depth int) kv.TransactionResult {
+	head := r.Uvarint()
+	t := kv.TransactionResult{Succeeded: head&1 != 0}
+	for n := head >> 1; n > 0 && !r.Failed(); n-- {
+		switch x := r.Uvarint(); {
+		case x&outlineNested == 0:
+			t.Results = append(t.Results, kv.Result{Count: int64(x >> 2), More: x&outlineMore != 0})
+		case x == outlineNested && depth < kv.TransactionDepthMax:
+			nested := readOutline(r, depth+1)
+			t.Results = append(t.Results, kv.Result{Transaction: &nested})
+		default:
+			r.Fail("an outline is malformed")
+		}
+	}
+	return t
+}
