@@ -78,7 +78,7 @@ func (q queue) first(ctx context.Context) (*kv.Response, *kv.KeyValue, error) {
 }
 
 func (q queue) one(ctx context.Context, r *kv.Range) (*kv.Response, *kv.KeyValue, error) {
-	a, err := q.server.ask(ctx, &kv.Revised{Range: r})
+	a, err := q.server.askForQueue(ctx, &kv.Revised{Range: r}, 0)
 	if err != nil || len(a.Revised.Result.Rows) == 0 {
 		return a, nil, err
 	}
@@ -143,7 +143,7 @@ func (s *Server) awaitChange(ctx context.Context, k kv.Keys, after kv.Revision, 
 		bytes = 64 << 10 // the leader keeps room for so many while each of those waits
 	)
 	for {
-		a, err := s.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: k, After: after, Wait: wait, Bytes: bytes}})
+		a, err := s.askForQueue(ctx, &kv.Revised{Changes: &kv.Changes{Keys: k, After: after, Wait: wait, Bytes: bytes}}, wait)
 		if err != nil {
 			return err
 		}
@@ -154,6 +154,17 @@ func (s *Server) awaitChange(ctx context.Context, k kv.Keys, after kv.Revision, 
 		}
 		after = a.Revised.Revision
 	}
+}
+
+// askForQueue sends a read that may itself wait for a while. Without a deadline it outlasts an
+// outage for as long as a write does, so that Lock and Campaign do not fail between their writes.
+func (s *Server) askForQueue(ctx context.Context, q *kv.Revised, wait time.Duration) (*kv.Response, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, wait+kv.ReceiptWindow)
+		defer cancel()
+	}
+	return s.ask(ctx, q)
 }
 
 // leave gives a place up that was made at a revision.

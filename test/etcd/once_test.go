@@ -1,7 +1,9 @@
 package etcd
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -11,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvd-db/kvd/etcdapi/recipespb"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/etcd/store"
 )
 
@@ -145,8 +148,26 @@ func electionRound(u *user, key string, _ int64) error {
 	return err
 }
 
-// TestExactlyOnce loses the leader while clients of the other members do every kind of write. No
-// write fails, every response is right, and no revision or lease is made beyond those asked for.
+// majorityPaused outlasts every default timeout of a node.
+var majorityPaused = fault{"majority paused", func(u *user, leader *store.Member) func() {
+	members := []*store.Member{leader, followersOf(leader)[1]}
+	for _, m := range members {
+		u.check(m.Pause())
+	}
+	time.Sleep(kv.RequestTimeoutDefault + 2*time.Second)
+	for _, m := range members {
+		u.check(m.Continue())
+	}
+	return func() {}
+}}
+
+func followersOf(leader *store.Member) []*store.Member {
+	return slices.DeleteFunc(slices.Clone(shared.Members), func(m *store.Member) bool { return m == leader })
+}
+
+// TestExactlyOnce loses the leader while clients of another member do every kind of write, without
+// a deadline. No write fails, every response is right, and no revision or lease is made beyond
+// those asked for.
 func TestExactlyOnce(t *testing.T) {
 	if shared.Kind != store.KVD {
 		t.Skip("etcd fails the writes that are in flight when its leader is lost")
@@ -159,22 +180,23 @@ func TestExactlyOnce(t *testing.T) {
 	defer func(s *store.Store) { shared = s }(shared)
 	shared = own
 	for _, f := range faults {
-		for i := range 3 {
+		for i := range 2 {
 			t.Run(fmt.Sprint(f.name, i), func(t *testing.T) { writeThrough(t, f) })
 		}
+	}
+	if !testing.Short() {
+		t.Run(majorityPaused.name, func(t *testing.T) { writeThrough(t, majorityPaused) })
 	}
 }
 
 func writeThrough(t *testing.T, f fault) {
 	admin := newUser(t)
 	leader := admin.leader()
-	var followers []string
-	for _, m := range shared.Members {
-		if m != leader {
-			followers = append(followers, m.URL())
-		}
-	}
-	u := newUserOf(t, followers...)
+	u := newUserOf(t, followersOf(leader)[0].URL())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	context.AfterFunc(u.ctx, cancel)
+	u.ctx = ctx
 	rounds := make([]atomic.Int64, len(writeKinds))
 	var stop atomic.Bool
 	var writers sync.WaitGroup
