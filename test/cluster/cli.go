@@ -99,6 +99,7 @@ type Status struct {
 	CoreLeader kv.NodeID `json:"core_leader"`
 	Unhealthy  []string  `json:"unhealthy"`
 	Version    kv.Version
+	Upgrade    string `json:"upgrade"`
 }
 
 // Status asks for the state of the cluster.

@@ -14,6 +14,9 @@ import (
 // FirstRelease is the commit of the first release: what it said and stored is understood for ever.
 const FirstRelease = "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a"
 
+// SecondRelease is the commit of the second release, which speaks cluster version 8.
+const SecondRelease = "0368116c188b4dbe422bea1996f5d61f1f876489"
+
 const modulePath = "github.com/kvd-db/kvd"
 
 // BuildReleased makes the binaries of a released commit: from the history, or from the module of that

@@ -1,5 +1,6 @@
-// Package upgrade goes from the first release to this tree, and back where that is promised: with its
-// binaries in one cluster, and with a store that it wrote.
+// Package upgrade goes from each release to this tree, and back where that is promised: with the
+// release's binaries in one cluster, and with a store that the release wrote.
 //
-// What it owns: testdata/store.tar.gz, and the list of what is in it. Processes are package cluster's.
+// It owns testdata/COMMIT, which holds that store and the answers that the release gave from it.
+// Package cluster owns the processes.
 package upgrade

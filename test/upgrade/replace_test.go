@@ -9,10 +9,13 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestReplaceReplicasOfTwoReleases moves replicas round a cluster of which one half runs the first release, and loses a leader
+// TestReplaceReplicasOfTwoReleases moves replicas round a cluster of which one half runs a release, and loses a leader
 // in the middle of some of the moves.
-func TestReplaceReplicasOfTwoReleases(t *testing.T) {
-	c, released, l := startReleased(t, 4, 2)
+func TestReplaceReplicasOfTwoReleases(t *testing.T) { eachRelease(t, replaceReplicas) }
+
+func replaceReplicas(t *testing.T, r release) {
+	c := cluster.New(t, 4)
+	released, l := startReleased(t, c, r, 2)
 	admin, led := c.Client(t).Admin(), map[bool]int{}
 	for round := range 8 {
 		p := dataPartition(t, c)
@@ -36,7 +39,7 @@ func TestReplaceReplicasOfTwoReleases(t *testing.T) {
 		}
 		c.WaitHealthy(t)
 	}
-	t.Logf("leaders of the first release: %d, of this program: %d", led[true], led[false])
+	t.Logf("leaders of the release: %d, of this program: %d", led[true], led[false])
 	l.end()
 	c.Check(t)
 }

@@ -1,81 +1,162 @@
 package upgrade
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-const (
-	storeFile  = "testdata/store.tar.gz"
-	answerFile = "testdata/answers.txt"
-)
+func (r release) storeFile() string  { return filepath.Join("testdata", r.name(), "store.tar.gz") }
+func (r release) answerFile() string { return filepath.Join("testdata", r.name(), "answers.txt") }
 
-// TestStoreOfTheFirstReleaseOpensWhole starts a node on a store that the first release has written, and asks
-// what was asked then: in the version of that release, and again from a store that is marked for the next one.
-func TestStoreOfTheFirstReleaseOpensWhole(t *testing.T) {
-	want, err := os.ReadFile(answerFile)
+// TestStoresOfReleasesOpenWhole starts a node on a store that a release has written, and asks what
+// was asked then: in the version of that release, and again once the store is at the newest one.
+func TestStoresOfReleasesOpenWhole(t *testing.T) { eachRelease(t, openStore) }
+
+func openStore(t *testing.T, r release) {
+	want, err := os.ReadFile(r.answerFile())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := cluster.New(t, 1)
-	if err := unpack(storeFile, c.Nodes[0].Data); err != nil {
+	var questions []string
+	for line := range strings.Lines(string(want)) {
+		if q, ok := strings.CutPrefix(line, "$ "); ok {
+			questions = append(questions, strings.TrimSpace(q))
+		}
+	}
+	c, etcd := newNode(t, r)
+	if err := unpack(r.storeFile(), c.Nodes[0].Data); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 {
+	for round := range 2 {
+		if round > 0 {
+			c.KillAll(t)
+		}
 		c.Restart(t)
 		c.WaitHealthy(t)
-		var questions []string
-		for line := range strings.Lines(string(want)) {
-			if q, ok := strings.CutPrefix(line, "$ "); ok {
-				questions = append(questions, strings.TrimSpace(q))
-			}
-		}
-		if got := ask(t, c, questions); got != string(want) {
+		if got := ask(t, c, etcd, questions); got != string(want) {
 			t.Errorf("the answers are\n%s\nwant\n%s", short(got), short(string(want)))
 		}
 		c.Check(t)
-		c.Eventually(t, "the version rises", func() error {
-			if v := version(t, c); v != kv.VersionNewest {
-				return kv.Errorf(kv.Unavailable, "the cluster is at version %d", v)
-			}
-			return nil
-		})
-		c.KillAll(t)
+		reachesVersion(t, c, kv.VersionNewest)
+	}
+	if r.version >= second.version {
+		checkExpiry(t, c, etcd)
 	}
 }
 
-// ask runs commands of kvcli and writes down what they print.
-func ask(t *testing.T, c *cluster.Cluster, questions []string) string {
+// newNode prepares a cluster of one node, with an etcd port if the release can serve one.
+func newNode(t *testing.T, r release) (*cluster.Cluster, *grpc.ClientConn) {
+	c := cluster.New(t, 1)
+	if r.version < kv.VersionRevisioned {
+		return c, nil
+	}
+	return c, openEtcdPorts(t, c)[0]
+}
+
+// volatile matches the fields that change by themselves: a lease's time and a keyspace's size.
+var volatile = regexp.MustCompile(`,"(left_ms|used)":[\w.]+`)
+
+// ask returns the questions with their answers. "etcd REVISION" reads the revisioned keyspace; every
+// other question is a command of kvcli.
+func ask(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn, questions []string) string {
 	t.Helper()
 	var b strings.Builder
 	for _, q := range questions {
-		fmt.Fprintf(&b, "$ %s\n%s", q, c.MustCLI(t, strings.Fields(q)...))
+		fmt.Fprintf(&b, "$ %s\n", q)
+		if revision, ok := strings.CutPrefix(q, "etcd "); ok {
+			b.WriteString(readRevision(t, etcd, revision))
+		} else {
+			b.WriteString(volatile.ReplaceAllString(c.MustCLI(t, strings.Fields(q)...), ""))
+		}
 	}
 	return b.String()
 }
 
+// readRevision lists the revisioned keyspace at a revision, or returns the error as the answer.
+func readRevision(t *testing.T, etcd *grpc.ClientConn, revision string) string {
+	at, _ := strconv.ParseInt(revision, 10, 64) // "newest" is 0
+	r, err := pb.NewKVClient(etcd).Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: at})
+	if err != nil {
+		return err.Error() + "\n"
+	}
+	answer := fmt.Sprintf("revision %d\n", r.Header.Revision)
+	for _, p := range r.Kvs {
+		answer += fmt.Sprintf("%s=%s created %d, modified %d, version %d, lease %d\n", p.Key, p.Value, p.CreateRevision, p.ModRevision, p.Version, p.Lease)
+	}
+	return answer
+}
+
 func short(s string) string { return s[:min(len(s), 4000)] }
 
-// writeVariable has TestWriteStore write the files of testdata anew.
+// etcdLease is the ID of the lease in the revisioned keyspace.
+const etcdLease = 77
+
+// checkExpiry checks that the indexes which the second release wrote still remove their keys.
+func checkExpiry(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) {
+	if _, err := pb.NewLeaseClient(etcd).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: etcdLease}); err != nil {
+		t.Fatal(err)
+	}
+	if left := readRevision(t, etcd, "newest"); strings.Contains(left, "leased") || !strings.Contains(left, "k1=") {
+		t.Errorf("after the lease was revoked:\n%s", left)
+	}
+	expiring := c.Client(t).In("expiring")
+	c.Eventually(t, "the key with a short TTL expires", func() error {
+		p, err := expiring.Get(t.Context(), []byte("short"))
+		if errors.Is(err, client.ErrNotFound) || err == nil && p.Version.UnixMillis() > time.Now().UnixMilli() {
+			return nil // a machine whose clock is behind that of the store cannot see it expire
+		}
+		return errors.Join(err, errors.New("it is still there"))
+	})
+}
+
+// writeVariable names the release for which TestWriteStore writes the files of testdata.
 const writeVariable = "KVD_WRITE_STORE"
 
-// TestWriteStore has the first release write the store: keyspaces of all schemes, transactions over partitions, values
-// that were overwritten and removed, large ones, ones in the log alone; it ends by SIGKILL.
+// TestWriteStore has a release write its store, and ends that release with SIGKILL.
 func TestWriteStore(t *testing.T) {
-	if os.Getenv(writeVariable) == "" {
-		t.Skipf("set %s to write %s anew", writeVariable, storeFile)
+	r, ok := map[string]release{first.name(): first, second.name(): second}[os.Getenv(writeVariable)]
+	if !ok {
+		t.Skipf("set %s to the short commit of a release to write its store again", writeVariable)
 	}
-	released := cluster.BuildReleased(t, cluster.FirstRelease)
-	c := cluster.New(t, 1)
-	c.Binaries = released
+	c, etcd := newNode(t, r)
+	c.Binaries = cluster.BuildReleased(t, r.commit)
 	c.Restart(t)
 	c.WaitHealthy(t)
+	reachesVersion(t, c, r.version)
+	var questions []string
+	if r.version >= second.version { // first, so that the restart in writeKeys moves it into tables
+		questions = writeVersion8(t, c, etcd)
+	}
+	questions = append(questions, writeKeys(t, c)...)
+	if r.version >= second.version { // and this is in the log alone
+		putRevisioned(t, etcd, &pb.PutRequest{Key: []byte("last"), Value: []byte("in the log")})
+		c.MustCLI(t, "split", "t")
+		c.MustCLI(t, "--keyspace", "expiring", "put", "short", "1", "--ttl", "8s")
+	}
+	answers := ask(t, c, etcd, questions)
+	c.KillAll(t)
+	if err := errors.Join(os.WriteFile(r.answerFile(), []byte(answers), 0o644), pack(c.Nodes[0].Data, r.storeFile())); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// writeKeys writes keyspaces of both native schemes, transactions over partitions, values that were
+// overwritten and removed, large ones, and ones in the log alone. It returns the questions about them.
+func writeKeys(t *testing.T, c *cluster.Cluster) []string {
 	for _, args := range []string{
 		"parted --split-at g,p", "hashed --scheme hash --partitions 4", "kept --retention 87600h",
 	} {
@@ -104,15 +185,39 @@ func TestWriteStore(t *testing.T) {
 		}
 	}
 	at := strings.Split(past, ",")[1]
-	answers := ask(t, c, []string{
+	return []string{
 		"export", "--keyspace parted export", "--keyspace hashed export", "--keyspace kept export",
 		"--keyspace kept export --at " + at, "--keyspace hashed count",
-	})
-	c.KillAll(t)
-	if err := os.WriteFile(answerFile, []byte(answers), 0o644); err != nil {
+	}
+}
+
+// writeVersion8 writes the kinds of data that are new in version 8: a split, users, a quota, leases,
+// keys with a TTL, and a revisioned keyspace with a compacted history. It returns the questions about them.
+func writeVersion8(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) []string {
+	const decades = 50 * 365 * 24 * time.Hour
+	for _, command := range []string{
+		"split m", "keyspace create expiring", "keyspace set expiring --quota 1GiB",
+		"user add app", "user grant app write default orders/", "user token app",
+		"lease grant " + decades.String(), "--keyspace expiring put long 1 --ttl " + decades.String(),
+	} {
+		c.MustCLI(t, strings.Fields(command)...)
+	}
+	for i := range 12 { // revisions 2 to 13
+		putRevisioned(t, etcd, &pb.PutRequest{Key: fmt.Append(nil, "k", i%4), Value: fmt.Append(nil, i)})
+	}
+	_, deleted := pb.NewKVClient(etcd).DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k2")})
+	_, compacted := pb.NewKVClient(etcd).Compact(t.Context(), &pb.CompactionRequest{Revision: 7})
+	_, granted := pb.NewLeaseClient(etcd).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: etcdLease, TTL: int64(decades.Seconds())})
+	if err := errors.Join(deleted, compacted, granted); err != nil {
 		t.Fatal(err)
 	}
-	if err := pack(c.Nodes[0].Data, storeFile); err != nil {
+	putRevisioned(t, etcd, &pb.PutRequest{Key: []byte("leased"), Lease: etcdLease})
+	return []string{"keyspace list", "user list", "lease list", "--keyspace expiring export long", "etcd 6", "etcd 7", "etcd 13", "etcd newest"}
+}
+
+func putRevisioned(t *testing.T, etcd *grpc.ClientConn, put *pb.PutRequest) {
+	t.Helper()
+	if _, err := pb.NewKVClient(etcd).Put(t.Context(), put); err != nil {
 		t.Fatal(err)
 	}
 }

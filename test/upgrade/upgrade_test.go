@@ -2,50 +2,86 @@ package upgrade
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/bench"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestUpgradeOneByOne takes three nodes of the first release to this program, back, and there again, while
+// release is a released commit and the newest cluster version that it speaks.
+type release struct {
+	commit  string
+	version kv.Version
+}
+
+var (
+	first  = release{cluster.FirstRelease, 7}
+	second = release{cluster.SecondRelease, 8}
+)
+
+func (r release) name() string { return r.commit[:7] }
+
+// eachRelease runs a parallel subtest for every release.
+func eachRelease(t *testing.T, test func(*testing.T, release)) {
+	t.Parallel()
+	for _, r := range []release{first, second} {
+		t.Run(r.name(), func(t *testing.T) {
+			t.Parallel()
+			test(t, r)
+		})
+	}
+}
+
+// TestUpgradeOneByOne takes three nodes of a release to this program, back, and there again, while
 // clients of both work: nothing fails but what can be retried, and no history is wrong. The version rises
 // only when all nodes have come, and there is no way back then.
-func TestUpgradeOneByOne(t *testing.T) {
-	c, released, l := startReleased(t, 3, 3)
-	l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
+func TestUpgradeOneByOne(t *testing.T) { eachRelease(t, upgradeOneByOne) }
 
-	run := func(n *cluster.Node, program string) {
-		if code := n.Stop(t); code != 0 {
-			t.Fatalf("node %d ended with exit code %d", n.Index, code)
+func upgradeOneByOne(t *testing.T, r release) {
+	c := cluster.New(t, 3)
+	revisioned := &etcdLoad{t: t, c: c} // without writers if the release has no such keyspaces
+	if r.version >= kv.VersionRevisioned {
+		revisioned = startEtcdLoad(t, c, openEtcdPorts(t, c))
+	}
+	released, l := startReleased(t, c, r, 3)
+	l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
+	revisioned.progress()
+	run := func(program string, nodes ...*cluster.Node) {
+		for _, n := range nodes {
+			replace(t, c, n, program)
+			revisioned.progress()
 		}
-		n.KVD = program
-		n.Restart(t)
-		c.WaitHealthy(t)
 	}
-	forth := c.Nodes[:2]
-	for _, n := range forth {
-		run(n, c.Binaries.KVD)
+
+	run(c.Binaries.KVD, c.Nodes[:2]...)
+	for _, leader := range []*cluster.Node{c.Nodes[2], c.Nodes[0]} { // of the release, of this tree
+		lead(t, c, leader, "(system)", "etcd")
+		revisioned.progress()
+		keepsVersion(t, c, r.version)
 	}
-	if v := version(t, c); v != kv.VersionOldest {
-		t.Fatalf("the cluster is at version %d, and a node runs the first release", v)
-	}
-	for _, n := range forth {
-		run(n, released.KVD)
-	}
-	for _, n := range c.Nodes {
-		run(n, c.Binaries.KVD)
-	}
-	c.Eventually(t, "the version rises", func() error {
-		if v := version(t, c); v != kv.VersionNewest {
-			return kv.Errorf(kv.Unavailable, "the cluster is at version %d", v)
+	c.Eventually(t, "status names the node that holds the version back", func() error {
+		s, err := c.Status(t)
+		if want := fmt.Sprintf("too: %d;", c.Nodes[2].ID); err == nil && !strings.Contains(s.Upgrade, want) {
+			lead(t, c, c.Nodes[0], "(system)") // a release knows of no later version
+			err = fmt.Errorf("it says %q", s.Upgrade)
 		}
-		return nil
+		return err
 	})
+	run(released.KVD, c.Nodes[:2]...)
+	run(c.Binaries.KVD, c.Nodes...)
+	reachesVersion(t, c, kv.VersionNewest)
+	revisioned.progress()
 	l.end()
+	if r.version >= kv.VersionRevisioned {
+		revisioned.verify()
+	}
 	c.Check(t)
 
 	last := c.Nodes[0]
@@ -53,38 +89,98 @@ func TestUpgradeOneByOne(t *testing.T) {
 	last.KVD = released.KVD
 	last.Launch(t)
 	if code := last.Wait(t); code == 0 || !strings.Contains(last.LogTail(), "run the newer kvd") {
-		t.Errorf("the first release opens a store that it does not know, exit code %d:\n%s", code, last.LogTail())
+		t.Errorf("the release opens a store that it does not know, exit code %d:\n%s", code, last.LogTail())
 	}
 	last.KVD = ""
 	last.Restart(t)
 	c.WaitHealthy(t)
 }
 
-// startReleased is a cluster whose first nodes run the first release, and a client of that release at work.
-func startReleased(t *testing.T, nodes, old int) (*cluster.Cluster, cluster.Binaries, *load) {
+// TestMixedClustersReachTheirCommonVersion checks that nodes of the second release and of this tree
+// go to version 8 together and no further, whichever of them leads the core.
+func TestMixedClustersReachTheirCommonVersion(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T, third release) *cluster.Cluster {
+		t.Parallel()
+		c := cluster.New(t, 3)
+		c.Nodes[1].KVD, c.Nodes[2].KVD = cluster.BuildReleased(t, second.commit).KVD, cluster.BuildReleased(t, third.commit).KVD
+		c.Restart(t)
+		c.WaitHealthy(t)
+		return c
+	}
+	t.Run("founded together", func(t *testing.T) { reachesVersion(t, start(t, second), second.version) })
+	for leader, name := range []string{"this tree leads", "the second release leads"} {
+		t.Run(name, func(t *testing.T) {
+			c := start(t, first)
+			lead(t, c, c.Nodes[leader], "(system)")
+			keepsVersion(t, c, first.version)
+			replace(t, c, c.Nodes[2], c.Binaries.KVD)
+			reachesVersion(t, c, second.version)
+			c.MustCLI(t, "split", "m")
+			c.Check(t)
+		})
+	}
+}
+
+// startReleased starts a cluster whose first nodes run a release, and a client of that release.
+func startReleased(t *testing.T, c *cluster.Cluster, r release, old int) (cluster.Binaries, *load) {
 	t.Helper()
-	released := cluster.BuildReleased(t, cluster.FirstRelease)
-	c := cluster.New(t, nodes)
+	released := cluster.BuildReleased(t, r.commit)
 	for _, n := range c.Nodes[:old] {
 		n.KVD = released.KVD
 	}
 	c.Restart(t)
 	c.WaitHealthy(t)
+	reachesVersion(t, c, r.version)
 	l := &load{t: t, c: c, stop: make(chan struct{})}
 	t.Cleanup(l.end)
 	l.repeat(released.KVCLI, "--workload", "bank", "--accounts", "20")
-	return c, released, l
+	return released, l
 }
 
-// version is that of the cluster, as the core's leader says.
-func version(t *testing.T, c *cluster.Cluster) (v kv.Version) {
+// replace restarts a node with another program.
+func replace(t *testing.T, c *cluster.Cluster, n *cluster.Node, program string) {
 	t.Helper()
-	c.Eventually(t, "ask for the version", func() error {
-		s, err := c.Status(t)
-		v = s.Version
+	if code := n.Stop(t); code != 0 {
+		t.Fatalf("node %d ended with exit code %d", n.Index, code)
+	}
+	n.KVD = program
+	n.Restart(t)
+	c.WaitHealthy(t)
+}
+
+// lead makes a node the leader of every partition of the given keyspaces.
+func lead(t *testing.T, c *cluster.Cluster, n *cluster.Node, keyspaces ...string) {
+	t.Helper()
+	c.Eventually(t, "move the leaders", func() error {
+		all, err := c.Partitions(t)
+		for _, p := range all {
+			if p.Leader != n.ID && slices.Contains(keyspaces, p.Keyspace) {
+				err = errors.New(c.CLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(n.ID)).String()) // check again
+			}
+		}
 		return err
 	})
-	return v
+}
+
+// reachesVersion waits until the cluster is at a version.
+func reachesVersion(t *testing.T, c *cluster.Cluster, want kv.Version) {
+	t.Helper()
+	c.Eventually(t, fmt.Sprint("version ", want), func() error {
+		s, err := c.Status(t)
+		if err == nil && s.Version != want {
+			err = fmt.Errorf("the cluster is at version %d", s.Version)
+		}
+		return err
+	})
+}
+
+// keepsVersion gives the cluster the time in which it would raise its version, and checks that it
+// did not. The core waits 3 s before it has the stores marked.
+func keepsVersion(t *testing.T, c *cluster.Cluster, want kv.Version) {
+	t.Helper()
+	time.Sleep(4500 * time.Millisecond)
+	reachesVersion(t, c, want) // versions never fall
 }
 
 // load is kvcli processes that measure again and again. Every run has to end well.
@@ -97,7 +193,8 @@ type load struct {
 }
 
 func (l *load) repeat(kvcli string, args ...string) {
-	args = append([]string{"--target", l.c.Target(), "-o", "json", "bench", "run", "--duration", "5s", "--workers", "3"}, args...)
+	workload := strings.Join(args, " ")
+	args = append([]string{"--target", l.c.Target(), "-o", "json", "bench", "run", "--duration", "5s", "--workers", "3", "--rate", "100"}, args...)
 	l.group.Go(func() {
 		for runs := 1; ; runs++ {
 			if !l.judge(cluster.Run(l.t, nil, kvcli, args...)) {
@@ -105,7 +202,7 @@ func (l *load) repeat(kvcli string, args ...string) {
 			}
 			select {
 			case <-l.stop:
-				l.t.Logf("%d runs of %s", runs, args[11])
+				l.t.Logf("%d runs of %s", runs, workload)
 				return
 			default:
 			}
@@ -116,7 +213,9 @@ func (l *load) repeat(kvcli string, args ...string) {
 // judge reports whether a run was good: no wrong value, no error that the client could not retry.
 func (l *load) judge(r cluster.Result) bool {
 	var found bench.Result
-	if err := json.Unmarshal([]byte(r.Stdout), &found); err != nil || r.Code != 0 || found.Verdict != "OK" || found.Total.Errors > 0 || found.Total.Ops == 0 {
+	err := json.Unmarshal([]byte(r.Stdout), &found)
+	valid := found.Verdict == bench.VerdictOK || found.Verdict == bench.VerdictSaturated // a restart may hold up the rate
+	if err != nil || r.Code != 0 || !valid || found.Total.Errors > 0 || found.Total.Ops == 0 {
 		l.t.Errorf("verdict %q, %d errors %+v, %v: %s", found.Verdict, found.Total.Errors, found.Errors, err, r.Stderr)
 		return false
 	}
