@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -188,6 +189,10 @@ func TestFreeAddresses(t *testing.T) {
 	}
 	if _, err := freeAddresses(2, portFirst, portFirst+1); err == nil {
 		t.Error("there are more free ports than ports")
+	}
+	port := int(netip.MustParseAddrPort(all[0]).Port())
+	if again, err := freeAddresses(1, port, port+1); err == nil {
+		t.Errorf("%s was handed out twice", again)
 	}
 }
 
