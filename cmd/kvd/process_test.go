@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 	switch os.Getenv(asKVD) {
 	case "":
 		forgetSettings()
+		testenv.RestoreSignals()
 		os.Exit(m.Run())
 	case "libraries":
 		speakAsLibraries()
@@ -39,7 +41,7 @@ func TestMain(m *testing.M) {
 // forgetSettings drops the variables that whoever runs the tests has set for a node of their own, or for other tests.
 func forgetSettings() {
 	for _, e := range os.Environ() {
-		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, envPrefix) {
+		if name, _, _ := strings.Cut(e, "="); testenv.IsSetting(e) {
 			_ = os.Unsetenv(name) // it fails only on Windows
 		}
 	}

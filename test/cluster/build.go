@@ -6,9 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/kvd-db/kvd/internal/testenv"
 )
 
 // Binaries are the programs under test.
@@ -80,12 +83,6 @@ func Root() (string, error) {
 }
 
 // Environment is this process' environment without what kvd and kvcli would take for settings.
-func Environment() []string {
-	var env []string
-	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "KVD_") {
-			env = append(env, e)
-		}
-	}
-	return env
-}
+func Environment() []string { return slices.DeleteFunc(os.Environ(), testenv.IsSetting) }
+
+func init() { testenv.RestoreSignals() }
