@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo a binary runs in any image, an empty one too. The engine then keeps its caches in Go's heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build demo test check lint api generate verify-generate sim same mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
+.PHONY: help build demo test test-long quick check lint api generate verify-generate sim same mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -21,10 +21,27 @@ build: ## bin/kvd and bin/kvcli
 demo: build ## a real cluster of three processes that loses a node in the middle of its work
 	$(BIN)/kvd demo $(ARGS)
 
-test: build check ## everything that CI runs, but for the race detector and test-packages
-	$(GO) test -tags invariants -timeout 15m ./...
+CORES = $(shell getconf _NPROCESSORS_ONLN)
+# Many tests wait for timers or processes, so more packages than cores run at once.
+TEST  = $(GO) test -tags invariants -vet=off -p $$((2 * $(CORES)))
+# The subtests that `make test` leaves to `make test-long`, and their packages.
+LONG          = ^(TestSeedsTwice|TestRegressions|TestScale)$$/^long$$
+LONG_PACKAGES = ./sim ./placement
+
+# The simulator is single-threaded and takes longest, so it starts first. Results are never taken from
+# Go's cache, which does not know that tests on real processes depend on the binaries.
+test: ## the tests, on real processes too; .ci/run adds test-long, check, mutants, test-packages and race
+	$(TEST) -count=1 -timeout 20m -skip '$(LONG)' ./sim ./test/chaos ./...
 	$(GO) test -C client/kvotel -tags invariants ./...
-	$(MAKE) --no-print-directory mutants
+	$(GO) test -C tools ./...
+
+test-long: ## the long runs of the simulator and the planner
+	$(TEST) -timeout 30m -run '$(LONG)' $(LONG_PACKAGES)
+
+# These packages start processes, or do nothing under -short.
+PROCESSES = /kvd/(test/|cmd/kvd$$|host/child$$|bench/lab$$)
+quick: ## the short tests, without real processes
+	$(TEST) -p $$((4 * $(CORES))) -short $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs
 
 check: lint api verify-generate ## formatting, vet, staticcheck, compatibility with releases, generated code, other platforms
 	@$(MAKE) --no-print-directory cross PLATFORMS="linux/arm64 darwin/arm64"
@@ -85,7 +102,6 @@ churn: ## real processes come, go and fail in an order that SEED chooses, and th
 same: ## OLD=commit: a change of structure alone leaves the digests of the simulator as that commit's, in all scenarios
 	$(GO) run ./test/same $(OLD)
 
-CORES   = $(shell getconf _NPROCESSORS_ONLN)
 PLANTED = -overlay $(BIN)/_planted/overlay.json
 mutants: ## plants every bug of test/planted/bugs and insists that stories and tests show it, and that the simulator catches it
 	$(GO) run ./test/planted/overlay $(BIN)/_planted

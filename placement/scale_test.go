@@ -194,17 +194,29 @@ var changes = []struct {
 	}},
 }
 
-// TestScale: 100 nodes and 100,000 partitions become even with few moves, and stay so. To be quick, the limits are 32 times the
-// core's, and minor changes have fewer partitions. With KVD_SCALE set, neither is so.
+// TestScale: 100 nodes become even with few moves, and stay so. The subtest "long", which `make test`
+// leaves to `make test-long`, has 100,000 partitions. To be quick, its limits are 32 times the core's
+// and it omits the minor changes. With KVD_SCALE set, neither is so.
 func TestScale(t *testing.T) {
+	t.Run("small", func(t *testing.T) { scale(t, 5000, 1) })
+	t.Run("long", func(t *testing.T) {
+		switch {
+		case os.Getenv("KVD_SCALE") != "":
+			scale(t, 100_000, 1)
+		case testing.Short():
+			t.Skip("it plans for 100,000 partitions")
+		default:
+			scale(t, 100_000, 32)
+		}
+	})
+}
+
+func scale(t *testing.T, partitions, hurry int) {
 	for _, change := range changes {
+		if change.minor && hurry > 1 {
+			continue
+		}
 		t.Run(change.name, func(t *testing.T) {
-			partitions, hurry := 100_000, 32
-			if os.Getenv("KVD_SCALE") != "" {
-				hurry = 1
-			} else if testing.Short() || change.minor {
-				partitions, hurry = 5000, 1
-			}
 			c := newCluster(t, change.nodes, change.zones, partitions)
 			least := change.do(c)
 			c.hurry(hurry)

@@ -11,6 +11,9 @@ import (
 
 // TestEntriesHaveAnEnd: no decision is longer than what nodes take, whatever a short request comes to.
 func TestEntriesHaveAnEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes 48 MB of keys")
+	}
 	const keys, page = 6000, 500
 	w := newWorld(t, Options{})
 	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 5, TTL: time.Hour}}})

@@ -4,6 +4,7 @@ import "testing"
 
 // TestParallelTrapsAreSprung: what the scenarios of parallel commit are there for happens in them.
 func TestParallelTrapsAreSprung(t *testing.T) {
+	skipIfShort(t)
 	for name, trap := range map[string]string{
 		"parallel-outcomes": "stage held", "parallel-terms": "stage held", "parallel-auto": "stage held", "parallel-skews": "coordinator killed",
 		"parallel-ghost": "recovered while its coordinator counts",

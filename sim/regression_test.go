@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"testing"
 	"time"
 )
@@ -42,11 +43,21 @@ var regressions = []struct {
 	{"questions for the time do not pile up while leaderships begin and the oracle is silent", "moving-core", 0, 0, 4, 8 * time.Second},
 }
 
+// TestRegressions has the runs of more than ten seconds in the subtest "long", which `make test`
+// leaves to `make test-long`.
 func TestRegressions(t *testing.T) {
-	for _, x := range regressions {
-		r := mustRun(t, Config{Seed: x.seed, Scenario: Find(x.scenario), Nodes: x.nodes, LoopsMax: x.loops, Duration: x.duration})
-		if r.Violation != nil {
-			t.Errorf("%s (%s, seed %d): %s", x.about, x.scenario, x.seed, r.Violation)
-		}
+	skipIfShort(t)
+	for _, length := range []string{"brief", "long"} {
+		t.Run(length, func(t *testing.T) {
+			for _, x := range regressions {
+				c := Config{Seed: x.seed, Scenario: Find(x.scenario), Nodes: x.nodes, LoopsMax: x.loops, Duration: x.duration}
+				if long := cmp.Or(c.Duration, c.Scenario.Duration) > 10*time.Second; long != (length == "long") {
+					continue
+				}
+				if v := mustRun(t, c).Violation; v != nil {
+					t.Errorf("%s (%s, seed %d): %s", x.about, x.scenario, x.seed, v)
+				}
+			}
+		})
 	}
 }

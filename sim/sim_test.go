@@ -92,23 +92,53 @@ var smoke = []struct {
 	{"gray", []uint64{1}, 6 * time.Second, 0},
 }
 
-// TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run.
+// TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run. Most second
+// runs are in the subtest "long", which `make test` leaves to `make test-long`.
 func TestSeedsTwice(t *testing.T) {
-	for _, x := range smoke {
-		for _, seed := range x.seeds {
-			c := Config{Seed: seed, Scenario: Find(x.scenario), Duration: x.duration, Nodes: x.nodes}
-			first := mustRun(t, c)
-			if first.Violation != nil {
-				t.Errorf("%s, seed %d: %s", x.scenario, seed, first.Violation)
-				continue
-			}
-			if c.Scenario.Process.Split != 0 && first.Counts["split"] == 0 {
-				t.Errorf("%s, seed %d: nothing was split", x.scenario, seed)
-			}
-			if second := mustRun(t, c); second.Digest != first.Digest || second.Events != first.Events || second.Ops != first.Ops {
-				t.Errorf("%s, seed %d: the digests of two runs are %016x and %016x", x.scenario, seed, first.Digest, second.Digest)
+	const repeatEvery, shortEvery = 6, 24
+	t.Run("all", func(t *testing.T) {
+		for i := range smoke {
+			if !testing.Short() || i%shortEvery == 0 {
+				runSmoke(t, i, i%repeatEvery == 0)
 			}
 		}
+	})
+	t.Run("long", func(t *testing.T) {
+		skipIfShort(t)
+		for i := range smoke {
+			if i%repeatEvery != 0 {
+				runSmoke(t, i, true)
+			}
+		}
+	})
+}
+
+// runSmoke runs the seeds of one row of smoke.
+func runSmoke(t *testing.T, row int, twice bool) {
+	x := smoke[row]
+	for _, seed := range x.seeds {
+		c := Config{Seed: seed, Scenario: Find(x.scenario), Duration: x.duration, Nodes: x.nodes}
+		first := mustRun(t, c)
+		if first.Violation != nil {
+			t.Errorf("%s, seed %d: %s", x.scenario, seed, first.Violation)
+			continue
+		}
+		if c.Scenario.Process.Split != 0 && first.Counts["split"] == 0 {
+			t.Errorf("%s, seed %d: nothing was split", x.scenario, seed)
+		}
+		if !twice {
+			continue
+		}
+		if second := mustRun(t, c); second.Digest != first.Digest || second.Events != first.Events || second.Ops != first.Ops {
+			t.Errorf("%s, seed %d: the digests of two runs are %016x and %016x", x.scenario, seed, first.Digest, second.Digest)
+		}
+	}
+}
+
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it simulates for seconds")
 	}
 }
 
@@ -123,6 +153,7 @@ func mustRun(t *testing.T, c Config) *Result {
 
 // TestScripts runs what is staged by hand.
 func TestScripts(t *testing.T) {
+	skipIfShort(t)
 	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
 			t.Errorf("%s: %s", name, v)
@@ -161,6 +192,7 @@ func TestWorkIsDone(t *testing.T) {
 
 // TestRevisedWorkIsDone is the same for revisioned keyspaces, over a few seeds: some of it is rare.
 func TestRevisedWorkIsDone(t *testing.T) {
+	skipIfShort(t)
 	counts := map[string]int{}
 	for seed := range uint64(4) {
 		r := mustRun(t, Config{Seed: seed, Scenario: Find("revised-quick"), Duration: 5 * time.Second})
@@ -183,6 +215,7 @@ func TestRevisedWorkIsDone(t *testing.T) {
 
 // TestExpiringWorkIsDone is the same for keys that expire.
 func TestExpiringWorkIsDone(t *testing.T) {
+	skipIfShort(t)
 	r := mustRun(t, Config{Seed: 1, Scenario: Find("expiring")})
 	if r.Violation != nil {
 		t.Fatal(r.Violation)
