@@ -80,7 +80,7 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 
 // answerRevised has a replica answer a question to a revisioned keyspace that any replica may answer: from what it has applied.
 func (s *followerReads) answerRevised(r *replica, id RequestID, req *kv.Request) {
-	t, err := revision.Local(req.Revised, r.group.Descriptor())
+	t, err := revision.FromReplica(req.Revised, r.group.Descriptor())
 	if err != nil {
 		s.requests.reply(id, nil, err)
 		return

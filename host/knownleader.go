@@ -1,0 +1,31 @@
+package host
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+)
+
+// KnownLeader returns the leader of a partition as this node's replica knows it, or 0 if it knows
+// none. It involves neither the disk nor another node. ok is false if the node runs no replica of
+// the partition, or ctx ends first.
+func (h *Host) KnownLeader(ctx context.Context, p kv.PartitionID) (leader kv.NodeID, ok bool) {
+	r := h.running.Load()
+	if r == nil {
+		return 0, false
+	}
+	known := make(chan kv.NodeID, 1)
+	r.loops.of(p).do(func(n *node.Node, _ kv.Instant) {
+		if leader, ok := n.KnownLeader(p); ok {
+			known <- leader
+		}
+		close(known)
+	})
+	select {
+	case leader, ok = <-known:
+	case <-r.ended:
+	case <-ctx.Done():
+	}
+	return leader, ok
+}

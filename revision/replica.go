@@ -1,0 +1,115 @@
+package revision
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/kv/codec"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/view"
+)
+
+// FromReplica extends Local with the reads that a node needs when the keyspace has no leader: a
+// transaction without writes, changes, the state and the list of leases. The response reflects what
+// the replica has applied. It names no leader, and Changes never waits.
+func FromReplica(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
+	switch {
+	case q.Transaction != nil && q.Transaction.WriteBytes() == 0: // a write has at least a key
+	case q.Changes != nil:
+	case q.State != nil && *q.State == kv.StateQuery{}:
+	case q.Lease != nil && q.Lease.List && !q.Writes():
+	default:
+		return Local(q, d)
+	}
+	if err := check(q, d.Span); err != nil {
+		return nil, err
+	}
+	return &view.Task{Serve: true, Look: &replicaLook{q: q, keyspace: d.Keyspace}}, nil
+}
+
+// replicaLook serves FromReplica at the newest revision of one engine snapshot.
+type replicaLook struct {
+	q        *kv.Revised
+	keyspace kv.KeyspaceID
+}
+
+// Length implements view.Look.
+func (x *replicaLook) Length() view.Length {
+	switch {
+	case x.q.Transaction != nil:
+		return newGather(x.q.Transaction, false).Length()
+	case x.q.State != nil:
+		return view.Short
+	}
+	return view.Scan
+}
+
+// ExecuteAtHand implements view.Look.
+func (x *replicaLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+
+// Execute implements view.Look.
+func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
+	a := &kv.RevisedAnswer{}
+	var err error
+	if a.Revision, err = newestShown(r, x.keyspace); err != nil {
+		return view.Failed(err)
+	}
+	if a.Compacted, err = compactedShown(r, x.keyspace); err != nil {
+		return view.Failed(err)
+	}
+	if _, importing, err := r.Row(rowKey(x.keyspace, rowImport)); err != nil {
+		return view.Failed(err)
+	} else if importing && x.q.State == nil {
+		return view.Failed(kv.Errorf(kv.Unavailable, "keyspace %d is being imported: try again when the import has ended", x.keyspace))
+	}
+	switch q := x.q; {
+	case q.Transaction != nil:
+		g := newGather(q.Transaction, false)
+		g.at = a.Revision
+		return (&transactionLook{t: q.Transaction, gather: g, oldest: a.Compacted}).Execute(t, r)
+	case q.State != nil:
+		return x.state(t, r, a)
+	case q.Lease != nil:
+		err = x.rows(r, rowLease, func(id uint64, v *codec.Reader) {
+			ttl := time.Duration(v.Uvarint()) * time.Millisecond // only a leader counts down
+			a.Leases = append(a.Leases, kv.LeaseState{ID: kv.LeaseID(id), TTL: ttl, Left: ttl})
+		})
+	case q.Changes.After+1 < a.Compacted:
+		err = compacted(q.Changes.After+1, a.Compacted)
+	case q.Changes.After < a.Revision:
+		return (&changesLook{q: q.Changes, upTo: a.Revision, compacted: a.Compacted}).Execute(t, r)
+	default:
+		a.Revision = q.Changes.After
+	}
+	if err != nil {
+		return view.Failed(err)
+	}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+}
+
+func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer) *view.Result {
+	replica, _, err := r.ReplicaState(t.Partition) // stateLook reports a missing one
+	if err != nil {
+		return view.Failed(err)
+	}
+	a.State = &kv.KeyspaceState{Index: replica.Applied}
+	err = x.rows(r, rowEndpoint, func(node uint64, v *codec.Reader) {
+		a.State.Endpoints = append(a.State.Endpoints, kv.Endpoint{Node: kv.NodeID(node), URL: string(v.Rest())})
+	})
+	if err != nil {
+		return view.Failed(err)
+	}
+	return (&stateLook{answer: a}).Execute(t, r)
+}
+
+// rows visits the keyspace's rows of one kind, each with the ID in its key.
+func (x *replicaLook) rows(r *mvcc.Reader, kind byte, visit func(id uint64, value *codec.Reader)) error {
+	prefix := rowKey(x.keyspace, kind)
+	return r.Rows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(k kv.Key, v []byte) error {
+		id, value := codec.NewReader(k[len(prefix):]), codec.NewReader(v)
+		if visit(id.Uint64(), &value); id.Failed() || value.Failed() {
+			return kv.Errorf(kv.Corruption, "the row %x of a revisioned keyspace is damaged: replace this replica", []byte(k))
+		}
+		return nil
+	})
+}

@@ -1,0 +1,44 @@
+package server
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ReadReplica has this node's replica of a revisioned keyspace serve a read. Unlike the router it
+// needs no map and never turns to another node, so it works without a majority. q must not be
+// changed afterwards.
+func (s *Server) ReadReplica(ctx context.Context, p kv.PartitionID, q *kv.Revised) (*kv.Response, *kv.Error) {
+	read := *q
+	read.Local = true
+	request := &kv.Request{Partition: p, Revised: &read}
+	a, err := s.submit(ctx, request)
+	if err != nil && err.Kind == kv.NotLeader { // it led, and was deposed while the read waited
+		return s.submit(ctx, request)
+	}
+	return a, err
+}
+
+// submit hands one read to the backend and waits for its reply.
+func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.Error) {
+	done := make(replyChannel, 1)
+	submission := &kv.Submission{Request: q, Caller: done}
+	local{s.backend, s}.Submit([]*kv.Submission{submission})
+	select {
+	case r := <-done:
+		return r.response, r.err
+	case <-ctx.Done():
+	}
+	s.backend.Cancel(submission)
+	if ctx.Err() == context.DeadlineExceeded {
+		return nil, kv.Errorf(kv.Timeout, "this node's replica did not respond before the deadline")
+	}
+	return nil, kv.Errorf(kv.Canceled, "the context was canceled")
+}
+
+// replyChannel receives the reply to one submission.
+type replyChannel chan reply
+
+// Answer implements kv.Caller.
+func (c replyChannel) Answer(a *kv.Response, err *kv.Error) { c <- reply{response: a, err: err} }
