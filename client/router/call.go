@@ -381,6 +381,9 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	case d := <-c.delivered:
 		return d, true
 	case <-ctx.Done():
+		if d, ok := c.linger(ctx); ok {
+			return d, true
+		}
 	case <-c.end.timer.C:
 	}
 	switch l.abandon(c) {
@@ -463,16 +466,21 @@ func (heard localCaller) Answer(a *kv.Response, err *kv.Error) {
 
 // awaitLocalAnswer waits for the answer of the node in this process.
 func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentCopy) session.Action {
+	var d delivery
+	var ok bool
 	select {
-	case d := <-c.delivered:
+	case d, ok = <-c.delivered:
+	case <-ctx.Done():
+		d, ok = c.linger(ctx)
+	case <-c.end.timer.C:
+	case <-c.router.stop.Done():
+	}
+	if ok {
 		c.router.observe(c.router.config.Local.Observed()) // at least what the answer came with
 		if d.err != nil {
 			return c.refused(d.err)
 		}
 		return c.answered(d.response)
-	case <-ctx.Done():
-	case <-c.end.timer.C:
-	case <-c.router.stop.Done():
 	}
 	c.router.config.Local.Cancel(f.local)
 	c.delivered = make(chan delivery, 1) // the answer may still come, and is for nobody

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
@@ -14,12 +15,48 @@ import (
 // errGRPCOnly says that whoever ends TLS at an address knows no pipes.
 var errGRPCOnly = errors.New("only gRPC is spoken there")
 
+// A connection may take dialTimeoutMin, and twice as long after each attempt that timed out. A
+// starved node needs seconds for a handshake, and starting over would only add to its work.
+const (
+	dialTimeoutMin = 2 * connectMax
+	dialTimeoutMax = 20 * time.Second // gRPC's default
+)
+
 // dial opens a stream, which ends with ctx: a pipe (docs/adr/0009), or a KV.Stream behind a proxy that ends TLS.
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
-	if p, err := l.openPipe(ctx); !errors.Is(err, errGRPCOnly) {
-		return p, err
+	defer l.refuseQueued()()
+	began, timeout := time.Now(), max(l.dialTimeout, dialTimeoutMin)
+	s, err := l.openPipe(ctx, timeout)
+	if errors.Is(err, errGRPCOnly) {
+		s, err = l.openGRPC(ctx, cut, timeout)
 	}
-	late := time.AfterFunc(connectMax, cut)
+	l.dialTimeout = min(2*time.Since(began), dialTimeoutMax)
+	return s, err
+}
+
+// refuseQueued refuses the queued requests every connectMax until stop is called. They may then go
+// to another node, however long the connection takes.
+func (l *link) refuseQueued() (stop func()) {
+	done := make(chan struct{})
+	var refusing sync.WaitGroup
+	refusing.Go(func() {
+		for {
+			select {
+			case <-time.After(connectMax):
+				l.fail(notConnected(l.address, context.DeadlineExceeded))
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() {
+		close(done)
+		refusing.Wait()
+	}
+}
+
+func (l *link) openGRPC(ctx context.Context, cut func(), timeout time.Duration) (stream, error) {
+	late := time.AfterFunc(timeout, cut)
 	s, err := l.kv.Stream(ctx)
 	if err == nil && !late.Stop() {
 		err = context.DeadlineExceeded
@@ -29,9 +66,9 @@ func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 
 // openPipe returns once the node has said something: one that is stopped, or that waits for space in its
 // listener's queue, accepts connections too.
-func (l *link) openPipe(ctx context.Context) (stream, error) {
+func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, error) {
 	began := time.Now()
-	dialing, cancel := context.WithTimeout(ctx, connectMax)
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := l.router.config.Certs.Dial(dialing, certs.TCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
@@ -49,11 +86,11 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	p := wire.NewPipe(conn, 0) // silence is watched for by the link
-	_ = conn.SetWriteDeadline(time.Now().Add(connectMax))
+	_ = conn.SetWriteDeadline(time.Now().Add(timeout))
 	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
-		err = l.introduce(conn, p)
+		err = l.introduce(conn, p, timeout)
 	} else if err == nil {
-		err = p.Await(connectMax)
+		err = p.Await(timeout)
 	}
 	if err == nil {
 		took := kernelTrip(socket)
@@ -66,7 +103,7 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 }
 
 // introduce says who calls, and hears whether the node lets it in. No request is sent before that, so a refusal leaves none in doubt.
-func (l *link) introduce(conn net.Conn, p *wire.Pipe) error {
+func (l *link) introduce(conn net.Conn, p *wire.Pipe, timeout time.Duration) error {
 	first := l.router.config.FirstBatch
 	if first == nil { // the node need not wait for a token
 		first = wire.AppendHead(nil, 0)
@@ -74,7 +111,7 @@ func (l *link) introduce(conn net.Conn, p *wire.Pipe) error {
 	if err := p.Send(first); err != nil {
 		return err
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(connectMax)) // if it fails, so does the read
+	_ = conn.SetReadDeadline(time.Now().Add(timeout)) // if it fails, so does the read
 	answer, err := wire.ReadFirstBatch(conn)
 	if err != nil {
 		return err

@@ -31,6 +31,8 @@ type link struct {
 	doubted map[kv.PartitionID]bool // others are being asked who leads them
 	ended   bool
 
+	dialTimeout time.Duration // of the next connection; it belongs to run
+
 	heard    atomic.Int64                   // when anything came last, in Unix nanoseconds
 	mismatch atomic.Pointer[certs.Mismatch] // that the newest handshake of conn has met
 }
@@ -110,6 +112,25 @@ type watch struct {
 	received time.Time // when anything came, or the oldest waiting request was sent
 	missing  bool      // since then a request was given up: the silence goes on though nobody waits
 	cut      func()    // ends the present stream
+	due      time.Time // of the timer
+
+	// tolerance replaces SilenceMax for toleranceAge after a stream was cut. A node that is only slow
+	// would otherwise be cut off again and again, at the price of a handshake each time.
+	tolerance time.Duration
+	cutAt     time.Time
+}
+
+const (
+	toleranceMax = 4 * SilenceMax
+	toleranceAge = time.Minute
+)
+
+// limit is how long the node may be silent.
+func (w *watch) limit(now time.Time) time.Duration {
+	if now.Sub(w.cutAt) < toleranceAge {
+		return w.tolerance
+	}
+	return SilenceMax
 }
 
 // tail is the batch that the next frame goes to.
@@ -238,7 +259,20 @@ func (l *link) drop(c *ClientCall) abandonment {
 	return underWay
 }
 
-// fail tells all calls of a stream that has ended: those up to sentUpTo are lost.
+// Drained is the What of the error with which a node ends a stream after it has replied to every
+// request that it admitted. The requests without a reply were therefore not executed.
+const Drained = "drained"
+
+// farewell is why a stream has ended that the node closed with an error.
+func (l *link) farewell(said *kv.Error) *kv.Error {
+	why := kv.Errorf(kv.Unavailable, "%s ended the connection: %s", l.address, said.Message)
+	if said.What == Drained {
+		why.What = Drained
+	}
+	return why
+}
+
+// fail tells all calls of a stream that has ended: those up to sentUpTo are lost, unless it was drained.
 func (l *link) fail(why *kv.Error) {
 	l.mu.Lock()
 	pending := l.pending
@@ -248,7 +282,7 @@ func (l *link) fail(why *kv.Error) {
 	l.mu.Unlock()
 	for id, c := range pending {
 		how := refused
-		if id <= sent {
+		if id <= sent && why.What != Drained {
 			how = lost
 		}
 		c.delivered <- delivery{how: how, err: why} // it never blocks: see ClientCall
@@ -274,7 +308,7 @@ const lookEvery = doubtAfter / 2
 
 // arm makes the watch look again in a while. It runs under mu.
 func (l *link) arm() {
-	l.watch.armed = true
+	l.watch.armed, l.watch.due = true, time.Now().Add(lookEvery)
 	if l.watch.timer == nil {
 		l.watch.timer = time.AfterFunc(lookEvery, l.look)
 	} else {
@@ -293,7 +327,11 @@ func (l *link) look() {
 	}
 	now := time.Now()
 	silent := now.Sub(l.watch.received)
-	if silent > SilenceMax && l.watch.cut != nil {
+	if now.Sub(l.watch.due) > lookEvery { // this process was stalled: replies may be waiting in the socket
+		silent = min(silent, SilenceMax)
+	}
+	if limit := l.watch.limit(now); silent > limit && l.watch.cut != nil {
+		l.watch.tolerance, l.watch.cutAt = min(2*limit, toleranceMax), now
 		l.watch.cut()
 		return
 	}

@@ -240,7 +240,7 @@ func (r *Router) newLink(address string) (*link, error) {
 		grpc.WithNoProxy(), // nodes are not behind a proxy for the web
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},
-			MinConnectTimeout: connectMax,
+			MinConnectTimeout: dialTimeoutMax,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: SilenceMax}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax), grpc.MaxCallSendMsgSize(wire.MessageBytesMax)),

@@ -164,4 +164,20 @@ func (r *Router) askNode(ctx context.Context, node kv.NodeID, q *kv.Request) (*k
 	return nil, errSilent
 }
 
+// linger waits a little for the reply to a write that a node has canceled with a cause of kind
+// Unavailable, that is, for lack of a leader. The write is then most likely waiting at a replica that
+// is about to refuse it, and without that refusal its outcome would be unknown.
+func (c *ClientCall) linger(ctx context.Context) (delivery, bool) {
+	if c.router == nil || c.router.config.Local == nil || !c.retrier.Once() || kv.KindOf(context.Cause(ctx)) != kv.Unavailable {
+		return delivery{}, false
+	}
+	select {
+	case d := <-c.delivered:
+		return d, true
+	case <-time.After(whoLeadsMax):
+	case <-c.router.stop.Done():
+	}
+	return delivery{}, false
+}
+
 var errSilent = kv.Errorf(kv.Unavailable, "the node gave no answer")

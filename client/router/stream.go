@@ -183,7 +183,7 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 			return to, b.Err()
 		}
 		if f.ID == 0 && f.Type == wire.FrameError {
-			return to, kv.Errorf(kv.Unavailable, "%s ended the connection: %s", l.address, wire.DecodeError(f.Body).Message)
+			return to, l.farewell(wire.DecodeError(f.Body))
 		}
 		c := l.pending[f.ID]
 		if c == nil {

@@ -1,0 +1,95 @@
+package router
+
+import (
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+func submitRead(t *testing.T, l *link) *ClientCall {
+	t.Helper()
+	c := newClientCall()
+	c.end.at = time.Now().Add(time.Minute)
+	if err := l.submit(c, &kv.Request{Partition: 2, Read: &kv.Read{Keys: []kv.Key{key}}}, time.Now(), 0); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// TestSlowNodeIsReached: requests are refused while a connection is slow to open, so that they can go
+// elsewhere, and the timeout grows until the connection succeeds.
+func TestSlowNodeIsReached(t *testing.T) {
+	t.Parallel()
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	go func() {
+		for {
+			c, err := port.Accept()
+			if err != nil {
+				return
+			}
+			defer c.Close()
+			time.AfterFunc(dialTimeoutMin+connectMax/4, func() { _ = wire.NewPipe(c, 0).Send(wire.AppendHead(nil, 0)) })
+		}
+	}()
+	r := New(Config{})
+	defer r.Close()
+	l, bad := r.link(linkKey{address: port.Addr().String()})
+	if bad != nil {
+		t.Fatal(bad)
+	}
+	if d := <-submitRead(t, l).delivered; d.how != refused {
+		t.Errorf("the first request ended with %+v", d)
+	}
+	for end := time.Now().Add(time.Minute); !l.open(); time.Sleep(10 * time.Millisecond) {
+		if l.far(); time.Now().After(end) { // far makes it connect
+			t.Fatal("the node is never reached")
+		}
+	}
+}
+
+func TestSilenceIsToleratedLongerAfterCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newIdleLink()
+		for i, want := range []time.Duration{SilenceMax, 2 * SilenceMax, toleranceMax, toleranceMax, SilenceMax} {
+			if i == 4 {
+				time.Sleep(toleranceAge)
+			}
+			began, cut := time.Now(), make(chan struct{})
+			pulse := l.begin(func() { close(cut) })
+			c := submitRead(t, l)
+			l.mu.Lock()
+			c.at.until = c.end.at
+			l.mu.Unlock()
+			<-cut
+			if took := time.Since(began); took <= want || took > want+lookEvery {
+				t.Errorf("stream %d was cut after %v, want %v", i, took, want)
+			}
+			pulse.Stop()
+			l.fail(errSilent)
+		}
+	})
+}
+
+// TestDrainedStreamLeavesNoDoubt: a request that crosses the node's last frame counts as refused.
+func TestDrainedStreamLeavesNoDoubt(t *testing.T) {
+	for what, want := range map[string]copyFate{Drained: refused, "": lost} {
+		l := newIdleLink()
+		c := submitRead(t, l)
+		l.queue.take() // it is sent
+		last, _ := wire.OpenBatch(wire.AppendError(wire.AppendHead(nil, 0), 0, &kv.Error{Kind: kv.Unavailable, What: what}))
+		_, why := l.takePending(&last, nil)
+		l.fail(why)
+		if d := <-c.delivered; d.how != want {
+			t.Errorf("after an error marked %q the request's fate is %d, want %d", what, d.how, want)
+		}
+		l.close()
+	}
+}
