@@ -80,12 +80,19 @@ func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *m
 
 func (h *Host) clientPortOptions(s shares) mux.Options {
 	const anonymousMax = 1024
-	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: peerSilenceMax, EncryptedOnly: !h.options.Network.takesPlain()}
+	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !h.options.Network.takesPlain()}
 	if h.HasCerts() {
-		o.Knows, o.AnonymousMax = h.guard.Knows, min(s.undecided, anonymousMax)
+		o.Knows, o.AnonymousMax = h.knows, min(s.undecided, anonymousMax)
 		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
 	}
 	return o
+}
+
+// knows reports whether a connection gets a client's place. Until the node has received the users,
+// any verified certificate does: closing those connections would only repeat their handshakes.
+// Their calls are checked all the same.
+func (h *Host) knows(p certs.Peer) bool {
+	return h.guard.Knows(p) || p.Name != "" && h.Policy() == nil
 }
 
 // openAdminPort lets in whoever asks over HTTP. Probes and collectors of metrics need no TLS, so each handler sees to what it requires.

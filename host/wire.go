@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -61,8 +62,8 @@ func newServer(admission ...grpc.ServerOption) *grpc.Server {
 		grpc.MaxSendMsgSize(PeerMessageBytesMax),
 		grpc.MaxConcurrentStreams(1<<16),
 		grpc.WaitForHandlers(true),
-		grpc.ConnectionTimeout(handshakeTimeout),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: peerSilenceMax, MaxConnectionIdle: idleMax}),
+		grpc.ConnectionTimeout(mux.PrefaceTimeout),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: mux.ClientSilenceMax, MaxConnectionIdle: idleMax}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)...)
 }

@@ -37,7 +37,7 @@ func (s *Server) admitPipe(conn net.Conn) (e entrance, err *kv.Error) {
 	e.peer = certs.PeerOfConn(conn)
 	e.caller = s.guard.Caller(e.peer, "", "")
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
-		_ = conn.SetReadDeadline(time.Now().Add(unknownMax)) // if it fails, so does the read
+		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close it sooner
 		var broken error
 		if e.first, broken = wire.ReadFirstBatch(conn); errors.As(broken, &err) {
 			return e, err

@@ -25,7 +25,8 @@ type conn struct {
 
 	provisional atomic.Bool
 	refused     atomic.Bool
-	ending      *time.Timer // of a provisional one
+	inPreface   atomic.Bool
+	ending      *timeout // of a provisional one
 	anonymous   bool
 	read        int           // bytes, while it is anonymous
 	decided     chan struct{} // closed once it is admitted or has ended
@@ -80,7 +81,7 @@ func (c *conn) place(public bool) bool {
 
 func (c *conn) endAfter(d time.Duration) {
 	c.provisional.Store(true)
-	c.ending = time.AfterFunc(d, func() {
+	c.ending = c.listener.delays.after(d, func() {
 		if c.anonymous && !c.refused.Load() {
 			c.report(Anonymous, ReasonAnonymous, "a connection has shown no user's certificate or token in time")
 		}
@@ -97,14 +98,14 @@ func Admit(from net.Addr, ofNode bool) bool {
 	}
 	c := a.conn
 	if ofNode && !c.anonymous || c.listener.conns.setKind(c, c.speaks) {
-		c.ending.Stop()
+		c.ending.stop()
 		c.provisional.Store(false)
 		c.decide()
 		return true
 	}
 	if !c.refused.Swap(true) { // further calls buy no time
 		c.report(c.speaks, ReasonTooMany, TooMany)
-		c.ending.Reset(refuseTimeout)
+		c.ending.restart(refuseTimeout)
 	}
 	return false
 }
@@ -123,10 +124,16 @@ func (c *conn) RemoteAddr() net.Addr {
 	return c.socket.RemoteAddr()
 }
 
+// SetDeadline implements net.Conn. A gRPC server sets a deadline for the preface, and at no other time.
+func (c *conn) SetDeadline(t time.Time) error {
+	c.inPreface.Store(!t.IsZero())
+	return c.Conn.SetDeadline(t)
+}
+
 // Close implements net.Conn.
 func (c *conn) Close() error {
 	if c.ending != nil {
-		c.ending.Stop()
+		c.ending.stop()
 	}
 	c.end()
 	c.listener.conns.forget(c)

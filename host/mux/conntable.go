@@ -134,6 +134,17 @@ func (t *connTable) counts() (all, encrypted map[string]int) {
 	return maps.Clone(t.count), maps.Clone(t.encrypted)
 }
 
+// endPrefaces closes the connections whose HTTP/2 preface is incomplete.
+func (t *connTable) endPrefaces() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.conns {
+		if c.inPreface.Load() {
+			c.end()
+		}
+	}
+}
+
 // close lets nobody in any more and closes all connections but those of known callers that Accept has handed out.
 func (t *connTable) close() {
 	t.mu.Lock()

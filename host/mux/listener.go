@@ -21,6 +21,7 @@ import (
 	"cmp"
 	"container/list"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -83,6 +84,7 @@ const (
 	undecidedMaxDefault = 4096
 	anonymousMaxDefault = 1024
 	// sniffTimeout is how long a connection may take to say what it is, its handshake included. An anonymous one has as long again.
+	// Like callTimeout, it grows while the node or its clients are slow (timeout.go).
 	sniffTimeout = 5 * time.Second
 	// speakTime is what it has of that when others wait for its place.
 	speakTime = 100 * time.Millisecond
@@ -101,6 +103,7 @@ type Listener struct {
 	options   Options
 	protocols Protocols
 	conns     connTable
+	delays    delays
 	accepted  chan net.Conn // for Accept
 	end       chan struct{}
 	stopped   chan struct{} // closed when accepting has ended
@@ -188,14 +191,20 @@ func (l *Listener) take(socket net.Conn) {
 
 // sniff reads the first bytes of a connection; of an encrypted one, those after the handshake.
 func (l *Listener) sniff(c *conn) ([]byte, error) {
-	deadline := time.Now().Add(sniffTimeout)
-	_ = c.SetDeadline(deadline)
+	began := time.Now()
+	silent := l.delays.after(sniffTimeout, func() {
+		c.report(Undecided, ReasonSilent, fmt.Sprintf("a connection has not said within %v what it speaks", time.Since(began).Round(time.Second)))
+		c.end()
+	})
+	defer silent.stop()
 	first := make([]byte, MagicBytes)
 	if _, err := io.ReadFull(c.Conn, first); err != nil {
 		return nil, err
 	}
+	l.delays.observe(time.Since(began))
 	if certs.IsHello(first) && l.options.TLS != nil {
-		t, err := l.options.TLS.Accept(c.socket, first, l.options.ALPN, deadline, c.decided)
+		// The deadline is a formality: the timeout ends the wait for a slot, by c.decided.
+		t, err := l.options.TLS.Accept(c.socket, first, l.options.ALPN, began.Add(2*timeoutMax), c.decided)
 		if err != nil {
 			return nil, err
 		}
@@ -203,8 +212,9 @@ func (l *Listener) sniff(c *conn) ([]byte, error) {
 		if _, err := io.ReadFull(t, first); err != nil {
 			return nil, err
 		}
+		l.delays.observe(time.Since(began))
 	}
-	return first, c.SetDeadline(time.Time{})
+	return first, nil
 }
 
 // dispatch serves a connection, refuses it, or hands it out to Accept.
@@ -263,9 +273,28 @@ func (l *Listener) Accept() (net.Conn, error) {
 
 // Close ends the connections of Protocols too, and waits for those who serve them.
 func (l *Listener) Close() error {
-	err := l.Listener.Close()
-	l.closing.Do(func() { close(l.end) })
+	err := l.stopAccepting()
 	l.conns.close()
 	l.group.Wait()
+	return err
+}
+
+// Graceful returns the listener with a Close that only stops accepting. A server closes its
+// listener first when it shuts down gracefully, and the connections of Protocols must outlast that.
+func (l *Listener) Graceful() net.Listener { return graceful{l} }
+
+type graceful struct{ *Listener }
+
+// Close implements net.Listener.
+func (g graceful) Close() error { return g.stopAccepting() }
+
+// stopAccepting closes the port. gRPC does not begin to stop while a connection owes its preface,
+// so such connections get only a little longer.
+func (l *Listener) stopAccepting() (err error) {
+	l.closing.Do(func() {
+		err = l.Listener.Close()
+		close(l.end)
+		l.delays.after(callTimeout, l.conns.endPrefaces)
+	})
 	return err
 }

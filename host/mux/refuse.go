@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"syscall"
 	"time"
 )
@@ -70,8 +69,6 @@ func (c *conn) refuseUndecided(err error) {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET): // it has left, as a check of the port does
 	case errors.Is(err, net.ErrClosed): // it was reported by whoever has closed it
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.refuse(ReasonSilent, fmt.Sprintf("a connection has not said within %v what it speaks", sniffTimeout), nil)
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.refuse(ReasonCertificate, err.Error(), told)
 	default:
