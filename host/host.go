@@ -22,7 +22,7 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// Host is one node in the real world: Open, Start, then Drain and Close.
+// Host is one node in the real world: Open, Start, then Drain, FinishCalls and Close.
 type Host struct {
 	options   Options
 	dir       *directory
@@ -152,7 +152,7 @@ func (h *Host) Start(ctx context.Context) error {
 	h.metrics.registry.MustRegister(collector{h}, quotaCollector{&h.quotas})
 	h.net.mux = h.openPort(plain)
 	h.group.Go(func() {
-		if err := h.net.server.Serve(h.net.mux); err != nil && !errors.Is(err, net.ErrClosed) {
+		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) {
 			h.fail(kv.Errorf(kv.Internal, "serving on %s: %v", h.address, err))
 		}
 	})
@@ -227,6 +227,28 @@ func (h *Host) Drain(ctx context.Context) {
 		}
 	}
 	h.options.Log.Warn("some leaderships could not be handed over in time", "waited", h.options.Timing.Drain)
+}
+
+// FinishCalls closes the node's port to new connections, and waits until the gRPC calls in flight
+// have finished or ctx ends. Then it does the same on the admin port. Links between nodes stay
+// open, because those calls may need them. Close must follow.
+func (h *Host) FinishCalls(ctx context.Context) {
+	h.draining.Store(true)
+	if h.net.server == nil {
+		return
+	}
+	stopped := make(chan struct{})
+	h.group.Go(func() {
+		defer close(stopped)
+		h.net.server.GracefulStop()
+	})
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	}
+	if h.net.http != nil {
+		_ = h.net.http.Shutdown(ctx) // it fails only if ctx ends
+	}
 }
 
 // Close ends everything in order; what was acknowledged is on the disk. It can be called

@@ -16,8 +16,15 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 	var buf []byte
 	quiet := false // nothing was sent since the last tick
 	err := s.heartbeat()
+	drain, draining := s.server.drain.begun, false
 	for err == nil {
+		if draining && s.idle() {
+			return errDraining
+		}
 		select {
+		case <-drain:
+			drain, draining = nil, true
+			s.expire(time.Now(), s.caller.Load().Rights())
 		case err := <-received:
 			return err
 		case <-stop:
@@ -112,7 +119,8 @@ func (s *stream) sendBatch(frames []byte) error {
 	return s.transport.Send(frames)
 }
 
-// expire answers requests whose time is up, and reads that wait though their grant is gone. It tells the backend.
+// expire answers requests whose time is up, reads that wait though their grant is gone, and
+// long polls during a drain. It tells the backend.
 func (s *stream) expire(now time.Time, rights *access.Rights) {
 	over := map[*streamRequest]*kv.Error{}
 	s.mu.Lock()
@@ -120,6 +128,8 @@ func (s *stream) expire(now time.Time, rights *access.Rights) {
 		var err *kv.Error
 		if now.After(o.deadline) {
 			err = kv.Errorf(kv.Timeout, "the deadline passed before the answer was there")
+		} else if waitsForChange(o.Request) && s.server.drain.hasBegun() {
+			err = errDraining
 		} else if !access.Writes(o.permit.Request) {
 			err = rights.Recheck(o.permit)
 		}

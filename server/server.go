@@ -49,6 +49,7 @@ type Server struct {
 	peers   *peers
 	stop    chan struct{} // closed by Close: streams end
 	closing sync.Once
+	drain   drain
 
 	policies     *policyFollower
 	stopTracking func() // ends trackCluster
@@ -60,7 +61,7 @@ func GRPCOptions() []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(wire.MessageBytesMax),
 		grpc.MaxSendMsgSize(wire.MessageBytesMax),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: mux.ClientSilenceMax}),
 		grpc.InitialWindowSize(4 << 20),
 		grpc.InitialConnWindowSize(16 << 20),
 	}
@@ -71,7 +72,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Certs == nil {
 		o.Certs = certs.DialerOf(o.TLS)
 	}
-	s := &Server{backend: b, guard: guardOf(b), peers: newPeers(o.Certs), stop: make(chan struct{})}
+	s := &Server{backend: b, guard: guardOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
@@ -109,10 +110,21 @@ func (s *Server) servePipe(conn net.Conn) {
 		endPipe(conn, s.guard.Refused(err))
 		return
 	}
+	if !s.drain.enter() {
+		endPipe(conn, errDraining)
+		return
+	}
+	defer s.drain.pipes.Done()
 	p := wire.NewPipe(conn, wire.ReadSilenceMax)
 	received, err := serve(s, p, e)
 	if err != nil {
 		_ = p.Send(wire.AppendError(wire.AppendHead(nil, 0), 0, err)) // whoever has gone needs no reason
+	}
+	if err == errDraining {
+		select {
+		case <-received:
+		case <-time.After(lingerMax):
+		}
 	}
 	_ = p.Close()
 	<-received

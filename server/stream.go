@@ -240,6 +240,8 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 	case s.inFlight.ended:
 		s.mu.Unlock()
 		return kv.Errorf(kv.Closed, "the stream has ended")
+	case s.server.drain.hasBegun():
+		bad = errDraining
 	case s.inFlight.waiting[o.id] != nil:
 		bad = kv.Errorf(kv.Invalid, "id %d names a request that is under way", o.id)
 	case s.inFlight.active >= OpsInFlightMax:
