@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"path"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -67,6 +69,9 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 		return ctx, nil
 	}
 	c, rights := &userCall{caller, info.FullMethodName}, caller.Rights()
+	if c.early() && certs.PeerOfCall(ctx).Name != "" {
+		return context.WithValue(ctx, userCallKey{}, c), nil // see awaitPolicy
+	}
 	if from, ok := peer.FromContext(ctx); ok && rights.Known() == nil && !mux.Admit(from.Addr, false) {
 		return ctx, status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
 	}
@@ -74,6 +79,30 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 		return ctx, s.refusal(err)
 	}
 	return context.WithValue(ctx, userCallKey{}, c), nil
+}
+
+// early reports whether the node has just started and has not received the users yet.
+func (c *userCall) early() bool {
+	err := c.Rights().Known()
+	return err != nil && err.Kind == kv.Unavailable
+}
+
+// awaitPolicy holds a call with a verified certificate until the node knows the users, and checks
+// it then. etcd's client would not retry a write that is refused in that moment.
+func (s *Server) awaitPolicy(ctx context.Context) error {
+	c := userCallOf(ctx)
+	if c == nil {
+		return nil
+	}
+	if changed := c.Changed(); c.early() {
+		select {
+		case <-changed:
+		case <-s.leader.lost.signal().Done():
+		case <-time.After(kv.RequestTimeoutDefault):
+		case <-ctx.Done():
+		}
+	}
+	return s.refusal(c.checkMethod(c.Rights()))
 }
 
 // refusal counts a refusal, and is its status; nil for none.

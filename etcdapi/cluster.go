@@ -23,12 +23,7 @@ func (s *Server) announce(ctx context.Context) {
 	}
 	q := &kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: s.options.Member, URL: s.options.URL}}}
 	for {
-		if _, err := s.options.Store.Ask(ctx, q); err == nil {
-			return
-		}
-		select {
-		case <-time.After(again):
-		case <-ctx.Done():
+		if _, err := s.options.Store.Ask(ctx, q); err == nil || !sleep(ctx, again) {
 			return
 		}
 	}
@@ -53,8 +48,12 @@ type clusterService struct {
 }
 
 // MemberList implements pb.ClusterServer.
-func (s *clusterService) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	a, state, err := s.server.state(ctx)
+func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	read := s.server.knownState
+	if q.Linearizable {
+		read = s.server.state
+	}
+	a, state, err := read(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -24,13 +25,13 @@ func grpcOptions() []grpc.ServerOption {
 	const writeBytes = 256 << 10 // at once: each write wakes the client. Connections share these buffers
 	return append(wire.ServerOptions(),
 		grpc.Creds(certs.ServerCredentials()),
-		grpc.ConnectionTimeout(5*time.Second),
+		grpc.ConnectionTimeout(mux.PrefaceTimeout),
 		grpc.MaxHeaderListSize(64<<10),
 		grpc.MaxRecvMsgSize(messageBytesMax),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 5 * time.Second, MaxConnectionIdle: 5 * time.Minute}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: mux.ClientSilenceMax, MaxConnectionIdle: 5 * time.Minute}),
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4*windowBytes),
 		grpc.WriteBufferSize(writeBytes),
 		grpc.WaitForHandlers(true),

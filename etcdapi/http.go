@@ -41,7 +41,11 @@ func (s *Server) newHTTP() *http.Server {
 // serveHTTP serves one connection until it ends. Its first bytes were read already.
 func (s *Server) serveHTTP(c net.Conn) {
 	one := &lone{Conn: c, from: io.MultiReader(strings.NewReader(httpMagic), c), closed: make(chan struct{})}
-	_ = s.http.Serve(&loneListener{conn: one}) // it ends with the connection
+	l := &loneListener{conn: one, closed: make(chan struct{})}
+	_ = s.http.Serve(l) // it ends with the connection, or when the server shuts down
+	if l.accepted {
+		<-one.closed // a request may be in flight
+	}
 }
 
 // lone is a connection that is accepted alone.
@@ -64,6 +68,7 @@ func (c *lone) Close() error {
 type loneListener struct {
 	conn     *lone
 	accepted bool
+	closed   chan struct{}
 }
 
 // Accept implements net.Listener.
@@ -72,12 +77,18 @@ func (l *loneListener) Accept() (net.Conn, error) {
 		l.accepted = true
 		return l.conn, nil
 	}
-	<-l.conn.closed
+	select {
+	case <-l.conn.closed:
+	case <-l.closed:
+	}
 	return nil, net.ErrClosed
 }
 
-// Close implements net.Listener.
-func (l *loneListener) Close() error { return l.conn.Close() }
+// Close implements net.Listener. net/http calls it once.
+func (l *loneListener) Close() error {
+	close(l.closed)
+	return nil
+}
 
 // Addr implements net.Listener.
 func (l *loneListener) Addr() net.Addr { return l.conn.LocalAddr() }
@@ -124,7 +135,11 @@ func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 	defer cancel()
 	q := &kv.Revised{Range: &kv.Range{}, Local: local}
 	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte("health"), KeysOnly: true})
-	_, err := s.options.Store.Ask(ctx, q)
+	ask := s.options.Store.Ask
+	if local {
+		ask = s.replicaFirst
+	}
+	_, err := ask(ctx, q)
 	return err
 }
 

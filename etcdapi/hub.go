@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -31,7 +29,6 @@ type hub struct {
 	streams map[*watchStream]struct{}
 	polling bool
 	ready   chan struct{} // closed once told is known
-	heard   time.Time     // when the store last answered, or began to be asked
 	told    kv.Revision
 	live    index
 	asking  map[*watchStream]kv.Revision // who is to hear that this revision has come, see askProgress
@@ -41,16 +38,15 @@ type hub struct {
 	bytes  int // of recent
 
 	recentBytesMax, queueBytesMax int
-	leaderlessAfter               time.Duration
 }
 
 const (
-	// pollWait is how long the store waits for a change before it says that there was none. By that the hub knows that there is a leader.
+	// pollWait is how long the store waits for a change before it says that there was none.
 	pollWait = time.Second
 	// pollPatience is what an answer may take beyond that.
 	pollPatience = time.Second
-	// leaderlessDefault is how long the store may be silent until clients that insist on a leader are sent away.
-	leaderlessDefault = pollWait + 2*time.Second
+	// pollRetry is the pause after an error.
+	pollRetry = 20 * time.Millisecond
 	// recentBytesDefault bounds what is kept for watchers that are a little behind, and queueBytesDefault the events that wait for one
 	// client: beyond that its watchers fall behind.
 	recentBytesDefault = 32 << 20
@@ -62,23 +58,19 @@ const (
 func newHub(s *Server, stop context.Context) *hub {
 	return &hub{
 		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, asking: map[*watchStream]kv.Revision{},
-		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault, leaderlessAfter: leaderlessDefault,
+		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
 	}
 }
 
-// open takes in a stream. It is false if the stream insists on a leader, and there is none.
-func (h *hub) open(s *watchStream) bool {
+// open takes in a stream.
+func (h *hub) open(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.polling && s.needsLeader && time.Since(h.heard) > h.leaderlessAfter {
-		return false
-	}
 	h.streams[s] = struct{}{}
 	if !h.polling && h.stop.Err() == nil {
-		h.polling, h.ready, h.heard = true, make(chan struct{}), time.Now()
+		h.polling, h.ready = true, make(chan struct{})
 		h.group.Go(h.poll)
 	}
-	return true
 }
 
 // close forgets a stream with its watchers.
@@ -111,18 +103,8 @@ func (h *hub) poll() {
 			h.fallBehind()
 			started = false
 		default:
-			h.noteSilence()
-			h.pause()
+			sleep(h.stop, pollRetry)
 		}
-	}
-}
-
-// pause lets a little time pass after an error.
-func (h *hub) pause() {
-	const while = 20 * time.Millisecond
-	select {
-	case <-time.After(while):
-	case <-h.stop.Done():
 	}
 }
 
@@ -139,14 +121,13 @@ func (h *hub) wanted() bool {
 
 // begin finds out where to begin.
 func (h *hub) begin(ctx context.Context) *kv.Error {
-	a, err := h.server.options.Store.Ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := h.server.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil {
 		return err
 	}
 	h.server.newest.note(a)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.heard = time.Now()
 	h.told, h.from = a.Revised.Revision, a.Revised.Revision
 	close(h.ready)
 	return nil
@@ -155,18 +136,20 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 // follow asks for what comes next, and spreads it.
 func (h *hub) follow(ctx context.Context) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
-	a, err := h.server.options.Store.Ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: all, After: h.told, Previous: true, Wait: pollWait}})
+	a, err := h.server.leaderFirst(ctx, &kv.Revised{Changes: &kv.Changes{Keys: all, After: h.told, Previous: true, Wait: pollWait}})
 	if err != nil {
 		return err
 	}
 	h.server.newest.note(a)
+	if a.Revised.Revision <= h.told && h.server.leader.absent.signal().Err() != nil {
+		return errNothingNew
+	}
 	events := make([]*event, len(a.Revised.Changes))
 	for i := range events {
 		events[i] = newEvent(&a.Revised.Changes[i])
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.heard = time.Now()
 	h.spread(events, a.Revised.Revision)
 	return nil
 }
@@ -226,20 +209,6 @@ func (h *hub) fallBehind() {
 				w.next = max(w.next, h.told+1)
 				s.readFor(w)
 			}
-		}
-	}
-}
-
-// noteSilence sends streams away that insist on a leader, if the store has been silent for too long.
-func (h *hub) noteSilence() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if time.Since(h.heard) <= h.leaderlessAfter {
-		return
-	}
-	for s := range h.streams {
-		if s.needsLeader {
-			s.end(rpctypes.ErrGRPCNoLeader)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -158,13 +159,25 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	if err != nil {
 		return nil, err
 	}
-	a, err := s.change(ctx, &kv.Revised{Transaction: t})
+	var a *kv.Response
+	if q := (&kv.Revised{Transaction: t}); serializable(r) {
+		a, err = s.server.noted(s.server.replicaFirst(ctx, q))
+	} else {
+		a, err = s.change(ctx, q)
+	}
 	if err != nil {
 		return nil, err
 	}
 	x := a.Revised
 	ops := newTxnAnswers(x.Revision, r, x.Succeeded, x.Results)
 	return &pb.TxnResponse{Header: s.server.header(a), Succeeded: x.Succeeded, Responses: ops.list(r, x.Succeeded, x.Results)}, nil
+}
+
+// serializable reports whether all operations of a transaction are serializable ranges. One that
+// only compares has not asked for that, and stays linearizable.
+func serializable(r *pb.TxnRequest) bool {
+	other := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
+	return len(r.Success)+len(r.Failure) > 0 && !slices.ContainsFunc(r.Success, other) && !slices.ContainsFunc(r.Failure, other)
 }
 
 // Compact implements pb.KVServer. Old versions go in the background: a client that asks to wait for that (Physical) is

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -27,14 +28,20 @@ const (
 // serve serves a model to a client of the test.
 func serve(t *testing.T, m Store) (*Server, *grpc.ClientConn) {
 	t.Helper()
+	return serveWith(t, m, nil, lostAfter)
+}
+
+// serveWith is serve with a replica, and with another time until the leader counts as lost.
+func serveWith(t *testing.T, m Store, replica Replica, lostAfter time.Duration) (*Server, *grpc.ClientConn) {
+	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := l.Addr().String()
-	s := New(Options{Store: m, Keyspace: 9, Cluster: clusterID, Member: memberID, URL: "http://" + address, Nodes: func() []kv.NodeInfo {
+	s := newServer(Options{Store: m, Replica: replica, Keyspace: 9, Cluster: clusterID, Member: memberID, URL: "http://" + address, Nodes: func() []kv.NodeInfo {
 		return []kv.NodeInfo{{ID: memberID, Address: "here:7400"}, {ID: 3, Address: "there:7400"}, {ID: 4, Address: "else:7400"}}
-	}})
+	}}, lostAfter)
 	port := mux.Open(l, s.Protocols())
 	s.Serve(port)
 	c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())

@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -17,7 +18,6 @@ type leaseService struct {
 	pb.UnimplementedLeaseServer
 	server   *Server
 	renewals renewals
-	leader   leaderCheck
 }
 
 // leaseSecondsMax is etcd's longest TTL.
@@ -102,11 +102,6 @@ func (s *leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest
 // LeaseKeepAlive implements pb.LeaseServer. This goroutine sends; another one receives, and ends with the stream.
 func (s *leaseService) LeaseKeepAlive(g pb.Lease_LeaseKeepAliveServer) error {
 	x := newLeaseStream(g)
-	if insistsOnLeader(g.Context()) {
-		x.patience = s.server.hub.leaderlessAfter
-		s.leader.add(x)
-		defer s.leader.remove(x)
-	}
 	s.server.group.Go(func() { x.receive(&s.renewals) })
 	for {
 		select {
@@ -120,8 +115,6 @@ func (s *leaseService) LeaseKeepAlive(g pb.Lease_LeaseKeepAliveServer) error {
 			<-x.open
 		case err := <-x.ended:
 			return err
-		case err := <-x.leaderless:
-			return err
 		case <-g.Context().Done():
 			return g.Context().Err()
 		}
@@ -134,17 +127,13 @@ type leaseStream struct {
 	open    chan struct{} // has one for each renewal without answer
 	answers chan renewed  // has room for all of those
 	ended   chan error    // the client has gone, or wants no more
-	// leaderless has room for one: see leaderCheck.
-	leaderless chan error
-	// patience is how long a renewal may take; who insists on a leader has less.
-	patience time.Duration
 }
 
 // renewalsOpenMax is how many renewals of one stream may be under way.
 const renewalsOpenMax = 256
 
 func newLeaseStream(g pb.Lease_LeaseKeepAliveServer) *leaseStream {
-	return &leaseStream{grpc: g, open: make(chan struct{}, renewalsOpenMax), answers: make(chan renewed, renewalsOpenMax), ended: make(chan error, 1), leaderless: make(chan error, 1), patience: kv.RequestTimeoutDefault}
+	return &leaseStream{grpc: g, open: make(chan struct{}, renewalsOpenMax), answers: make(chan renewed, renewalsOpenMax), ended: make(chan error, 1)}
 }
 
 // admit waits until one more renewal may be under way; false: the stream has ended.
@@ -171,10 +160,10 @@ func (x *leaseStream) receive(r *renewals) {
 			}
 			err = nil
 		} else if err == nil && x.admit() {
-			r.add(renewal{id: kv.LeaseID(m.ID), stream: x, until: time.Now().Add(x.patience)})
+			r.add(renewal{id: kv.LeaseID(m.ID), stream: x, until: time.Now().Add(kv.RequestTimeoutDefault)})
 			continue
 		}
-		x.ended <- err
+		x.ended <- cmp.Or(err, x.grpc.Context().Err())
 		return
 	}
 }

@@ -134,29 +134,11 @@ func TestRenewalsOutliveSilence(t *testing.T) {
 	}
 }
 
-// TestRenewalInsistsOnLeader: who insists on a leader is sent away when there is silence for too long.
-func TestRenewalInsistsOnLeader(t *testing.T) {
-	m := newModel()
-	m.silent = 1000
-	server, conn := serve(t, m)
-	server.hub.leaderlessAfter = 50 * time.Millisecond
-	ctx, cancel := context.WithTimeout(t.Context(), kv.RequestTimeoutDefault/2)
-	defer cancel()
-	s, err := pb.NewLeaseClient(conn).LeaseKeepAlive(metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
-	if err != nil || s.Send(&pb.LeaseKeepAliveRequest{ID: 5}) != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Recv(); fmt.Sprint(err) != rpctypes.ErrGRPCNoLeader.Error() {
-		t.Error(err)
-	}
-}
-
-// TestIdleLeaseStreamInsistsOnLeader: it is sent away as well if its client has nothing to renew. Others stay.
+// TestIdleLeaseStreamInsistsOnLeader: it is sent away even if its client has nothing to renew. Others stay.
 func TestIdleLeaseStreamInsistsOnLeader(t *testing.T) {
 	m := newModel()
 	m.trouble(kv.Errorf(kv.Unavailable, "there is no leader"))
-	server, conn := serve(t, m)
-	server.hub.leaderlessAfter = 50 * time.Millisecond
+	_, conn := serveWith(t, m, nil, 50*time.Millisecond)
 	ctx, cancel := context.WithTimeout(t.Context(), kv.RequestTimeoutDefault/2)
 	defer cancel()
 	patient, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)

@@ -21,17 +21,21 @@ type maintenanceService struct {
 
 // Status implements pb.MaintenanceServer. Clients look at the version to learn what the server can do.
 func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	a, state, err := s.server.state(ctx)
+	a, state, err := s.server.knownState(ctx)
 	if err != nil {
 		return nil, err
 	}
 	h := s.server.header(a)
-	return &pb.StatusResponse{
+	r := &pb.StatusResponse{
 		Header: h, Version: version.Version, StorageVersion: clusterVersion(),
 		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(state.Index), RaftAppliedIndex: uint64(state.Index),
 		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by the first
 		DowngradeInfo: &pb.DowngradeInfo{},
-	}, nil
+	}
+	if state.Leader == 0 {
+		r.Errors = []string{rpctypes.ErrNoLeader.Error()}
+	}
+	return r, nil
 }
 
 // Alarm implements pb.MaintenanceServer. kvd raises none: a full disk refuses writes by itself, and lets them in again.

@@ -11,8 +11,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
 // calls counts the calls of clients, under the names that etcd's dashboards read.
@@ -55,33 +53,19 @@ func (c *calls) know(g *grpc.Server) {
 	}
 }
 
-func (c *calls) ended(m *method, err error) {
+// count runs a call and counts it.
+func (c *calls) count(name string, run func() error) error {
+	m := c.methods[name]
+	if m == nil { // Lock and Election have two names
+		return run()
+	}
+	m.started.Inc()
+	err := run()
 	if err == nil {
 		m.ok.Inc()
-		return
+	} else {
+		c.handled.WithLabelValues(append(m.labels[:3:3], grpcstatus.Code(err).String())...).Inc()
 	}
-	c.handled.WithLabelValues(append(m.labels[:3:3], grpcstatus.Code(err).String())...).Inc()
-}
-
-func (c *calls) unary(ctx context.Context, q any, i *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	m := c.methods[i.FullMethod]
-	if m == nil { // Lock and Election have two names
-		return handle(ctx, q)
-	}
-	m.started.Inc()
-	a, err := handle(ctx, q)
-	c.ended(m, err)
-	return a, err
-}
-
-func (c *calls) stream(server any, s grpc.ServerStream, i *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	m := c.methods[i.FullMethod]
-	if m == nil {
-		return handle(server, s)
-	}
-	m.started.Inc()
-	err := handle(server, s)
-	c.ended(m, err)
 	return err
 }
 
@@ -94,7 +78,7 @@ func (s *Server) metrics() http.Handler {
 // collector asks when somebody looks. Only what kvd has a figure for is there.
 type collector struct{ server *Server }
 
-// Describe sends nothing: without a leader there are fewer.
+// Describe sends nothing: a node that knows no state has fewer.
 func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -112,13 +96,12 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	const patience = 2 * time.Second
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	a, err := c.server.options.Store.Ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
-	if err != nil || a.Revised == nil || a.Revised.State == nil {
+	a, s, err := c.server.knownState(ctx)
+	if err != nil {
 		gauge("server_has_leader", "1 if the keyspace has a leader.", 0)
 		gauge("server_is_leader", "1 if this node leads the keyspace.", 0)
 		return
 	}
-	s := a.Revised.State
 	gauge("server_has_leader", "1 if the keyspace has a leader.", float64(number(s.Leader != 0)))
 	gauge("server_is_leader", "1 if this node leads the keyspace.", float64(number(s.Leader == c.server.options.Member)))
 	total("server_proposals_committed_total", "Index of the newest entry of the log that the leader has applied.", float64(s.Index))

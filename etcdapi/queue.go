@@ -92,22 +92,28 @@ func (q queue) await(ctx context.Context, p *place) error {
 		defer stop()
 		q.server.group.Go(func() { q.server.keep(waits, p.lease) })
 	}
+	err := q.awaitTurn(ctx, p)
+	if err != nil {
+		beyond, release := until(asNode(context.WithoutCancel(ctx)), q.server.leader.lost.signal())
+		defer release()
+		const patience = 5 * time.Second
+		beyond, cancel := context.WithTimeout(beyond, patience)
+		defer cancel()
+		_, _ = q.server.leave(beyond, p.key, p.revision) // else it goes with its lease
+	}
+	return err
+}
+
+func (q queue) awaitTurn(ctx context.Context, p *place) error {
 	for {
 		a, before, err := q.one(ctx, &kv.Range{Keys: q.all(), Sort: kv.SortCreateRevision, Descending: true, Limit: 1, CreateMax: p.revision - 1})
-		if err == nil && before == nil {
-			return nil
+		if err != nil || before == nil {
+			return err
 		}
-		if err == nil {
-			err = q.server.awaitChange(ctx, kv.Keys{Key: before.Key}, a.Revised.Revision, func(c *kv.Change) (bool, error) { return c.Deleted, nil })
-		}
-		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
-			continue // it may have missed something: it looks again
-		}
-		if err != nil {
-			const patience = 5 * time.Second
-			beyond, cancel := context.WithTimeout(asNode(context.WithoutCancel(ctx)), patience)
-			defer cancel()
-			_, _ = q.server.leave(beyond, p.key, p.revision) // else it goes with its lease
+		err = q.server.untilDrain(ctx, func(ctx context.Context) error {
+			return q.server.awaitChange(ctx, kv.Keys{Key: before.Key}, a.Revised.Revision, func(c *kv.Change) (bool, error) { return c.Deleted, nil })
+		})
+		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) { // after a compaction it looks again
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -23,7 +24,7 @@ type Store interface {
 // ProgressEveryDefault is etcd's.
 const ProgressEveryDefault = 10 * time.Minute
 
-// Options say what a Server serves. All but the last five are required.
+// Options say what a Server serves. The first five are required.
 type Options struct {
 	Store    Store
 	Keyspace kv.KeyspaceID
@@ -40,6 +41,8 @@ type Options struct {
 	Scratch string
 	// Guard says what callers may do; nil: everything.
 	Guard *access.Guard
+	// Replica serves serializable reads, and other reads while there is no leader; nil: Store serves all.
+	Replica Replica
 }
 
 // Server serves one keyspace.
@@ -51,15 +54,24 @@ type Server struct {
 	grpc    *grpc.Server
 	http    *http.Server
 	hub     *hub
+	leader  *leaderMonitor
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
+
+	draining   context.Context // done once Drain or Close is called
+	beginDrain context.CancelFunc
+
+	mu    sync.Mutex
+	ports []net.Listener
 }
 
 // New makes a Server. Close ends it.
-func New(o Options) *Server {
+func New(o Options) *Server { return newServer(o, lostAfter) }
+
+func newServer(o Options, lostAfter time.Duration) *Server {
 	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace}
-	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls()}
-	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.calls.stream))...)
+	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
+	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
 	if s.options.ProgressEvery == 0 {
 		s.options.ProgressEvery = ProgressEveryDefault
 	}
@@ -67,29 +79,46 @@ func New(o Options) *Server {
 	s.newest.term.Store(1)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.http, s.hub = cancel, s.newHTTP(), newHub(s, ctx)
+	s.draining, s.beginDrain = context.WithCancel(ctx)
 	pb.RegisterKVServer(s.grpc, &kvService{server: s})
 	pb.RegisterClusterServer(s.grpc, &clusterService{server: s})
 	pb.RegisterMaintenanceServer(s.grpc, &maintenanceService{server: s, snapshots: newSnapshots(s)})
 	pb.RegisterAuthServer(s.grpc, &authService{server: s})
 	registerRecipes(s.grpc, s)
-	pb.RegisterLeaseServer(s.grpc, &leaseService{
-		server: s, renewals: renewals{server: s, stop: ctx}, leader: leaderCheck{server: s, stop: ctx, streams: map[*leaseStream]struct{}{}},
-	})
+	pb.RegisterLeaseServer(s.grpc, &leaseService{server: s, renewals: renewals{server: s, stop: ctx}})
 	pb.RegisterWatchServer(s.grpc, &watchService{server: s})
 	s.calls.know(s.grpc)
 	s.group.Go(func() { s.announce(ctx) })
+	s.group.Go(func() { s.leader.run(ctx, &s.options) })
 	return s
-}
-
-// unary stands around every call that has one answer.
-func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	answer, err := s.calls.unary(ctx, request, info, handle)
-	return inPieces(answer), err
 }
 
 // Serve serves the clients that come to a port, until Close. What speaks HTTP there is served by Protocols.
 func (s *Server) Serve(l net.Listener) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ports = append(s.ports, l)
+	if m, ok := l.(*mux.Listener); ok {
+		l = m.Graceful() // Drain must not cut HTTP requests off
+	}
 	s.group.Go(func() { _ = s.grpc.Serve(l) }) // it ends when the port is closed
+}
+
+// Drain closes the ports to new connections, sends GOAWAY on the open ones, and waits until the
+// calls in flight have finished or ctx ends. Watches, lease streams and waits for a lock end with
+// an error that clients retry. Close must follow.
+func (s *Server) Drain(ctx context.Context) {
+	stopped := make(chan struct{})
+	s.group.Go(func() {
+		defer close(stopped)
+		s.grpc.GracefulStop()
+	})
+	s.beginDrain()
+	_ = s.http.Shutdown(ctx) // it fails only if ctx ends
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	}
 }
 
 // Close ends all calls and streams, and waits for them.
@@ -97,6 +126,11 @@ func (s *Server) Close() {
 	s.cancel()
 	s.grpc.Stop()
 	_ = s.http.Close() // clients have to bear it
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.ports {
+		_ = l.Close() // it may be closed already
+	}
 	s.group.Wait()
 }
 
@@ -116,7 +150,14 @@ func raise(a *atomic.Uint64, to uint64) {
 
 // ask puts a question to the store. Its error is a status for clients.
 func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
-	a, err := s.options.Store.Ask(ctx, q)
+	if q.Local {
+		return s.noted(s.replicaFirst(ctx, q))
+	}
+	return s.noted(s.options.Store.Ask(ctx, q))
+}
+
+// noted takes note of a response's revision and term, or translates the error into a status.
+func (s *Server) noted(a *kv.Response, err *kv.Error) (*kv.Response, error) {
 	if err != nil {
 		return nil, status(err)
 	}

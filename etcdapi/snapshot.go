@@ -51,15 +51,32 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 	return send(file, to)
 }
 
-// make makes the file. If a compaction overtakes it, it begins again. The last time it leaves out the history, which a compaction takes first.
+// make makes the file from the leader's state, or from this node's replica if the leader is absent.
+// The two are never mixed: the replica may lack the leader's newest revisions.
 func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
+	s := x.server
+	if _, hasReplica := s.options.knownLeader(ctx); !hasReplica {
+		return x.makeFrom(ctx, s.options.Store)
+	}
+	absent := s.leader.absent.signal()
+	present, release := until(ctx, absent)
+	defer release()
+	if file, err := x.makeFrom(present, s.options.Store); err == nil || absent.Err() == nil {
+		return file, err
+	}
+	return x.makeFrom(ctx, storeFunc(s.askReplica))
+}
+
+// makeFrom makes the file. If a compaction overtakes it, it begins again. The last time it leaves out the history, which a compaction takes first.
+func (x *snapshots) makeFrom(ctx context.Context, store Store) (*etcdfile.Writer, error) {
 	const attempts = 3
+	source := snapshotSource{store: store, space: x.server.space}
 	for i := 1; ; i++ {
 		file, err := etcdfile.Create(x.server.options.Scratch, x.prefix)
 		if err != nil {
 			return nil, err
 		}
-		if err = x.fill(ctx, file, i < attempts); err == nil {
+		if err = source.fill(ctx, file, i < attempts); err == nil {
 			return file, nil
 		}
 		file.Close()
@@ -69,8 +86,14 @@ func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 	}
 }
 
+// snapshotSource reads the contents of a snapshot.
+type snapshotSource struct {
+	store Store
+	space space
+}
+
 // fill writes the keyspace as of the revision at which the leases are listed: so each key has a lease that is there, or none.
-func (x *snapshots) fill(ctx context.Context, file *etcdfile.Writer, history bool) error {
+func (x snapshotSource) fill(ctx context.Context, file *etcdfile.Writer, history bool) error {
 	a, err := x.ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil {
 		return err
@@ -99,8 +122,8 @@ func (x *snapshots) fill(ctx context.Context, file *etcdfile.Writer, history boo
 	return file.Finish(from, index, term)
 }
 
-func (x *snapshots) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
-	a, err := x.server.options.Store.Ask(ctx, q)
+func (x snapshotSource) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
+	a, err := x.store.Ask(ctx, q)
 	switch {
 	case err != nil:
 		return nil, err
@@ -112,8 +135,8 @@ func (x *snapshots) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error
 
 // base writes the keys as of a revision that were last changed before it. This node's own replica gives them, if it has come so far: the leader has
 // enough to do.
-func (x *snapshots) base(ctx context.Context, file *etcdfile.Writer, at kv.Revision) error {
-	keys := kv.Keys{Key: x.server.space.full(nil), End: x.server.space.end}
+func (x snapshotSource) base(ctx context.Context, file *etcdfile.Writer, at kv.Revision) error {
+	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for keys.Key != nil {
 		q := &kv.Revised{Range: &kv.Range{Keys: keys, Revision: at, Uncounted: true}, Local: true}
 		a, err := x.ask(ctx, q)
@@ -139,8 +162,8 @@ func (x *snapshots) base(ctx context.Context, file *etcdfile.Writer, at kv.Revis
 }
 
 // changes writes what has changed after a revision, up to another one.
-func (x *snapshots) changes(ctx context.Context, file *etcdfile.Writer, after, upTo kv.Revision) error {
-	keys := kv.Keys{Key: x.server.space.full(nil), End: x.server.space.end}
+func (x snapshotSource) changes(ctx context.Context, file *etcdfile.Writer, after, upTo kv.Revision) error {
+	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for after < upTo {
 		a, err := x.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after}})
 		if err != nil {

@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -11,7 +10,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -25,9 +23,7 @@ type watchService struct {
 // Watch implements pb.WatchServer. This goroutine sends; another one receives, and ends with the stream.
 func (s *watchService) Watch(g pb.Watch_WatchServer) error {
 	w := newWatchStream(s.server, g)
-	if !s.server.hub.open(w) {
-		return rpctypes.ErrGRPCNoLeader
-	}
+	s.server.hub.open(w)
 	defer s.server.hub.close(w)
 	defer w.end(rpctypes.ErrGRPCWatchCanceled)
 	s.server.group.Go(w.receive)
@@ -35,13 +31,6 @@ func (s *watchService) Watch(g pb.Watch_WatchServer) error {
 		s.server.group.Go(w.endWithGrant)
 	}
 	return w.send()
-}
-
-// insistsOnLeader reports whether a client wants to be sent away when there is no leader.
-func insistsOnLeader(ctx context.Context) bool {
-	m, _ := metadata.FromIncomingContext(ctx)
-	v := m.Get(rpctypes.MetadataRequireLeaderKey)
-	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
 }
 
 // Ids of watchers.

@@ -287,8 +287,9 @@ func TestQuietWatchers(t *testing.T) {
 // TestWatchWithoutLeader: who insists on a leader is sent away, and not let in again; others wait, and miss nothing.
 func TestWatchWithoutLeader(t *testing.T) {
 	m := newModel()
-	s, conn := serve(t, m)
-	s.hub.leaderlessAfter = 50 * time.Millisecond
+	replica := &modelReplica{model: newModel()}
+	replica.leader.Store(1)
+	_, conn := serveWith(t, m, replica, 50*time.Millisecond)
 	patient := listen(t, conn)
 	patient.create(&pb.WatchCreateRequest{Key: []byte("a")})
 	insists := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
@@ -298,6 +299,7 @@ func TestWatchWithoutLeader(t *testing.T) {
 	}
 	listener{t, w}.create(&pb.WatchCreateRequest{Key: []byte("a")})
 	m.trouble(kv.Errorf(kv.Unavailable, "there is no leader"))
+	replica.leader.Store(0)
 	for range 2 {
 		if _, err := w.Recv(); fmt.Sprint(err) != rpctypes.ErrGRPCNoLeader.Error() {
 			t.Errorf("without a leader: %v", err)

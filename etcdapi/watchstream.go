@@ -17,10 +17,9 @@ import (
 // Invariant: what is in the queue goes out in order. What is read for a watcher that is behind goes out at once, since
 // nothing in the queue concerns it then.
 type watchStream struct {
-	server      *Server
-	grpc        pb.Watch_WatchServer
-	needsLeader bool
-	user        *userCall // nil: nothing is checked
+	server *Server
+	grpc   pb.Watch_WatchServer
+	user   *userCall // nil: nothing is checked
 
 	watchers map[int64]*watcher // written by receive, under the hub's mu
 	nextID   int64              // receive's
@@ -43,7 +42,7 @@ const (
 )
 
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
-	w := &watchStream{server: s, grpc: g, needsLeader: insistsOnLeader(g.Context()), watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1)}
+	w := &watchStream{server: s, grpc: g, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1)}
 	w.change.L, w.user = &w.mu, userCallOf(g.Context())
 	return w
 }
@@ -164,7 +163,7 @@ func (s *watchStream) send() error {
 	ctx := s.grpc.Context()
 	quiet := time.NewTimer(s.server.progressEvery())
 	defer quiet.Stop()
-	for {
+	for ctx.Err() == nil {
 		all, w, err := s.take()
 		if err != nil {
 			return err
@@ -189,9 +188,9 @@ func (s *watchStream) send() error {
 			s.server.hub.tellQuiet(s)
 			quiet.Reset(s.server.progressEvery())
 		case <-ctx.Done():
-			return rpctypes.ErrGRPCWatchCanceled
 		}
 	}
+	return rpctypes.ErrGRPCWatchCanceled
 }
 
 // say sends one notice, or several if the client has agreed to that.
@@ -242,7 +241,7 @@ func (s *watchStream) learnCompacted(ctx context.Context, w *watcher) *kv.Error 
 	s.mu.Lock()
 	others := slices.Clone(s.behind)
 	s.mu.Unlock()
-	a, err := s.server.options.Store.Ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := s.server.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil {
 		return err
 	}
@@ -254,12 +253,18 @@ func (s *watchStream) learnCompacted(ctx context.Context, w *watcher) *kv.Error 
 	return nil
 }
 
+// errNothingNew makes a reader of changes pause: a replica without a leader responds at once.
+var errNothingNew = kv.Errorf(kv.Unavailable, "this node has no newer revision yet")
+
 // read asks the store for the next page of a watcher.
 func (s *watchStream) read(ctx context.Context, w *watcher) (events []*event, upTo kv.Revision, err *kv.Error) {
 	q := &kv.Revised{Changes: &kv.Changes{Keys: w.keys, After: w.next - 1, Previous: w.previous, Bytes: pageBytes}}
-	a, err := s.server.options.Store.Ask(ctx, q)
+	a, err := s.server.leaderFirst(ctx, q)
 	if err != nil {
 		return nil, 0, err
+	}
+	if a.Revised.Revision < w.next {
+		return nil, 0, errNothingNew
 	}
 	s.server.newest.note(a)
 	for i := range a.Revised.Changes {
@@ -285,9 +290,6 @@ func (s *watchStream) missed(ctx context.Context, w *watcher, err *kv.Error) err
 	}
 	const again = 100 * time.Millisecond
 	s.readFor(w)
-	select {
-	case <-time.After(again):
-	case <-ctx.Done():
-	}
+	sleep(ctx, again)
 	return nil
 }

@@ -16,10 +16,14 @@ type door interface {
 	check(c *config) error
 	// listen takes the ports, before anything else begins.
 	listen() error
-	// open serves clients on them. It returns once that works, or ctx ends: then it works as soon as the cluster lets it.
-	open(ctx context.Context, n doorNode)
+	// open begins to serve clients on them, as soon as that is possible.
+	open(n doorNode)
+	// await returns once it serves, or ctx ends.
+	await(ctx context.Context)
 	// ready is what the node says of it when it is ready: " name=value", or nothing.
 	ready() string
+	// drain lets the calls in flight finish, until ctx ends.
+	drain(ctx context.Context)
 	close()
 }
 
@@ -43,9 +47,15 @@ func (all doors) listen() error {
 	return nil
 }
 
-func (all doors) open(ctx context.Context, n doorNode) {
+func (all doors) open(n doorNode) {
 	for _, d := range all {
-		d.open(ctx, n)
+		d.open(n)
+	}
+}
+
+func (all doors) await(ctx context.Context) {
+	for _, d := range all {
+		d.await(ctx)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -29,7 +30,8 @@ type etcdDoor struct {
 	progress  time.Duration
 	data      string // the node's folder
 	ports     []net.Listener
-	opened    chan struct{} // closed when it serves, or never will
+	opened    chan struct{}                  // closed when it serves, or never will
+	server    atomic.Pointer[etcdapi.Server] // the newest one; nil: none yet
 	cancel    context.CancelFunc
 	group     sync.WaitGroup
 }
@@ -94,13 +96,22 @@ func (d *etcdDoor) ready() (s string) {
 	return s
 }
 
-func (d *etcdDoor) open(ctx context.Context, n doorNode) {
-	beyond, cancel := context.WithCancel(context.Background())
+func (d *etcdDoor) open(n doorNode) {
+	ctx, cancel := context.WithCancel(context.Background())
 	d.cancel = cancel
-	d.group.Go(func() { d.serve(beyond, n) })
+	d.group.Go(func() { d.serve(ctx, n) })
+}
+
+func (d *etcdDoor) await(ctx context.Context) {
 	select {
 	case <-d.opened:
 	case <-ctx.Done():
+	}
+}
+
+func (d *etcdDoor) drain(ctx context.Context) {
+	if s := d.server.Load(); s != nil {
+		s.Drain(ctx)
 	}
 }
 
@@ -118,7 +129,7 @@ func (d *etcdDoor) serve(ctx context.Context, n doorNode) {
 	defer opened()
 	r, log := n.clients.Router(), n.log.Named("etcd").With("keyspace", d.keyspace)
 	for ports := d.ports; ; {
-		m, err := d.find(ctx, r, log)
+		m, err := d.find(ctx, n, log)
 		if err != nil {
 			closeAll(ports)
 			return
@@ -151,7 +162,13 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 	}
 	s := etcdapi.New(etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.host.Info().ID,
-		URL: scheme + d.reachable(n.host.Address()), Nodes: store.router.Nodes,
+		URL: scheme + d.reachable(n.host.Address()), Replica: etcdReplica{n, m.Partitions[0].Descriptor.Partition},
+		Nodes: func() []kv.NodeInfo {
+			if nodes := store.router.Nodes(); len(nodes) > 0 {
+				return nodes
+			}
+			return m.Nodes // the router has no map yet
+		},
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
 			n.host.Audit(ctx, n.host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", d.keyspace, to), err)
@@ -159,6 +176,7 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 		},
 		ProgressEvery: d.progress, Scratch: d.data, Guard: n.host.Guard(),
 	})
+	d.server.Store(s)
 	for _, l := range ports {
 		s.Serve(n.host.OpenPort("etcd "+l.Addr().String(), l, s.Protocols()))
 	}
@@ -215,12 +233,12 @@ func (d *etcdDoor) reachable(node string) string {
 }
 
 // find waits until the cluster has the keyspace, and makes it if there is none.
-func (d *etcdDoor) find(ctx context.Context, r *router.Router, log hclog.Logger) (*kv.Topology, error) {
-	ask := func(q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) { return r.Admin(ctx, "", q) }
+func (d *etcdDoor) find(ctx context.Context, n doorNode, log hclog.Logger) (*kv.Topology, error) {
+	r := n.clients.Router()
 	for failures := 0; ; failures++ {
-		a, err := ask(&kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: d.keyspace}})
+		a, err := d.lookUp(ctx, n, time.Second<<min(failures, 3))
 		if err != nil && err.Kind == kv.NotFound {
-			if _, err = ask(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: d.keyspace, Scheme: kv.SchemeRevisioned}}); err == nil || err.Kind == kv.Exists {
+			if _, err = r.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: d.keyspace, Scheme: kv.SchemeRevisioned}}); err == nil || err.Kind == kv.Exists {
 				continue
 			}
 		}
@@ -237,6 +255,38 @@ func (d *etcdDoor) find(ctx context.Context, r *router.Router, log hclog.Logger)
 			return nil, err
 		}
 	}
+}
+
+// lookUp asks the core's leader for the keyspace. If that takes too long, this node's replica of the
+// core may know it, so a node that starts during an outage serves what it has. Should the keyspace
+// have been dropped meanwhile, awaitDrop finds out.
+func (d *etcdDoor) lookUp(ctx context.Context, n doorNode, timeout time.Duration) (*kv.AdminResponse, *kv.Error) {
+	remote, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	a, err := n.clients.Router().Admin(remote, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: d.keyspace}})
+	if err == nil || err.Kind == kv.NotFound {
+		return a, err
+	}
+	if a, failed := n.host.Admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: d.keyspace, Local: true}}); failed == nil {
+		return a, nil
+	}
+	return nil, err
+}
+
+// etcdReplica is this node's replica of the keyspace.
+type etcdReplica struct {
+	node      doorNode
+	partition kv.PartitionID
+}
+
+// Ask implements etcdapi.Replica.
+func (r etcdReplica) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	return r.node.clients.ReadReplica(ctx, r.partition, q)
+}
+
+// Leader implements etcdapi.Replica.
+func (r etcdReplica) Leader(ctx context.Context) (kv.NodeID, bool) {
+	return r.node.host.KnownLeader(ctx, r.partition)
 }
 
 // etcdStore is the keyspace as etcdapi asks it.

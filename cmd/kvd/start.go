@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -24,9 +26,10 @@ import (
 )
 
 const startLong = `start runs one node until it is told to stop by SIGTERM, SIGINT or the end of its terminal (SIGHUP,
-which under nohup means nothing): then it hands over what it leads and stops. A second SIGTERM or
-SIGINT stops it at once. SIGQUIT ends it with a dump of its goroutines. With --certs SIGHUP does
-not stop it: it reads its certificates again, as it does every two seconds anyway.
+which under nohup means nothing): then it hands over what it leads, lets the calls in flight finish,
+and stops. A second SIGTERM or SIGINT stops it at once. SIGQUIT ends it with a dump of its
+goroutines. With --certs SIGHUP does not stop it: it reads its certificates again, as it does every
+two seconds anyway.
 
 At the first start of a whole list (--join A,B,C on all of them) the nodes form a cluster, once
 all have answered and all are empty. A node that finds a cluster joins it. The same list can be
@@ -86,7 +89,7 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	defer cfg.doors.close()
-	n := &process{signals: signals, out: out, log: log, doors: cfg.doors}
+	n := &process{signals: signals, out: out, log: log, doors: cfg.doors, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
 	dialer := cfg.host.Network.Dialer()
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
@@ -131,6 +134,8 @@ type process struct {
 	signals <-chan os.Signal
 	out     *logWriter
 	log     hclog.Logger
+
+	drainTimeout time.Duration
 }
 
 func (p *process) run() error {
@@ -144,6 +149,7 @@ func (p *process) run() error {
 			p.sweeper = expiry.Start(expiry.Options{Router: p.clients.Router(), Node: p.host.Info().ID, Log: p.log.Named("expiry")})
 			p.host.AddMetrics(p.sweeper.Metrics())
 			go func() { removed <- p.host.AwaitRemoval(ctx) }()
+			p.doors.open(doorNode{host: p.host, clients: p.clients, log: p.log})
 			p.awaitCluster(ctx)
 		}
 		started <- err
@@ -170,7 +176,10 @@ func (p *process) run() error {
 		p.notify.stopping()
 		stopped := kv.Errorf(kv.Canceled, "stopped before the node was ready")
 		select {
-		case <-started:
+		case err := <-started:
+			if err == nil { // it may have served clients already
+				p.finishCalls()
+			}
 			_ = p.close()
 		case <-time.After(startTimeout):
 			p.out.say(sentence(stopped))
@@ -189,7 +198,7 @@ const startTimeout = 5 * time.Second
 const clusterTimeout = 10 * time.Second
 
 // awaitCluster waits until the oracle has answered this node: then the cluster is formed and
-// takes commands. Then the doors are opened.
+// takes commands. It waits for the doors too.
 func (p *process) awaitCluster(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
@@ -201,7 +210,7 @@ func (p *process) awaitCluster(ctx context.Context) {
 		case <-look.C:
 		}
 	}
-	p.doors.open(ctx, doorNode{host: p.host, clients: p.clients, log: p.log})
+	p.doors.await(ctx)
 }
 
 // serve waits for the end.
@@ -210,6 +219,7 @@ func (p *process) serve(removed <-chan error) error {
 	case err := <-removed: // it was asked for: a supervisor shall not take it for a failure
 		p.log.Warn(sentence(err))
 		p.notify.stopping()
+		p.finishCalls()
 		return p.close()
 	case <-p.host.Failed():
 		return p.die()
@@ -221,12 +231,30 @@ func (p *process) serve(removed <-chan error) error {
 	go func() {
 		defer close(drained)
 		p.host.Drain(context.Background())
+		p.finishCalls()
 	}()
 	select {
 	case <-drained:
 		return p.close()
 	case <-p.host.Failed():
 		return p.die()
+	}
+}
+
+// finishCalls turns clients away from all ports and lets their calls in flight finish. It comes
+// after the handover: other nodes forward requests to this one for as long as it leads.
+func (p *process) finishCalls() {
+	ctx, cancel := context.WithTimeout(context.Background(), p.drainTimeout)
+	defer cancel()
+	var ports sync.WaitGroup
+	for _, d := range p.doors {
+		ports.Go(func() { d.drain(ctx) })
+	}
+	ports.Go(func() { p.clients.Drain(ctx) })
+	p.host.FinishCalls(ctx)
+	ports.Wait()
+	if ctx.Err() != nil {
+		p.log.Warn("some calls did not finish in time and are cut off", "waited", p.drainTimeout)
 	}
 }
 

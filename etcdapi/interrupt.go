@@ -1,0 +1,118 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	grpcstatus "google.golang.org/grpc/status"
+)
+
+// requiresLeader reports whether the client has set WithRequireLeader.
+func requiresLeader(ctx context.Context) bool {
+	v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
+	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
+}
+
+// errLeaderFailed is etcd's error for a write with an unknown outcome, under a code that etcd's
+// client does not retry. It retries LeaseGrant and LeaseRevoke after any Unavailable.
+var errLeaderFailed = grpcstatus.Error(codes.Unknown, rpctypes.ErrorDesc(rpctypes.ErrGRPCTimeoutDueToLeaderFail))
+
+// errStillQueued ends a Lock or Campaign whose key may have been written, and cannot be deleted
+// without a leader. A bare "no leader" would claim that the call had no effect.
+var errStillQueued = grpcstatus.Error(codes.Unavailable,
+	"etcdserver: no leader; the lease may keep its place in the queue: repeat the call with the same lease, or revoke it")
+
+// leaderLost translates the error of a call that was canceled because the leader is lost. The store
+// reports a canceled write as ambiguous unless it is sure that the write had no effect.
+func leaderLost(ctx context.Context, err error) error {
+	canceled := grpcstatus.Code(err) == codes.Canceled || errors.Is(err, context.Canceled)
+	switch method, _ := grpc.Method(ctx); method {
+	case pb.Lease_LeaseGrant_FullMethodName, pb.Lease_LeaseRevoke_FullMethodName:
+		if errors.Is(err, rpctypes.ErrGRPCTimeoutDueToLeaderFail) {
+			return errLeaderFailed
+		}
+	case "/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign":
+		if canceled || errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+			return errStillQueued
+		}
+	}
+	if canceled {
+		return rpctypes.ErrGRPCNoLeader
+	}
+	return err
+}
+
+// call runs a handler. If the client requires a leader, the call fails once the leader is lost.
+func (s *Server) call(ctx context.Context, handle func(context.Context) error) error {
+	if err := s.awaitPolicy(ctx); err != nil {
+		return err
+	}
+	if !requiresLeader(ctx) {
+		return handle(ctx)
+	}
+	lost := s.leader.lost.signal()
+	if lost.Err() != nil {
+		return rpctypes.ErrGRPCNoLeader
+	}
+	ctx, release := until(ctx, lost)
+	defer release()
+	err := handle(ctx)
+	if err != nil && lost.Err() != nil {
+		return leaderLost(ctx, err)
+	}
+	return err
+}
+
+// unary intercepts every call that has one response.
+func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
+	err = s.calls.count(info.FullMethod, func() error {
+		return s.call(ctx, func(ctx context.Context) (err error) {
+			response, err = handle(ctx, request)
+			return err
+		})
+	})
+	return inPieces(response), err
+}
+
+// endless are the streams that only a client ends, so Drain cannot wait for them.
+var endless = map[string]bool{
+	pb.Watch_Watch_FullMethodName: true, pb.Lease_LeaseKeepAlive_FullMethodName: true, "/v3electionpb.Election/Observe": true,
+}
+
+// stream intercepts every stream.
+func (s *Server) stream(service any, g grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	run := func(ctx context.Context) error {
+		return s.call(ctx, func(ctx context.Context) error { return handle(service, boundStream{g, ctx}) })
+	}
+	return s.calls.count(info.FullMethod, func() error {
+		if endless[info.FullMethod] {
+			return s.untilDrain(g.Context(), run)
+		}
+		return run(g.Context())
+	})
+}
+
+// untilDrain runs a wait that Drain cancels. The error then makes etcd's client go to another endpoint.
+func (s *Server) untilDrain(ctx context.Context, wait func(context.Context) error) error {
+	ctx, release := until(ctx, s.draining)
+	defer release()
+	err := wait(ctx)
+	if err != nil && s.draining.Err() != nil {
+		return rpctypes.ErrGRPCStopped
+	}
+	return err
+}
+
+// boundStream is a stream with a derived context.
+type boundStream struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+// Context implements grpc.ServerStream.
+func (s boundStream) Context() context.Context { return s.ctx }

@@ -1,0 +1,100 @@
+package etcdapi
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Replica is this node's copy of the keyspace. It needs no other node.
+type Replica interface {
+	// Store serves reads from what the replica has applied: a Range, a Digest, a Transaction without
+	// writes, Changes without waiting, the State and the list of leases. If the node has no replica
+	// that can serve, the error is WrongPartition, NotLeader, Unavailable or Closed.
+	Store
+	// Leader returns the leader that the replica knows, or 0. ok is false if there is no replica.
+	Leader(ctx context.Context) (leader kv.NodeID, ok bool)
+}
+
+func (o *Options) knownLeader(ctx context.Context) (leader kv.NodeID, ok bool) {
+	if o.Replica == nil {
+		return 0, false
+	}
+	return o.Replica.Leader(ctx)
+}
+
+// storeFunc adapts a function to Store.
+type storeFunc func(context.Context, *kv.Revised) (*kv.Response, *kv.Error)
+
+// Ask implements Store.
+func (f storeFunc) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	return f(ctx, q)
+}
+
+var errNoReplica = kv.Errorf(kv.Unavailable, "this node has no replica of the keyspace: use another endpoint")
+
+// askReplica sends a read to this node's replica. The error is errNoReplica if none can serve it.
+func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	o := &s.options
+	if o.Replica == nil {
+		return nil, errNoReplica
+	}
+	a, err := guardedStore{o.Replica, o.Guard, o.Keyspace}.Ask(ctx, q)
+	if err != nil && (err.Kind == kv.WrongPartition || err.Kind == kv.NotLeader || err.Kind == kv.Unavailable || err.Kind == kv.Closed) {
+		return nil, errNoReplica
+	}
+	return a, err
+}
+
+// replicaFirst sends a serializable read to this node's replica, or to the store if there is none.
+func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	if a, err := s.askReplica(ctx, q); err != errNoReplica {
+		return a, err
+	}
+	return s.options.Store.Ask(ctx, q)
+}
+
+// leaderFirst sends a read to the leader, or to this node's replica while the leader is absent.
+func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	absent := s.leader.absent.signal()
+	if absent.Err() == nil {
+		present, release := until(ctx, absent)
+		defer release()
+		if a, err := s.options.Store.Ask(present, q); err == nil || absent.Err() == nil {
+			return a, err
+		}
+	}
+	return s.replicaFirst(ctx, q)
+}
+
+// knownState is the keyspace's state without waiting for a majority: the leader's if it responds
+// promptly, else the replica's, else the newest one that this node has received. Its Leader is 0
+// if the node knows none.
+func (s *Server) knownState(ctx context.Context) (*kv.Response, *kv.KeyspaceState, error) {
+	absent := s.leader.absent.signal()
+	leader, hasReplica := s.options.knownLeader(ctx)
+	if absent.Err() == nil && (leader != 0 || !hasReplica) {
+		prompt, cancel := context.WithTimeout(ctx, absentAfter)
+		defer cancel()
+		if a, state, err := s.state(prompt); err == nil {
+			return a, state, nil
+		}
+		leader, hasReplica = s.options.knownLeader(ctx)
+	}
+	a, err := s.askReplica(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	if err == errNoReplica {
+		if a, err = s.leader.state.Load(), nil; a == nil {
+			return s.state(ctx)
+		}
+	}
+	if a, err := s.noted(a, err); err != nil {
+		return nil, nil, err
+	} else if a.Revised.State == nil {
+		return nil, nil, status(errNoPart)
+	}
+	state := *a.Revised.State
+	if hasReplica || s.leader.lost.signal().Err() != nil {
+		state.Leader = leader
+	}
+	return a, &state, nil
+}
