@@ -26,6 +26,8 @@
 //     be behind it, or did not answer lately, but for one read now and then that finds out.
 //   - Who is asked first draws the timestamp for all, so it matters who that is (drawfirst.go). To be
 //     wrong in where the core is led costs messages and nothing else.
+//   - The first read of a snapshot returns only with a timestamp that bounds the snapshot, which it
+//     requests from the core's leader at the same time (firstread.go).
 //   - A feed holds one page of each partition at most: it asks for more when that was read (feed.go).
 //   - Close leaves no goroutine behind.
 //

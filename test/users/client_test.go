@@ -3,7 +3,9 @@ package users
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -23,10 +25,27 @@ func count[T any](all iter.Seq2[T, error]) (n int, err error) {
 	return n, nil
 }
 
+// drawsBesideFirstRead checks that the core's leader gives a user the timestamp that fixes a
+// snapshot. A refusal would go unnoticed otherwise, since the client then reads in a slower way.
+func drawsBesideFirstRead(s *scene, key string, opts ...client.Option) {
+	s.cluster.Eventually(s, "a first read gets its timestamp from the core's leader", func() error {
+		var trace client.Trace
+		_, err := s.cluster.Client(s, opts...).In("shop").Update(s.ctx, func(ctx context.Context, tx *client.Tx) error {
+			return errOf(tx.GetMany(ctx, []byte(key)))
+		}, client.WithTrace(&trace))
+		if !slices.ContainsFunc(trace.Spans, func(r client.RPCInfo) bool { return r.Method == "draw" && r.Timestamp != 0 }) {
+			return fmt.Errorf("requests: %+v, %v", trace.Spans, err)
+		}
+		return err
+	})
+}
+
 // userOfPrefix can use the whole client within a prefix that lies in several partitions.
 func userOfPrefix(s *scene) {
 	s.user("zoë", writes("shop", "orders/"), writes("hashed", "orders/"))
-	user := s.cluster.Client(s, client.WithCerts(s.cluster.Certs("")), client.WithToken("zoë", s.token("zoë")))
+	login := []client.Option{client.WithCerts(s.cluster.Certs("")), client.WithToken("zoë", s.token("zoë"))}
+	drawsBesideFirstRead(s, "orders/1", login...)
+	user := s.cluster.Client(s, login...)
 	orders := client.Prefix([]byte("orders/"))
 	for _, c := range []*client.Client{user.In("shop"), user.In("hashed")} {
 		s.ok(s.put(c, "orders/1"))
