@@ -98,7 +98,7 @@ func (x *outage) err() error {
 	if age != 0 {
 		stale += fmt.Sprintf(" (last confirmed %v ago)", age.Round(100*time.Millisecond))
 	}
-	return &StaleError{Age: age, cause: kv.Errorf(kv.Unavailable, "%s; %s", x.problem(), stale)}
+	return &StaleError{Age: age, cause: &kv.Error{Kind: kv.Unavailable, Late: true, Message: x.problem() + "; " + stale}}
 }
 
 func nodesNamed(ids []string) string {

@@ -21,7 +21,8 @@ type StaleError struct {
 // Error says what happened.
 func (e *StaleError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap gives an *Error that matches ErrUnavailable.
+// Unwrap gives an *Error that matches ErrUnavailable and context.DeadlineExceeded, like that of any
+// call that gives up waiting for a leader.
 func (e *StaleError) Unwrap() error { return &Error{cause: e.cause} }
 
 // outageCheckEvery is how long the core's leader may be silent before the nodes are asked whether
