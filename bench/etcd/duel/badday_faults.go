@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -30,14 +31,22 @@ func (s slowSyncs) straceArgs(p *process) []string {
 
 func tracePath(p *process) string { return strings.TrimSuffix(p.logPath, ".log") + ".syncs" }
 
-// command runs a server with these syncs from its start. With -D the server stays our own child,
-// and with seccomp-bpf its other system calls run at full speed.
-func (s slowSyncs) command(p *process) *exec.Cmd {
-	if s.delay == 0 {
-		return exec.Command(p.path, p.args...)
+// command runs a server. Under strace, -D keeps the server our own child, and seccomp-bpf lets its
+// other system calls run at full speed.
+func (p *process) command() *exec.Cmd {
+	words := append([]string{p.path}, p.args...)
+	if p.syncs.delay > 0 {
+		words = slices.Concat([]string{"strace", "-D", "-qq", "--seccomp-bpf"}, p.syncs.straceArgs(p), words)
 	}
-	args := append(s.straceArgs(p), "-D", "-qq", "--seccomp-bpf", p.path)
-	return exec.Command("strace", append(args, p.args...)...)
+	return commandAt(p.nice, words...)
+}
+
+// commandAt is a command whose priority is so much lower than ours.
+func commandAt(nice int, words ...string) *exec.Cmd {
+	if nice > 0 {
+		words = append([]string{"nice", "-n", fmt.Sprint(nice)}, words...)
+	}
+	return exec.Command(words[0], words[1:]...)
 }
 
 // verify checks that strace did delay a sync: a fault without effect would meet every target.
@@ -86,7 +95,7 @@ const busyLoop = "ulimit -t 120; while :; do :; done"
 
 // spin starts the busy loops. Each waits until all exist, since starting a process takes long once
 // the CPUs are busy.
-func (h *helpers) spin() error {
+func (h *helpers) spin(nice int) error {
 	gate, open, err := os.Pipe()
 	if err != nil {
 		return err
@@ -94,7 +103,7 @@ func (h *helpers) spin() error {
 	defer gate.Close()
 	defer open.Close()
 	for range loopsPerCPU * runtime.NumCPU() {
-		cmd := exec.Command("/bin/sh", "-c", "read _; "+busyLoop)
+		cmd := commandAt(nice, "/bin/sh", "-c", "read _; "+busyLoop)
 		cmd.Stdin = gate
 		loop, err := child.Start(cmd, child.Options{})
 		if err != nil {

@@ -193,7 +193,7 @@ func starveCPUs(ctx context.Context, r *faultRun) error {
 	if err := r.beCalm(ctx, calmLength/2); err != nil {
 		return err
 	}
-	return r.endure(ctx, (*helpers).spin)
+	return r.endure(ctx, func(loops *helpers) error { return loops.spin(0) })
 }
 
 // stopLeaders kills or freezes the leader again and again, while etcd's client uses the other nodes.
@@ -327,6 +327,10 @@ func restartOneByOne(ctx context.Context, r *faultRun) error {
 	})
 }
 
+// crowdNice puts servers and busy loops below this program, which plays hundreds of clients. With
+// the share of one process it would be the bottleneck, and the servers would see no rush.
+const crowdNice = 10
+
 // restartAll kills all nodes under a crowd of connected clients and starts them on busy CPUs. Each
 // client then writes until it succeeds once.
 func restartAll(ctx context.Context, r *faultRun) error {
@@ -341,7 +345,7 @@ func restartAll(ctx context.Context, r *faultRun) error {
 	}
 	var loops helpers
 	defer loops.stop()
-	if err := loops.spin(); err != nil {
+	if err := loops.spin(crowdNice); err != nil {
 		return err
 	}
 	all := r.cluster.processes().processes
@@ -354,6 +358,7 @@ func restartAll(ctx context.Context, r *faultRun) error {
 	r.events.Print("all nodes were killed and start")
 	began := time.Now()
 	for _, p := range all {
+		p.nice = crowdNice
 		if err := p.start(); err != nil {
 			return err
 		}

@@ -30,6 +30,7 @@ type process struct {
 	family  bool                   // it works in children, which are suspended and resumed with it
 	as      *syscall.Credential
 	syncs   slowSyncs
+	nice    int
 	host    *lab.Host      // where it runs; nil: where this program does
 	child   *child.Process // the newest run; nil before the first one
 }
@@ -43,7 +44,7 @@ func (p *process) pid() int { return p.child.PID() }
 
 // start begins the process; waitReady waits until it serves.
 func (p *process) start() error {
-	cmd := p.syncs.command(p)
+	cmd := p.command()
 	cmd.SysProcAttr = attributes(p.as)
 	start := func() error {
 		started, err := child.Start(cmd, child.Options{Log: p.logPath, Serves: p.serves})
