@@ -264,7 +264,7 @@ func (r *faultRun) stopLeader(ctx context.Context, index int, signal syscall.Sig
 	} else if err := r.revive(ctx, index); err != nil {
 		return err
 	}
-	return r.awaitWhole(ctx, index)
+	return awaitWhole(ctx, r.cluster.whole, index)
 }
 
 // awaitServed waits until every client has finished the requests that began before t and has
@@ -297,13 +297,6 @@ func (r *faultRun) revive(ctx context.Context, index int) error {
 	return err
 }
 
-// awaitWhole waits until a node has caught up, and lets the cluster rest.
-func (r *faultRun) awaitWhole(ctx context.Context, index int) error {
-	err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return r.cluster.whole(ctx, index) })
-	pause(ctx, betweenKill)
-	return err
-}
-
 func restartOneByOne(ctx context.Context, r *faultRun) error {
 	if err := r.beCalm(ctx, 0); err != nil {
 		return err
@@ -317,7 +310,7 @@ func restartOneByOne(ctx context.Context, r *faultRun) error {
 			if err := r.revive(ctx, n%nodes); err != nil {
 				return err
 			}
-			if err := r.awaitWhole(ctx, n%nodes); err != nil {
+			if err := awaitWhole(ctx, r.cluster.whole, n%nodes); err != nil {
 				return err
 			}
 		}

@@ -31,7 +31,6 @@ type failoverSide interface {
 // How long a failover waits.
 const (
 	comeBackMax = time.Minute            // for writes to all partitions after a kill
-	wholeMax    = time.Minute            // for a restarted node to catch up
 	afterwards  = 500 * time.Millisecond // looked on after all partitions were written to again
 	betweenKill = 2 * time.Second        // of rest once a restarted node is whole
 	lookEvery   = 20 * time.Millisecond
@@ -154,7 +153,12 @@ func (f *failover) killOnce(ctx context.Context, number int) error {
 	if err := f.side.reborn(index, line); err != nil {
 		return err
 	}
-	if err := f.awaitWhole(ctx, index); err != nil {
+	return awaitWhole(ctx, f.side.whole, index)
+}
+
+// awaitWhole waits until a node has caught up, and lets the cluster rest.
+func awaitWhole(ctx context.Context, whole func(context.Context, int) error, index int) error {
+	if err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return whole(ctx, index) }); err != nil {
 		return err
 	}
 	pause(ctx, betweenKill)
@@ -180,24 +184,6 @@ func (f *failover) await(ctx context.Context, t time.Time, most time.Duration) e
 			return fmt.Errorf("%d of %d partitions took no write for %v", missing, len(f.probers), most)
 		}
 		pause(ctx, lookEvery)
-	}
-}
-
-func (f *failover) awaitWhole(ctx context.Context, index int) error {
-	deadline := time.Now().Add(wholeMax)
-	for {
-		opCtx, cancel := context.WithTimeout(ctx, settleOpMax)
-		err := f.side.whole(opCtx, index)
-		cancel()
-		switch {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case time.Now().After(deadline):
-			return fmt.Errorf("the restarted node has not caught up within %v: %w", wholeMax, err)
-		}
-		pause(ctx, 10*lookEvery)
 	}
 }
 

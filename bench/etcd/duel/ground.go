@@ -3,9 +3,7 @@ package main
 import (
 	"fmt"
 	"net"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/bench/lab"
@@ -106,7 +104,7 @@ func (g *ground) carriers() []int {
 // addresses gives n free ones, to the servers in turn.
 func (g *ground) addresses(n int) ([]string, error) {
 	if !g.late() {
-		return loopback.take(n)
+		return child.FreeAddresses(n)
 	}
 	var all []string
 	for i := range n {
@@ -114,31 +112,6 @@ func (g *ground) addresses(n int) ([]string, error) {
 		g.nextPort++
 	}
 	return all, nil
-}
-
-// addressPool hands out loopback addresses, each only once. A port is free while its server starts
-// or is down, and must not go to a cluster that starts at the same time.
-type addressPool struct {
-	mu    sync.Mutex
-	taken []string
-}
-
-var loopback addressPool
-
-func (p *addressPool) take(n int) ([]string, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	first := len(p.taken)
-	for len(p.taken) < first+n {
-		free, err := child.FreeAddresses(1)
-		if err != nil {
-			return nil, err
-		}
-		if !slices.Contains(p.taken, free[0]) {
-			p.taken = append(p.taken, free[0])
-		}
-	}
-	return slices.Clone(p.taken[first:]), nil
 }
 
 // profiles is how a reader gets at the profiles of a process, which it serves on 127.0.0.1 alone.
