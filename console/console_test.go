@@ -184,3 +184,22 @@ func TestThousandsOfPartitions(t *testing.T) {
 		}
 	})
 }
+
+// leaderlessNode answers only requests that need no leader of the core.
+type leaderlessNode struct{ *fakeNode }
+
+func (n leaderlessNode) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	if q.NodeStatus == nil && (q.Topology == nil || !q.Topology.Local) {
+		return nil, kv.Errorf(kv.Unavailable, "no leader")
+	}
+	a, err := n.fakeNode.Inspect(ctx, q)
+	a.Status, a.Topology.Stale, a.Topology.Age, a.Topology.Partitions[0].Keys = nil, true, time.Minute, 42
+	return a, err
+}
+
+func TestStaleMap(t *testing.T) {
+	o := overviewOf(t, consoleOf(leaderlessNode{&fakeNode{partitions: 1}}), "")
+	if o.Health.Level != levelBad || o.StaleAge != 60_000 || !strings.Contains(o.Health.Details[0], "stale: last confirmed 1m0s ago") || o.Keyspaces[0].Keys != 42 {
+		t.Errorf("%+v", o)
+	}
+}
