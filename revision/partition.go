@@ -37,13 +37,13 @@ type Partition struct {
 	opts Options
 	sink Sink
 	lead *leader // nil while the node does not lead
-	pins pins
+	pins *pins   // a pointer, so that Partition stays comparable
 }
 
 // New makes a partition that does not lead.
 func New(id kv.PartitionID, opts Options, sink Sink) *Partition {
 	opts.setDefaults()
-	return &Partition{id: id, opts: opts, sink: sink}
+	return &Partition{id: id, opts: opts, sink: sink, pins: &pins{}}
 }
 
 // ID is the partition's number.

@@ -23,11 +23,14 @@ type rememberer interface {
 	Remember(*kv.Status, *kv.Topology)
 }
 
+// tracker is a running trackCluster. A function field would make Server incomparable.
+type tracker struct{ stop func() }
+
 // trackCluster keeps the backend supplied with the status and the map until stop is called.
-func (s *Server) trackCluster() (stop func()) {
+func (s *Server) trackCluster() *tracker {
 	to, ok := s.backend.(rememberer)
 	if !ok {
-		return func() {}
+		return &tracker{stop: func() {}}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
@@ -39,10 +42,10 @@ func (s *Server) trackCluster() (stop func()) {
 			}
 		}
 	})
-	return func() {
+	return &tracker{stop: func() {
 		cancel()
 		group.Wait()
-	}
+	}}
 }
 
 // fetchCluster asks the core's leader once. Both results are nil if it does not answer.

@@ -51,8 +51,8 @@ type Server struct {
 	closing sync.Once
 	drain   drain
 
-	policies     *policyFollower
-	stopTracking func() // ends trackCluster
+	policies *policyFollower
+	tracker  *tracker
 }
 
 // GRPCOptions is what a gRPC server must be made with for Register to keep its promises.
@@ -80,7 +80,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	kvpb.RegisterKVServer(g, &kvService{server: s})
 	kvpb.RegisterAdminServer(g, &adminService{server: s})
 	s.policies = s.followPolicy()
-	s.stopTracking = s.trackCluster()
+	s.tracker = s.trackCluster()
 	if r, ok := g.(reflection.GRPCServer); ok && o.Dev {
 		reflection.Register(r)
 	}
@@ -136,7 +136,7 @@ func (s *Server) Close() error {
 	s.closing.Do(func() {
 		close(s.stop)
 		s.policies.close()
-		s.stopTracking()
+		s.tracker.stop()
 		_ = s.router.Close() // it never fails
 		s.peers.close()
 	})
