@@ -22,8 +22,9 @@ demo: build ## a real cluster of three processes that loses a node in the middle
 	$(BIN)/kvd demo $(ARGS)
 
 CORES = $(shell getconf _NPROCESSORS_ONLN)
+TEST  = $(GO) test -tags invariants -vet=off
 # Many tests wait for timers or processes, so more packages than cores run at once.
-TEST  = $(GO) test -tags invariants -vet=off -p $$((2 * $(CORES)))
+JOBS ?= $(shell expr 2 \* $(CORES))
 # The subtests that `make test` leaves to `make test-long`, and their packages.
 LONG          = ^(TestSeedsTwice|TestRegressions|TestScale)$$/^long$$
 LONG_PACKAGES = ./sim ./placement
@@ -31,7 +32,7 @@ LONG_PACKAGES = ./sim ./placement
 # The simulator is single-threaded and takes longest, so it starts first. Results are never taken from
 # Go's cache, which does not know that tests on real processes depend on the binaries.
 test: ## the tests, on real processes too; .ci/run adds test-long, check, mutants, test-packages and race
-	$(TEST) -count=1 -timeout 20m -skip '$(LONG)' ./sim ./test/chaos ./...
+	$(TEST) -p $(JOBS) -count=1 -timeout 20m -skip '$(LONG)' ./sim ./test/chaos ./...
 	$(GO) test -C client/kvotel -tags invariants ./...
 	$(GO) test -C tools ./...
 
@@ -40,8 +41,10 @@ test-long: ## the long runs of the simulator and the planner
 
 # These packages start processes, or do nothing under -short.
 PROCESSES = /kvd/(test/|cmd/kvd$$|host/child$$|bench/lab$$)
+# These tests take seconds of CPU even under -short, where `make race` needs them.
+SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
 quick: ## the short tests, without real processes
-	$(TEST) -p $$((4 * $(CORES))) -short $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs
+	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs
 
 check: lint api verify-generate ## formatting, vet, staticcheck, compatibility with releases, generated code, other platforms
 	@$(MAKE) --no-print-directory cross PLATFORMS="linux/arm64 darwin/arm64"
