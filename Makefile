@@ -42,7 +42,7 @@ test-long: ## the long runs of the simulator and the planner
 # These packages start processes, or do nothing under -short.
 PROCESSES = /kvd/(test/|cmd/kvd$$|host/child$$|bench/lab$$)
 # These tests take seconds of CPU even under -short, where `make race` needs them.
-SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
+SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|Scale|GrayFailures|RoundTrips|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
 quick: ## the short tests, without real processes
 	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs
 
