@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -72,5 +73,16 @@ func TestCompactionOvertakesReads(t *testing.T) {
 	}
 	if err := w.answers[old].err; kv.KindOf(asError(err)) != kv.TooOld {
 		t.Errorf("a revision that was compacted meanwhile: %v", err)
+	}
+}
+
+// TestKeysSortedByValue: a range in a transaction needs the values to sort by, even if it returns none.
+func TestKeysSortedByValue(t *testing.T) {
+	w := newWorld(t, Options{})
+	same := strings.Repeat("v", 2*headBytesMax)
+	w.ok(then(put("a", same+"2"), put("b", same+"1")))
+	a := w.ok(then(kv.Operation{Range: &kv.Range{Keys: prefix(""), KeysOnly: true, Sort: kv.SortValue}}))
+	if got, want := text(a.Results[0].Rows), "b=@2/2#1 a=@2/2#1 "; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -47,7 +47,7 @@ func (g *gather) plan(t *kv.Transaction) {
 		for i := range branch {
 			switch o := &branch[i]; {
 			case o.Range != nil:
-				g.add(want{Keys: o.Range.Keys, at: o.Range.Revision, heads: o.Range.KeysOnly || o.Range.CountOnly})
+				g.add(want{Keys: o.Range.Keys, at: o.Range.Revision, heads: o.Range.KeysOnly && o.Range.Sort != kv.SortValue || o.Range.CountOnly})
 			case o.Put != nil:
 				g.add(want{Keys: kv.Keys{Key: o.Put.Key}, heads: !g.whole && !o.Put.Previous && !o.Put.KeepValue})
 			case o.Delete != nil:
