@@ -96,7 +96,9 @@ func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell
 	case w.chance(f.LoseRequest):
 		w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
 	case req != nil && req.Revised != nil && req.Revised.UsesID() && w.chance(f.Double): // it arrives once, but late
-		w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
+		if w.chance(0.5) {
+			w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
+		}
 		w.after(w.upTo(f.DoubleLate), c.arrive)
 	default:
 		w.after(w.net.delay(), c.arrive)

@@ -103,3 +103,22 @@ func revisedForgetful() *Scenario {
 	}
 	return c
 }
+
+// revisedDeposed has queries reach leaders that do not know of the term which the write names.
+func revisedDeposed() *Scenario {
+	c := revisedCut()
+	c.Name, c.About = "revised-deposed", "revised-cut, with many writes whose responses are lost"
+	c.Load.Mix, c.Load.Think = []Share{{"objects", 1}, {"revise", 1}}, 40*ms
+	c.Clients.LoseAnswer = 0.1
+	c.Duration = 15 * time.Second
+	return c
+}
+
+// revisedHasty has writes arrive after their clients gave up and their slots were used again.
+func revisedHasty() *Scenario {
+	c := revisedAlone("revised-hasty", "clients of a revisioned keyspace whose deadlines pass before their writes arrive")
+	c.Load.Mix, c.Load.TimeoutMin, c.Load.TimeoutMax = []Share{{"objects", 1}, {"revise", 1}}, 2*ms, 20*ms
+	c.Clients = ClientFaults{LoseAnswer: 0.2, Double: 0.3, DoubleLate: 30 * ms}
+	c.Duration = 3 * time.Second
+	return c
+}

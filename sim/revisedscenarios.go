@@ -16,7 +16,7 @@ var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch"
 func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
-		revisedCut(), revisedImport(), revisedOnce(), revisedForgetful(),
+		revisedCut(), revisedImport(), revisedOnce(), revisedForgetful(), revisedDeposed(), revisedHasty(),
 	}
 }
 
@@ -157,7 +157,7 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.NothingUnlogged, Scenarios: quick, Seeds: 10},
 		{Mutant: invariant.ReadUnapplied, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.RevisionApart, Scenarios: quick, Seeds: 5},
-		{Mutant: invariant.CompactionEatsDelete, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.CompactionEatsDelete, Scenarios: []string{"revised-quick", "revised-forgetful"}, Seeds: 15},
 		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.PreviousEarly, Scenarios: quick, Seeds: 5},
@@ -168,11 +168,11 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},
-		{Mutant: invariant.OlderTermExecuted, Scenarios: once, Seeds: 5},
-		{Mutant: invariant.DeposedDenies, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.OlderTermExecuted, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.DeposedDenies, Scenarios: []string{"revised-deposed"}, Seeds: 10},
 		{Mutant: invariant.ReceiptUnlogged, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.ReceiptUncommitted, Scenarios: once, Seeds: 20},
-		{Mutant: invariant.ReceiptOverwritten, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.ReceiptOverwritten, Scenarios: []string{"revised-hasty"}, Seeds: 10},
 		{Mutant: invariant.RebuiltAtNewest, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.CollectedAtOnce, Scenarios: once, Seeds: 10},
 		{Mutant: invariant.PinsForgotten, Scenarios: once, Seeds: 20},

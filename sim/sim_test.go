@@ -79,6 +79,7 @@ var smoke = []struct {
 	{"revised-cut", []uint64{1}, 8 * time.Second, 0},
 	{"revised-once", []uint64{1}, 4 * time.Second, 0},
 	{"revised-forgetful", []uint64{1}, 4 * time.Second, 0},
+	{"revised-hasty", []uint64{1}, time.Second, 0},
 	{"revised-import", []uint64{1, 2}, 0, 0},
 	{"expiring", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},
