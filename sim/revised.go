@@ -25,7 +25,6 @@ type revisedSpace struct {
 	over      bool         // nobody writes any more
 	recorded  bool         // the recorder is at the end
 	unborn    bool         // nothing may be written before its import has begun
-	gateways  [gateways]gateway
 }
 
 // keyspacesToMake are those of the scenario.
@@ -85,11 +84,11 @@ func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*rev
 		call.copyTimeout = k.wait + s
 	}
 	var writer *session.Writer
-	g := w.gatewayOf(x, c)
+	g := w.gatewayOf(c)
 	if g != nil && q.TakesID() {
-		writer, g.calls[c.id] = g.writer, call
+		writer, c.s.Writer = g.writer, g.writer
+		g.calls = append(slices.DeleteFunc(g.calls, func(k *clientCall) bool { return k.ended }), call)
 	}
-	c.s.Writer = writer
 	call.done = func(r *kv.Response, err *kv.Error) {
 		switch {
 		case err == nil:

@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
@@ -15,7 +13,7 @@ import (
 // write IDs. It does not crash with the machines, so its clients must learn every outcome.
 type gateway struct {
 	writer *session.Writer
-	calls  map[int]*clientCall // in flight, by client
+	calls  []*clientCall // some may have ended
 }
 
 const (
@@ -24,7 +22,7 @@ const (
 )
 
 // gatewayOf returns the gateway of a client; nil: its writes have no ID.
-func (w *World) gatewayOf(x *revisedSpace, c *client) *gateway {
+func (w *World) gatewayOf(c *client) *gateway {
 	i := c.id / len(w.spaces.revised) % (gateways + 1)
 	if w.cfg.Limits.Budget.Judged { // only a write with an ID can be held to a budget of failures
 		i %= gateways
@@ -32,21 +30,20 @@ func (w *World) gatewayOf(x *revisedSpace, c *client) *gateway {
 	if i == gateways || w.machines[i%len(w.machines)].program.store.Version() < kv.VersionReceipts {
 		return nil
 	}
-	g := &x.gateways[i]
+	g := &w.spaces.gateways[i]
 	if g.writer == nil {
-		g.writer, g.calls = session.NewWriter(kv.NodeID(i+1), uint64(w.now), gatewaySlots), map[int]*clientCall{}
+		g.writer = session.NewWriter(kv.NodeID(i+1), uint64(w.now), gatewaySlots)
 	}
 	return g
 }
 
 // restartGateway ends the calls of one gateway. Their requests may still arrive.
 func (w *World) restartGateway() {
-	x := w.spaces.revised[w.rng.IntN(len(w.spaces.revised))]
-	g := &x.gateways[w.rng.IntN(gateways)]
+	g := &w.spaces.gateways[w.rng.IntN(gateways)]
 	calls := g.calls
 	*g = gateway{}
-	for _, id := range slices.Sorted(maps.Keys(calls)) {
-		if k := calls[id]; !k.ended {
+	for _, k := range calls {
+		if !k.ended {
 			k.act(k.machine.Ended(kv.Errorf(kv.Canceled, "the gateway restarted")))
 		}
 	}

@@ -31,6 +31,7 @@ type keyspaces struct {
 	ranges, hash kv.Keyspace
 	expiry       kv.Keyspace // the index of keys that expire; without ID: there is none
 	revised      []*revisedSpace
+	gateways     [gateways]gateway
 }
 
 // phase is how far the run is.
