@@ -78,8 +78,14 @@ func readFlood(t *testing.T, c *client.Client, n int) {
 // TestFullDisk: a cluster of one has no space left. It refuses writes with a sentence, serves
 // reads, and goes on when there is space, without a restart.
 func TestFullDisk(t *testing.T) {
+	// An engine that never flushes leaves the log to fill the disk.
+	t.Run("log", func(t *testing.T) { fullDisk(t, false, "--memtable-bytes", "128MiB", "--log-keep-bytes", "256MiB") })
+	t.Run("log or engine", func(t *testing.T) { fullDisk(t, true) })
+}
+
+func fullDisk(t *testing.T, engineMayFill bool, flags ...string) {
 	const small, large, most = 24, 400, 1000
-	c := cluster.New(t, 1)
+	c := cluster.New(t, 1, flags...)
 	n := c.Nodes[0]
 	grow := smallDisk(t, n, small)
 	c.Restart(t)
@@ -96,9 +102,13 @@ func TestFullDisk(t *testing.T) {
 	if _, err := one.Put(t.Context(), []byte("k"), []byte("v")); kv.KindOf(err) != kv.DiskFull {
 		t.Errorf("a write to a full disk: %v", err)
 	}
-	// A write is acknowledged once it is in the log. The engine may have had no space to apply the last
-	// few, and reads of those wait for space: they are checked below.
-	readFlood(t, one, taken/2)
+	if engineMayFill {
+		// A write is acknowledged once it is in the log. The engine may have had no space to apply the
+		// last few, and reads of those wait for space (docs/roadmap.md). They are checked below.
+		readFlood(t, one, taken/2)
+	} else {
+		readFlood(t, one, taken)
+	}
 	if body, code := ready(t, n); code != http.StatusServiceUnavailable || !strings.Contains(body, n.Data) {
 		t.Errorf("/readyz says %d, %q", code, body)
 	}
