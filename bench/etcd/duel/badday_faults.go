@@ -71,19 +71,24 @@ func (s slowSyncs) verify(victims []*process) error {
 // this program dies.
 type helpers []*child.Process
 
-// attach slows the syncs of a running server. strace cannot install its filter there, so it also
-// stops the server briefly at every other system call.
-func (h *helpers) attach(ctx context.Context, p *process, s slowSyncs) error {
-	cmd := exec.Command("strace", append(s.straceArgs(p), "-p", fmt.Sprint(p.pid()))...)
-	cmd.SysProcAttr = attributes(nil)
-	log := tracePath(p) + ".log"
-	tracer, err := child.Start(cmd, child.Options{Log: log, Serves: func(line string) bool { return strings.Contains(line, " attached") }})
-	if err != nil {
-		return err
+// attach slows the syncs of running servers, all at once. strace cannot install its filter there, so
+// it also stops them briefly at every other system call.
+func (h *helpers) attach(ctx context.Context, victims []*process, s slowSyncs) error {
+	first := len(*h)
+	logOf := func(p *process) string { return tracePath(p) + ".log" }
+	for _, p := range victims {
+		cmd := exec.Command("strace", append(s.straceArgs(p), "-p", fmt.Sprint(p.pid()))...)
+		cmd.SysProcAttr = attributes(nil)
+		tracer, err := child.Start(cmd, child.Options{Log: logOf(p), Serves: func(line string) bool { return strings.Contains(line, " attached") }})
+		if err != nil {
+			return err
+		}
+		*h = append(*h, tracer)
 	}
-	*h = append(*h, tracer)
-	if _, err := tracer.WaitReady(ctx, startMax); err != nil {
-		return fmt.Errorf("strace did not attach to %s (it needs root, or kernel.yama.ptrace_scope=0): %w: %s", p.name, err, lastLine(log))
+	for i, p := range victims {
+		if _, err := (*h)[first+i].WaitReady(ctx, startMax); err != nil {
+			return fmt.Errorf("strace did not attach to %s (it needs root, or kernel.yama.ptrace_scope=0): %w: %s", p.name, err, lastLine(logOf(p)))
+		}
 	}
 	return nil
 }

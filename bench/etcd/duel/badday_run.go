@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -70,7 +72,7 @@ func (r *faultRun) start(ctx context.Context) error {
 		}
 		started.stop()
 	})
-	if err := retry(ctx, "creating the keyspace", r.cluster.prepareFaults); err != nil {
+	if err := retry(ctx, "preparing the cluster", r.cluster.prepareFaults); err != nil {
 		return err
 	}
 	for _, name := range r.clients {
@@ -80,7 +82,25 @@ func (r *faultRun) start(ctx context.Context) error {
 		}
 		r.loads = append(r.loads, newLoad(name, c))
 	}
-	return nil
+	if slices.ContainsFunc(r.situation.target, func(c check) bool { return c.text == fewLeaderChanges.text }) {
+		r.awaitBalance(ctx)
+	}
+	return ctx.Err()
+}
+
+// awaitBalance waits until the leaders stay where they are. A new cluster of kvd spreads them in its
+// first seconds, which is not the fault's doing. If they never rest, the run goes on and shows that.
+func (r *faultRun) awaitBalance(ctx context.Context) {
+	const rest, looksMax = 7 * time.Second, 3
+	before, _ := r.cluster.terms(ctx) // unknown terms count as a change
+	for range looksMax {
+		pause(ctx, rest)
+		after, err := r.cluster.terms(ctx)
+		if err == nil && maps.Equal(before, after) {
+			return
+		}
+		before = after
+	}
 }
 
 // connect opens a client that lives as long as the run, and waits until it can read. kvd's client

@@ -11,7 +11,8 @@ import (
 // faultSide is a side whose leaders can be found and whose elections can be counted.
 type faultSide interface {
 	doorSide
-	// prepareFaults creates the keyspace for the side's own client.
+	// prepareFaults creates the keyspace for the side's own client, and fails until the cluster
+	// works with all features of its build.
 	prepareFaults(ctx context.Context) error
 	// gatherLeaders returns the process that leads every partition that the clients depend on. If
 	// there is none yet, it requests the transfers and returns an error.
@@ -46,10 +47,14 @@ func (s *etcdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error)
 }
 
 func (s *kvdSide) prepareFaults(ctx context.Context) error {
-	if err := s.makeSpace(ctx, spaceHash1, 0); kv.KindOf(err) != kv.Exists {
+	if err := s.makeSpace(ctx, spaceHash1, 0); err != nil && kv.KindOf(err) != kv.Exists {
 		return err
 	}
-	return nil
+	status, err := s.client.Admin().Status(ctx)
+	if err == nil && status.Upgrade != "" {
+		return fmt.Errorf("the cluster has not reached its newest version: %s", status.Upgrade)
+	}
+	return err
 }
 
 // newestReplicas returns, for each partition, a replica with the newest term that a majority of

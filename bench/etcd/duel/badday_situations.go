@@ -106,24 +106,12 @@ func chooseSituations(names []string) ([]*situation, error) {
 
 // beCalm starts the load on the healthy cluster and measures it there.
 func (r *faultRun) beCalm(ctx context.Context, length time.Duration) error {
-	if _, err := r.leader(ctx); err != nil {
-		return err
-	}
 	r.startLoad(ctx)
 	pause(ctx, warmUp)
 	r.calm.from = time.Now()
 	pause(ctx, length)
 	r.calm.to = time.Now()
 	return ctx.Err()
-}
-
-// leader returns the index of the node that leads all partitions that the clients depend on.
-func (r *faultRun) leader(ctx context.Context) (index int, err error) {
-	err = retry(ctx, "gathering the leaders on one node", func(ctx context.Context) (err error) {
-		index, err = r.cluster.gatherLeaders(ctx)
-		return err
-	})
-	return index, err
 }
 
 // endure keeps the load going under a lasting fault, which inject starts. The fault must outlast
@@ -153,9 +141,6 @@ func sometimesSlowDisks(ctx context.Context, r *faultRun) error {
 }
 
 func slowAllDisks(ctx context.Context, r *faultRun) error {
-	if _, err := r.leader(ctx); err != nil {
-		return err
-	}
 	// The writers start after the fault: on healthy disks they would take all CPUs.
 	return r.slowDisks(ctx, r.cluster.processes().processes, func() { r.startLoad(ctx) })
 }
@@ -164,21 +149,24 @@ func slowLeaderDisk(ctx context.Context, r *faultRun) error {
 	if err := r.beCalm(ctx, calmLength); err != nil {
 		return err
 	}
-	index, err := r.leader(ctx)
+	var index int
+	err := retry(ctx, "gathering the leaders on one node", func(ctx context.Context) (err error) {
+		index, err = r.cluster.gatherLeaders(ctx)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	return r.slowDisks(ctx, r.cluster.processes().processes[index:index+1], func() {})
+	victim := r.cluster.processes().processes[index : index+1]
+	r.events.Printf("%s leads", victim[0].name)
+	return r.slowDisks(ctx, victim, func() {})
 }
 
 // slowDisks delays the syncs of running nodes, calls then, and endures the fault.
 func (r *faultRun) slowDisks(ctx context.Context, victims []*process, then func()) error {
 	err := r.endure(ctx, func(tracers *helpers) error {
-		for _, p := range victims {
-			r.events.Printf("the disk of %s is slow", p.name)
-			if err := tracers.attach(ctx, p, r.situation.syncs); err != nil {
-				return err
-			}
+		if err := tracers.attach(ctx, victims, r.situation.syncs); err != nil {
+			return err
 		}
 		then()
 		return nil
