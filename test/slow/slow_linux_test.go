@@ -4,41 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// delaySyncs delays the node's syncs until the test ends or the result is called.
-func delaySyncs(t *testing.T, n *cluster.Node, by time.Duration) (stop func()) {
-	t.Helper()
-	inject := fmt.Sprintf("inject=fdatasync,fsync:delay_enter=%d", by.Microseconds())
-	cmd := exec.Command("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", inject, "-p", strconv.Itoa(n.PID()))
-	cmd.SysProcAttr = cluster.Attributes()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	stop = sync.OnceFunc(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
-	})
-	t.Cleanup(stop)
-	return stop
-}
-
 // start starts three nodes with a keyspace of several partitions, and writers that must not fail.
 func start(t *testing.T) *cluster.Cluster {
 	t.Helper()
-	if _, err := exec.LookPath("strace"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("install strace to run this test")
-	}
+	cluster.NeedStrace(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.MustCLI(t, "keyspace", "create", "h", "--scheme", "hash", "--partitions", "6")
@@ -73,7 +50,7 @@ func TestOneSlowDisk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := start(t)
 			slow := c.BusiestLeader(t)
-			stop := delaySyncs(t, slow, by)
+			stop := slow.DelaySyncs(t, by)
 			c.Eventually(t, "the slow node leads nothing", func() error {
 				all, err := c.Partitions(t)
 				for _, p := range all {
@@ -103,7 +80,7 @@ func TestAllDisksSlow(t *testing.T) {
 	c := start(t)
 	lost := c.BusiestLeader(t)
 	for _, n := range c.Nodes {
-		delaySyncs(t, n, 700*time.Millisecond)
+		n.DelaySyncs(t, 700*time.Millisecond)
 	}
 	c.Eventually(t, "status names all disks", func() error {
 		s, err := c.Status(t)
