@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -72,6 +73,54 @@ func (s *store) load(name string, step func(ctx context.Context, key string) err
 	return stop
 }
 
+// through is a step of load: a put and a get.
+func through(c *clientv3.Client) func(context.Context, string) error {
+	return func(ctx context.Context, key string) error {
+		if _, err := c.Put(clientv3.WithRequireLeader(ctx), key, "x"); err != nil {
+			return err
+		}
+		_, err := c.Get(ctx, key)
+		return err
+	}
+}
+
+func throughNative(c *client.Client) func(context.Context, string) error {
+	return func(ctx context.Context, key string) error {
+		if _, err := c.Put(ctx, []byte(key), []byte("x")); err != nil {
+			return err
+		}
+		_, err := c.Get(ctx, []byte(key))
+		return err
+	}
+}
+
+// TestSlowLeaderIsNotMissing: with syncs of 2 s on all nodes, writes that require a leader succeed,
+// and a node that stops meanwhile finishes those in flight.
+func TestSlowLeaderIsNotMissing(t *testing.T) {
+	cluster.NeedStrace(t)
+	t.Parallel()
+	s := startStore(t, 3)
+	_, followers := s.roles()
+	c := s.dial(followers...)
+	watch := c.Watch(clientv3.WithRequireLeader(s.ctx), "slow/", clientv3.WithPrefix(), clientv3.WithRev(1))
+	stopEtcd, stopNative := s.load("slow", through(c)), s.load("kvd's client", throughNative(s.Client(t)))
+	for _, n := range s.Nodes {
+		n.DelaySyncs(t, 2*time.Second)
+	}
+	for last, slow := time.Now(), 0; slow < 4; last = time.Now() {
+		if r := <-watch; len(r.Events) == 0 {
+			t.Fatalf("the watch ended with %v", r.Err())
+		}
+		if time.Since(last) > time.Second {
+			slow++
+		}
+	}
+	followers[0].Terminate(t)
+	if stopEtcd() == 0 || stopNative() == 0 {
+		t.Error("nothing was written")
+	}
+}
+
 func TestRollingRestartFailsNoCall(t *testing.T) {
 	t.Parallel()
 	s := startSecure(t)
@@ -79,23 +128,8 @@ func TestRollingRestartFailsNoCall(t *testing.T) {
 	session, err := concurrency.NewSession(c, concurrency.WithTTL(20))
 	s.ok(nil, err)
 	watch := c.Watch(clientv3.WithRequireLeader(s.ctx), "", clientv3.WithPrefix(), clientv3.WithRev(2))
-	through := func(c *clientv3.Client) func(context.Context, string) error {
-		return func(ctx context.Context, key string) error {
-			if _, err := c.Put(ctx, key, "x"); err != nil {
-				return err
-			}
-			_, err := c.Get(ctx, key)
-			return err
-		}
-	}
 	stopAll, stopOne := s.load("all endpoints", through(c)), s.load("one endpoint", through(s.dial(s.Nodes[0])))
-	stopNative := s.load("kvd's client", func(ctx context.Context, key string) error {
-		if _, err := native.Put(ctx, []byte(key), []byte("x")); err != nil {
-			return err
-		}
-		_, err := native.Get(ctx, []byte(key))
-		return err
-	})
+	stopNative := s.load("kvd's client", throughNative(native))
 	for i := range 2 * len(s.Nodes) {
 		n := s.Nodes[i%len(s.Nodes)]
 		if i >= len(s.Nodes) {
