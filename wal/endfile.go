@@ -93,7 +93,7 @@ func (l *Log) openEndFile(names []string) error {
 		return kv.Errorf(kv.Internal, "opening %s: %v", path, err)
 	}
 	content := make([]byte, endSlots*endSlotStride)
-	readAll(k.file, content)
+	readAll(k.file, content, 0)
 	for slot := range int64(endSlots) {
 		f, version, store, ok := decodeDurableEnd(content[slot*endSlotStride:])
 		switch {

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 )
@@ -11,11 +12,35 @@ type image struct {
 	segment uint64
 	seed    uint32
 	data    []byte
+	// zeroTail is how many bytes at the end of data are known to be zeros. No frame or record begins
+	// there, so searches leave that memory untouched.
+	zeroTail int
 	// incomplete: the file is shorter than it was made, or partly unreadable: what is missing
 	// at its end need not be a torn write.
 	incomplete bool
 	headerBad  bool
 	entry      Entry // what entrySlots shows: one for all, because it escapes
+}
+
+// read fills the image with the first size bytes of a file, reusing buf if it is large enough.
+// After a crash most of the last segment and all of the next one are zeros. Those are not copied
+// into new memory: faulting it in took most of a restart on a machine with busy CPUs.
+func (m *image) read(f File, size int, buf []byte) {
+	if cap(buf) >= size {
+		m.data = buf[:size]
+		m.incomplete = !readAll(f, m.data, 0)
+		return
+	}
+	const chunkBytes = 256 << 10 // fits the CPU's cache
+	m.data, m.zeroTail = make([]byte, size), size
+	chunk, zeros := make([]byte, min(size, chunkBytes)), make([]byte, min(size, chunkBytes))
+	for off := 0; off < size; off += chunkBytes {
+		b := chunk[:min(size-off, chunkBytes)]
+		m.incomplete = !readAll(f, b, off) || m.incomplete
+		if !bytes.Equal(b, zeros[:len(b)]) {
+			m.zeroTail = size - off - copy(m.data[off:], b)
+		}
+	}
 }
 
 // frameAt is the frame whose header is valid at off; its body need not be.
@@ -39,7 +64,7 @@ func (m *image) intact(f *frame) bool {
 
 // scan is the first valid frame at or after from, wherever it begins.
 func (m *image) scan(from uint32) (frame, bool) {
-	for off := int(from); off+frameHeaderBytes <= len(m.data); off += alignBytes {
+	for off := int(from); off < len(m.data)-m.zeroTail && off+frameHeaderBytes <= len(m.data); off += alignBytes {
 		if binary.BigEndian.Uint16(m.data[off+6:]) != frameMagic {
 			continue
 		}
@@ -72,7 +97,7 @@ func (m *image) lastFrame() (last frame, found bool) {
 // frame or a record; from itself if there is none.
 func (m *image) remains(from uint32) uint32 {
 	end := from
-	for off := int(from); off+recordFixedBytes <= len(m.data); off += alignBytes {
+	for off := int(from); off < len(m.data)-m.zeroTail && off+recordFixedBytes <= len(m.data); off += alignBytes {
 		b := m.data[off:]
 		if binary.BigEndian.Uint16(b[6:]) == frameMagic {
 			if _, ok := m.frameAt(uint32(off)); ok {

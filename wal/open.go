@@ -270,21 +270,20 @@ func (l *Log) load(n uint64, buf []byte) (*image, error) {
 		return nil, kv.Errorf(kv.Invalid, "log segment %s has %d bytes, the limit is %d: it is no log segment", path, s.size, segmentMax)
 	}
 	m := &image{segment: n, seed: s.seed}
-	used := int(l.used(n, s.size))
-	m.data = slices.Grow(buf[:0], used)[:used]
-	m.incomplete = !readAll(f, m.data)
+	m.read(f, int(l.used(n, s.size)), buf)
 	return m, l.checkHeader(m, s.size, path)
 }
 
-// readAll fills p; what cannot be read is zeros, and makes it false.
-func readAll(f File, p []byte) bool {
-	if _, err := f.ReadAt(p, 0); err == nil || errors.Is(err, io.EOF) {
+// readAll fills p from an offset on; what cannot be read is zeros, and makes it false.
+func readAll(f File, p []byte, from int) bool {
+	if n, err := f.ReadAt(p, int64(from)); err == nil || errors.Is(err, io.EOF) {
+		clear(p[n:])
 		return true
 	}
 	ok := true
 	for off := 0; off < len(p); off += headerBytes {
 		b := p[off:min(off+headerBytes, len(p))]
-		if _, err := f.ReadAt(b, int64(off)); err != nil {
+		if _, err := f.ReadAt(b, int64(from+off)); err != nil {
 			clear(b)
 			ok = false
 		}
