@@ -25,7 +25,18 @@ const httpConnsMax = 256
 
 // Protocols is what a port for etcd's clients serves without gRPC.
 func (s *Server) Protocols() mux.Protocols {
-	return mux.Protocols{httpMagic: {Serve: s.serveHTTP, ConnsMax: httpConnsMax, Clients: true, Public: true}}
+	return ProtocolsOf(func() *Server { return s })
+}
+
+// ProtocolsOf is Protocols for a port that opens before its server exists. The function is called
+// for each connection and may wait; if it returns nil, the connection is closed.
+func ProtocolsOf(server func() *Server) mux.Protocols {
+	serve := func(c net.Conn) {
+		if s := server(); s != nil {
+			s.serveHTTP(c)
+		}
+	}
+	return mux.Protocols{httpMagic: {Serve: serve, ConnsMax: httpConnsMax, Clients: true, Public: true}}
 }
 
 func (s *Server) newHTTP() *http.Server {

@@ -129,6 +129,8 @@ func (d *etcdDoor) serve(ctx context.Context, n doorNode) {
 	defer opened()
 	r, log := n.clients.Router(), n.log.Named("etcd").With("keyspace", d.keyspace)
 	for ports := d.ports; ; {
+		serving := make(chan struct{})
+		ports = d.accept(ctx, n, ports, serving)
 		m, err := d.find(ctx, n, log)
 		if err != nil {
 			closeAll(ports)
@@ -136,6 +138,7 @@ func (d *etcdDoor) serve(ctx context.Context, n doorNode) {
 		}
 		store := etcdStore{router: r, keyspace: m.Keyspaces[0], missing: make(chan struct{}, 1)}
 		s := d.serveKeyspace(n, m, store, ports)
+		close(serving)
 		opened()
 		dropped := d.awaitDrop(ctx, store)
 		s.Close() // and with it the ports
@@ -147,6 +150,24 @@ func (d *etcdDoor) serve(ctx context.Context, n doorNode) {
 			return
 		}
 	}
+}
+
+// accept begins to accept connections before there is a server for them. After a restart, the TLS
+// handshakes of a crowd of clients then overlap with the elections. Requests wait until serving is
+// closed.
+func (d *etcdDoor) accept(ctx context.Context, n doorNode, sockets []net.Listener, serving <-chan struct{}) (ports []net.Listener) {
+	protocols := etcdapi.ProtocolsOf(func() *etcdapi.Server {
+		select {
+		case <-serving:
+			return d.server.Load()
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	for _, l := range sockets {
+		ports = append(ports, n.host.OpenPort("etcd "+l.Addr().String(), l, protocols))
+	}
+	return ports
 }
 
 func closeAll(ports []net.Listener) {
@@ -178,7 +199,7 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 	})
 	d.server.Store(s)
 	for _, l := range ports {
-		s.Serve(n.host.OpenPort("etcd "+l.Addr().String(), l, s.Protocols()))
+		s.Serve(l)
 	}
 	return s
 }
