@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -52,8 +53,9 @@ type sentCopy struct {
 
 // end is when a call ends.
 type end struct {
-	timer *time.Timer // runs if the context has no deadline
-	at    time.Time
+	timeout time.Duration // of a call without a deadline; 0: kv.RequestTimeoutDefault
+	timer   *time.Timer   // runs if the context has no deadline
+	at      time.Time
 }
 
 // queuePlace is where a copy lies while it waits to be sent.
@@ -129,6 +131,7 @@ func (c *ClientCall) Release() {
 	}
 	c.Op, c.Read, c.Keys, c.Commit, c.Writes = session.Op{}, kv.Read{}, [1]kv.Key{}, kv.Commit{}, [1]kv.Write{}
 	c.router, c.reply, c.at, c.started, c.OnRetry, c.Meter = nil, wire.Reply{}, queuePlace{}, started{}, nil, nil
+	c.end.timeout = 0
 	r.calls.Put(c)
 }
 
@@ -183,8 +186,9 @@ func (c *ClientCall) arm(ctx context.Context) {
 		c.end.at = deadline
 		return
 	}
-	c.end.at = time.Now().Add(kv.RequestTimeoutDefault)
-	c.end.timer.Reset(kv.RequestTimeoutDefault)
+	timeout := cmp.Or(c.end.timeout, kv.RequestTimeoutDefault)
+	c.end.at = time.Now().Add(timeout)
+	c.end.timer.Reset(timeout)
 }
 
 // Finish brings a started call to its end. The response is valid until Release. The time since

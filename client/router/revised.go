@@ -21,20 +21,14 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 	if k.Scheme != kv.SchemeRevisioned {
 		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: revisions are for revisioned keyspaces", k.Name, k.Scheme)
 	}
-	var timeout time.Duration // 0: the default of all calls
-	switch {
-	case q.TakesID() && r.startWriter():
-		timeout = kv.ReceiptWindow
-	case q.Changes != nil && q.Changes.Wait > 0:
-		timeout = min(q.Changes.Wait, kv.ChangesWaitMax) + kv.RequestTimeoutDefault
-	}
-	if _, ok := ctx.Deadline(); !ok && timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
 	c := r.NewCall()
 	defer c.Release()
+	switch {
+	case q.TakesID() && r.startWriter():
+		c.end.timeout = kv.ReceiptWindow
+	case q.Changes != nil && q.Changes.Wait > 0:
+		c.end.timeout = min(q.Changes.Wait, kv.ChangesWaitMax) + kv.RequestTimeoutDefault
+	}
 	c.Op = session.Op{Key: k.Span().Start, Request: kv.Request{Revised: q}, Kept: r.config.Local != nil}
 	if r.config.Local != nil {
 		c.Op.Own = r.config.Local.Info().ID
