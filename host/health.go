@@ -6,7 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// loopStuckAfter is after how long without a turn the loop counts as stuck.
+// loopStuckAfter is how long a loop may go without a turn before it counts as stuck. A loop never
+// waits for a disk, and this exceeds the longest grace period for starved CPUs (L87).
 const loopStuckAfter = 5 * time.Second
 
 // Alive is nil unless the process should be restarted.
