@@ -73,7 +73,7 @@ func grayLeader(name, about string, elections int, gap time.Duration, act func(w
 
 func grayScenarios() []*Scenario {
 	return []*Scenario{
-		grayMixed(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(),
+		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(),
 		grayStage("gray-stalls", "every tenth sync takes 0.4, 0.8 or 2 s, on all nodes", 2, func(w *World, _ *machine) {
 			by := []ns{400 * ms, 800 * ms, 2 * s}[w.rng.IntN(3)]
 			for _, m := range w.machines {
@@ -83,11 +83,6 @@ func grayScenarios() []*Scenario {
 		grayStage("gray-rare-stalls", "each disk stalls for 0.8 s every few seconds, mostly while the others work", 2, func(w *World, _ *machine) {
 			for _, m := range w.machines {
 				w.regularly(4*time.Second, w.phase.endOf, func() { m.stall(800 * ms) })
-			}
-		}),
-		grayStage("gray-disks", "every sync takes 0.5 s, on all nodes", 1, func(w *World, _ *machine) {
-			for _, m := range w.machines {
-				m.slowSyncs(1, 500*ms)
 			}
 		}),
 		grayStage("gray-cpu", "all nodes are starved of CPU time", 2, func(w *World, _ *machine) {
@@ -135,6 +130,19 @@ func grayMixed() *Scenario {
 		w.every(6*time.Second, end, func() { w.anyMachine(w.chance(0.5)).starve(w.now + w.upTo(6*s)) })
 		w.every(4*time.Second, end, func() { w.latencyBurst(s) })
 	}
+	return c
+}
+
+// grayDisks slows all disks, but not at the same moment: a leader may hand over just before its
+// successor becomes as slow.
+func grayDisks() *Scenario {
+	c := grayStage("gray-disks", "every sync takes 0.5 s, on all nodes", 2, func(w *World, _ *machine) {
+		for _, m := range w.machines {
+			w.after(w.upTo(1500*ms), func() { m.slowSyncs(1, 500*ms) })
+		}
+	})
+	c.Load.Mix = []Share{{"counter", 2}, {"objects", 1}}
+	c.Load.Clients, c.Limits.Gap = 24, 6*time.Second
 	return c
 }
 

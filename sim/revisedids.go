@@ -101,6 +101,20 @@ func revisedForgetful() *Scenario {
 	return c
 }
 
+// revisedLate has writes and queries arrive several terms after they were sent.
+func revisedLate() *Scenario {
+	c := revisedAlone("revised-late", "writes with IDs that arrive late, while leaders change ten times a second and history is compacted")
+	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 4, 30*ms
+	c.Load.Mix = []Share{{"objects", 1}, {"revise", 4}, {"compact", 3}}
+	c.Load.TimeoutMin, c.Load.TimeoutMax = outcomeMax, outcomeMax
+	c.Network.Spike = 0
+	c.Clients = ClientFaults{LoseAnswer: 0.3, Double: 0.5, DoubleLate: 500 * ms}
+	c.Process.Transfer = 20 * time.Millisecond
+	c.Node = func(n *node.Config) { n.RetainInterval, n.ReceiptWindow = 50*time.Millisecond, 20*time.Second }
+	c.Duration = 8 * time.Second
+	return c
+}
+
 // revisedDeposed has queries reach leaders that do not know of the term which the write names.
 func revisedDeposed() *Scenario {
 	c := revisedCut()

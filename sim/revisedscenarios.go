@@ -16,7 +16,7 @@ var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch"
 func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
-		revisedCut(), revisedImport(), revisedOnce(), revisedForgetful(), revisedDeposed(), revisedHasty(),
+		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
 	}
 }
 
@@ -168,14 +168,14 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},
-		{Mutant: invariant.OlderTermExecuted, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.OlderTermExecuted, Scenarios: []string{"revised-late"}, Seeds: 10},
 		{Mutant: invariant.DeposedDenies, Scenarios: []string{"revised-deposed"}, Seeds: 10},
 		{Mutant: invariant.ReceiptUnlogged, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.ReceiptUncommitted, Scenarios: once, Seeds: 20},
 		{Mutant: invariant.ReceiptOverwritten, Scenarios: []string{"revised-hasty"}, Seeds: 10},
 		{Mutant: invariant.RebuiltAtNewest, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.CollectedAtOnce, Scenarios: once, Seeds: 10},
-		{Mutant: invariant.PinsForgotten, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.PinsForgotten, Scenarios: []string{"revised-late"}, Seeds: 20},
 		{Mutant: invariant.DiscardedDenied, Scenarios: []string{"revised-forgetful"}, Seeds: 10},
 	}
 }
