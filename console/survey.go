@@ -183,8 +183,8 @@ func (c *Console) askLeader(ctx context.Context, known []kv.NodeInfo) *kv.AdminR
 	return a
 }
 
-// askReplicas returns the events from a replica of the core, and the map that this node last knew.
-// A node without such a map shows that of the replica.
+// askReplicas returns the map and the events from a replica of the core, with the sizes that this
+// node last knew. The node's own map is only the fallback: outside the core it can be seconds older.
 func (c *Console) askReplicas(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	var own *kv.AdminResponse
 	var err error
@@ -195,10 +195,19 @@ func (c *Console) askReplicas(ctx context.Context, known []kv.NodeInfo) *kv.Admi
 	if err != nil || !own.Topology.Stale {
 		return a
 	}
-	if a != nil {
-		own.Events = a.Events
+	if a == nil {
+		return own
 	}
-	return own
+	sizes := map[kv.PartitionID]kv.PartitionInfo{}
+	for _, p := range own.Topology.Partitions {
+		sizes[p.Descriptor.Partition] = p
+	}
+	for i := range a.Topology.Partitions {
+		p := &a.Topology.Partitions[i]
+		p.Keys, p.Bytes = sizes[p.Descriptor.Partition].Keys, sizes[p.Descriptor.Partition].Bytes
+	}
+	a.Topology.Stale, a.Topology.Age = true, own.Topology.Age
+	return a
 }
 
 // askCoreState asks this node's replica of the core, and without one those of other nodes.
