@@ -77,7 +77,9 @@ func TestPatienceWithTheOracle(t *testing.T) {
 // and only from the core's leader.
 //
 // Shows D13.
-func TestClientDraws(t *testing.T) {
+func TestClientDraws(t *testing.T) { clientDrawsAreFresh(t) }
+
+func clientDrawsAreFresh(t testing.TB) {
 	f := newFollowed(t)
 	leader := f.nodes[f.leader].core.locator.leader()
 	oracle := slices.IndexFunc(f.nodes[:], func(n *Node) bool { return n.loop.id.Node == leader })
@@ -94,6 +96,9 @@ func TestClientDraws(t *testing.T) {
 		f.turn(oracle)
 	}
 	n.Cancel(f.now, 73, kv.SystemPartition)
+	if r, ok := f.replies[71]; ok {
+		t.Fatalf("a request was answered without a grant: %+v", r)
+	}
 	ts := n.Observed() + 1
 	n.draws.granted(leader, &core.Grant{Seq: n.draws.requests[0].seq, First: ts, Count: 1})
 	f.turn(oracle)
