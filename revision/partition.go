@@ -190,8 +190,8 @@ func (p *Partition) Inflight() (commands, bytes int) {
 	return p.lead.proposals.InFlight()
 }
 
-// Waiting is how much is under way; leases and a GC threshold that is held back count, since their time passes,
-// and so does the beginning of the term, which tells of them.
+// Waiting returns the number of requests in flight. Leases and a GC threshold that is held back count
+// too, because they need ticks, and so does the restore at the start of a term.
 func (p *Partition) Waiting() int {
 	switch {
 	case p.lead == nil:
