@@ -354,6 +354,8 @@ func (h *hub) tellProgress(s *watchStream) {
 			return
 		case w.group == nil:
 			return
+		case w.next > h.told+1: // it has read ahead of the hub, and must not be told an older revision
+			return
 		}
 	}
 	delete(h.asking, s)

@@ -273,6 +273,44 @@ func TestProgress(t *testing.T) {
 	l.hear("0 a=y@42")
 }
 
+// heldPolls is a store whose responses to the hub wait until release is closed.
+type heldPolls struct {
+	*model
+	release chan struct{}
+}
+
+func (s heldPolls) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	if q.Changes != nil && q.Changes.Wait > 0 {
+		select {
+		case <-s.release:
+		case <-ctx.Done():
+		}
+	}
+	return s.model.Ask(ctx, q)
+}
+
+// TestProgressIsNotOlderThanAnEvent has a watcher read ahead of the hub after progress was requested.
+func TestProgressIsNotOlderThanAnEvent(t *testing.T) {
+	m := heldPolls{newModel(), make(chan struct{})}
+	s, conn := serve(t, m)
+	l := listen(t, conn)
+	l.create(&pb.WatchCreateRequest{Key: []byte("other")})
+	put(t, pb.NewKVClient(conn), "a", "x")
+	l.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 1})
+	l.hear("1 a=x@2")
+	for behind := 1; behind > 0; time.Sleep(time.Millisecond) {
+		_, _, behind = s.hub.counts()
+	}
+	s.hub.mu.Lock()
+	for stream := range s.hub.streams {
+		s.hub.asking[stream] = 1 // as if it had asked before the put
+		s.hub.tellProgress(stream)
+	}
+	s.hub.mu.Unlock()
+	close(m.release)
+	l.expect("-1@2")
+}
+
 // TestQuietWatchers: those who want it are told how far they are.
 func TestQuietWatchers(t *testing.T) {
 	m := newModel()
