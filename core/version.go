@@ -59,6 +59,14 @@ func (c *raiseVersion) apply(s *state) result {
 	return result{}
 }
 
+// InitVersion follows InitCluster, and proposes the version for which all founders have marked their
+// stores. The cluster then has every feature from its first entry on, even if it loses a node at once.
+func (m *Machine) InitVersion(v kv.Version) {
+	if m.lead != nil && m.state.cluster == nil && v > kv.VersionOldest {
+		m.propose(&raiseVersion{Version: v})
+	}
+}
+
 // nextVersion is the version that the cluster is about to get.
 type nextVersion struct {
 	to     kv.Version // 0 = none

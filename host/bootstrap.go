@@ -32,8 +32,8 @@ const (
 //	  one is a member already ──► this node asks to join, and comes as a new one
 //	  all have answered, and all are empty:
 //	     the one with the smallest address founds the cluster: draws its id, numbers the
-//	     nodes by address, writes that down, tells the others until each has acknowledged,
-//	     and only then is a member itself
+//	     nodes by address, chooses the newest version that all speak, writes that down,
+//	     tells the others until each has acknowledged, and only then is a member itself
 //	     the others wait to be told, and accept it if the founders are those that they know
 //
 // The founder's notes survive its crash, so the same cluster is founded in the end. Every step is
@@ -221,9 +221,12 @@ func (b *bootstrapper) found(answers []*introduction) error {
 			return kv.Errorf(kv.Invalid, "two nodes call themselves %s: give each a --listen (or --advertise) address under which the others reach it", answers[i].GetAddress())
 		}
 	}
-	cluster := drawID()
+	cluster, version := drawID(), kv.Version(PeerProtocol)
+	for _, a := range answers {
+		version = min(version, kv.Version(a.GetSpeaks()))
+	}
 	return b.dir.update(func(s *Store) {
-		s.Cluster = cluster
+		s.Cluster, s.Versions = cluster, s.Join(node.Versions{Reached: version})
 		for i, a := range answers {
 			s.Founders = append(s.Founders, kv.NodeInfo{
 				ID: kv.NodeID(i + 1), Address: a.GetAddress(), Locality: a.GetLocality(), Nonce: a.GetNonce(), Core: i < coreVoters(len(answers)),
@@ -257,7 +260,7 @@ func (b *bootstrapper) tellFounders(ctx context.Context, s *Store) error {
 func (b *bootstrapper) tell(ctx context.Context, s *Store, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	req := &peerpb.FormRequest{ClusterId: s.Cluster}
+	req := &peerpb.FormRequest{ClusterId: s.Cluster, Version: uint32(s.Reached)}
 	for _, n := range s.Founders {
 		req.Founders = append(req.Founders, &peerpb.Founder{NodeId: uint64(n.ID), Address: n.Address, Nonce: n.Nonce, Locality: n.Locality})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
@@ -19,7 +20,7 @@ func (b *bootstrapper) introduce(to *introduction) *introduction {
 	s := b.dir.current()
 	in := &introduction{
 		State: peerpb.StoreState_STORE_EMPTY, Address: b.address, Nonce: s.Nonce, SupportNanos: int64(s.Support),
-		Format: storeFormatFixed, Protocol: uint32(s.Oldest()), Locality: b.locality,
+		Format: storeFormatFixed, Protocol: uint32(s.Oldest()), Speaks: PeerProtocol, Locality: b.locality,
 	}
 	if !s.isMember() {
 		return in
@@ -76,10 +77,13 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x, or founds it: start all nodes with the same --join, and empty directories", b.address, s.Cluster)
 		case !slices.ContainsFunc(founders, func(n kv.NodeInfo) bool { return n.Nonce == s.Nonce }):
 			refused = kv.Errorf(kv.Denied, "the node at %s was emptied since the cluster began to form: empty all of them", b.address)
+		case req.GetVersion() > PeerProtocol:
+			refused = kv.Errorf(kv.Denied, "the cluster is founded at version %d, and the kvd at %s speaks versions up to %d: start the newer kvd there", req.GetVersion(), b.address, PeerProtocol)
 		case agreed != nil:
 			refused = agreed
 		default:
 			s.become(req.GetClusterId(), founders)
+			s.Versions = s.Join(node.Versions{Reached: kv.Version(req.GetVersion())})
 		}
 	})
 	if err != nil {

@@ -21,6 +21,7 @@ type village struct {
 	mu    sync.Mutex
 	nodes map[string]*bootstrapper // by address; those that run
 	deaf  map[string]bool          // addresses whose Form calls fail
+	older string                   // the address of a node that does not say which versions it speaks
 	joins int
 }
 
@@ -66,7 +67,11 @@ type villageConn struct {
 }
 
 func (c *villageConn) Hello(ctx context.Context, r *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
-	return c.to.serveHello(ctx, r), nil
+	reply := c.to.serveHello(ctx, r)
+	if c.to.address == c.v.older {
+		reply.From.Speaks = 0
+	}
+	return reply, nil
 }
 
 func (c *villageConn) Form(_ context.Context, r *peerpb.FormRequest) (*peerpb.FormReply, error) {
@@ -115,6 +120,20 @@ func steps(t *testing.T, nodes ...*bootstrapper) (all bool) {
 	return false
 }
 
+func TestOlderFounderKeepsTheFirstVersion(t *testing.T) {
+	v := newVillage(t)
+	v.older = "b:1"
+	a, b := v.start(t.TempDir(), "a:1", "a:1", "b:1"), v.start(t.TempDir(), "b:1", "a:1", "b:1")
+	if !steps(t, a, b) {
+		t.Fatal("no cluster was formed")
+	}
+	for _, f := range []*bootstrapper{a, b} {
+		if s := f.dir.current(); s.Oldest() != kv.VersionOldest {
+			t.Errorf("%s is marked for version %d", f.address, s.Marked)
+		}
+	}
+}
+
 func TestThreeEmptyNodesFormOneCluster(t *testing.T) {
 	v := newVillage(t)
 	list := []string{"c:1", "a:1", "b:1"}
@@ -129,7 +148,7 @@ func TestThreeEmptyNodesFormOneCluster(t *testing.T) {
 	}
 	for i, f := range []*bootstrapper{a, b, c} {
 		s := f.dir.current()
-		if s.Cluster != a.dir.current().Cluster || s.Node != kv.NodeID(i+1) || len(s.Founders) != 3 || !s.founder() || !s.Founders[2].Core {
+		if s.Cluster != a.dir.current().Cluster || s.Node != kv.NodeID(i+1) || len(s.Founders) != 3 || !s.founder() || !s.Founders[2].Core || s.Version() != kv.VersionNewest {
 			t.Errorf("%s became %+v", f.address, s)
 		}
 	}

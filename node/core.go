@@ -62,7 +62,9 @@ func (c *coreReplica) form() {
 	const replicas = 3
 	if err := c.machine.InitCluster(c.loop.id.Cluster, core.ChooseCore(c.loop.id.Founders), replicas); err != nil {
 		c.health.fault(kv.SystemPartition, err)
+		return
 	}
+	c.machine.InitVersion(c.loop.id.Marked) // only the founding can have marked a store so far
 }
 
 // draw is a request of another node to this one as the oracle.

@@ -213,6 +213,7 @@ type Introduction struct {
 	Format        uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                                 // always 2
 	Protocol      uint32                 `protobuf:"varint,8,opt,name=protocol,proto3" json:"protocol,omitempty"`                             // the oldest version of the peers' frames that it accepts: that of its cluster
 	Locality      string                 `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
+	Speaks        uint32                 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its program speaks; 0 before version 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +309,13 @@ func (x *Introduction) GetLocality() string {
 		return x.Locality
 	}
 	return ""
+}
+
+func (x *Introduction) GetSpeaks() uint32 {
+	if x != nil {
+		return x.Speaks
+	}
+	return 0
 }
 
 type HelloRequest struct {
@@ -531,6 +539,7 @@ type FormRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Founders      []*Founder             `protobuf:"bytes,2,rep,name=founders,proto3" json:"founders,omitempty"` // sorted by node id
+	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`  // at which the cluster is founded; 0: the first one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +586,13 @@ func (x *FormRequest) GetFounders() []*Founder {
 		return x.Founders
 	}
 	return nil
+}
+
+func (x *FormRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 type FormReply struct {
@@ -644,7 +660,7 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"9\n" +
 	"\aBulkAck\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\x9a\x02\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\xb2\x02\n" +
 	"\fIntroduction\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.kvd.peer.v1.StoreStateR\x05state\x12\x1d\n" +
 	"\n" +
@@ -655,7 +671,9 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\rsupport_nanos\x18\x06 \x01(\x03R\fsupportNanos\x12\x16\n" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x1a\n" +
 	"\bprotocol\x18\b \x01(\rR\bprotocol\x12\x1a\n" +
-	"\blocality\x18\t \x01(\tR\blocality\"=\n" +
+	"\blocality\x18\t \x01(\tR\blocality\x12\x16\n" +
+	"\x06speaks\x18\n" +
+	" \x01(\rR\x06speaks\"=\n" +
 	"\fHelloRequest\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.kvd.peer.v1.IntroductionR\x04from\"m\n" +
 	"\n" +
@@ -669,11 +687,12 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x06R\x05nonce\x12\x1a\n" +
-	"\blocality\x18\x04 \x01(\tR\blocality\"^\n" +
+	"\blocality\x18\x04 \x01(\tR\blocality\"x\n" +
 	"\vFormRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x120\n" +
-	"\bfounders\x18\x02 \x03(\v2\x14.kvd.peer.v1.FounderR\bfounders\"T\n" +
+	"\bfounders\x18\x02 \x03(\v2\x14.kvd.peer.v1.FounderR\bfounders\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"T\n" +
 	"\tFormReply\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.kvd.peer.v1.IntroductionR\x04from\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\tR\arefused*K\n" +
