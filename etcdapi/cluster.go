@@ -61,11 +61,16 @@ func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest
 	peers := map[kv.NodeID][]string{}
 	if s.server.options.Nodes != nil {
 		for _, n := range s.server.options.Nodes() {
-			peers[n.ID] = []string{scheme + "://" + n.Address}
+			if !n.Replaced {
+				peers[n.ID] = []string{scheme + "://" + n.Address}
+			}
 		}
 	}
 	r := &pb.MemberListResponse{Header: s.server.header(a)}
 	for _, e := range state.Endpoints {
+		if len(peers) > 0 && peers[e.Node] == nil { // the keyspace still has the endpoints of removed nodes
+			continue
+		}
 		r.Members = append(r.Members, &pb.Member{ID: uint64(e.Node), Name: fmt.Sprint("node", e.Node), PeerURLs: peers[e.Node], ClientURLs: []string{e.URL}})
 	}
 	slices.SortFunc(r.Members, func(a, b *pb.Member) int { return cmp.Compare(a.ID, b.ID) })

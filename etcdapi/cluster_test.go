@@ -20,7 +20,7 @@ import (
 // TestMembers: every node that serves the keyspace is named.
 func TestMembers(t *testing.T) {
 	m := newModel()
-	m.endpoints = []kv.Endpoint{{Node: 3, URL: "http://there:2379"}}
+	m.endpoints = []kv.Endpoint{{Node: 3, URL: "http://there:2379"}, {Node: 5, URL: "http://forgotten:2379"}}
 	s, c := serve(t, m)
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		a, err := pb.NewClusterClient(c).MemberList(t.Context(), &pb.MemberListRequest{})

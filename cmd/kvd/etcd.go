@@ -184,12 +184,7 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 	s := etcdapi.New(etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.host.Info().ID,
 		URL: scheme + d.reachable(n.host.Address()), Replica: etcdReplica{n, m.Partitions[0].Descriptor.Partition},
-		Nodes: func() []kv.NodeInfo {
-			if nodes := store.router.Nodes(); len(nodes) > 0 {
-				return nodes
-			}
-			return m.Nodes // the router has no map yet
-		},
+		Nodes: n.host.KnownNodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
 			n.host.Audit(ctx, n.host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", d.keyspace, to), err)
