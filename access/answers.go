@@ -41,7 +41,7 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	case len(a.Changes) > 0:
 		return withoutIDs(a), nil
 	case a.Revised != nil && len(a.Revised.Leases) > 0 && !r.mayWhole(kv.VerbRead, p.Revisioned):
-		return r.ownLeases(a), nil
+		return r.ownLeases(a, q.Revised != nil && q.Revised.Scope != nil), nil
 	}
 	return a, nil
 }
@@ -77,12 +77,12 @@ func withoutIDs(a *kv.Response) *kv.Response {
 	return &shown
 }
 
-// ownLeases leaves out others' leases, and the keys that the caller may not read.
-func (r *Rights) ownLeases(a *kv.Response) *kv.Response {
+// ownLeases leaves out others' leases, unless the leader has checked them, and the keys that the caller may not read.
+func (r *Rights) ownLeases(a *kv.Response, checked bool) *kv.Response {
 	shown, revised := *a, *a.Revised
 	shown.Revised, revised.Leases = &revised, nil
 	for _, l := range a.Revised.Leases {
-		if r.owns(l.ID) {
+		if checked || r.owns(l.ID) {
 			l.Keys = slices.DeleteFunc(slices.Clone(l.Keys), func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) })
 			revised.Leases = append(revised.Leases, l)
 		}

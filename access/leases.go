@@ -6,13 +6,14 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Whoever ends a lease deletes its keys, so a lease belongs to the user who asked for it. Its id says who that is: the upper half
 // is a hash of the name. So every node can check it, and the leader stores no owner. Whoever may write the whole keyspace may
-// use all its leases, and gets ids without a tag.
+// use all its leases, and gets ids without a tag. The leader checks whatever depends on the keys of a lease: see kv.LeaseScope.
 
 const leaseTagMask kv.LeaseID = -1 << 32
 
@@ -24,16 +25,33 @@ func leaseTag(user string) kv.LeaseID {
 
 func (r *Rights) owns(l kv.LeaseID) bool { return l&leaseTagMask == r.leaseTag }
 
-// NameLease chooses the id of a lease that a request asks for, if that has to say whose it is. It comes before Request.
+// NameLease prepares a request of a caller who may not write the whole keyspace, and must come before
+// Request. It chooses the ID of a new lease, so that the ID names the owner. If the leader has to
+// check the keys of a lease, it adds the caller's kv.LeaseScope.
 func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
-	if l := q.Lease; l != nil && l.Grant != nil && l.Grant.ID == 0 && !r.mayWhole(kv.VerbWrite, id) {
-		l.Grant.ID = r.leaseTag | kv.LeaseID(rand.Uint32())
+	q.Scope = nil
+	switch l := q.Lease; {
+	case r.mayWhole(kv.VerbWrite, id):
+	case l != nil && l.Grant != nil:
+		if l.Grant.ID == 0 {
+			l.Grant.ID = r.leaseTag | kv.LeaseID(rand.Uint32())
+		}
+	case l != nil && (l.Revoke != 0 || r.leaseRequest(l, id) != nil), q.Transaction != nil && r.attachesToOthers(q.Transaction):
+		q.Scope = &kv.LeaseScope{Owner: r.leaseTag, Writable: r.in(id).spans(kv.VerbWrite), Marks: r.sharesLeases(id)}
 	}
+}
+
+// attachesToOthers reports whether a transaction may attach a key to a lease that the caller does not own.
+func (r *Rights) attachesToOthers(t *kv.Transaction) bool {
+	attaches := func(o kv.Operation) bool {
+		return o.Put != nil && o.Put.Lease != 0 && !r.owns(o.Put.Lease) || o.Transaction != nil && r.attachesToOthers(o.Transaction)
+	}
+	return slices.ContainsFunc(t.Then, attaches) || slices.ContainsFunc(t.Else, attaches)
 }
 
 // Lease checks the use of a lease of a keyspace: to look at it is a read, all else a write.
 func (r *Rights) Lease(v kv.Verb, id kv.KeyspaceID, l kv.LeaseID) *kv.Error {
-	if err := r.uses(v, id); err != nil || r.owns(l) || r.mayWhole(v, id) {
+	if err := r.uses(v, id); err != nil || r.owns(l) || r.scoped || r.mayWhole(v, id) {
 		return err
 	}
 	return r.refuseIn(id, v, fmt.Sprintf("lease %d", l), "another user's lease, or one with a chosen id, needs a grant without a prefix")

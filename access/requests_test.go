@@ -43,7 +43,7 @@ var needs = map[string]kv.Verb{
 	".Range.Keys": kv.VerbRead, ".Compares.Keys": kv.VerbRead, ".Changes.Keys": kv.VerbRead,
 	".Writes.Key": kv.VerbWrite, ".Anchor": kv.VerbWrite, ".Put.Key": kv.VerbWrite, ".Delete.Keys": kv.VerbWrite,
 	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser,
-	".Value": noKey, ".Locality": noKey, ".Feed": noKey, ".Lease.Grant": noKey, ".Lease.Look": noKey,
+	".Value": noKey, ".Locality": noKey, ".Feed": noKey, ".Lease.Grant": noKey, ".Lease.Look": noKey, ".Scope": noKey,
 }
 
 // walker builds one request for each place in kv.Request where there can be a key.

@@ -4,6 +4,11 @@ import "github.com/kvd-db/kvd/kv"
 
 // revised checks a question to the partition of a revisioned keyspace.
 func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
+	if q.Scope != nil {
+		scoped := *r
+		scoped.scoped = true
+		r = &scoped
+	}
 	switch {
 	case q.Range != nil:
 		return r.keysIn(id, kv.VerbRead, q.Range.Keys)

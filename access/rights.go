@@ -18,6 +18,7 @@ type Rights struct {
 	node      bool      // and what nodes ask of each other
 	writer    bool      // it may write some key
 	leaseTag  kv.LeaseID
+	scoped    bool      // the leader checks the use of others' leases, by a kv.LeaseScope
 	keyspaces []granted // by id
 }
 

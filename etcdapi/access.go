@@ -118,6 +118,7 @@ type guardedStore struct {
 	Store
 	guard    *access.Guard
 	keyspace kv.KeyspaceID
+	version  func() kv.Version
 }
 
 // Ask implements Store.
@@ -127,7 +128,9 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 		return s.Store.Ask(ctx, q)
 	}
 	rights := c.Rights()
-	rights.NameLease(q, s.keyspace)
+	if rights.NameLease(q, s.keyspace); s.version == nil || s.version() < kv.VersionLeaseScopes {
+		q.Scope = nil
+	}
 	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
 	err := rights.Request(p.Request, s.keyspace)
 	if err == nil {
@@ -141,6 +144,9 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 		a, err = s.wait(ctx, c, q)
 	} else {
 		a, err = s.Store.Ask(ctx, q)
+	}
+	if err != nil && err.Kind == kv.Denied && q.Scope != nil {
+		return nil, s.guard.Refused(err)
 	}
 	return c.Rights().Review(p, a, err)
 }
@@ -158,12 +164,14 @@ func (s guardedStore) wait(ctx context.Context, c *userCall, q *kv.Revised) (*kv
 	return s.Store.Ask(ctx, q)
 }
 
-// mayRenew checks one renewal of a stream.
+// mayRenew checks one renewal of a stream. Whether a user may renew a lease that it does not own is for
+// the leader to say, in a request of its own: renewals are batched without their users.
 func (s *Server) mayRenew(ctx context.Context, l kv.LeaseID) error {
-	if c := userCallOf(ctx); c != nil {
-		return s.refusal(c.Rights().Lease(kv.VerbWrite, s.options.Keyspace, l))
+	if c := userCallOf(ctx); c == nil || c.Rights().Lease(kv.VerbWrite, s.options.Keyspace, l) == nil {
+		return nil
 	}
-	return nil
+	_, err := s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{l}}})
+	return err
 }
 
 // mayWatch checks the keys of a new watcher.

@@ -43,6 +43,8 @@ type Options struct {
 	Guard *access.Guard
 	// Replica serves serializable reads, and other reads while there is no leader; nil: Store serves all.
 	Replica Replica
+	// Version returns the cluster version; nil: leases are checked by their owner alone.
+	Version func() kv.Version
 }
 
 // Server serves one keyspace.
@@ -69,7 +71,7 @@ type Server struct {
 func New(o Options) *Server { return newServer(o, lostAfter) }
 
 func newServer(o Options, lostAfter time.Duration) *Server {
-	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace}
+	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
 	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
 	if s.options.ProgressEvery == 0 {

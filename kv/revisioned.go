@@ -27,6 +27,8 @@ type Revised struct {
 	Receipt     *ReceiptQuery
 	// ID, of a write that TakesID, makes it leave a receipt.
 	ID WriteID
+	// Scope, of a Transaction or a Lease, restricts the leases that it may use. nil: all.
+	Scope *LeaseScope
 	// Local, of a Range or a Digest: any replica may answer, at what it has applied.
 	Local bool
 }

@@ -16,6 +16,7 @@ type evaluation struct {
 	history  *history // nil: the engine had everything
 	readable readable
 	leases   *leases // nil: nothing is written, or a response is rebuilt
+	scope    *kv.LeaseScope
 	revision kv.Revision
 	oldest   kv.Revision // the oldest revision that it has read
 	changes  []change
@@ -155,7 +156,9 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, *kv.Error) {
 func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err *kv.Error) {
 	x := kv.KeyValue{Key: q.Key, Value: q.Value, Lease: q.Lease, CreateRevision: e.revision, ModRevision: e.revision, Version: 1}
 	before := e.one(q.Key)
-	switch {
+	switch denied := e.leases.refuses(e.scope, q.Lease, false); {
+	case denied != nil:
+		return r, denied
 	case before == nil && (q.KeepValue || q.KeepLease):
 		return r, kv.Errorf(kv.NotFound, "the key %q is absent, so it has no value or lease to keep", []byte(q.Key[kv.KeyspacePrefixBytes:]))
 	case !q.KeepLease && q.Lease != 0 && e.leases != nil && !e.leases.has(q.Lease):

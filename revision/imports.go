@@ -73,7 +73,7 @@ func (s *imports) rows(q *kv.Import) (rows []command.Row) {
 	keyspace := s.leader.desc.Keyspace
 	for i := range q.Leases {
 		x := &q.Leases[i]
-		rows = append(rows, command.Row{Key: leaseRow(keyspace, x.ID), Value: binary.AppendUvarint(nil, uint64(x.TTL.Milliseconds()))})
+		rows = append(rows, command.Row{Key: leaseRow(keyspace, x.ID), Value: append(binary.AppendUvarint(nil, uint64(x.TTL.Milliseconds())), leaseImported)})
 		for _, k := range x.Keys {
 			rows = append(rows, command.Row{Key: leaseKeyRow(x.ID, k), Value: []byte{}})
 		}

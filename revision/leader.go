@@ -84,11 +84,11 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	case q.Range != nil:
 		l.reads.admitRange(id, q.Range)
 	case q.Transaction != nil:
-		l.sequencer.admit(id, q.ID, q.Transaction)
+		l.sequencer.admit(id, q.ID, q.Scope, q.Transaction)
 	case q.Changes != nil:
 		l.feed.admit(id, q.Changes)
 	case q.Lease != nil:
-		l.leases.admit(id, q.ID, q.Lease)
+		l.leases.admit(id, q.ID, q.Scope, q.Lease)
 	case q.Compact != nil:
 		l.compact(id, q.ID, q.Compact.Revision)
 	case q.Receipt != nil:

@@ -17,9 +17,11 @@ type leaseRequest struct {
 	proposed bool
 }
 
-func (s *leases) admit(id RequestID, write kv.WriteID, q *kv.LeaseRequest) {
+func (s *leases) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, q *kv.LeaseRequest) {
 	s.listen()
-	switch {
+	switch err := s.refusesRequest(scope, q); {
+	case err != nil:
+		s.say(id, nil, err)
 	case q.Grant != nil:
 		s.grant(id, write, q.Grant)
 	case q.Revoke != 0:
@@ -38,6 +40,21 @@ func (s *leases) admit(id RequestID, write kv.WriteID, q *kv.LeaseRequest) {
 	default:
 		s.say(id, nil, kv.Errorf(kv.Invalid, "a request about leases without a part"))
 	}
+}
+
+func (s *leases) refusesRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.Error {
+	switch {
+	case q.Revoke != 0:
+		return s.refuses(scope, q.Revoke, true)
+	case q.Look != nil:
+		return s.refuses(scope, q.Look.ID, false)
+	}
+	for _, l := range q.Renew {
+		if err := s.refuses(scope, l, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // say answers with what is decided, once it is committed.

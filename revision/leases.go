@@ -34,7 +34,12 @@ type lease struct {
 	due  time.Duration // when it is looked at next; not after end
 	at   int           // its place in leaseEnds
 	keys map[string]struct{}
+
+	imported bool // its ID does not name an owner
 }
+
+// leaseImported ends the row of a lease that came by an import.
+const leaseImported = 1
 
 const (
 	// leaseTTLMin is what a shorter TTL is raised to: an election takes as long.
@@ -79,6 +84,27 @@ func (s *leases) get(id kv.LeaseID) *lease {
 }
 
 func (s *leases) has(id kv.LeaseID) bool { return s.get(id) != nil }
+
+// refuses checks the use of a lease against the scope of a caller, if there is one. A lease that does
+// not exist passes, so that the caller learns that it has ended.
+func (s *leases) refuses(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.Error {
+	if scope == nil || scope.Owns(id) && !revoke {
+		return nil
+	}
+	x := s.get(id)
+	if x == nil {
+		return nil
+	}
+	if !x.imported && !scope.Owns(id) {
+		return kv.Errorf(kv.Denied, "the user may not use lease %d: another user's lease, or one with a chosen id, needs a grant without a prefix", id)
+	}
+	for k := range x.keys {
+		if !scope.Covers(id, []byte(k[kv.KeyspacePrefixBytes:])) {
+			return kv.Errorf(kv.Denied, "the user may not write every key that is attached to lease %d: this request needs write access to all of them", id)
+		}
+	}
+	return nil
+}
 
 // listen brings the time up to now: leases get their time from now on, not from the newest tick on.
 func (s *leases) listen() {

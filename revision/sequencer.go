@@ -28,6 +28,7 @@ type transaction struct {
 	in     *sequencer
 	ticket lead.Ticket
 	id     kv.WriteID
+	scope  *kv.LeaseScope
 	t      *kv.Transaction
 	gather *gather // nil until the engine has answered
 	since  kv.Revision
@@ -54,7 +55,7 @@ type undecisive struct {
 	err    *kv.Error
 }
 
-func (s *sequencer) admit(id RequestID, write kv.WriteID, t *kv.Transaction) {
+func (s *sequencer) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, t *kv.Transaction) {
 	l := s.leader
 	if !writes(t) {
 		l.reads.admitTransaction(id, t)
@@ -65,7 +66,7 @@ func (s *sequencer) admit(id RequestID, write kv.WriteID, t *kv.Transaction) {
 		l.partition.sink.Reply(id, nil, l.overloaded("bytes of transactions that are not applied", most))
 		return
 	}
-	x := &transaction{in: s, id: write, t: t, size: size, since: l.history.applied}
+	x := &transaction{in: s, id: write, scope: scope, t: t, size: size, since: l.history.applied}
 	s.admitted += size
 	l.requests.Add(&x.ticket, id, x)
 	s.queue.Push(x)
@@ -129,7 +130,7 @@ func (s *sequencer) decide(x *transaction) {
 	}
 	// The answer waits for a proposed compaction, whose GC threshold no pin can hold back any more.
 	shown := readable{oldest: h.compacting, newest: h.proposed}
-	e := evaluation{gathered: x.gather, history: h, readable: shown, oldest: h.proposed, leases: &l.leases, revision: h.proposed + 1}
+	e := evaluation{gathered: x.gather, history: h, readable: shown, oldest: h.proposed, leases: &l.leases, scope: x.scope, revision: h.proposed + 1}
 	done, err := e.transaction(x.t)
 	a := &kv.RevisedAnswer{Revision: h.proposed, Succeeded: done.Succeeded, Results: done.Results}
 	if err != nil || len(e.changes) == 0 {

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"time"
@@ -55,6 +56,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			found.compacted = kv.Revision(value.Uint64())
 		case rowLease:
 			l := &lease{id: kv.LeaseID(id.Uint64()), ttl: time.Duration(value.Uvarint()) * time.Millisecond}
+			l.imported = bytes.Equal(value.Rest(), []byte{leaseImported})
 			l.keys = keys[l.id] // their rows come first
 			found.leases = append(found.leases, l)
 		case rowLeaseKey:

@@ -190,7 +190,7 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 			n.host.Audit(ctx, n.host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", d.keyspace, to), err)
 			return err
 		},
-		ProgressEvery: d.progress, Scratch: d.data, Guard: n.host.Guard(),
+		ProgressEvery: d.progress, Scratch: d.data, Guard: n.host.Guard(), Version: n.host.Version,
 	})
 	d.server.Store(s)
 	for _, l := range ports {

@@ -20,6 +20,7 @@ const (
 	revisedImport      = 8
 	revisedWithID      = 9  // a write ID, then the write
 	revisedReceipt     = 10 // the same, as a query for its outcome
+	revisedScoped      = 11 // a lease scope, then a transaction or a lease request; it follows the ID
 
 	revisedLocal = 0x80 // beside any of the first eight
 )
@@ -79,6 +80,9 @@ func appendRevised(b []byte, q *kv.Revised) []byte {
 	local := flag(q.Local, revisedLocal)
 	if q.ID != (kv.WriteID{}) {
 		b = appendWriteID(append(b, revisedWithID), q.ID)
+	}
+	if q.Scope != nil {
+		b = appendLeaseScope(append(b, revisedScoped), q.Scope)
 	}
 	switch {
 	case q.Receipt != nil && q.Receipt.Write != nil:
@@ -262,6 +266,8 @@ func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 		r.transaction(&q.transaction, q, 1)
 		q.revised = kv.Revised{Transaction: &q.transaction, Local: local}
 		return &q.revised
+	case revisedScoped:
+		return decodeScoped(r, local)
 	case revisedCompact:
 		return &kv.Revised{Compact: &kv.Compact{Revision: r.revision()}, Local: local}
 	case revisedChanges:

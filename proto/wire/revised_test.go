@@ -97,6 +97,10 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 			q.State.Announce = &kv.Endpoint{Node: 3, URL: "http://a:2379"}
 		}
 	}
+	if (q.Transaction != nil || q.Lease != nil) && rng.IntN(2) == 0 {
+		span := func() kv.Span { return kv.Span{Start: randomBytes(rng, 9), End: randomBytes(rng, 9)} }
+		q.Scope = &kv.LeaseScope{Owner: kv.LeaseID(rng.Int64()), Writable: list(rng, 3, span), Marks: rng.IntN(2) == 0}
+	}
 	if !q.TakesID() || rng.IntN(3) == 0 {
 		return q
 	}
