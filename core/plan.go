@@ -137,7 +137,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 	if led {
 		p.Leader = ps.leader
 	}
-	if h := &ps.split; t.version >= kv.VersionSplits && k.splittable() {
+	if h := &ps.split; t.version >= kv.VersionSplits && k.splittable(t.version) {
 		p.Split = placement.SplitRights{BySize: h.whole == 0 && t.now >= h.sizeAfter, ByLoad: t.now >= max(h.loadAfter, h.sampleEnd), Sample: t.now >= h.sampleAt}
 	}
 	return p

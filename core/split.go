@@ -115,7 +115,7 @@ func (m *Machine) driveSplitRequest(w *waiting) {
 			t := &kv.Topology{ClusterID: m.ClusterID(), Nodes: m.Nodes(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
 			m.answer(w, &kv.AdminResponse{Topology: t}, nil)
 		}
-	case k.Phase != phaseReady:
+	case !k.established(m.state.version):
 		w.delay = "nothing was done, since not all first replicas of the keyspace exist yet: try again when all its nodes are live"
 	case running != nil || hasLearner(d):
 		w.delay = "nothing was done, since the partition is being changed: try again when kvcli operators shows that to have ended"

@@ -40,7 +40,7 @@ func (c *reserveSplit) apply(s *state) result {
 	if !ok || s.splits.next[c.Partition] != 0 || s.roomForSplit(c.Partition) != nil {
 		return result{}
 	}
-	if k, ok := s.keyspace(d.Keyspace); !ok || !k.splittable() {
+	if k, ok := s.keyspace(d.Keyspace); !ok || !k.splittable(s.version) {
 		return result{}
 	}
 	ids := s.ids
@@ -52,8 +52,14 @@ func (c *reserveSplit) apply(s *state) result {
 	return result{touched: []kv.PartitionID{c.Partition}}
 }
 
-func (k keyspaceRecord) splittable() bool {
-	return k.Phase == phaseReady && k.Scheme != kv.SchemeRevisioned && !k.Own()
+// established reports whether the partitions of a keyspace may split yet. Before version 9, all their
+// first replicas had to exist, so one node that was down at the creation prevented every split.
+func (k keyspaceRecord) established(v kv.Version) bool {
+	return k.Phase == phaseReady || k.Phase == phaseCreating && v >= kv.VersionEarlySplits
+}
+
+func (k keyspaceRecord) splittable(v kv.Version) bool {
+	return k.established(v) && k.Scheme != kv.SchemeRevisioned && !k.Own()
 }
 
 // partitionCount includes the reserved ids: a split that has happened cannot be refused.

@@ -29,6 +29,9 @@ const VersionHealth = 9
 // a receipt, so that their outcome is known after a change of leader.
 const VersionReceipts = 9
 
+// VersionEarlySplits is the first version in which a partition may split before all its first replicas exist.
+const VersionEarlySplits = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

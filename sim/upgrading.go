@@ -45,7 +45,7 @@ func (w *World) firstProgram() program {
 	if w.cfg.Upgrade {
 		return program{speaks: kv.VersionOldest}
 	}
-	if w.cfg.Revisioned > 0 || w.splits() { // which a cluster can have once it has risen
+	if w.cfg.Revisioned > 0 { // the version rises during the run
 		return program{speaks: kv.VersionNewest}
 	}
 	return program{speaks: kv.VersionNewest, store: node.Versions{Marked: kv.VersionNewest, Reached: kv.VersionNewest}}

@@ -13,8 +13,9 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestNewClusterLosesANode checks that a cluster has every feature from its first moment, and that a
-// removed node leaves the member list of the etcd port.
+// TestNewClusterLosesANode checks that a cluster has every feature from its first moment, that a
+// node catches up with splits of partitions that it never had, and that a removed node leaves the
+// member list of the etcd port.
 func TestNewClusterLosesANode(t *testing.T) {
 	c := cluster.New(t, 3)
 	ports := cluster.FreeAddresses(t, len(c.Nodes))
@@ -45,6 +46,20 @@ func TestNewClusterLosesANode(t *testing.T) {
 	lost.Kill(t)
 	c.MustCLI(t, "put", "session", "alice", "--ttl", "1m")
 	c.MustCLI(t, "split", "m")
+	c.MustCLI(t, "keyspace", "create", "late")
+	c.MustCLI(t, "--keyspace", "late", "put", "z", "1")
+	c.MustCLI(t, "--keyspace", "late", "split", "m")
+	lost.Restart(t)
+	c.WaitHealthy(t)
+	c.Check(t)
+
+	lost.Kill(t)
+	c.Eventually(t, "the node is suspected", func() error {
+		if s, err := c.Status(t); err != nil || s.Nodes.Live != 2 {
+			return fmt.Errorf("the status is %+v, %v", s, err)
+		}
+		return nil
+	})
 	// The command times out, because no node can take the lost replicas.
 	if r := c.CLI(t, "decommission", fmt.Sprint(lost.ID), "--lost", "--yes", "--timeout", "2s"); !strings.Contains(r.String(), "is removed") {
 		t.Fatal(r)
