@@ -145,3 +145,29 @@ func TestGraceDelaysElectionsButNoLease(t *testing.T) {
 		}
 	}
 }
+
+// TestPausedFollowersListenFirst shows the last point of L87: all nodes were paused, and the leader
+// resumes last.
+func TestPausedFollowersListenFirst(t *testing.T) {
+	for _, leaderResumes := range []bool{true, false} {
+		w := newWorld(t, 3)
+		w.open(1, 3)
+		w.run(3 * time.Second)
+		old := w.leader(1)
+		term := old.set.Group(1).Term()
+		for _, m := range w.nodes {
+			m.paused = true
+		}
+		w.run(2 * time.Second)
+		for _, m := range w.nodes {
+			m.paused = m == old
+		}
+		w.run(400 * time.Millisecond)
+		old.paused = !leaderResumes
+		w.run(2 * time.Second)
+		follower := w.nodes[int(old.id)%len(w.nodes)]
+		if elected := follower.set.Group(1).Term() != term; elected == leaderResumes {
+			t.Errorf("the leader resumed: %v; there was an election: %v", leaderResumes, elected)
+		}
+	}
+}
