@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -228,7 +229,7 @@ func (r Request) writeKey(name string, key crypto.Signer) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
+	if err := durable.MkdirAll(r.Dir, 0o700); err != nil {
 		return writeError(err)
 	}
 	f, err := os.OpenFile(filepath.Join(r.Dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -249,7 +250,7 @@ func (r Request) replace(name, text string) error {
 	if err := cmp.Or(err, f.Chmod(0o644), f.Sync(), f.Close()); err != nil {
 		return writeError(err)
 	}
-	return writeError(os.Rename(f.Name(), filepath.Join(r.Dir, name)))
+	return writeError(durable.Rename(f.Name(), filepath.Join(r.Dir, name)))
 }
 
 func writeError(err error) error {

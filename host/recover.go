@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -170,7 +171,7 @@ func (s *Survivor) Apply() error {
 		st.Versions = st.Join(node.Versions{Reached: plan.Core.Version})
 	})
 	if err == nil {
-		err = cmp.Or(os.Rename(s.dir.file(recoveringName), s.dir.file(recoveredName)), syncDir(s.dir.path))
+		err = durable.Rename(s.dir.file(recoveringName), s.dir.file(recoveredName))
 	}
 	return s.cutShort(err)
 }

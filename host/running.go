@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host/logging"
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -69,7 +70,7 @@ func (h *Host) startNode() (*running, error) {
 
 func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	dir := h.dir.file(logDirName)
-	if err := makeDurably(dir); err != nil {
+	if err := durable.MkdirAll(dir, 0o750); err != nil {
 		return nil, nil, kv.Errorf(kv.Internal, "the log's folder %s cannot be made: %v", dir, err)
 	}
 	s := h.dir.current()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/wal"
@@ -73,7 +74,7 @@ type directory struct {
 // openDirectory takes the lock of a data directory and reads what it says of itself; in an
 // empty one it makes a store that belongs to nobody.
 func openDirectory(path string, support time.Duration) (*directory, error) {
-	if err := makeDurably(path); err != nil {
+	if err := durable.MkdirAll(path, 0o750); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "the data directory %s cannot be made: %v: give another one with --data", path, err)
 	}
 	lock, err := lockDirectory(filepath.Join(path, lockName))
@@ -209,45 +210,7 @@ func writeDurably(path string, content []byte) error {
 		_ = os.Remove(temp)
 		return err
 	}
-	return syncDir(filepath.Dir(path))
-}
-
-func syncDir(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	err = f.Sync()
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
-}
-
-// makeDurably makes a directory and those above it that are missing, each durable in the one above: what is
-// promised from a directory must not go with its name.
-func makeDurably(path string) error {
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return err
-	}
-	above := filepath.Dir(path)
-	err = os.Mkdir(path, 0o750)
-	if errors.Is(err, fs.ErrNotExist) && above != path {
-		if err = makeDurably(above); err != nil {
-			return err
-		}
-		err = os.Mkdir(path, 0o750)
-	}
-	if there, serr := os.Stat(path); err != nil && serr == nil && there.IsDir() {
-		// Perhaps made by a start that a crash cut short before this sync. Who may not do it did not make it.
-		_ = syncDir(above)
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return syncDir(above)
+	return durable.SyncDir(filepath.Dir(path))
 }
 
 // holds is the name of something in a folder that somebody uses it for; empty if there is only what file systems

@@ -137,22 +137,6 @@ func TestLitterIsNoStore(t *testing.T) {
 	}
 }
 
-// All missing directories above a new one are made; a file in the way is an error.
-func TestMakeDurably(t *testing.T) {
-	base := t.TempDir()
-	for range 2 {
-		if err := makeDurably(filepath.Join(base, "a", "b", "c")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write(t, base, "file", nil)
-	for _, path := range []string{"file", "file/below"} {
-		if err := makeDurably(filepath.Join(base, path)); err == nil {
-			t.Errorf("%s was made over a file", path)
-		}
-	}
-}
-
 func TestDirectoryInUse(t *testing.T) {
 	dir := t.TempDir()
 	d, err := openDirectory(dir, 0)

@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/recovery"
 )
@@ -252,7 +254,7 @@ func writeNewFile(path string, content []byte) error {
 		return kv.Errorf(kv.Invalid, "%v: give another --out", err)
 	}
 	_, err = f.Write(content)
-	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
+	if err = cmp.Or(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
 		_ = os.Remove(path)
 		return kv.Errorf(kv.Internal, "%v: free some space, or give another --out", err)
 	}

@@ -7,12 +7,13 @@ import (
 	"regexp"
 	"syscall"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // lockDirectory makes a directory and keeps other backups out of it, until the file is closed or the process ends.
 func lockDirectory(dir string) (*os.File, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	d, err := os.Open(dir)

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -55,8 +56,9 @@ func exportList(list *output.List, pairs iter.Seq2[store.Lasting, error], record
 
 // ExportTree writes pairs as files below a directory, each at the path that its key names.
 // A key that is no plain relative path is an error. Existing files are overwritten.
+// The files are durable when it returns without an error.
 func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
-	return export(pairs, func(p store.Lasting) error {
+	s, err := export(pairs, func(p store.Lasting) error {
 		name := string(p.Key)
 		if !isPlainPath(name) {
 			return kv.Errorf(kv.Invalid, "key %s is no path below a directory: export it with --jsonl", literal.Format(p.Key))
@@ -75,6 +77,10 @@ func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, er
 		}
 		return err
 	})
+	if err == nil && s.Keys > 0 {
+		err = durable.SyncTree(root)
+	}
+	return s, err
 }
 
 // isPlainPath reports whether a key names a file below a root, and no other key the same.

@@ -1,0 +1,59 @@
+// Package durable makes the names of files and directories survive a power failure. Syncing a file
+// does not sync its name, which belongs to the directory above it.
+package durable
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// SyncDir makes the names in a directory durable. It succeeds where that is impossible: on a file
+// system that cannot sync directories, and in a directory that this user may write but not read.
+func SyncDir(dir string) error {
+	f, err := os.Open(dir)
+	if err == nil {
+		err = cmp.Or(f.Sync(), f.Close())
+	}
+	if errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
+}
+
+// Rename renames a file within its directory and makes the new name durable.
+func Rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(to))
+}
+
+// MkdirAll is os.MkdirAll, and syncs the parent of each directory that it creates.
+func MkdirAll(path string, perm fs.FileMode) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	parent := filepath.Dir(path)
+	err = os.Mkdir(path, perm)
+	if errors.Is(err, fs.ErrNotExist) && parent != path {
+		if err = MkdirAll(parent, perm); err != nil {
+			return err
+		}
+		err = os.Mkdir(path, perm)
+	}
+	if err == nil {
+		return SyncDir(parent)
+	}
+	if info, statErr := os.Stat(path); statErr != nil || !info.IsDir() {
+		return err
+	}
+	// An earlier run may have crashed before its sync. The parent may also be on another file
+	// system, whose errors do not concern the caller.
+	_ = SyncDir(parent)
+	return nil
+}
