@@ -1,14 +1,10 @@
 package console
 
 import (
-	"fmt"
-	"net"
 	"net/http"
-	"net/netip"
-	"slices"
-	"strings"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/hostname"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -35,33 +31,12 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 
 // admitPlain never asks for a token, and never looks at one.
 func (c *Console) admitPlain(w http.ResponseWriter, r *http.Request) bool {
-	switch {
-	case !c.takesPlain():
+	if !c.takesPlain() {
 		http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect)
-	case !c.isOwnName(r.Host):
-		const text = "%q is no name of this node. Open the console by an IP address, by localhost, or by the name in --admin-listen or --advertise."
-		http.Error(w, fmt.Sprintf(text, hostName(r.Host)), http.StatusForbidden)
-	default:
-		return true
+		return false
 	}
-	return false
+	return hostname.Admit(w, r, c.options.Names)
 }
 
 // takesPlain reports whether the node lets anybody do anything over a plain connection.
 func (c *Console) takesPlain() bool { return c.node.Guard().CheckAdmin(certs.Peer{}, "", "") == nil }
-
-// isOwnName is the guard against DNS rebinding: a foreign page whose name comes to point at this node could else read all.
-func (c *Console) isOwnName(address string) bool {
-	name := hostName(address)
-	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" {
-		return true
-	}
-	return name != "" && slices.ContainsFunc(c.options.Names, func(own string) bool { return hostName(own) == name })
-}
-
-func hostName(address string) string {
-	if host, _, err := net.SplitHostPort(address); err == nil {
-		address = host
-	}
-	return strings.ToLower(strings.TrimSuffix(strings.Trim(address, "[]"), "."))
-}

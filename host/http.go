@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"strconv"
 	"time"
 
@@ -18,8 +19,15 @@ func peerLabel(id kv.NodeID) string { return strconv.FormatUint(uint64(id), 10) 
 // SetConsole has the admin port serve / and all below /console/. It is called before Start.
 func (h *Host) SetConsole(c http.Handler) { h.net.console = c }
 
+// Names returns the host names of this node, some of them with a port.
+func (h *Host) Names() []string {
+	machine, _ := os.Hostname() // without it there is one name less
+	return []string{machine, h.Address(), h.options.Listen, h.options.Network.AdminListen}
+}
+
 // startHTTP serves the admin port: /livez, /readyz, /metrics, the console and, on the loopback interface,
-// /debug/pprof.
+// /debug/pprof. The first three are public, and answer under any host name because load balancers
+// and scrapers use names that the node does not know. The others check the name of a plain request.
 func startHTTP(h *Host, listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { say(w, h.Alive()) })

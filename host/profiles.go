@@ -5,6 +5,7 @@ import (
 	"net/http/pprof"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/hostname"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -16,6 +17,7 @@ func (h *Host) profiles() http.HandlerFunc {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	names := h.Names()
 	return func(w http.ResponseWriter, r *http.Request) {
 		var user, token string
 		if r.TLS != nil {
@@ -23,7 +25,9 @@ func (h *Host) profiles() http.HandlerFunc {
 		}
 		switch err := h.guard.CheckAdmin(certs.PeerOf(r.TLS), user, token); {
 		case err == nil:
-			mux.ServeHTTP(w, r)
+			if r.TLS != nil || hostname.Admit(w, r, names) {
+				mux.ServeHTTP(w, r)
+			}
 		case r.TLS == nil: // asking for a token here would have it sent in the clear
 			http.Error(w, "profiles are for admins: use https, with a certificate or a token", http.StatusForbidden)
 		case err.Kind == kv.Unavailable:

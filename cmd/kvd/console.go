@@ -3,7 +3,6 @@ package main
 import (
 	"net"
 	"net/netip"
-	"os"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/console"
@@ -13,10 +12,7 @@ import (
 // newConsole puts the console on the admin port of a node that has not started. Its address is told at once: it is of use while the
 // node waits for its cluster. Without an admin port it still answers the consoles of other nodes.
 func newConsole(h *host.Host, o *host.Options) *console.Console {
-	machine, _ := os.Hostname() // without it there is one name less
-	c := console.New(h, console.Options{
-		Version: currentVersion().Version, Names: []string{machine, h.Address(), o.Listen, o.Network.AdminListen}, FormatKey: literal.Format,
-	})
+	c := console.New(h, console.Options{Version: currentVersion().Version, Names: h.Names(), FormatKey: literal.Format})
 	h.SetConsole(c)
 	if h.AdminAddress() != "" {
 		o.Log.Info("the console is at " + consoleURL(h, &o.Network))
