@@ -29,14 +29,20 @@ const (
 // Local asks every node for what it knows by itself. It fails if no node that has the map answers.
 func (a *Admin) Local(ctx context.Context) (*Local, error) { return a.local(ctx, &kv.NodeQuery{}) }
 
-// Slow is Local with the newest slow requests of each node in place of its replicas.
+// Slow is Local with the newest slow requests of each node in place of its replicas. It fails
+// with ErrDenied if the nodes refuse to tell them.
 func (a *Admin) Slow(ctx context.Context) (*Local, error) {
 	return a.local(ctx, &kv.NodeQuery{Slow: true})
 }
 
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
-	x := a.survey(ctx, q, false)
-	if x == nil {
+	answers := a.askNodes(ctx, q, false)
+	x := newOutage(answers)
+	denied := slices.IndexFunc(answers, func(n nodeAnswer) bool { return n.denied != nil })
+	switch {
+	case denied >= 0 && (x.Topology == nil || q.Slow && len(x.Nodes) == 0):
+		return nil, typed(answers[denied].denied)
+	case x.Topology == nil:
 		return nil, typed(kv.Errorf(kv.Unavailable, "no node that has a map of the cluster answers"))
 	}
 	return x.Local, nil
@@ -48,6 +54,7 @@ type nodeAnswer struct {
 	node     *kv.NodeStatus
 	topology *kv.Topology
 	last     *kv.Status
+	denied   *kv.Error // why node is missing, if the caller may not see it
 }
 
 // mapAge orders the maps of nodes: the one with the lowest value is shown.
@@ -63,6 +70,14 @@ func (n *nodeAnswer) mapAge() time.Duration {
 
 // survey asks all nodes once, with or without their last status. It returns nil if none has a map.
 func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outage {
+	if x := newOutage(a.askNodes(ctx, q, status)); x.Topology != nil {
+		return x
+	}
+	return nil
+}
+
+// askNodes returns the answers of all nodes, without waiting long for those that nobody reaches.
+func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []nodeAnswer {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, localPatience)
@@ -92,14 +107,11 @@ func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outag
 		if grace == nil && !q.Slow { // answers with slow requests do not say whom a node reaches
 			x := newOutage(all)
 			if x.Topology != nil && len(x.Nodes) > 0 && !slices.ContainsFunc(pending, func(n kv.NodeID) bool { return x.reached[n] }) {
-				return x
+				break
 			}
 		}
 	}
-	if x := newOutage(all); x.Topology != nil {
-		return x
-	}
-	return nil
+	return all
 }
 
 // askNode asks one node for its own state, its map and, if status is set, its last status.
@@ -113,7 +125,13 @@ func (a *Admin) askNode(ctx context.Context, id kv.NodeID, address string, q *kv
 	}
 	n := nodeAnswer{id: id}
 	var asking sync.WaitGroup
-	asking.Go(func() { n.node = ask(&kv.AdminRequest{NodeStatus: q}).Node })
+	asking.Go(func() {
+		if p, err := r.AskNode(ctx, address, &kv.AdminRequest{NodeStatus: q}); err == nil {
+			n.node = p.Node
+		} else if err.Kind == kv.Denied {
+			n.denied = err
+		}
+	})
 	if status {
 		asking.Go(func() { n.last = ask(&kv.AdminRequest{Status: &kv.StatusQuery{Local: true}}).Status })
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"bytes"
 	"context"
 	"fmt"
@@ -83,6 +84,9 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 	var missing error
 	silent := 0
 	for _, x := range c.askLeaders(cmd.Context(), s, t) {
+		if kv.KindOf(x.err) == kv.Denied { // the partition did answer
+			return errors.Join(l.Close(), x.err)
+		}
 		if x.err != nil {
 			silent++
 			missing = x.err
