@@ -132,7 +132,7 @@ func (t *leaseTerm) renewed(ttl time.Duration, sent time.Time) {
 	if until.Before(t.until) {
 		return
 	}
-	t.ttl, t.until, t.due = ttl, until, sent.Add(ttl/3)
+	t.ttl, t.until, t.due = ttl, until, sent.Add(ttl/3-t.sooner)
 	t.timer.Reset(time.Until(until))
 }
 

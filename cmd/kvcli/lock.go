@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,26 +15,35 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/job"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // tokenVariable is where a program that runs under a lock finds its fencing token.
 const tokenVariable = "KVD_LOCK_TOKEN"
 
-// killAfter is how long a program may go on that was told to end, since the lock was lost.
-const killAfter = 3 * time.Second
+// killAfterDefault is the time from SIGTERM to SIGKILL when a job is ended.
+const killAfterDefault = 3 * time.Second
+
+const lockLong = `lock waits for the lock NAME, runs CMD, and gives the lock back. Signals are passed on, and the exit
+code is that of CMD. Without CMD the lock is held until the command is interrupted.
+
+The job is CMD with all processes that it starts. If a signal ends CMD, or kvcli is killed, the whole
+job is ended before the lock is free: with SIGTERM, and after --kill-after with SIGKILL. If CMD exits
+by itself, the processes that it leaves behind keep running.
+
+If the lock cannot be renewed, because the cluster is out of reach or kvcli is stopped, the job gets
+SIGTERM after three quarters of --ttl and SIGKILL before the lock can expire. The exit code is then 3.
+
+A revoked lock or a frozen machine can still make two jobs overlap. Guard what a late writer must not
+overwrite with the fencing token, which grows with each owner: CMD finds it in ` + tokenVariable + `.`
 
 func newLock(c *invocation) *cobra.Command {
-	var ttl, wait time.Duration
+	var ttl, wait, killAfter time.Duration
 	cmd := &cobra.Command{
 		Use:   "lock NAME [-- CMD ARGS...]",
 		Short: "Run a program while this process has a lock",
-		Long: `lock waits for the lock NAME, runs CMD, and gives the lock back. Signals are passed on to CMD, and
-the exit code is that of CMD. Without CMD the lock is held until the command is interrupted.
-
-If the cluster cannot be reached for --ttl, the lock is lost: CMD gets SIGTERM, and is killed three
-seconds later. Somebody else may have the lock by then. What must not be overwritten by a late writer
-is guarded by a fencing token, which grows with each owner: CMD finds it in ` + tokenVariable + `.`,
+		Long:  lockLong,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); len(args) == 1 || n == 1 && len(args) > 1 {
 				return nil
@@ -41,6 +51,9 @@ is guarded by a fencing token, which grows with each owner: CMD finds it in ` + 
 			return usage("it takes a NAME, then -- and the program to run")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if killAfter < 0 {
+				return usage("--kill-after %v: it must be 0 or more", killAfter)
+			}
 			args = c.texts(args)
 			patience := func(ctx context.Context) (context.Context, context.CancelFunc) {
 				if wait == 0 {
@@ -63,18 +76,14 @@ is guarded by a fencing token, which grows with each owner: CMD finds it in ` + 
 			if err != nil {
 				return err
 			}
-			p := exec.Command(program, args[2:]...)
-			p.Args[0] = args[1]
-			p.Env = append(os.Environ(), fmt.Sprintf("%s=%d", tokenVariable, h.Token))
-			failed := c.runHeld(cmd.Context(), p, what, h)
-			if err := c.letGo(cmd.Context(), h); err != nil && failed == nil {
-				return err
-			}
-			return failed
+			j := c.newJob(program, args[1:], fmt.Sprintf("%s=%d", tokenVariable, h.Token))
+			j.KillAfter = killAfter
+			return c.runHeld(cmd.Context(), j, what, h)
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttlDefault, ttlUsage)
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long the lock is waited for; 0 is for ever")
+	cmd.Flags().DurationVar(&killAfter, "kill-after", killAfterDefault, "time from SIGTERM to SIGKILL when the job is ended; less if the lock would expire first")
 	return cmd
 }
 
@@ -88,53 +97,57 @@ func (e *programError) Error() string {
 	return fmt.Sprintf("%s ended with exit code %d", e.name, e.code)
 }
 
-// runHeld runs a program to its end, or until something that it needs is lost.
-func (c *invocation) runHeld(ctx context.Context, p *exec.Cmd, what string, h store.Held) error {
-	p.Stdin, p.Stdout, p.Stderr = c.app.in, c.app.out, c.app.err
-	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
-	defer signal.Stop(signals)
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if err := p.Start(); err != nil {
-		return usage("%v", err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- p.Wait() }()
-	lost := h.Lost
-	var kill <-chan time.Time
-	for {
-		select {
-		case err := <-ended:
-			if lost == nil {
-				return lostError(what)
-			}
-			return programEnd(p.Args[0], err)
-		case s := <-signals:
-			if c.app.inTTY && (s == os.Interrupt || s == syscall.SIGQUIT) {
-				continue // the terminal sends it to both
-			}
-			_ = p.Process.Signal(s) // it may have ended
-		case <-lost:
-			lost = nil
-			kill = time.After(killAfter)
-			_ = p.Process.Signal(syscall.SIGTERM)
-		case <-kill:
-			_ = p.Process.Kill()
-		}
+// newJob prepares a program with kvcli's streams and environment, and one more variable.
+func (c *invocation) newJob(path string, args []string, variable string) *job.Job {
+	return &job.Job{
+		Path: path, Args: args, Env: append(os.Environ(), variable), KillAfter: killAfterDefault,
+		Stdin: c.app.in, Stdout: c.app.out, Stderr: c.app.err, OnTerminal: c.app.inTTY,
+		OnStuck: func(pid int) {
+			fmt.Fprintf(c.app.err, "process %d of the job cannot be killed: waiting until it exits\n", pid)
+		},
 	}
 }
 
-// programEnd is the end of a program as an error of this one: its exit code, or 128 and the signal that has ended it, as shells have it.
-func programEnd(name string, err error) error {
-	var exit *exec.ExitError
-	if err == nil || !errors.As(err, &exit) {
-		return err
+// runHeld runs a job while a lock is held, and then releases the lock.
+func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h store.Held) error {
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+	j.Signals, j.End = signals, h.Lost
+	if h.Deadline != nil {
+		// A twentieth of the TTL is left for SIGKILL to take effect, and a fifth for cleaning up.
+		j.Deadline = func() time.Time { return h.Deadline().Add(-h.TTL / 20) }
+		j.Notice = min(j.KillAfter, h.TTL/5)
 	}
-	code := exit.ExitCode()
-	if w, ok := exit.Sys().(syscall.WaitStatus); ok && w.Signaled() {
-		code = 128 + int(w.Signal())
+	var r job.Result
+	err := ctx.Err()
+	if err == nil {
+		r, err = j.Run()
+	}
+	signal.Stop(signals)
+	switch {
+	case r.Ended:
+		if h.Deadline != nil { // the cluster may be out of reach: do not wait past the expiry
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(time.Until(h.Deadline()), c.globals.timeout))
+			defer cancel()
+			_ = h.Release(ctx)
+		}
+		return lostError(what)
+	case err == nil:
+		err = programEnd(j.Args[0], r.Status)
+	case errors.As(err, new(*os.PathError)):
+		err = usage("%v", err)
+	}
+	return cmp.Or(err, c.letGo(ctx, h))
+}
+
+// programEnd is the end of a program as an error of this one: its exit code, or 128 and the signal that has ended it, as shells have it.
+func programEnd(name string, status syscall.WaitStatus) error {
+	code := status.ExitStatus()
+	if status.Signaled() {
+		code = 128 + int(status.Signal())
+	}
+	if code == 0 {
+		return nil
 	}
 	return &reportedError{&programError{name: name, code: code}}
 }

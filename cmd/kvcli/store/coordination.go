@@ -41,6 +41,9 @@ type Held struct {
 	Token   uint64          // fencing token; 0: none
 	Lost    <-chan struct{} // closed when it has ended
 	Release func(ctx context.Context) error
+	// Deadline returns the time until which a lock cannot expire. It is nil for anything else.
+	Deadline func() time.Time
+	TTL      time.Duration // of a lock, as the cluster granted it
 }
 
 func held(token uint64, ctx context.Context, release func(context.Context) error) Held {
@@ -83,7 +86,11 @@ func (c *Client) Lock(ctx context.Context, name string, ttl time.Duration) (Held
 	if err != nil {
 		return Held{}, translate(nil, err)
 	}
-	return held(l.Token, l.Context(), l.Unlock), nil
+	h := held(l.Token, l.Context(), l.Unlock)
+	h.Deadline, h.TTL = l.Lease().Deadline, l.Lease().TTL()
+	// A job is ended well before the deadline. Frequent renewals let it outlast an election anyway.
+	l.Lease().RenewEvery(h.TTL / 10)
+	return h, nil
 }
 
 // Elect implements Coordination.

@@ -1,0 +1,246 @@
+package job
+
+import (
+	"errors"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// guardName is argument 0 of the guard. It does not contain the caller's name, so that a user who
+// kills the caller by name does not kill the guard too.
+const guardName = "job-guard"
+
+// The guard starts in init, so that it works in every binary that can call Run, tests included.
+func init() {
+	if len(os.Args) < 5 || os.Args[0] != guardName {
+		return
+	}
+	fd, err := strconv.Atoi(os.Args[1])
+	if err != nil {
+		os.Exit(2)
+	}
+	g := &guard{link: openLink(fd), marker: os.Args[2], path: os.Args[3], args: os.Args[4:]}
+	g.run()
+	syscall.Exit(0) // os.Exit would pause for a second under the race detector
+}
+
+const (
+	// sweepMin is the first pause between two looks at a job that is being ended. The pause doubles
+	// up to sweepMax while processes survive SIGKILL.
+	sweepMin = 10 * time.Millisecond
+	sweepMax = time.Second
+)
+
+// guard is the state of the guard process.
+type guard struct {
+	link              *os.File
+	marker, path      string
+	args              []string
+	killAfter, notice time.Duration
+	deadline          time.Time // zero: none
+
+	program    int  // its pid until it has exited
+	adopts     bool // orphans of the job become children of the guard
+	childless  bool
+	expired    bool
+	terminated bool          // the job has been sent SIGTERM
+	killAt     time.Time     // of the next SIGKILL; zero until the job is being ended
+	sweep      time.Duration // zero until the job has been sent SIGKILL
+}
+
+func (g *guard) run() {
+	signals := make(chan os.Signal, 8)
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
+		if !signal.Ignored(s) { // the program inherits an ignored signal, as under nohup
+			signal.Notify(signals, s)
+		}
+	}
+	children := make(chan os.Signal, 1)
+	signal.Notify(children, syscall.SIGCHLD)
+	messages := receive(g.link)
+	for m := range messages {
+		if m.Kind == start {
+			break
+		}
+		g.handle(m)
+	}
+	if g.deadlineIsNear() { // the caller was stopped on its way here
+		send(g.link, expired, 0)
+		send(g.link, done, 0)
+		return
+	}
+	if err := g.start(); err != nil {
+		errno := syscall.EINVAL
+		errors.As(err, &errno)
+		send(g.link, failed, int64(errno))
+		return
+	}
+	defer send(g.link, done, 0)
+	for !g.gone() {
+		select {
+		case <-g.timer():
+			g.enforce()
+		case <-children:
+			g.reap()
+		case s := <-signals: // for example from "kill $PPID" in the program
+			send(g.link, signalled, int64(s.(syscall.Signal)))
+		case m, open := <-messages:
+			if !open {
+				messages = nil
+			}
+			switch {
+			case open && m.Kind != leave:
+				g.handle(m)
+			case g.program == 0 && !g.ending():
+				return
+			default:
+				g.end()
+			}
+		}
+	}
+}
+
+func (g *guard) start() (err error) {
+	g.adopts = adoptOrphans()
+	g.program, err = syscall.ForkExec(g.path, g.args, &syscall.ProcAttr{
+		Env: append(os.Environ(), g.marker), Files: []uintptr{0, 1, 2}, Sys: programAttributes(),
+	})
+	// The program has inherited the caller's process group, which the guard now leaves. This fails
+	// only for the leader of a group.
+	_, _ = syscall.Setsid()
+	return err
+}
+
+func (g *guard) handle(m message) {
+	switch s := syscall.Signal(m.Value); {
+	case m.Kind == setKillAfter:
+		g.killAfter = time.Duration(m.Value)
+	case m.Kind == setNotice:
+		g.notice = time.Duration(m.Value)
+	case m.Kind == setDeadline:
+		g.deadline = fromSystemClock(m.Value)
+	case m.Kind == end:
+		g.end()
+	case s == syscall.SIGTERM:
+		g.terminate()
+	case s != syscall.SIGHUP:
+		g.signal(s)
+	case g.program != 0:
+		_ = syscall.Kill(g.program, s)
+	}
+}
+
+func (g *guard) ending() bool { return !g.killAt.IsZero() }
+
+// gone reports whether a job that is being ended has no process left.
+func (g *guard) gone() bool {
+	return g.ending() && g.childless && (g.adopts || len(g.members()) == 0)
+}
+
+// end sends SIGTERM, unless the job has had it, and schedules SIGKILL. A second SIGTERM would hit
+// the commands with which the job cleans up after the first.
+func (g *guard) end() {
+	if !g.ending() {
+		g.killAt = time.Now().Add(g.killAfter)
+	}
+	if !g.terminated {
+		g.terminate()
+	}
+}
+
+func (g *guard) terminate() {
+	g.terminated = true
+	g.signal(syscall.SIGTERM, syscall.SIGCONT) // a stopped process cannot handle SIGTERM
+}
+
+// due returns when enforce has to act next, or zero for never.
+func (g *guard) due() time.Time {
+	switch {
+	case g.deadline.IsZero(), g.sweep > 0, g.program == 0 && !g.ending():
+		return g.killAt
+	case !g.expired && g.program != 0:
+		return earlier(g.killAt, g.deadline.Add(-g.notice))
+	}
+	return earlier(g.killAt, g.deadline)
+}
+
+func earlier(orZero, t time.Time) time.Time {
+	if !orZero.IsZero() && orZero.Before(t) {
+		return orZero
+	}
+	return t
+}
+
+func (g *guard) timer() <-chan time.Time {
+	switch due := g.due(); {
+	case g.ending() && !g.adopts: // no SIGCHLD reports the exit of an orphan
+		return time.After(min(time.Until(due), 10*sweepMin))
+	case !due.IsZero():
+		return time.After(time.Until(due))
+	}
+	return nil
+}
+
+func (g *guard) deadlineIsNear() bool {
+	return !g.deadline.IsZero() && time.Until(g.deadline) <= g.notice
+}
+
+// enforce ends a job whose deadline is near, and kills one whose time is up.
+func (g *guard) enforce() {
+	if !g.expired && g.program != 0 && g.deadlineIsNear() {
+		g.expired = true
+		send(g.link, expired, 0)
+		g.end()
+	}
+	if !g.ending() || time.Now().Before(g.due()) {
+		return
+	}
+	// This repeats, because a process may fork between the listing and the signal.
+	left, before := g.signal(syscall.SIGKILL), g.sweep
+	g.sweep = min(max(2*before, sweepMin), sweepMax)
+	g.killAt = time.Now().Add(g.sweep)
+	if g.sweep == sweepMax && before < sweepMax && len(left) > 0 {
+		send(g.link, stuck, int64(left[0]))
+	}
+}
+
+// reap collects the children that have exited: the program, and adopted orphans.
+func (g *guard) reap() {
+	for {
+		var status syscall.WaitStatus
+		switch pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil); {
+		case err == syscall.EINTR:
+		case pid <= 0:
+			g.childless = err == syscall.ECHILD
+			return
+		case pid == g.program:
+			g.program = 0
+			send(g.link, exited, int64(status))
+			if g.terminated || status.Signaled() {
+				g.end()
+			}
+		}
+	}
+}
+
+// signal sends signals to all processes of the job, and returns these processes.
+func (g *guard) signal(signals ...syscall.Signal) []int {
+	pids := g.members()
+	for _, s := range signals {
+		signalAll(pids, s)
+	}
+	return pids
+}
+
+func (g *guard) members() []int {
+	pids := family(func(p process) bool {
+		return p.parent == os.Getpid() || !g.adopts && hasMarker(p.pid, g.marker)
+	})
+	if len(pids) == 0 && g.program != 0 { // processes cannot be listed here
+		return []int{g.program}
+	}
+	return pids
+}
