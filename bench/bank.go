@@ -30,13 +30,18 @@ type bank struct {
 }
 
 func newBank(r *run) (*bank, error) {
-	b := &bank{run: r, total: int64(r.options.Bank.Accounts) * balanceAtFirst}
+	n := r.options.Bank.Accounts
+	b := &bank{run: r, accounts: accountKeys(n), total: int64(n) * balanceAtFirst}
 	var err error
-	for i := range r.options.Bank.Accounts {
-		b.accounts = append(b.accounts, fmt.Appendf(nil, "account%05d", i))
-	}
 	b.tx, err = transactorOf(r.target)
 	return b, err
+}
+
+func accountKeys(n int) (keys [][]byte) {
+	for i := range n {
+		keys = append(keys, fmt.Appendf(nil, "account%05d", i))
+	}
+	return keys
 }
 
 func (b *bank) load(ctx context.Context) (*LoadResult, error) {

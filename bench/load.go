@@ -104,20 +104,30 @@ func (l *loader) work(ctx context.Context) error {
 // put writes a record, again if that fails: nothing else writes during the load, so a
 // second write of the same bytes does no harm.
 func (l *loader) put(ctx context.Context, key, value []byte) error {
-	var err error
-	for attempt := range loadAttemptsMax {
-		if attempt > 0 {
-			l.retries.Add(1)
-			pause(ctx, time.Duration(attempt)*loadRetryPause)
-		}
-		opCtx, cancel := context.WithTimeout(ctx, l.options.OpTimeout)
-		err = l.target.Put(opCtx, key, value)
-		cancel()
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
+	attempts := int64(0)
+	err := retry(ctx, l.options, func(ctx context.Context) error {
+		attempts++
+		return l.target.Put(ctx, key, value)
+	})
+	l.retries.Add(attempts - 1)
+	if err == nil || ctx.Err() != nil {
+		return err
 	}
 	e := *kv.AsError(err)
 	e.Message = fmt.Sprintf("loading %s failed: %s", key, e.Message)
 	return &e
+}
+
+// retry repeats an idempotent operation until it succeeds or is refused for good, up to
+// loadAttemptsMax times.
+func retry(ctx context.Context, o Options, operation func(context.Context) error) error {
+	for attempt := 1; ; attempt++ {
+		opCtx, cancel := context.WithTimeout(ctx, o.OpTimeout)
+		err := operation(opCtx)
+		cancel()
+		if k := kv.KindOf(err); err == nil || ctx.Err() != nil || attempt == loadAttemptsMax || k == kv.Denied || k == kv.Exists {
+			return err
+		}
+		pause(ctx, time.Duration(attempt)*loadRetryPause)
+	}
 }

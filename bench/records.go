@@ -195,7 +195,7 @@ func (j *recordJob) put(ctx context.Context, record uint64) error {
 }
 
 // recordsEnd is behind the keys of all records: what else a keyspace holds is not looked at.
-var recordsEnd = kv.PrefixEnd([]byte(ycsb.KeyPrefix))
+var recordsEnd = kv.PrefixEnd([]byte(ycsb.KeyPrefix + "9"))
 
 // scan reads a row of records. Where the keys are in the order of the records, the end is
 // known and given; some stores need it to be quick.

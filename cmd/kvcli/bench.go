@@ -73,7 +73,11 @@ transactions over --tx-keys records. list-append reads lists and appends to them
 its whole history, of half a million transactions at most, is judged.
 
 The latency of a transaction is that of all its attempts. Attempts and aborts are counted
-apart from operations.`,
+apart from operations.
+
+The keys are "user" and a number, "account" and a number, and those below "list/". They stay after
+the run, for --skip-load. If a key that the run may write holds data that no run has written, nothing
+is changed and the exit code is 4. A keyspace of its own is the best place for a benchmark.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.benchRun(cmd, &flags)
@@ -113,12 +117,15 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	if err != nil {
 		return err
 	}
+	if err := bench.Claim(cmd.Context(), target, o); err != nil {
+		return err
+	}
 	fmt.Fprintln(c.app.err, bench.Title(o))
 	res, err := bench.Run(cmd.Context(), target, o)
 	if res == nil {
 		return err
 	}
-	return errors.Join(c.benchResult(res, flags), err, verdict(res))
+	return errors.Join(c.benchResult(res, flags), err, verdict(res), denied(res))
 }
 
 // benchResult prints a result and writes its files.
@@ -147,6 +154,16 @@ func verdict(res *bench.Result) error {
 		why += fmt.Sprintf(" (the first of %s)", plural(res.Violations, "violation"))
 	}
 	return kv.Errorf(kv.Corruption, "the run is INVALID: %s", why)
+}
+
+// denied makes a run fail in which the user was not allowed to do some of the operations.
+func denied(res *bench.Result) error {
+	for _, e := range res.Errors {
+		if e.Kind == kv.Denied.String() {
+			return kv.Errorf(kv.Denied, "%s of kind %s denied: the user needs grants for the workload's keys in this keyspace", plural(e.Count, "operation"), e.Operation)
+		}
+	}
+	return nil
 }
 
 // benchDials are the flags that only some workloads have a use for.

@@ -136,15 +136,14 @@ func TestBenchTransactions(t *testing.T) {
 		!strings.Contains(talk, `no workload "bnak"`) || strings.Contains(talk, "has no use") {
 		t.Errorf("a workload that is not there: exit code %d, %s", code, talk)
 	}
-	a.must(t, "put", "account00001", "999")
 	out, talk, code := a.run("bench", "run", "--workload", "bank", "--accounts", "2", "--duration", "50ms", "--no-warmup", "--json", filepath.Join(dir, "c.json"))
 	if code != 0 {
 		t.Errorf("a bank that loads its accounts: %d\n%s%s", code, out, talk)
 	}
 	// Money that appears from nowhere while the bank is open.
-	var once atomic.Bool
+	var commits atomic.Int64 // the first one loads the accounts
 	a.fake.FailWith(func(op string, key []byte) error {
-		if op == "commit" && once.CompareAndSwap(false, true) {
+		if op == "commit" && commits.Add(1) == 2 {
 			_, err := a.fake.Put(context.Background(), []byte("account00001"), []byte("5000"))
 			return err
 		}
@@ -154,5 +153,13 @@ func TestBenchTransactions(t *testing.T) {
 	a.fake.FailWith(nil)
 	if code != exitError || !strings.Contains(out, "verdict: INVALID") || strings.Count(talk, "2 accounts hold") != 1 {
 		t.Errorf("a wrong sum: %d\n%s%s", code, out, talk)
+	}
+}
+
+func TestImportCountsReplacedRows(t *testing.T) {
+	a := newTestApp("key,value\nSmith,Ann\nSmith,Bob\nJones,Di\nSmith,Cy\n")
+	out, talk, code := a.run("import", "--csv", "-")
+	if code != 0 || !strings.Contains(out, `"imported":4`) || !strings.Contains(out, `"replaced":2`) || !strings.Contains(talk, "such as Smith: 4 rows left 2 keys") {
+		t.Errorf("exit code %d\n%s%s", code, out, talk)
 	}
 }

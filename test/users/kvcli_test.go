@@ -57,3 +57,25 @@ func commandLine(s *scene) {
 		s.Errorf("the token is in the log: %q", lines)
 	}
 }
+
+// everyDeniedCommandFails runs the commands as a user who has a grant for other keys only.
+func everyDeniedCommandFails(s *scene) {
+	c, dir := s.cluster, s.TempDir()
+	s.user("nemo", reads("shop", "nemo/"))
+	s.ok(os.WriteFile(filepath.Join(dir, "pairs"), []byte(`{"key":"k","value":"v"}`), 0o600))
+	const bench = "bench run --workers 1 --keys 5 --operations 5 --workload "
+	for _, line := range []string{
+		"put k v", "get k", "del k", "del --prefix k", "cas k --expect-absent v", "add k 1", "scan", "count", "watch k", "explain get k",
+		"txs", "locks", "lease grant 5s", "lease list", "lease revoke 1", "lease keepalive 1", "lock l -- true", "elect e v", "elect e", "members e",
+		"keyspace create k", "keyspace drop shop --yes", "keyspace set shop --retention 1h", "user list", "user add k", "user token nemo",
+		"status", "nodes", "slow", "check", "move-leader 2 1", "move-replica 2 1 2", "split k", "drain 1", "decommission 1", "operators", "events",
+		"import --jsonl $dir/pairs", "verify --jsonl $dir/pairs", "export", "export --to-dir $dir/out", "backup $dir/backup",
+		bench + "put", bench + "get --skip-load", bench + "tx", bench + "bank", bench + "list-append",
+	} {
+		args := strings.Fields("--keyspace shop " + strings.ReplaceAll(line, "$dir", dir))
+		r := cluster.Run(s, []string{"KVD_TARGET=" + c.Target(), "KVD_CERTS=" + c.Certs("nemo")}, c.Binaries.KVCLI, args...)
+		if r.Code != 7 || strings.Contains(r.Stderr, "not answer") {
+			s.Errorf("%s, want 7, and no node blamed", r)
+		}
+	}
+}

@@ -35,6 +35,7 @@ func TestUsers(t *testing.T) {
 		"EveryPlainCall":               everyPlainCall,
 		"UnknownCallers":               unknownCallers,
 		"RefusedPipeLeavesNoDoubt":     refusedPipeLeavesNoDoubt,
+		"EveryDeniedCommandFails":      everyDeniedCommandFails,
 		"CommandLine":                  commandLine,
 	} {
 		t.Run(name, func(t *testing.T) {
