@@ -120,7 +120,7 @@ func TestSource(t *testing.T) {
 	write(t, "outer", "begin\nsource \"in ner\"\ncommit\nget k -o raw\nput a 'b c'\n")
 	write(t, "self", "source self\n")
 	a := newTestApp("")
-	a.expect(t, "source outer", exitUsage, "\n'v'\nouter line 5: .*only double quotes quote\n$")
+	a.expect(t, "source outer", exitUsage, "\n'v'\n\"in ner\" line 1: warning: .*\nouter line 5: .*only double quotes quote\n$")
 	a.expect(t, "source self", exitUsage, "^self line 1: 16 scripts.*\n$")
 	a.expect(t, "source . --keep-going", exitError, "directory")
 }

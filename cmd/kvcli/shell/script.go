@@ -32,10 +32,11 @@ type Script struct {
 // Run runs all lines. It returns the first error, after it has been reported on Talk; of a script that ctx has ended
 // that it was interrupted, unless the outcome of a commit is unknown.
 func (s *Script) Run(ctx context.Context, in io.Reader) error {
-	lines := bufio.NewReaderSize(in, 64<<10)
+	lines := lineReader{in: bufio.NewReaderSize(in, 64<<10)}
 	var first error
+	warnings := 0
 	for n := 1; ; n++ {
-		line, err := literal.ReadLine(lines, LineBytesMax, errLongLine)
+		line, err := lines.next()
 		unreadable := err != nil
 		switch {
 		case ctx.Err() != nil: // while it was waited for
@@ -43,12 +44,16 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 		case err == io.EOF:
 			return first
 		case err == nil:
-			err = s.line(ctx, string(line))
+			err = s.line(ctx, line)
 		}
 		if errors.Is(err, ErrExit) {
 			return first
 		}
 		if err == nil {
+			if warnings < warningsMax && hasSingleQuotes(line) {
+				warnings++
+				s.warn(n, warnings == warningsMax)
+			}
 			continue
 		}
 		s.say(n, err)
@@ -66,8 +71,32 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 
 func (s *Script) say(line int, err error) {
 	if sentence := s.Explain(err); sentence != "" {
-		fmt.Fprintf(s.Talk, "%s %d: %s\n", strings.TrimSpace(s.Name+" line"), line, sentence)
+		s.tell(line, sentence)
 	}
+}
+
+func (s *Script) tell(line int, sentence string) {
+	fmt.Fprintf(s.Talk, "%s %d: %s\n", strings.TrimSpace(s.Name+" line"), line, sentence)
+}
+
+// warningsMax keeps a generated script from burying its errors in warnings.
+const warningsMax = 10
+
+func (s *Script) warn(line int, last bool) {
+	sentence := "warning: the single quotes were kept as part of the data; in a script only double quotes quote"
+	if last {
+		sentence += " (further such lines are not reported)"
+	}
+	s.tell(line, sentence)
+}
+
+// hasSingleQuotes reports whether the prompt would remove single quotes from a line.
+func hasSingleQuotes(line string) bool {
+	if !strings.Contains(line, "'") {
+		return false
+	}
+	words, err := literal.SplitTyped(line)
+	return err == nil && slices.ContainsFunc(words, func(w literal.Word) bool { return literal.Requote(w.Text) != w.Text })
 }
 
 // interrupted is the error of a script that was interrupted. What may or may not have been written counts for more.
@@ -81,7 +110,7 @@ func interrupted(errs ...error) error {
 }
 
 func (s *Script) line(ctx context.Context, line string) error {
-	words, err := literal.Split(strings.TrimRight(line, "\r\n"))
+	words, err := literal.Split(line)
 	if err != nil || len(words) == 0 {
 		return err
 	}

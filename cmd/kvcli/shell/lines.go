@@ -1,0 +1,55 @@
+package shell
+
+import (
+	"bufio"
+	"strings"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+)
+
+// lineReader splits a script into lines, which end with LF, CR LF or CR.
+type lineReader struct {
+	in     *bufio.Reader
+	rest   string // what is left of the text up to the next LF
+	withLF bool   // that text has ended with LF
+}
+
+// next returns a line without its end, or io.EOF.
+func (r *lineReader) next() (string, error) {
+	if r.rest == "" {
+		text, err := literal.ReadLine(r.in, LineBytesMax, errLongLine)
+		if err != nil {
+			return "", err
+		}
+		r.rest, r.withLF = strings.TrimRight(string(text), "\r\n"), text[len(text)-1] == '\n'
+	}
+	end := r.lineEnd()
+	line := r.rest[:end]
+	r.rest = r.rest[min(end+1, len(r.rest)):]
+	return line, nil
+}
+
+// lineEnd returns the offset of the CR that ends the first line of r.rest, or else its length.
+//
+// In a script with LF, a CR is data within double quotes, and white space before a space. The
+// latter is what "put $key $value" yields if the keys come from a file with CR LF.
+func (r *lineReader) lineEnd() int {
+	text := r.rest
+	quoted, comment := false, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\r' && (comment || !r.withLF || !quoted && !isBlank(text[i+1])):
+			return i
+		case comment:
+		case quoted && c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == '#' && !quoted && (i == 0 || isBlank(text[i-1])):
+			comment = true
+		}
+	}
+	return len(text)
+}
+
+func isBlank(c byte) bool { return c == ' ' || c == '\t' }
