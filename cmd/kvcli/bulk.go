@@ -91,7 +91,8 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		},
 	})
 	meter.clear()
-	c.note = plural(sum.Keys, "key")
+	c.note = plural(sum.Keys-sum.Replaced.Rows, "key")
+	c.tellReplaced(sum)
 	if printErr := c.one(summaryRecord(sum, verb), ""); err == nil {
 		err = printErr
 	}
@@ -101,25 +102,36 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	return err
 }
 
+// tellReplaced warns that an import has left fewer keys than it had rows.
+func (c *invocation) tellReplaced(s transfer.Summary) {
+	r := s.Replaced
+	if r.Rows > 0 {
+		fmt.Fprintf(c.app.err, "%s replaced by a later row with the same key, such as %s: %s left %s\n",
+			plural(r.Rows, "row"), literal.Format([]byte(r.Example)), plural(s.Keys, "row"), plural(s.Keys-r.Rows, "key"))
+	}
+	if r.AtLeast {
+		fmt.Fprintln(c.app.err, "there were too many keys to check all of them for repeats: the count of replaced rows is a lower bound")
+	}
+}
+
 func summaryRecord(s transfer.Summary, verb string) output.Record {
 	seconds := s.Elapsed.Seconds()
 	rate := 0.0
 	if seconds > 0 {
 		rate = float64(s.Keys) / seconds
 	}
-	gap := "longest_write_gap"
-	if verb != "imported" {
-		gap = "longest_read_gap"
-	}
-	return output.Record{
+	r := output.Record{
 		{Name: verb, Value: s.Keys},
 		{Name: "bytes", Value: s.Bytes},
 		{Name: "skipped", Value: s.Skipped},
 		{Name: "retries", Value: s.Retries},
 		{Name: "seconds", Value: seconds},
 		{Name: "keys_per_second", Value: rate},
-		{Name: gap, Value: s.LongestGap},
 	}
+	if verb != "imported" {
+		return append(r, output.Field{Name: "longest_read_gap", Value: s.LongestGap})
+	}
+	return append(r, output.Field{Name: "longest_write_gap", Value: s.LongestGap}, output.Field{Name: "replaced", Value: s.Replaced.Rows})
 }
 
 // progressMeter is one line on a terminal that is written over again and again.

@@ -24,6 +24,7 @@ type sourceFlags struct {
 	dir, jsonl, json, csv       string
 	prefix, encoding, separator string
 	table                       transfer.CSVOptions
+	objects                     transfer.JSONOptions
 	workers                     int
 	retryFor                    time.Duration
 	strict                      bool
@@ -32,6 +33,8 @@ type sourceFlags struct {
 // csvFlags are those that only --csv has a use for.
 var csvFlags = []string{"separator", "key-column", "value-column", "header", "no-header", "skip-lines", "cells"}
 
+var dialects = []string{transfer.DialectPlain, transfer.DialectConsul, transfer.DialectEtcd}
+
 var separators = map[string]byte{"": 0, "comma": ',', ",": ',', "semicolon": ';', ";": ';', "tab": '\t', "\t": '\t', `\t`: '\t', "bar": '|', "|": '|'}
 
 func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
@@ -39,6 +42,7 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f.StringVar(&s.dir, "from-dir", "", "all files below `DIR`: a key is the path below DIR, its value the file")
 	f.StringVar(&s.jsonl, "jsonl", "", "lines of JSON from `FILE` (-: standard input): {\"key\": ..., \"value\": ...}, as export writes them")
 	f.StringVar(&s.json, "json", "", "an array of such objects from `FILE`, as scan -o json prints it")
+	f.StringVar(&s.objects.Dialect, "dialect", "", "json, jsonl: plain, consul (values are base64) or etcd (keys too) (default: as the fields show)")
 	f.StringVar(&s.csv, "csv", "", "a table from `FILE`, as spreadsheets save it")
 	f.StringVar(&s.encoding, "encoding", "", "`NAME` of the encoding of a file without a byte order mark, like utf-16le, latin-1, windows-1252 (default utf-8)")
 	f.StringVar(&s.separator, "separator", "", "csv: comma, semicolon, tab or bar (default: as the first rows show)")
@@ -54,6 +58,7 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f.BoolVar(&s.strict, "strict", false, "end with exit code 1 if anything was skipped")
 	c.mustComplete(cmd, "encoding", charset.Common())
 	c.mustComplete(cmd, "separator", []string{"comma", "semicolon", "tab", "bar"})
+	c.mustComplete(cmd, "dialect", dialects)
 	c.mustComplete(cmd, "cells", []string{transfer.CellsText, transfer.CellsWords})
 }
 
@@ -73,6 +78,10 @@ func (s *sourceFlags) check(f *pflag.FlagSet) error {
 		return usage("--%s is for --csv", csvFlags[at])
 	case s.encoding != "" && s.dir != "":
 		return usage("--from-dir stores the bytes of files as they are: leave out --encoding")
+	case s.objects.Dialect != "" && s.json+s.jsonl == "":
+		return usage("--dialect is for --json and --jsonl")
+	case s.objects.Dialect != "" && !slices.Contains(dialects, s.objects.Dialect):
+		return usage("--dialect %q: it is plain, consul or etcd", s.objects.Dialect)
 	case !known:
 		return usage("--separator %q: it is comma, semicolon, tab or bar", s.separator)
 	case s.table.Header && s.table.NoHeader:
@@ -117,6 +126,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 		}
 	}
 	s.table.Note = func(note string) { fmt.Fprintln(c.app.err, note) }
+	s.objects.Note = s.table.Note
 	return read(), closer, nil
 }
 
@@ -125,9 +135,9 @@ func (s *sourceFlags) read(in io.Reader, e charset.Encoding, prefix []byte) item
 	case s.csv != "":
 		return transfer.CSV(e.Read(in), prefix, s.table)
 	case s.json != "":
-		return transfer.Objects(e.Read(in), prefix)
+		return s.objects.Objects(e.Read(in), prefix)
 	}
-	return transfer.Lines(e.Read(in), prefix)
+	return s.objects.Lines(e.Read(in), prefix)
 }
 
 // openInput opens a file, or for - standard input.

@@ -2,34 +2,26 @@ package transfer
 
 import (
 	"bufio"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
+	"regexp"
 	"strings"
 )
 
-// Objects is pairs as Lines has them, however they are spread over lines: in arrays, or one after the other.
+// Objects is JSONOptions.Objects with the default options.
 func Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
+	return JSONOptions{}.Objects(in, prefix)
+}
+
+// Objects is pairs as Lines has them, however they are spread over lines: in arrays, one after the
+// other, or in the field "kvs" of a response of etcd.
+func (o JSONOptions) Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		s := objectSplitter{in: in, line: 1}
-		for {
-			err := s.seek()
-			if err == io.EOF {
-				return
-			}
-			line := s.line
-			var item Item
-			if err == nil {
-				err = s.read()
-			}
-			if err == nil {
-				item, err = parseLine(s.object, prefix)
-			}
-			if !yield(item, inLine(line, err)) || err != nil {
-				return
-			}
-		}
+		o.items(prefix, s.next, yield)
 	}
 }
 
@@ -39,18 +31,37 @@ type objectSplitter struct {
 	line    int
 	inArray bool
 	object  []byte
+	// response is the part of a response of etcd before its keys, while these are being read. The
+	// keys are returned one by one, and then the response with an empty field in their place.
+	response []byte
 }
 
 var errCutOff = errors.New("the file ends within an array or an object: it is not complete")
 
-// seek reads up to and with the brace that opens an object.
+// next returns an object, which is valid until the next call, and the line in which it begins.
+func (s *objectSplitter) next() (object []byte, line int, err error) {
+	for complete := false; !complete && err == nil; {
+		err = s.seek()
+		if line = s.line; err == nil {
+			complete, err = s.read()
+		}
+	}
+	return s.object, line, err
+}
+
+// seek reads up to and with the brace that opens an object, or the bracket after which a response
+// of etcd continues. It leaves the start of that object in s.object.
 func (s *objectSplitter) seek() error {
+	s.object = append(s.object[:0], '{')
 	for {
 		switch b, err := s.readByte(); {
 		case err == io.EOF && s.inArray:
 			return errCutOff
 		case err != nil || b == '{':
 			return err
+		case b == ']' && s.response != nil:
+			s.object, s.response, s.inArray = s.response, nil, false
+			return nil
 		case b == '[' && !s.inArray, b == ']' && s.inArray:
 			s.inArray = !s.inArray
 		case strings.IndexByte(" \t\r\n", b) < 0 && (b != ',' || !s.inArray):
@@ -60,25 +71,26 @@ func (s *objectSplitter) seek() error {
 	}
 }
 
-// read reads the rest of an object.
-func (s *objectSplitter) read() error {
-	s.object = append(s.object[:0], '{')
+// read reads the rest of an object. It stops early where the keys in a response of etcd begin.
+func (s *objectSplitter) read() (complete bool, err error) {
 	inString, escaped := false, false
 	for depth := 1; depth > 0; {
 		b, err := s.readByte()
 		switch {
 		case err == io.EOF:
-			return errCutOff
+			return false, errCutOff
 		case err != nil:
-			return err
-		case len(s.object) == LineBytesMax:
-			return errLongLine
+			return false, err
+		case len(s.object) >= LineBytesMax:
+			return false, errLongLine
 		case escaped:
 			escaped = false
 		case b == '"':
 			inString = !inString
 		case inString:
 			escaped = b == '\\'
+		case b == '[' && depth == 1 && !s.inArray && s.enterResponse():
+			return false, nil
 		case b == '{':
 			depth++
 		case b == '}':
@@ -86,7 +98,27 @@ func (s *objectSplitter) read() error {
 		}
 		s.object = append(s.object, b)
 	}
-	return nil
+	return true, nil
+}
+
+var beforeKeys = regexp.MustCompile(`"kvs"\s*:\s*$`)
+
+// responseHeadMax is far more than the header of a response takes. It keeps enterResponse from
+// reading a long object again for each of its arrays.
+const responseHeadMax = 1024
+
+// enterResponse reports whether the array that has just been opened holds the keys of a response.
+func (s *objectSplitter) enterResponse() bool {
+	if len(s.object) > responseHeadMax || !beforeKeys.Match(s.object) {
+		return false
+	}
+	head := beforeKeys.ReplaceAll(s.object, []byte(`"":0`))
+	var f fields
+	if json.Unmarshal(append(head, '}'), &f) != nil || !f.isEtcdResponse() {
+		return false
+	}
+	s.response, s.inArray = head, true
+	return true
 }
 
 func (s *objectSplitter) readByte() (byte, error) {

@@ -11,7 +11,7 @@ type Options struct {
 	BytesInFlight int64         // of values held in memory, besides one a worker; default 64 MiB
 	RetryFor      time.Duration // how long one key is tried; default 60 s
 	OpTimeout     time.Duration // of one attempt; default 10 s
-	Repeats       bool          // Verify: keys may come again, so the whole source is read before a difference counts
+	Repeats       bool          // keys may come again: Import counts them, and Verify reads the whole source before a difference counts
 	Skipped       func(key []byte, why string)
 	Progress      func(Progress) // called twice a second; nil: never
 }
@@ -62,6 +62,7 @@ type Summary struct {
 	Retries    int64 // further attempts
 	Elapsed    time.Duration
 	LongestGap time.Duration // the longest time without a success, from the first attempt to the end
+	Replaced   Repeats       // of an import with Options.Repeats; Keys includes these rows
 }
 
 // meter counts successes and measures the gaps between them.

@@ -93,44 +93,79 @@ func readFile(path string) ([]byte, error) {
 // bytes escaped in six.
 const LineBytesMax = 6*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
-// pairOf reads a line of JSON. The names of its fields are compared exactly: by itself the decoder would take "Value" for
-// "value", and the last of them.
-func pairOf(text []byte) (key, value *output.Bytes, expires time.Time, err error) {
-	var fields map[string]json.RawMessage
-	if err = json.Unmarshal(text, &fields); err == nil && fields["key"] != nil {
-		err = json.Unmarshal(fields["key"], &key)
+// plainItem reads an object of DialectPlain.
+func (f fields) plainItem(prefix []byte) (_ Item, err error) {
+	var key, value *output.Bytes
+	var expires time.Time
+	if f["key"] != nil {
+		err = json.Unmarshal(f["key"], &key)
 	}
-	if err == nil && fields["value"] != nil {
-		err = json.Unmarshal(fields["value"], &value)
+	if err == nil && f["value"] != nil {
+		err = json.Unmarshal(f["value"], &value)
 	}
-	if err == nil && fields[expiresField] != nil {
-		err = json.Unmarshal(fields[expiresField], &expires)
+	if err == nil && f[expiresField] != nil {
+		err = json.Unmarshal(f[expiresField], &expires)
 	}
-	return key, value, expires, err
+	if err != nil {
+		return Item{}, errNoPair(err)
+	}
+	if key == nil || value == nil {
+		return Item{}, errors.New(`a line must have both "key" and "value"`)
+	}
+	return pairItem(prefix, *key, *value, expires), nil
 }
 
-// Lines is pairs in lines of JSON: {"key": ..., "value": ...}, bytes as package output
-// writes them. Other fields are ignored, so that what scan and export print can be read. A text that begins as an array is read as one.
+func errNoPair(cause error) error {
+	return fmt.Errorf(`%w; a line is {"key": ..., "value": ...}; kvcli help formats has the other forms`, cause)
+}
+
+// Lines is JSONOptions.Lines with the default options.
 func Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
+	return JSONOptions{}.Lines(in, prefix)
+}
+
+// Lines is pairs in lines of JSON: {"key": ..., "value": ...}, bytes as package output writes them.
+// Other fields are ignored, so that what scan and export print can be read. A text that begins as
+// an array or as a response of etcd is read by Objects.
+func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		if first, _ := in.Peek(1); string(first) == "[" { // an error comes again
-			Objects(in, prefix)(yield)
+		const etcdStart = `{"header":{`
+		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart { // an error comes again
+			o.Objects(in, prefix)(yield)
 			return
 		}
-		for n := 1; ; n++ {
-			text, err := literal.ReadLine(in, LineBytesMax, errLongLine)
-			if err == io.EOF {
-				return
+		n := 0
+		o.items(prefix, func() ([]byte, int, error) {
+			for {
+				n++
+				if text, err := literal.ReadLine(in, LineBytesMax, errLongLine); err != nil || len(bytes.TrimSpace(text)) > 0 {
+					return text, n, err
+				}
 			}
-			var item Item
-			if err == nil {
-				item, err = parseLine(text, prefix)
-			}
-			if err != nil {
-				yield(Item{}, inLine(n, err))
-				return
-			}
-			if item.Key != nil && !yield(item, nil) {
+		}, yield)
+	}
+}
+
+// items decodes objects, which next returns with their line numbers, until io.EOF or an error.
+func (o JSONOptions) items(prefix []byte, next func() ([]byte, int, error), yield func(Item, error) bool) {
+	d := decoder{JSONOptions: o, prefix: prefix}
+	for {
+		var ready []Item
+		text, line, err := next()
+		switch {
+		case err == nil:
+			ready, err = d.decode(text)
+		case err == io.EOF && len(d.held) > 0:
+			err = kv.Errorf(kv.Invalid, "%v", errKeysOnly)
+		case err == io.EOF:
+			return
+		}
+		if err != nil {
+			yield(Item{}, inLine(line, err))
+			return
+		}
+		for _, item := range ready {
+			if !yield(item, nil) {
 				return
 			}
 		}
@@ -143,24 +178,6 @@ func inLine(n int, err error) error {
 		return err
 	}
 	return kv.Errorf(kv.Invalid, "line %d: %v", n, err)
-}
-
-// parseLine reads a line; an empty one is an Item without a key.
-func parseLine(text, prefix []byte) (Item, error) {
-	if len(bytes.TrimSpace(text)) == 0 {
-		return Item{}, nil
-	}
-	if err := checkText(text); err != nil {
-		return Item{}, err
-	}
-	key, value, expires, err := pairOf(text)
-	if err != nil {
-		return Item{}, fmt.Errorf(`%w; a line is {"key": ..., "value": ...}; kvcli help formats has the other forms`, err)
-	}
-	if key == nil || value == nil {
-		return Item{}, errors.New(`a line must have both "key" and "value"`)
-	}
-	return pairItem(prefix, *key, *value, expires), nil
 }
 
 // pairItem is an item whose value is at hand.

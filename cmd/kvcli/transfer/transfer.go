@@ -23,14 +23,19 @@ type Writer interface {
 
 // Import writes all items. It stops at the first one that cannot be written.
 func Import(ctx context.Context, w Writer, items iter.Seq2[Item, error], o Options) (Summary, error) {
-	r := newRunner(o)
-	return r.run(ctx, items, func(ctx context.Context, j *job) error {
+	r, written := newRunner(o), newRepeats(repeatsTrackedMax)
+	sum, err := r.run(ctx, items, func(ctx context.Context, j *job) error {
 		err := r.write(ctx, w, &j.item, j.value)
 		if err == nil {
 			r.meter.success(len(j.value))
+			if o.Repeats {
+				written.add(j.item.Key)
+			}
 		}
 		return err
 	})
+	sum.Replaced = written.found
+	return sum, err
 }
 
 // runner moves items through workers.

@@ -1,0 +1,179 @@
+package transfer
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// The dialects of JSON. They use the same field names, but differ in what is base64.
+const (
+	DialectPlain  = "plain"  // keys and values are text, or {"b64": ...}
+	DialectConsul = "consul" // consul kv export: values are base64
+	DialectEtcd   = "etcd"   // etcdctl get -w json: keys and values are base64
+)
+
+// JSONOptions say how JSON is read.
+type JSONOptions struct {
+	Dialect string            // empty: each object is recognized by its fields
+	Note    func(note string) // is told once of each assumption and each loss; may be nil
+}
+
+// fields is an object of JSON. Names are compared exactly: a struct would take "Value" for "value".
+type fields map[string]json.RawMessage
+
+// dialect recognizes an object by the fields that Consul and etcd always write.
+func (f fields) dialect() string {
+	isNumber := func(name string) bool { return json.Unmarshal(f[name], new(json.Number)) == nil }
+	switch {
+	case isNumber("create_revision") && isNumber("mod_revision"):
+		return DialectEtcd
+	case !isNumber("flags") || f["value"] == nil:
+		return DialectPlain
+	}
+	for name := range f {
+		switch name {
+		case "key", "flags", "value", "namespace", "partition":
+		default:
+			return DialectPlain
+		}
+	}
+	return DialectConsul
+}
+
+// isEtcdResponse reports whether an object is the one in which etcdctl wraps its keys.
+func (f fields) isEtcdResponse() bool {
+	var header fields
+	return f["key"] == nil && json.Unmarshal(f["header"], &header) == nil && header["revision"] != nil
+}
+
+// isSet reports whether a field has a value other than null, false, 0 or "".
+func (f fields) isSet(name string) bool {
+	switch string(f[name]) {
+	case "", "null", "false", "0", `""`, `"0"`:
+		return false
+	}
+	return true
+}
+
+// base64 decodes a field. A missing one is empty, because etcd omits empty values.
+func (f fields) base64(name string) ([]byte, error) {
+	var text string
+	if f[name] != nil && json.Unmarshal(f[name], &text) != nil {
+		return nil, fmt.Errorf("%q is no string", name)
+	}
+	b, err := base64.StdEncoding.Strict().DecodeString(text)
+	if err != nil {
+		return nil, fmt.Errorf("%q is not base64", name)
+	}
+	return b, nil
+}
+
+// decoder turns the objects of one file into items.
+type decoder struct {
+	JSONOptions
+	prefix  []byte
+	noted   map[string]bool
+	decoded bool   // an object has been read as base64
+	valued  bool   // an object of etcd has had a value
+	held    []Item // from etcd, while none has had a value
+}
+
+// heldMax bounds decoder.held, and is the number of empty values that is taken for --keys-only.
+const heldMax = 1000
+
+var errKeysOnly = errors.New("the keys from etcd have no values, as after etcdctl get --keys-only: give --dialect etcd to store empty values")
+
+func (d *decoder) note(text string) {
+	if d.Note != nil && !d.noted[text] {
+		if d.noted == nil {
+			d.noted = map[string]bool{}
+		}
+		d.noted[text] = true
+		d.Note(text)
+	}
+}
+
+// decode returns the items that are ready after one more object.
+func (d *decoder) decode(text []byte) ([]Item, error) {
+	var f fields
+	if err := checkText(text); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(text, &f); err != nil {
+		return nil, errNoPair(err)
+	}
+	if f.isEtcdResponse() && f["kvs"] == nil { // it has no keys, or they have been read
+		if f.isSet("more") {
+			d.note("etcd had more keys than this file: it was written with --limit")
+		}
+		return nil, nil
+	}
+	dialect := d.Dialect
+	if dialect == "" {
+		dialect = f.dialect()
+	}
+	if dialect != DialectPlain {
+		items, err := d.decodeBase64(f, dialect)
+		if err == nil || d.Dialect != "" || d.decoded {
+			return items, err
+		}
+		d.Dialect = DialectPlain // the file only has the same field names
+		d.note(fmt.Sprintf("the fields are those of %s, but the content is not base64: it is read as it is", dialect))
+	}
+	item, err := f.plainItem(d.prefix)
+	return append(d.release(), item), err
+}
+
+func (d *decoder) decodeBase64(f fields, dialect string) ([]Item, error) {
+	var key []byte
+	value, err := f.base64("value")
+	switch {
+	case err != nil:
+	case f["key"] == nil:
+		err = errors.New(`"key" is missing`)
+	case dialect == DialectEtcd:
+		key, err = f.base64("key")
+	default:
+		var text string
+		err = json.Unmarshal(f["key"], &text)
+		key = []byte(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: if this is no export of %s, give --dialect plain", err, dialect)
+	}
+	d.decoded = true
+	d.noteLosses(f, dialect)
+	d.held = append(d.held, pairItem(d.prefix, key, value, time.Time{}))
+	d.valued = d.valued || f["value"] != nil
+	switch {
+	case d.valued || d.Dialect != "":
+		return d.release(), nil
+	case len(d.held) == heldMax:
+		return nil, errKeysOnly
+	}
+	return nil, nil
+}
+
+func (d *decoder) noteLosses(f fields, dialect string) {
+	switch {
+	case d.Dialect != "":
+	case dialect == DialectEtcd:
+		d.note("this is JSON from etcd: keys and values are decoded from base64 (--dialect plain keeps them as they are)")
+	default:
+		d.note("this is an export of Consul: values are decoded from base64 (--dialect plain keeps them as they are)")
+	}
+	if f.isSet("lease") {
+		d.note("some keys had a lease in etcd, and do not expire here: --etcd-snapshot keeps leases")
+	}
+	if f.isSet("flags") {
+		d.note("some keys had flags in Consul, which are not stored")
+	}
+}
+
+func (d *decoder) release() (items []Item) {
+	items, d.held = d.held, nil
+	return items
+}
