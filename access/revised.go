@@ -27,7 +27,7 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 		return r.whole(kv.VerbWrite, id, "a compaction")
 	case q.Digest != nil:
 		return r.whole(kv.VerbRead, id, "a digest")
-	case q.State != nil && *q.State == kv.StateQuery{}:
+	case q.State != nil && *q.State == kv.StateQuery{Gaps: q.State.Gaps}:
 		return r.uses(kv.VerbRead, id)
 	}
 	return r.Admin("this request to keyspace " + r.keyspace(id).Name)

@@ -119,23 +119,29 @@ func TestWatchOutlivesCompaction(t *testing.T) {
 
 // TestOldRevisionsGo: now and then a client compacts what nobody follows any more.
 func TestOldRevisionsGo(t *testing.T) {
-	w := newWorld(t, 1)
-	g := w.open(t).Group("g")
-	join(t, g, "a", "")
-	var p *revisedPart
-	w.do(func() {
-		p = w.partOf(kv.KeyspaceLeases, "").revised
-		p.revision = 11*997 - 1
-	})
-	join(t, g, "b", "")
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
+	const far = 1_000_000 * 997
+	for _, c := range []struct {
+		gaps       kv.RevisionGaps
+		made, want kv.Revision
+	}{
+		{nil, 11 * 997, 11*997 - 10_000},
+		{kv.RevisionGaps{{After: 20_000, To: far}}, far + 997, 20_000 + 997 - 10_000}, // skipped revisions do not count
+	} {
+		w := newWorld(t, 1)
+		g := w.open(t).Group("g")
+		join(t, g, "a", "")
+		var p *revisedPart
+		w.do(func() {
+			p = w.partOf(kv.KeyspaceLeases, "").revised
+			p.revision, p.gaps = c.made-1, c.gaps
+		})
+		join(t, g, "b", "")
 		compacted := kv.Revision(0)
-		w.do(func() { compacted = p.compacted })
-		if compacted == 11*997-10_000 {
-			return
+		for end := time.Now().Add(30 * time.Second); compacted == 0 && time.Now().Before(end); time.Sleep(time.Millisecond) {
+			w.do(func() { compacted = p.compacted })
 		}
-		if time.Now().After(end) {
-			t.Fatalf("compacted is %d", compacted)
+		if compacted != c.want {
+			t.Errorf("compacted is %d, want %d", compacted, c.want)
 		}
 	}
 }

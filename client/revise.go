@@ -138,8 +138,16 @@ func (s *shared) compact(made kv.Revision) {
 	s.leases.start(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), kv.RequestTimeoutDefault)
 		defer cancel()
-		if ks, err := s.leaseKeyspace(ctx); err == nil {
-			_, _ = s.reviseOnce(ctx, 0, ks, &kv.Revised{Compact: &kv.Compact{Revision: made - revisionsKept}}) // the next one does more
+		ks, err := s.leaseKeyspace(ctx)
+		if err != nil {
+			return // after this error or a later one, the next compaction does more
+		}
+		a, err := kv.StateWithGaps(func(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) { return s.reviseOnce(ctx, 0, ks, q) })
+		if err != nil || a.State == nil {
+			return
+		}
+		if oldest := a.State.Gaps.Back(made, revisionsKept); oldest > a.Compacted { // skipped revisions do not count
+			_, _ = s.reviseOnce(ctx, 0, ks, &kv.Revised{Compact: &kv.Compact{Revision: oldest}})
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 type revisedPart struct {
 	revision  kv.Revision
 	compacted kv.Revision
+	gaps      kv.RevisionGaps
 	rows      map[string]kv.KeyValue
 	changes   []kv.Change // all that there ever were
 	leases    map[kv.LeaseID]*modelLease
@@ -80,6 +81,8 @@ func (p *revisedPart) answer(w *world, q *kv.Revised) (*kv.RevisedAnswer, *kv.Er
 		return a, p.lease(w, q.Lease, a)
 	case q.Compact != nil:
 		p.compacted = q.Compact.Revision
+	case q.State != nil:
+		a.Compacted, a.State = p.compacted, &kv.KeyspaceState{Gaps: p.gaps}
 	}
 	return a, nil
 }

@@ -144,6 +144,9 @@ func (h *hub) follow(ctx context.Context) *kv.Error {
 	if a.Revised.Revision <= h.told && h.server.leader.absent.signal().Err() != nil {
 		return errNothingNew
 	}
+	if skips(h.told, a.Revised) {
+		return errSkipped
+	}
 	events := make([]*event, len(a.Revised.Changes))
 	for i := range events {
 		events[i] = newEvent(&a.Revised.Changes[i])
@@ -152,6 +155,22 @@ func (h *hub) follow(ctx context.Context) *kv.Error {
 	defer h.mu.Unlock()
 	h.spread(events, a.Revised.Revision)
 	return nil
+}
+
+// errSkipped makes the hub start again behind a gap in the revisions. Its watchers then ask the store
+// themselves, which refuses those that start in the gap (rule R30).
+var errSkipped = kv.Errorf(kv.TooOld, "the keyspace has skipped revisions")
+
+// skips reports whether the changes of all keys after a revision leave a revision out.
+func skips(after kv.Revision, a *kv.RevisedAnswer) bool {
+	for i := range a.Changes {
+		r := a.Changes[i].ModRevision
+		if r > after+1 {
+			return true
+		}
+		after = r
+	}
+	return a.Revision > after
 }
 
 // spread gives events to those who watch their keys. They are all that there was up to a revision.

@@ -94,16 +94,23 @@ type snapshotSource struct {
 
 // fill writes the keyspace as of the revision at which the leases are listed: so each key has a lease that is there, or none.
 func (x snapshotSource) fill(ctx context.Context, file *etcdfile.Writer, history bool) error {
-	a, err := x.ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := x.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
 	if err != nil {
 		return err
 	}
-	index, term, from := a.Revised.State.Index, a.Term, a.Revised.Compacted
-	if a, err = x.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}); err != nil {
-		return err
-	}
 	leases, upTo := a.Revised.Leases, a.Revised.Revision
-	if !history {
+	a, bad := kv.StateWithGaps(func(q *kv.Revised) (*kv.Response, *kv.Error) {
+		a, err := x.ask(ctx, q)
+		return a, kv.AsError(err)
+	})
+	if bad != nil {
+		return bad
+	}
+	index, term, from := a.Revised.State.Index, a.Term, a.Revised.Compacted
+	for _, g := range a.Revised.State.Gaps.Between(from, upTo) { // etcd can only express a gap as a compaction
+		from = g.To
+	}
+	if !history || from > upTo { // a compaction may have come after the list
 		from = upTo
 	}
 	if from != 0 {

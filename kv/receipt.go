@@ -25,7 +25,7 @@ type ReceiptQuery struct {
 const ReceiptWindow = 90 * time.Second
 
 // TakesID reports whether the request is a write that can carry a WriteID.
-func (q *Revised) TakesID() bool { return q.Writes() && q.Import == nil && !q.Local }
+func (q *Revised) TakesID() bool { return q.Writes() && q.Import == nil && q.Jump == nil && !q.Local }
 
 // UsesID reports whether the request carries a WriteID or asks about one.
 func (q *Revised) UsesID() bool { return q.ID != WriteID{} || q.Receipt != nil }

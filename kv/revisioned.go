@@ -25,6 +25,7 @@ type Revised struct {
 	State       *StateQuery
 	Import      *Import
 	Receipt     *ReceiptQuery
+	Jump        *Jump
 	// ID, of a write that TakesID, makes it leave a receipt.
 	ID WriteID
 	// Scope, of a Transaction or a Lease, restricts the leases that it may use. nil: all.
@@ -35,7 +36,8 @@ type Revised struct {
 
 // Writes reports whether the request may change something.
 func (q *Revised) Writes() bool {
-	return q.Transaction != nil || q.Compact != nil || q.Import != nil || q.Lease != nil && (q.Lease.Grant != nil || q.Lease.Revoke != 0)
+	return q.Transaction != nil || q.Compact != nil || q.Import != nil || q.Jump != nil ||
+		q.Lease != nil && (q.Lease.Grant != nil || q.Lease.Revoke != 0)
 }
 
 // Keys are one key; with End all keys from Key to End, without End itself. They are full keys.
@@ -191,6 +193,8 @@ type StateQuery struct {
 	// Pause holds transactions back until a query with Resume comes, for PauseMax at most. If both answers have one revision, the
 	// keyspace was at that all the time between them: so a backup draws a timestamp that belongs to a revision.
 	Pause, Resume bool
+	// Gaps asks for KeyspaceState.Gaps, which older clients cannot decode. See StateWithGaps.
+	Gaps bool
 }
 
 // PauseMax is how long a StateQuery holds transactions back at most.
@@ -207,6 +211,8 @@ type Import struct {
 	Leases  []LeaseState // TTL and Keys count
 	// Newest, in the last page only, is the revision of the keyspace from then on. Reads below Compacted are refused; 0: none are.
 	Newest, Compacted Revision
+	// Gaps, in the last page only, contain no change. They need VersionGaps.
+	Gaps RevisionGaps
 }
 
 // Endpoint is where a node serves etcd's clients.
@@ -278,7 +284,8 @@ type KeyspaceState struct {
 	Live      int64    // bytes of the newest versions, an estimate
 	Keys      int64    // an estimate
 	Endpoints []Endpoint
-	Importing bool // an Import has begun and not ended
+	Importing bool         // an Import has begun and not ended
+	Gaps      RevisionGaps // those that end above the compaction, if the query asked for them
 }
 
 // WriteBytes is how many bytes of keys and values a transaction may write.

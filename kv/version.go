@@ -32,6 +32,10 @@ const VersionReceipts = 9
 // VersionEarlySplits is the first version in which a partition may split before all its first replicas exist.
 const VersionEarlySplits = 9
 
+// VersionGaps is the first version in which a revisioned keyspace records the revisions that a
+// restore has skipped, and can jump while it is in use.
+const VersionGaps = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

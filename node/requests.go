@@ -32,6 +32,8 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 		q.reply(id, nil, notLeader(r.group))
 	case r.leading && q.health.full() && (req.Commit != nil || req.Prepare != nil || req.Revised != nil && req.Revised.Writes()):
 		q.reply(id, nil, kv.Errorf(kv.DiskFull, "the disk of %s on node %d, which leads partition %d, is full: free some space there; nothing was done", q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
+	case r.leading && req.Revised != nil && req.Revised.MakesGap() && q.loop.id.Version() < kv.VersionGaps:
+		q.reply(id, nil, kv.Errorf(kv.Unavailable, "a gap in the revisions needs version %d of the cluster: upgrade all nodes first", kv.VersionGaps))
 	case r.leading:
 		q.serve(r, id, req)
 	case req.Revised != nil && req.Revised.Local:

@@ -24,6 +24,8 @@ func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 		return checkTransaction(q.Transaction, keyspace)
 	case q.Import != nil:
 		return checkImport(q.Import, keyspace)
+	case q.Jump != nil && q.Jump.To > revisionMax:
+		return kv.Errorf(kv.Invalid, "a jump to revision %d: the highest is %d", q.Jump.To, revisionMax)
 	}
 	return nil
 }
@@ -76,6 +78,12 @@ func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
 	}
 	if q.Newest != 0 && q.Compacted > q.Newest {
 		return kv.Errorf(kv.Invalid, "a history is to be imported that is compacted to revision %d, and ends at %d", q.Compacted, q.Newest)
+	}
+	if len(q.Gaps) > kv.RevisionGapsMax {
+		return tooManyGaps(len(q.Gaps))
+	}
+	if _, inside := q.Gaps.Around(q.Compacted); inside || !q.Gaps.Valid(min(q.Newest, revisionMax)) {
+		return kv.Errorf(kv.Invalid, "the gaps of an imported history must be in order, end by revision %d, and not contain its compaction", q.Newest)
 	}
 	return nil
 }

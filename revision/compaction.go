@@ -13,9 +13,11 @@ import (
 // revision itself must stay, because a watch that starts there must receive it.
 func thresholdOf(compacted kv.Revision) kv.Timestamp { return kv.Timestamp(max(compacted, 1) - 1) }
 
-// compact refuses reads below a revision from its commit on (rule R9).
+// compact refuses reads below a revision from its commit on (rule R9). One in a gap counts as the
+// gap's end, so that the compacted revision can always be read.
 func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	h := &l.history
+	at = h.gaps.Skip(at)
 	w := l.leases.wait(id, true)
 	a := &kv.RevisedAnswer{Revision: h.proposed, Compacted: at}
 	switch {
@@ -44,6 +46,9 @@ func (l *leader) raiseThreshold() kv.Timestamp {
 		return 0
 	}
 	t := p.pins.limit(thresholdOf(h.compacting), p.sink.Now())
+	if g, ok := h.gaps.Around(kv.Revision(t) + 1); ok { // an overtaken read moves up to t + 1
+		t = thresholdOf(g.After)
+	}
 	if t <= h.threshold {
 		return 0
 	}

@@ -21,11 +21,11 @@
 // The parts of a leader own their state: history (the revisions of the term, and changes on their way to the engine), sequencer, reads,
 // leases (who keeps their time), feed. An evaluation decides one transaction, and has no effect of its own.
 // receipts and rebuild.go tell a node the outcome of a write whose response was lost.
-// moment.go ties revisions to timestamps, for backups.
+// moment.go ties revisions to timestamps, for backups. gaps.go has the revisions that a restore skips.
 //
 // # Invariants
 //
-//   - Revisions are dense. The next one is given to what is queued for the log; the log keeps the order, and a later leader
+//   - Revisions are dense, except for recorded gaps. The next one is given to what is queued for the log; the log keeps the order, and a later leader
 //     begins with what is applied. So at most a tail is lost, and given again.
 //   - What the log has are effects: replicas read nothing to apply them.
 //   - A decision sees everything that was proposed before. Its answer leaves once all of that is committed.

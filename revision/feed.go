@@ -53,6 +53,10 @@ func (f *feed) add(r kv.Revision, changes []change) {
 		f.from = r
 		return
 	}
+	if len(changes) == 0 { // a jump: the ring is indexed by consecutive revisions, so it restarts
+		f.ring, f.from, f.bytes = txn.FIFO[revised]{}, r, 0
+		return
+	}
 	x := revised{revision: r, changes: changes}
 	for i := range changes {
 		x.bytes += bytesOf(&changes[i])
@@ -85,7 +89,11 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 		f.leader.prove(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
-	if q.After < f.from || q.Before != 0 {
+	if q.After < f.from || q.Before != 0 { // all committed gaps lie before the ring
+		if err := checkFollower(h.gaps.Between(0, h.committed), q.After); err != nil {
+			f.leader.prove(id, nil, err)
+			return
+		}
 		f.leader.reads.await(id, h.committed, &changesLook{q: q, upTo: h.committed, compacted: h.compacted}) // what is applied may end before After
 		return
 	}

@@ -22,6 +22,8 @@ type history struct {
 	// compacting is what compacted will be once all that is proposed is committed. Nobody is told before: it may be lost with this leader.
 	compacting kv.Revision
 	threshold  kv.Timestamp // of garbage collection, including what is proposed
+	// gaps include those that are proposed. The slice is replaced, never changed: reads share it.
+	gaps kv.RevisionGaps
 
 	byKey *btree.BTreeG[*recent]
 	order txn.FIFO[*recent]
@@ -51,7 +53,8 @@ func newHistory() history {
 	return history{byKey: btree.NewG(32, func(a, b *recent) bool { return bytes.Compare(a.Key, b.Key) < 0 })}
 }
 
-func (h *history) begin(newest, compacted kv.Revision) {
+func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
+	h.gaps = gaps
 	h.proposed, h.committed, h.applied = newest, newest, newest
 	h.compacted, h.compacting = compacted, compacted
 }
@@ -118,10 +121,15 @@ func (h *history) unappliedIn(k kv.Keys, at kv.Revision) bool {
 }
 
 // readable is the revisions that can be asked for.
-func (h *history) readable() readable { return readable{oldest: h.compacted, newest: h.proposed} }
+func (h *history) readable() readable {
+	return readable{oldest: h.compacted, newest: h.proposed, gaps: h.gaps}
+}
 
-// readable is revisions, both ends included; oldest 0: from the first one on.
-type readable struct{ oldest, newest kv.Revision }
+// readable is revisions, both ends included, except those in gaps; oldest 0: from the first one on.
+type readable struct {
+	oldest, newest kv.Revision
+	gaps           kv.RevisionGaps
+}
 
 // check refuses a revision that cannot be read.
 func (r readable) check(at kv.Revision) *kv.Error {
@@ -134,6 +142,9 @@ func (r readable) check(at kv.Revision) *kv.Error {
 		return kv.Errorf(kv.Future, "revision %d is in the future: the newest is %d", at, r.newest)
 	case at < r.oldest:
 		return compacted(at, r.oldest)
+	}
+	if g, ok := r.gaps.Around(at); ok {
+		return skipped(at, g)
 	}
 	return nil
 }

@@ -84,6 +84,9 @@ func (s *imports) rows(q *kv.Import) (rows []command.Row) {
 	if q.Compacted != 0 {
 		rows = append(rows, command.Row{Key: rowKey(keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(q.Compacted))})
 	}
+	if len(q.Gaps) > 0 {
+		rows = append(rows, gapsRow(keyspace, q.Gaps))
+	}
 	return append(rows, command.Row{Key: rowKey(keyspace, rowImport)})
 }
 

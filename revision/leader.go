@@ -50,7 +50,7 @@ func (l *leader) read(r *view.Result) {
 	}
 	found := r.Found.(*restored)
 	l.restoring = false
-	l.history.begin(found.newest, found.compacted)
+	l.history.begin(found.newest, found.compacted, found.gaps)
 	l.leases.begin(found)
 	l.feed.begin()
 	l.history.threshold = found.threshold
@@ -91,6 +91,8 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 		l.leases.admit(id, q.ID, q.Scope, q.Lease)
 	case q.Compact != nil:
 		l.compact(id, q.ID, q.Compact.Revision)
+	case q.Jump != nil:
+		l.jump(id, q.Jump.To)
 	case q.Receipt != nil:
 		l.admitQuery(id, q.Receipt)
 	case q.Digest != nil:

@@ -52,7 +52,7 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	}
 	shown := readable{newest: newest}
 	if at != newest { // the GC threshold lags behind the compaction
-		if shown.oldest, err = compactedShown(r, x.descriptor.Keyspace); err != nil {
+		if shown, err = readableShown(r, x.descriptor.Keyspace, newest); err != nil {
 			return view.Failed(err)
 		}
 	}

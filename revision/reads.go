@@ -59,7 +59,7 @@ func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
 			g.at = max(g.at, at)
 		}
 	}
-	s.await(id, g.at, &transactionLook{t: t, gather: g, oldest: readable.oldest})
+	s.await(id, g.at, &transactionLook{t: t, gather: g, readable: readable})
 }
 
 // state is the revision at which a question is answered; 0 asks for the newest one that is committed. One that was given away but is not
@@ -68,6 +68,9 @@ func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 	h := &s.leader.history
 	if at == 0 {
 		return h.committed, nil
+	}
+	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the jump may still be lost
+		return at, readable{newest: h.committed}.check(at)
 	}
 	return at, h.readable().check(at)
 }
@@ -130,9 +133,9 @@ func (r *read) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error
 
 // transactionLook evaluates a transaction that writes nothing.
 type transactionLook struct {
-	t      *kv.Transaction
-	gather *gather
-	oldest kv.Revision // that could be read when it came; 0: all
+	t        *kv.Transaction
+	gather   *gather
+	readable readable // when it came
 }
 
 // Length implements view.Look.
@@ -148,7 +151,7 @@ func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err := x.gather.read(r); err != nil {
 		return view.Failed(err)
 	}
-	e := evaluation{gathered: x.gather, readable: readable{oldest: max(x.oldest, oldest), newest: x.gather.at}}
+	e := evaluation{gathered: x.gather, readable: readable{oldest: max(x.readable.oldest, oldest), newest: x.gather.at, gaps: x.readable.gaps}}
 	done, err := e.transaction(x.t)
 	if err != nil {
 		return view.Failed(err)

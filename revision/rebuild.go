@@ -24,7 +24,7 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 		l.reads.await(id, r.revision, newRebuild(w.Transaction, r.revision))
 		return
 	case w.Compact != nil:
-		a.Compacted = w.Compact.Revision
+		a.Compacted = l.history.gaps.Skip(w.Compact.Revision)
 	case w.Lease.Grant != nil:
 		ttl := grantedTTL(w.Lease.Grant)
 		a.Leases = []kv.LeaseState{{ID: r.lease, TTL: ttl, Left: ttl}}

@@ -16,7 +16,7 @@ func FromReplica(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	switch {
 	case q.Transaction != nil && q.Transaction.WriteBytes() == 0: // a write has at least a key
 	case q.Changes != nil:
-	case q.State != nil && *q.State == kv.StateQuery{}:
+	case q.State != nil && *q.State == kv.StateQuery{Gaps: q.State.Gaps}:
 	case q.Lease != nil && q.Lease.List && !q.Writes():
 	default:
 		return Local(q, d)
@@ -54,9 +54,11 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if a.Revision, err = newestShown(r, x.keyspace); err != nil {
 		return view.Failed(err)
 	}
-	if a.Compacted, err = compactedShown(r, x.keyspace); err != nil {
+	shown, err := readableShown(r, x.keyspace, a.Revision)
+	if err != nil {
 		return view.Failed(err)
 	}
+	a.Compacted = shown.oldest
 	if _, importing, err := r.Row(rowKey(x.keyspace, rowImport)); err != nil {
 		return view.Failed(err)
 	} else if importing && x.q.State == nil {
@@ -66,9 +68,9 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	case q.Transaction != nil:
 		g := newGather(q.Transaction, false)
 		g.at = a.Revision
-		return (&transactionLook{t: q.Transaction, gather: g, oldest: a.Compacted}).Execute(t, r)
+		return (&transactionLook{t: q.Transaction, gather: g, readable: shown}).Execute(t, r)
 	case q.State != nil:
-		return x.state(t, r, a)
+		return x.state(t, r, a, shown.gaps)
 	case q.Lease != nil:
 		err = x.rows(r, rowLease, func(id uint64, v *codec.Reader) {
 			ttl := time.Duration(v.Uvarint()) * time.Millisecond // only a leader counts down
@@ -77,6 +79,9 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	case q.Changes.After+1 < a.Compacted:
 		err = compacted(q.Changes.After+1, a.Compacted)
 	case q.Changes.After < a.Revision:
+		if err := checkFollower(shown.gaps, q.Changes.After); err != nil {
+			return view.Failed(err)
+		}
 		return (&changesLook{q: q.Changes, upTo: a.Revision, compacted: a.Compacted}).Execute(t, r)
 	default:
 		a.Revision = q.Changes.After
@@ -87,12 +92,15 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
 }
 
-func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer) *view.Result {
+func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer, gaps kv.RevisionGaps) *view.Result {
 	replica, _, err := r.ReplicaState(t.Partition) // stateLook reports a missing one
 	if err != nil {
 		return view.Failed(err)
 	}
 	a.State = &kv.KeyspaceState{Index: replica.Applied}
+	if x.q.State.Gaps {
+		a.State.Gaps = gaps.Between(a.Compacted, a.Revision)
+	}
 	err = x.rows(r, rowEndpoint, func(node uint64, v *codec.Reader) {
 		a.State.Endpoints = append(a.State.Endpoints, kv.Endpoint{Node: kv.NodeID(node), URL: string(v.Rest())})
 	})

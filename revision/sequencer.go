@@ -129,7 +129,7 @@ func (s *sequencer) decide(x *transaction) {
 		return
 	}
 	// The answer waits for a proposed compaction, whose GC threshold no pin can hold back any more.
-	shown := readable{oldest: h.compacting, newest: h.proposed}
+	shown := readable{oldest: h.compacting, newest: h.proposed, gaps: h.gaps}
 	e := evaluation{gathered: x.gather, history: h, readable: shown, oldest: h.proposed, leases: &l.leases, scope: x.scope, revision: h.proposed + 1}
 	done, err := e.transaction(x.t)
 	a := &kv.RevisedAnswer{Revision: h.proposed, Succeeded: done.Succeeded, Results: done.Results}

@@ -19,6 +19,7 @@ type restore struct{ keyspace kv.KeyspaceID }
 // restored is what the rows say.
 type restored struct {
 	newest, compacted kv.Revision
+	gaps              kv.RevisionGaps
 	leases            []*lease // by id
 	endpoints         []kv.Endpoint
 	importing         bool
@@ -54,6 +55,8 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		case observed[kv.KeyspacePrefixBytes]: // the state machine's
 		case rowCompacted:
 			found.compacted = kv.Revision(value.Uint64())
+		case rowGaps:
+			found.gaps = readGaps(&value)
 		case rowLease:
 			l := &lease{id: kv.LeaseID(id.Uint64()), ttl: time.Duration(value.Uvarint()) * time.Millisecond}
 			l.imported = bytes.Equal(value.Rest(), []byte{leaseImported})
@@ -109,7 +112,11 @@ func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
 			return
 		}
 	}
-	l.look(id, &stateLook{answer: l.state()})
+	a := l.state()
+	if q.Gaps {
+		a.State.Gaps = l.history.gaps.Between(a.Compacted, a.Revision)
+	}
+	l.look(id, &stateLook{answer: a})
 }
 
 func (l *leader) state() *kv.RevisedAnswer {

@@ -52,6 +52,7 @@ const (
 	rowLease     byte = 'l' // [id 8] -> TTL in milliseconds, uvarint
 	rowLeaseKey  byte = 'k' // [id 8][key without the keyspace] -> nothing
 	rowEndpoint  byte = 'm' // [node 8] -> URL
+	rowGaps      byte = 'g' // for each gap: [after 8][to 8]
 	rowImport    byte = 'i' // an import is under way -> [its id 8]
 	rowReceipt   byte = 'w' // [node 8][slot, uvarint] -> [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
 	rowDiscarded byte = 'x' // [node 8] -> [highest sequence number of its deleted receipts 8]

@@ -36,7 +36,7 @@ func checkRevised(q *kv.Revised) *kv.Error {
 		return checkRevised(q.Receipt.Write)
 	case q.Import != nil:
 		return c.imported(q.Import)
-	case q.Compact == nil && q.Digest == nil:
+	case q.Compact == nil && q.Digest == nil && q.Jump == nil:
 		return kv.Errorf(kv.Invalid, "a request to a revisioned keyspace must ask for something")
 	}
 	return nil

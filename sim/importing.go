@@ -16,6 +16,7 @@ type importer struct {
 	to     *revisedSpace
 	log    []kv.Change // what is imported
 	newest kv.Revision
+	jump   kv.Revision // how far the last page goes beyond newest
 	leases []kv.LeaseState
 	pages  []*kv.Import
 }
@@ -24,9 +25,9 @@ type importer struct {
 const importID, rivalID = 1, 2
 
 // importHistory begins with what the first keyspace has now.
-func (w *World) importHistory() {
+func (w *World) importHistory(jump kv.Revision) {
 	from, to := w.spaces.revised[0], w.spaces.revised[1]
-	m := &importer{c: newClient(w, 2100, w.rng.Uint64()), to: to, newest: from.hist.End}
+	m := &importer{c: newClient(w, 2100, w.rng.Uint64()), to: to, newest: from.hist.End, jump: jump}
 	holders := map[string]kv.LeaseID{}
 	for _, x := range from.hist.Log {
 		x.Key, x.Previous = to.FullKey(from.UserKey(x.Key)), nil
@@ -72,7 +73,10 @@ func (m *importer) cut() {
 	next()
 	page.Leases = m.leases
 	next()
-	page.Newest, page.Compacted = m.newest, m.newest/2
+	page.Newest, page.Compacted = m.newest+m.jump, m.newest/2
+	if m.jump != 0 {
+		page.Gaps = kv.RevisionGaps{{After: m.newest, To: page.Newest}}
+	}
 	next()
 }
 
@@ -140,13 +144,16 @@ func (m *importer) move() {
 // finish begins the new history: as if somebody had made all changes, a compaction and the leases by the last page.
 func (m *importer) finish(call ns) {
 	w, h := m.c.w, &m.to.hist
-	h.Log, h.End, h.Imported = m.log, m.newest, m.newest
-	m.to.heard, m.to.compacted = max(m.to.heard, m.newest), m.newest/2
+	h.Log, h.End, h.Imported = m.log, m.newest+m.jump, m.newest
+	m.to.heard, m.to.compacted = max(m.to.heard, h.End), m.newest/2
 	said := func(q *kv.Revised, a *kv.RevisedAnswer) {
-		a.Revision = m.newest
+		a.Revision = h.End
 		h.Ops = append(h.Ops, &revised.Op{Client: m.c.id, Call: check.Time(call), Return: w.now, Asked: q, Answer: a})
 	}
 	said(&kv.Revised{Compact: &kv.Compact{Revision: m.newest / 2}}, &kv.RevisedAnswer{Compacted: m.newest / 2})
+	if m.jump != 0 {
+		said(&kv.Revised{Jump: &kv.Jump{To: h.End}}, &kv.RevisedAnswer{})
+	}
 	for _, l := range m.leases {
 		said(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: l.ID, TTL: l.TTL}}}, &kv.RevisedAnswer{Leases: []kv.LeaseState{{ID: l.ID, TTL: l.TTL}}})
 		m.to.leases = append(m.to.leases, l.ID)
@@ -160,7 +167,7 @@ func revisedImport() *Scenario {
 	c := revisedAlone("revised-import", "a revisioned keyspace takes the history of another one, while leaders are lost, pages come twice and late, and somebody else imports")
 	c.Revisioned, c.Imports = 2, true
 	c.Process.Transfer, c.Process.Crash = 700*time.Millisecond, time.Second
-	c.Script.Act = func(w *World) { w.after(1500*ms, w.importHistory) }
+	c.Script.Act = func(w *World) { w.after(1500*ms, func() { w.importHistory(0) }) }
 	c.Duration = 6 * time.Second
 	return c
 }

@@ -26,6 +26,7 @@ func Mutants() []MutantCase {
 	all = append(all, splitMutants()...)
 	all = append(all, grayMutants()...)
 	all = append(all, usersMutants()...)
+	all = append(all, gapMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)
 }
 

@@ -135,6 +135,8 @@ func revisedKind(q *kv.Revised) string {
 		return "digest"
 	case q.Import != nil:
 		return "import"
+	case q.Jump != nil:
+		return "jump"
 	}
 	return "state"
 }

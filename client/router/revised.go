@@ -89,6 +89,8 @@ func revisedMethod(q *kv.Revised) string {
 		return "receipt"
 	case q.Digest != nil:
 		return "digest"
+	case q.Jump != nil:
+		return "jump"
 	}
 	return "state"
 }

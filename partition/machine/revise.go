@@ -91,7 +91,8 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 
 func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	ts := kv.Timestamp(c.Revision)
-	if c.Revision != m.revisions.newest+1 || ts <= m.state.GC {
+	jumps := len(c.Versions) == 0 && c.Revision > m.revisions.newest // rule R31
+	if c.Revision != m.revisions.newest+1 && !jumps || ts <= m.state.GC {
 		return kv.Errorf(kv.Corruption, "revision %d came after revision %d, with the GC threshold %d: replace this replica", c.Revision, m.revisions.newest, m.state.GC)
 	}
 	for i := range c.Versions {

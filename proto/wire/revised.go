@@ -21,8 +21,9 @@ const (
 	revisedWithID      = 9  // a write ID, then the write
 	revisedReceipt     = 10 // the same, as a query for its outcome
 	revisedScoped      = 11 // a lease scope, then a transaction or a lease request; it follows the ID
+	revisedJump        = 12
 
-	revisedLocal = 0x80 // beside any of the first eight
+	revisedLocal = 0x80 // beside any but 9 to 11
 )
 
 // The flags of a question for the state.
@@ -30,6 +31,14 @@ const (
 	stateAnnounce = 1 // an endpoint follows
 	statePause    = 2
 	stateResume   = 4
+	stateGaps     = 8
+)
+
+// The flags of an import, and of the state in an answer.
+const (
+	importFirst    = 1
+	stateImporting = 1
+	flagGaps       = 2 // a list of gaps comes last
 )
 
 // changesBefore is a flag of a question for changes, beside flagPrevious: a timestamp comes last.
@@ -100,13 +109,16 @@ func appendRevised(b []byte, q *kv.Revised) []byte {
 	case q.Digest != nil:
 		return binary.AppendUvarint(append(b, revisedDigest|local), uint64(q.Digest.Revision))
 	case q.State != nil:
-		b = append(b, revisedState|local, flag(q.State.Announce != nil, stateAnnounce)|flag(q.State.Pause, statePause)|flag(q.State.Resume, stateResume))
+		b = append(b, revisedState|local, flag(q.State.Announce != nil, stateAnnounce)|flag(q.State.Pause, statePause)|
+			flag(q.State.Resume, stateResume)|flag(q.State.Gaps, stateGaps))
 		if q.State.Announce != nil {
 			b = appendEndpoint(b, *q.State.Announce)
 		}
 		return b
 	case q.Import != nil:
 		return appendImport(append(b, revisedImport|local), q.Import)
+	case q.Jump != nil:
+		return binary.AppendUvarint(append(b, revisedJump|local), uint64(q.Jump.To))
 	}
 	return append(b, 0)
 }
@@ -117,9 +129,30 @@ func appendWriteID(b []byte, id kv.WriteID) []byte {
 }
 
 func appendImport(b []byte, q *kv.Import) []byte {
-	b = append(binary.AppendUvarint(b, q.ID), flag(q.First, 1))
+	b = append(binary.AppendUvarint(b, q.ID), flag(q.First, importFirst)|flag(len(q.Gaps) > 0, flagGaps))
 	b = appendLeases(appendAllChanges(b, q.Changes), q.Leases)
-	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(q.Newest)), uint64(q.Compacted))
+	return appendGaps(binary.AppendUvarint(binary.AppendUvarint(b, uint64(q.Newest)), uint64(q.Compacted)), q.Gaps)
+}
+
+// appendGaps appends nothing for an empty list, which flagGaps tells apart.
+func appendGaps(b []byte, gaps kv.RevisionGaps) []byte {
+	if len(gaps) > 0 {
+		b = binary.AppendUvarint(b, uint64(len(gaps)))
+	}
+	for _, g := range gaps {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(g.After)), uint64(g.To))
+	}
+	return b
+}
+
+func (r *reader) gaps(flags byte) (gaps kv.RevisionGaps) {
+	if flags&flagGaps == 0 {
+		return nil
+	}
+	for range r.Count(2) {
+		gaps = append(gaps, kv.RevisionGap{After: r.revision(), To: r.revision()})
+	}
+	return gaps
 }
 
 func appendKeys(b []byte, k kv.Keys) []byte { return kv.AppendBytes(kv.AppendBytes(b, k.Key), k.End) }
@@ -282,15 +315,20 @@ func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 	case revisedDigest:
 		return &kv.Revised{Digest: &kv.RevisionDigest{Revision: r.revision()}, Local: local}
 	case revisedState:
-		flags := r.flags(stateAnnounce | statePause | stateResume)
-		q := &kv.StateQuery{Pause: flags&statePause != 0, Resume: flags&stateResume != 0}
+		flags := r.flags(stateAnnounce | statePause | stateResume | stateGaps)
+		q := &kv.StateQuery{Pause: flags&statePause != 0, Resume: flags&stateResume != 0, Gaps: flags&stateGaps != 0}
 		if flags&stateAnnounce != 0 {
 			e := r.endpoint()
 			q.Announce = &e
 		}
 		return &kv.Revised{State: q, Local: local}
 	case revisedImport:
-		return &kv.Revised{Import: &kv.Import{ID: r.Uvarint(), First: r.flags(1) != 0, Changes: r.changes(), Leases: r.leases(), Newest: r.revision(), Compacted: r.revision()}, Local: local}
+		id, flags := r.Uvarint(), r.flags(importFirst|flagGaps)
+		return &kv.Revised{Local: local, Import: &kv.Import{
+			ID: id, First: flags&importFirst != 0, Changes: r.changes(), Leases: r.leases(), Newest: r.revision(), Compacted: r.revision(), Gaps: r.gaps(flags),
+		}}
+	case revisedJump:
+		return &kv.Revised{Jump: &kv.Jump{To: r.revision()}, Local: local}
 	}
 	r.fail()
 	return nil

@@ -160,7 +160,7 @@ func appendState(b []byte, a *kv.KeyspaceState) []byte {
 	for _, e := range a.Endpoints {
 		b = appendEndpoint(b, e)
 	}
-	return append(b, flag(a.Importing, 1))
+	return appendGaps(append(b, flag(a.Importing, stateImporting)|flag(len(a.Gaps) > 0, flagGaps)), a.Gaps)
 }
 
 // smallAnswer is an answer with room for one result of one row: that to a range of one key, or to a put, takes a single
@@ -228,7 +228,8 @@ func (r *reader) state() *kv.KeyspaceState {
 	for range r.Count(endpointBytesMin) {
 		a.Endpoints = append(a.Endpoints, r.endpoint())
 	}
-	a.Importing = r.flags(1) != 0
+	flags := r.flags(stateImporting | flagGaps)
+	a.Importing, a.Gaps = flags&stateImporting != 0, r.gaps(flags)
 	return a
 }
 

@@ -73,7 +73,7 @@ func randomLeaseRequest(rng *rand.Rand) *kv.LeaseRequest {
 
 func randomRevised(rng *rand.Rand) *kv.Revised {
 	q := &kv.Revised{Local: rng.IntN(2) == 0}
-	switch rng.IntN(8) {
+	switch rng.IntN(9) {
 	case 0:
 		q.Range = randomRange(rng)
 	case 1:
@@ -91,8 +91,11 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 		q.Digest = &kv.RevisionDigest{Revision: randomRevision(rng)}
 	case 6:
 		q.Import = &kv.Import{ID: rng.Uint64(), First: rng.IntN(2) == 0, Newest: randomRevision(rng), Compacted: randomRevision(rng), Changes: randomChanges(rng), Leases: randomLeases(rng)}
+		q.Import.Gaps = randomGaps(rng)
+	case 7:
+		q.Jump = &kv.Jump{To: randomRevision(rng)}
 	default:
-		q.State = &kv.StateQuery{Pause: rng.IntN(2) == 0, Resume: rng.IntN(2) == 0}
+		q.State = &kv.StateQuery{Pause: rng.IntN(2) == 0, Resume: rng.IntN(2) == 0, Gaps: rng.IntN(2) == 0}
 		if rng.IntN(2) == 0 {
 			q.State.Announce = &kv.Endpoint{Node: 3, URL: "http://a:2379"}
 		}
@@ -145,6 +148,10 @@ func randomChanges(rng *rand.Rand) []kv.Change {
 	})
 }
 
+func randomGaps(rng *rand.Rand) kv.RevisionGaps {
+	return list(rng, 3, func() kv.RevisionGap { return kv.RevisionGap{After: randomRevision(rng), To: randomRevision(rng)} })
+}
+
 func randomLeases(rng *rand.Rand) []kv.LeaseState {
 	return list(rng, 3, func() kv.LeaseState {
 		return kv.LeaseState{
@@ -169,7 +176,7 @@ func randomRevisedAnswer(rng *rand.Rand) *kv.RevisedAnswer {
 		a.Digest = rng.Uint64()
 	default:
 		a.State = &kv.KeyspaceState{
-			Leader: 3, Index: 9, Importing: rng.IntN(2) == 0, Bytes: rng.Int64(), Live: rng.Int64(), Keys: rng.Int64(),
+			Leader: 3, Index: 9, Importing: rng.IntN(2) == 0, Bytes: rng.Int64(), Live: rng.Int64(), Keys: rng.Int64(), Gaps: randomGaps(rng),
 			Endpoints: list(rng, 2, func() kv.Endpoint { return kv.Endpoint{Node: kv.NodeID(rng.Uint64()), URL: "http://b:2379"} }),
 		}
 	}

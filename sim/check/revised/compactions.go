@@ -18,6 +18,7 @@ func (j *judge) compactions() {
 	}
 	for _, o := range j.h.Ops {
 		least, most := compacted(all, o)
+		most = j.gaps.Skip(most)
 		for _, r := range o.named() {
 			j.readable(o, r, least, most)
 		}
@@ -36,7 +37,9 @@ func (j *judge) readable(o *Op, r, least, most kv.Revision) {
 	case o.Asked.Compact != nil:
 		needs = r - 1 // the second compaction to one revision is refused
 	}
+	_, inGap := j.gaps.Around(r)
 	switch {
+	case inGap && o.Answer == nil: // it is compacted after the jump, and in the future before
 	case o.Answer != nil && needs < least && !o.Asked.Local && o.Asked.Changes == nil:
 		j.found("compaction is final", fmt.Sprintf("it was answered for revision %d, and what is below %d was gone", r, least), o)
 	case o.Refused == kv.TooOld && needs >= most:

@@ -22,6 +22,8 @@ type judge struct {
 	shown    []check.Time        // the same, by any replica
 	leases   map[kv.LeaseID]*lease
 	digests  map[[2]kv.Revision]*Op // by revision, and what was compacted
+	gaps     kv.RevisionGaps        // the runs of revisions that have no changes
+	jumps    map[kv.Revision]bool   // the targets of the jumps that may have happened
 	findings []Finding
 }
 
@@ -30,6 +32,7 @@ func Judge(h *History) []Finding {
 	j := &judge{h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{}, leases: map[kv.LeaseID]*lease{}, digests: map[[2]kv.Revision]*Op{}}
 	j.claim()
 	j.hear()
+	j.noteJumps()
 	j.replay()
 	if len(j.findings) > 0 {
 		return j.findings // what follows from a wrong order tells nothing
@@ -44,6 +47,7 @@ func Judge(h *History) []Finding {
 	j.realTime()
 	j.judgeLeases()
 	j.compactions()
+	j.judgeGaps()
 	return j.findings
 }
 
@@ -109,6 +113,7 @@ func (j *judge) replay() {
 		for n < len(log) && log[n].ModRevision == log[i].ModRevision {
 			n++
 		}
+		j.jump(log[i].ModRevision - 1)
 		r := j.m.newest + 1
 		if log[i].ModRevision != r {
 			j.found("revisions are dense", fmt.Sprintf("after revision %d comes %d", r-1, log[i].ModRevision), j.claims[r])
@@ -121,6 +126,7 @@ func (j *judge) replay() {
 		j.at = append(j.at, n)
 		i = n
 	}
+	j.jump(j.h.End)
 	for r := j.m.newest + 1; int(r) < len(j.known); r++ {
 		if o := j.claims[r]; o != nil && len(j.findings) == 0 {
 			j.found("acknowledged writes survive", fmt.Sprintf("revision %d is gone, the newest one is %d", r, j.m.newest), o)

@@ -52,6 +52,8 @@ func Asked(q *kv.Revised) string {
 		return askedLease(q.Lease)
 	case q.Digest != nil:
 		return fmt.Sprintf("digest at %d", q.Digest.Revision) + local
+	case q.Jump != nil:
+		return fmt.Sprintf("jump to %d", q.Jump.To)
 	case q.State != nil:
 		return "state"
 	}

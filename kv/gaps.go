@@ -1,0 +1,100 @@
+package kv
+
+import "slices"
+
+// RevisionGap is the revisions strictly between After and To, which a keyspace has skipped because
+// a lost history may have used them (rules R28 to R33). The state at To is that at After.
+type RevisionGap struct {
+	After Revision `json:"after"`
+	To    Revision `json:"to"`
+}
+
+// RevisionGaps are the gaps of one keyspace, in ascending order.
+type RevisionGaps []RevisionGap
+
+// RevisionGapsMax is how many gaps a keyspace can have above its compaction.
+const RevisionGapsMax = 1000
+
+// Around returns the gap that contains a revision.
+func (gaps RevisionGaps) Around(r Revision) (RevisionGap, bool) {
+	for _, g := range gaps {
+		if g.After < r && r < g.To {
+			return g, true
+		}
+	}
+	return RevisionGap{}, false
+}
+
+// Skip returns the first revision from r on that is in no gap.
+func (gaps RevisionGaps) Skip(r Revision) Revision {
+	if g, ok := gaps.Around(r); ok {
+		return g.To
+	}
+	return r
+}
+
+// Between returns a copy of the gaps that end above one revision and not above another.
+func (gaps RevisionGaps) Between(after, upTo Revision) (kept RevisionGaps) {
+	for _, g := range gaps {
+		if after < g.To && g.To <= upTo {
+			kept = append(kept, g)
+		}
+	}
+	return kept
+}
+
+// Back returns the revision that lies n changes before r, or 0 if there were not that many.
+func (gaps RevisionGaps) Back(r, n Revision) Revision {
+	for _, g := range slices.Backward(gaps) {
+		if g.To <= r && r-g.To < n {
+			r, n = g.After, n-(r-g.To)
+		}
+	}
+	return r - min(r, n)
+}
+
+// Valid reports whether a keyspace whose newest revision is given can have these gaps.
+func (gaps RevisionGaps) Valid(newest Revision) bool {
+	last := Revision(1)
+	for _, g := range gaps {
+		if g.After < last || g.To <= g.After {
+			return false
+		}
+		last = g.To
+	}
+	return len(gaps) == 0 || last <= newest
+}
+
+// Jump raises the revision of a keyspace that is in use, and records the gap. It does nothing if the
+// keyspace has reached To, so it may be repeated.
+type Jump struct{ To Revision }
+
+// JumpTarget returns the revision at which a keyspace continues when its history after newest may
+// be lost: the time in microseconds (rule R28). No keyspace makes a revision every microsecond, so
+// the time exceeds all lost revisions, including those that followed an earlier jump.
+//
+// If newest is ahead of the clock, only a fixed increment is left and byClock is false. The caller
+// must warn, because a second jump from the same revision would reuse revisions.
+func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
+	const (
+		headroom  = 1_000_000 // for the lost writes of a cluster whose clock was slightly ahead
+		increment = 1_000_000_000
+	)
+	if to := Revision(now.UnixMillis()) * 1000; to > newest+headroom {
+		return to, true
+	}
+	return newest + increment, false
+}
+
+// MakesGap reports whether the request records a gap, which needs VersionGaps.
+func (q *Revised) MakesGap() bool { return q.Jump != nil || q.Import != nil && len(q.Import.Gaps) > 0 }
+
+// StateWithGaps asks for the state of a keyspace with its gaps. A node before VersionGaps refuses
+// that query as Invalid. Its keyspaces have no gaps, so it is asked for the plain state.
+func StateWithGaps[A any](ask func(*Revised) (A, *Error)) (A, *Error) {
+	a, err := ask(&Revised{State: &StateQuery{Gaps: true}})
+	if err != nil && err.Kind == Invalid {
+		return ask(&Revised{State: &StateQuery{}})
+	}
+	return a, err
+}

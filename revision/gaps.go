@@ -1,0 +1,84 @@
+package revision
+
+import (
+	"encoding/binary"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/kv/codec"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/command"
+)
+
+// revisionMax bounds jumps. It leaves room below the largest revision that etcd's API can carry.
+const revisionMax kv.Revision = 1 << 62
+
+// jump raises the revision of a keyspace that is in use (rule R31).
+func (l *leader) jump(id RequestID, to kv.Revision) {
+	h := &l.history
+	// A gap is needed until the GC threshold has passed it: see raiseThreshold.
+	gaps := h.gaps.Between(kv.Revision(h.threshold), h.proposed)
+	switch {
+	case to <= h.proposed:
+		l.sequencer.sayOnceSettled(&l.leases.wait(id, false).ticket, &kv.RevisedAnswer{Revision: h.proposed}, nil)
+	case len(gaps) >= kv.RevisionGapsMax:
+		l.partition.sink.Reply(id, nil, tooManyGaps(len(gaps)+1))
+	default:
+		h.gaps = append(gaps, kv.RevisionGap{After: h.proposed, To: to})
+		l.sequencer.propose(&entry{
+			leader: l, revision: to, rows: []command.Row{gapsRow(l.desc.Keyspace, h.gaps)},
+			ticket: &l.leases.wait(id, true).ticket, answer: &kv.RevisedAnswer{Revision: to},
+		})
+	}
+}
+
+func tooManyGaps(n int) *kv.Error {
+	return kv.LimitError("gaps in the revisions of a keyspace", kv.RevisionGapsMax, int64(n), "compact the keyspace")
+}
+
+// skipped is the error for a revision in a gap. Clients treat it as a compaction and read again.
+func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
+	e := kv.Errorf(kv.TooOld, "revision %d was skipped by a restore, which went from revision %d to %d: read the keys again", at, g.After, g.To)
+	e.Oldest = kv.Timestamp(g.To)
+	return e
+}
+
+// checkFollower refuses a client that follows changes and has seen a revision in a gap, because it
+// saw a history that is lost (rule R30). It may start at the gap's end, which the error names.
+func checkFollower(gaps kv.RevisionGaps, after kv.Revision) *kv.Error {
+	if g, ok := gaps.Around(after); ok && after+1 < g.To {
+		return skipped(after+1, g)
+	}
+	return nil
+}
+
+func gapsRow(k kv.KeyspaceID, gaps kv.RevisionGaps) command.Row {
+	var value []byte
+	for _, g := range gaps {
+		value = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(value, uint64(g.After)), uint64(g.To))
+	}
+	return command.Row{Key: rowKey(k, rowGaps), Value: value}
+}
+
+func readGaps(value *codec.Reader) (gaps kv.RevisionGaps) {
+	for len(value.Rest()) > 0 && !value.Failed() {
+		gaps = append(gaps, kv.RevisionGap{After: kv.Revision(value.Uint64()), To: kv.Revision(value.Uint64())})
+	}
+	if !gaps.Valid(revisionMax) {
+		value.Fail("the gaps are not in order")
+	}
+	return gaps
+}
+
+// readableShown is the revisions that a replica can serve, given the newest one that it has applied.
+func readableShown(r *mvcc.Reader, k kv.KeyspaceID, newest kv.Revision) (shown readable, err error) {
+	shown.newest = newest
+	if shown.oldest, err = compactedShown(r, k); err != nil {
+		return shown, err
+	}
+	v, _, err := r.Row(rowKey(k, rowGaps))
+	value := codec.NewReader(v)
+	if shown.gaps = readGaps(&value); err == nil && value.Failed() {
+		err = kv.Errorf(kv.Corruption, "the gaps in the revisions of keyspace %d are damaged: replace this replica", k)
+	}
+	return shown, err
+}
