@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/recovery"
+	"github.com/kvd-db/kvd/revision"
 )
 
 // Describe adds the replicas and the core's records to a description. It applies entries that may never be
@@ -37,7 +38,14 @@ func (r *replay) inspect() error {
 	}
 	defer reader.Close()
 	span := r.Descriptor.Span
-	if r.Newest, err = newestVersion(reader, span); err != nil {
+	if k := r.Descriptor.Keyspace; k.Revisioned() {
+		var newest kv.Revision
+		newest, err = revision.Newest(reader, k)
+		r.Newest = kv.Timestamp(newest)
+	} else {
+		r.Newest, err = newestVersion(reader, span)
+	}
+	if err != nil {
 		return err
 	}
 	err = cmp.Or(reader.Locks(span, func(l *mvcc.Lock) error {

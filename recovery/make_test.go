@@ -174,3 +174,19 @@ func TestStoresThatDoNotFit(t *testing.T) {
 		}
 	}
 }
+
+// Two recoveries from copies of one replica must not meet, even if it has only just jumped.
+func TestRecoveriesReuseNoRevision(t *testing.T) {
+	jump := func(secondsLater int64) (from, to kv.Revision) {
+		stores := newWorld(0).describe(1)
+		r := state{desc: onFirstThree(3, kv.KeyspaceID(2).For(kv.SchemeRevisioned)), replica: 1, index: 5}.described()
+		const millis = 1_800_000_000_000
+		r.Newest, stores[0].Clock = millis*1000, kv.MakeTimestamp(millis+1000*secondsLater, 0)
+		stores[0].Replicas = append(stores[0].Replicas, r)
+		return kv.Revision(r.Newest), mustMake(t, stores).Partitions[2].Revision
+	}
+	from, first := jump(0)
+	if _, second := jump(60); first <= from || second != first+60_000_000 {
+		t.Errorf("recoveries a minute apart jump from %d to %d and %d", from, first, second)
+	}
+}

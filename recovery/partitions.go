@@ -166,8 +166,7 @@ func (p *planner) partition(x piece, action Action) Partition {
 		Replicas: []kv.Replica{{ID: p.replica, Node: store.Node.ID, Role: kv.RoleVoter}}, NextReplica: p.replica + 1,
 	}
 	if action.Loses() && part.Descriptor.Keyspace.Revisioned() {
-		// No keyspace makes a revision every microsecond: so the clock is ahead also of one of which nothing is left.
-		part.Revision = max(kv.Revision(part.Newest)+revisionJump, kv.Revision(p.plan.Core.Bound.UnixMillis()*1000))
+		part.Revision, _ = p.plan.JumpTarget(&part)
 	}
 	return part
 }

@@ -70,6 +70,12 @@ func (p *Plan) Records(now kv.Timestamp) *core.Records {
 	return &r
 }
 
+// JumpTarget is kv.JumpTarget for a revisioned partition, at the time with which the recovered cluster
+// starts. That includes the clock margin, because a restore may have jumped by a lost node's clock.
+func (p *Plan) JumpTarget(x *Partition) (to kv.Revision, byClock bool) {
+	return kv.JumpTarget(p.Core.Bound+kv.MakeTimestamp(p.ClockMargin.Milliseconds(), 0), kv.Revision(x.Newest))
+}
+
 // Survivor is the one with a node id.
 func (p *Plan) Survivor(n kv.NodeID) (Survivor, bool) {
 	for _, s := range p.Survivors {

@@ -22,3 +22,6 @@ func Jump(b *mvcc.Batch, s *mvcc.ReplicaState, to kv.Revision) error {
 	}
 	return b.PutRow(rowKey(k, rowCompacted), value)
 }
+
+// Newest is the revision of a replica. After a jump it is above that of all versions.
+func Newest(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) { return newestShown(r, k) }

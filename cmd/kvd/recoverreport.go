@@ -78,6 +78,9 @@ func printWarnings(w io.Writer, plan *recovery.Plan, keyspaces map[kv.KeyspaceID
 		p := &plan.Partitions[i]
 		if p.Revision != 0 {
 			warn("Keyspace %s jumps to revision %d and is compacted there: watchers must read it anew.", keyspaces[p.Descriptor.Keyspace].Name, p.Revision)
+			if _, byClock := plan.JumpTarget(p); !byClock {
+				warn("Its revisions are ahead of the clock: a later recovery or restore of older data can use them again.")
+			}
 		}
 		if p.Damage != "" && p.Action != recovery.Keep {
 			warn("Partition %d goes on from a damaged replica: %s.", p.Descriptor.Partition, strconv.Quote(p.Damage))
