@@ -22,7 +22,8 @@
 //
 //	m, err := c.Group("workers").Join(ctx, client.Member{Name: "w1"}, 10*time.Second)
 //	lead, err := c.Group("workers").Elect(ctx, m)
-//	err = tx.Fence(ctx, []byte("fence"), lead.Token)   // in an Update: refuses whoever has led before
+//	err = c.TakeFence(ctx, []byte("fence"), lead)     // shuts out all earlier leaders
+//	err = tx.FenceOwner(ctx, []byte("fence"), lead)   // in an Update: commits only if it still leads
 //
 // All of that stands on leases, and lives in a revisioned keyspace that the first use makes (kv.KeyspaceLeases).
 //

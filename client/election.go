@@ -46,6 +46,7 @@ func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	}
 	m.leadership = &Leadership{Token: uint64(t.created), turn: t}
 	m.leadership.ctx, m.leadership.end = m.lease.part()
+	t.held = m.leadership.ctx
 	return m.leadership, nil
 }
 
@@ -91,7 +92,7 @@ func (g *Group) Leader(ctx context.Context) (*Member, error) {
 type Lock struct {
 	// Token is larger than that of everybody who had the lock before: give it to whatever the lock guards, see Tx.Fence.
 	Token uint64
-	lease *Lease
+	turn  *turn
 }
 
 // Lock waits until this process has the lock of the group's name, in the order in which processes asked, or ctx ends. Nobody has to join for
@@ -109,11 +110,12 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 		lease.release()
 		return nil, bad
 	}
-	return &Lock{Token: uint64(t.created), lease: lease}, nil
+	t.held = lease.ctx
+	return &Lock{Token: uint64(t.created), turn: t}, nil
 }
 
 // Context ends when somebody else may have the lock, see Lease.Context.
-func (l *Lock) Context() context.Context { return l.lease.Context() }
+func (l *Lock) Context() context.Context { return l.turn.lease.Context() }
 
 // Unlock lets the next one have it.
-func (l *Lock) Unlock(ctx context.Context) error { return l.lease.Revoke(ctx) }
+func (l *Lock) Unlock(ctx context.Context) error { return l.turn.lease.Revoke(ctx) }

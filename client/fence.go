@@ -27,6 +27,8 @@ func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 // Lock, or a member's Epoch; the fence is a key of the transaction's keyspace, which belongs to what the leadership or the lock guards.
 // An older token is refused with a *FencedError (errors.Is ErrFenced), which the function given to Update returns.
 //
+// Fence compares tokens only: a former owner still passes until a later one has. See FenceOwner and Client.TakeFence.
+//
 // A leader that was stopped for a while does not know that there is another one. So it is not enough that it looks at its Context: its
 // writes must carry the token. Tokens begin anew if somebody drops the keyspace of leases (kv.KeyspaceLeases): then delete the fences, too.
 func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {

@@ -215,3 +215,18 @@ func ExampleFencedError() {
 	// <nil>
 	// true 8
 }
+
+func ExampleOwner() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	lock, err := c.Group("job").Lock(ctx, time.Minute)
+	orDie(err)
+	var owner client.Owner = lock
+	fmt.Println(owner.Check(ctx))
+	orDie(lock.Unlock(ctx))
+	fmt.Println(errors.Is(owner.Check(ctx), client.ErrLeaseLost))
+	// Output:
+	// <nil>
+	// true
+}

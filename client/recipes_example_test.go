@@ -101,29 +101,36 @@ func Example_secondaryIndex() {
 	// Output: [Oslo bob] <nil>
 }
 
-// A lock with a fencing token. An owner that goes on after it has lost the lock can write nothing behind the next one.
+// A lock with a fence. A former owner is refused: by the check of its lock, and by the next owner's token.
 func Example_fencedLock() {
 	c, stop := connect()
 	defer stop()
 	ctx := context.Background()
+	fence := []byte("report-fence")
 	write := func(lock *client.Lock, text string) error {
 		_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
 			tx.Put([]byte("report"), []byte(text))
-			return tx.Fence(ctx, []byte("report-fence"), lock.Token)
+			return tx.FenceOwner(ctx, fence, lock)
 		})
 		return err
 	}
-	first, err := c.Group("report").Lock(ctx, time.Minute)
-	orDie(err)
+	acquire := func() *client.Lock {
+		lock, err := c.Group("report").Lock(ctx, time.Minute)
+		orDie(err)
+		orDie(c.TakeFence(ctx, fence, lock))
+		return lock
+	}
+	first := acquire()
 	orDie(first.Unlock(ctx)) // or its process stood still for more than the minute
-	second, err := c.Group("report").Lock(ctx, time.Minute)
-	orDie(err)
+	fmt.Println(errors.Is(write(first, "late"), client.ErrLeaseLost))
+	second := acquire()
 	defer second.Unlock(ctx)
+	fmt.Println(errors.Is(write(first, "later"), client.ErrFenced))
 	fmt.Println(write(second, "new"))
-	fmt.Println(errors.Is(write(first, "late"), client.ErrFenced))
 	// Output:
-	// <nil>
 	// true
+	// true
+	// <nil>
 }
 
 // Pages of one state, for requests that share nothing but a cursor: a timestamp and the next key. It holds for the keyspace's retention.

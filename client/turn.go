@@ -16,6 +16,7 @@ type turn struct {
 	lease  *Lease
 	// created is the revision of the key: the fencing token, since whoever comes later has a larger one.
 	created kv.Revision
+	held    context.Context // that of the Lock or Leadership
 }
 
 // takeTurn waits for the turn of a new key below a prefix, until ctx or the lease ends. name is the key's last part, and not used again.
@@ -57,28 +58,33 @@ func lost(l *Lease) error {
 // wait is done once no older key is left.
 func (t *turn) wait(ctx context.Context) *kv.Error {
 	for {
-		var space kv.Keyspace
-		a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-			space = ks
-			before := &kv.Range{
-				Keys: below(ks, t.prefix), CreateMax: t.created - 1, Sort: kv.SortCreateRevision, Descending: true, Limit: 1, KeysOnly: true, Uncounted: true,
-			}
-			return whether(ks.FullKey([]byte(t.key)), t.created, []kv.Operation{{Range: before}}, nil)
-		})
-		switch {
-		case err != nil:
+		space, a, err := t.predecessor(ctx)
+		if err != nil || len(a.Results[0].Rows) == 0 {
 			return err
-		case !a.Succeeded:
-			return kv.Errorf(kv.NoLease, "the key %q has gone: somebody has deleted it, or ended its lease", t.key)
-		case len(a.Results) != 1:
-			return kv.Errorf(kv.Internal, "%d results for one range", len(a.Results))
-		case len(a.Results[0].Rows) == 0:
-			return nil
 		}
 		if err := t.waitFor(ctx, space, a.Results[0].Rows[0].Key, a.Revision); err != nil {
 			return err
 		}
 	}
+}
+
+// predecessor reads the next older key, if there is one, into the answer's only result.
+func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.RevisedAnswer, err *kv.Error) {
+	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+		space = ks
+		before := &kv.Range{
+			Keys: below(ks, t.prefix), CreateMax: t.created - 1, Sort: kv.SortCreateRevision, Descending: true, Limit: 1, KeysOnly: true, Uncounted: true,
+		}
+		return whether(ks.FullKey([]byte(t.key)), t.created, []kv.Operation{{Range: before}}, nil)
+	})
+	switch {
+	case err != nil:
+	case !a.Succeeded:
+		err = kv.Errorf(kv.NoLease, "the key %q has gone: somebody has deleted it, or ended its lease", t.key)
+	case len(a.Results) != 1:
+		err = kv.Errorf(kv.Internal, "%d results for one range", len(a.Results))
+	}
+	return space, a, err
 }
 
 // waitFor returns once a key was deleted after a revision.

@@ -43,6 +43,7 @@ type attempt struct {
 	overtaken *kv.Error
 	onCommit  []func(Commit)
 	expiring  expiring
+	owners    []*turn // of Tx.FenceOwner
 }
 
 // space is what a transaction has done in one keyspace.

@@ -65,7 +65,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	}
 	if a.anchor == nil { // all that it read was one state: that of its timestamp
 		done.Timestamp, done.Stats.ReadKeys = a.view.start(), a.readKeys()
-		return done, nil
+		return done, a.checkOwners(ctx)
 	}
 	if a.expiring.any {
 		if err := a.expire(ctx); err != nil {
@@ -73,6 +73,9 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		}
 	}
 	plan, err := a.plan(ctx)
+	if err == nil {
+		err = a.checkOwners(ctx)
+	}
 	if err != nil {
 		return done, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-func succeed(t *testing.T, errs ...error) {
+func succeed(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,15 @@
+//go:build mutants
+
+package kvtest_test
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/test/planted"
+)
+
+// TestTestsShowMutants covers the planted bugs of package client, which the simulator does not run.
+func TestTestsShowMutants(t *testing.T) {
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){invariant.OwnerUnchecked: formerOwnerCannotCommit})
+}
