@@ -55,11 +55,15 @@ func newRestore(c *invocation) *cobra.Command {
 		Short: "Bring a backup back into new or empty keyspaces",
 		Long: `restore checks every file of the backup and of those that it builds on, writes all keyspaces or the one that
 --keyspace names, and reads them back. It refuses keyspaces that have data (exit code 4).
-If the restore is interrupted, the same command goes on with it.`,
+If the restore is interrupted, the same command goes on with it.
+
+Clients may have seen revisions and fencing tokens that came after the backup. So both jump far ahead, and
+a read or watch that starts at a skipped revision fails as compacted. Fencing tokens jump with any --revisions.`,
 		Args: exactly("DIR"),
 	}
 	cmd.Flags().StringVar(&as, "as", "", "with --keyspace: restore that one under another `NAME`")
 	cmd.Flags().StringArrayVar(&bases, "base", nil, "where an earlier backup of the chain is, if its `DIR` has moved; may be repeated")
+	cmd.Flags().Var(&b.options.Revisions, "revisions", revisionsUsage)
 	cmd.Flags().BoolVar(&check, "check", false, "only check the files: it needs no cluster, and writes nothing")
 	return b.runs(cmd, func(ctx context.Context, dir string) (backup.Summary, error) {
 		switch {
@@ -85,6 +89,9 @@ If the restore is interrupted, the same command goes on with it.`,
 		return chain.Restore(ctx, r, as, b.options)
 	})
 }
+
+const revisionsUsage = "where a revisioned keyspace continues: jump (far ahead, keeping its history), " +
+	"exact (at its last revision), or compact (far ahead, without its history)"
 
 // backupCommand is what backup and restore share.
 type backupCommand struct {
@@ -141,14 +148,32 @@ func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
 		b.only = b.globals.keyspace
 	}
 	b.options.Timeout = b.globals.timeout
-	b.options.Note = func(text string) {
-		b.progressMeter("").clear()
-		fmt.Fprintln(b.app.err, explain(errors.New(text)))
-	}
+	b.options.Note = b.warn
 	if b.app.ttErr {
 		b.options.Progress = b.show
 	}
 	return nil
+}
+
+func (b *backupCommand) warn(text string) {
+	b.progressMeter("").clear()
+	fmt.Fprintln(b.app.err, explain(errors.New(text)))
+}
+
+// endImport returns the step that applies a choice of revisions to the last page of an import.
+func (c *invocation) endImport(mode backup.Revisions, retryFor time.Duration) func(context.Context, *kv.Import) error {
+	if mode == backup.RevisionsExact {
+		return nil
+	}
+	b := &backupCommand{invocation: c}
+	o := backup.Options{Revisions: mode, RetryFor: retryFor, Timeout: c.globals.timeout, Note: b.warn}
+	return func(ctx context.Context, last *kv.Import) error {
+		r, err := b.router(ctx)
+		if err != nil {
+			return err
+		}
+		return backup.EndImport(ctx, r, c.globals.keyspace, last, o)
+	}
 }
 
 func (b *backupCommand) show(p backup.Progress) {

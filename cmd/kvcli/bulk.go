@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/backup"
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
@@ -19,6 +20,7 @@ func newImport(c *invocation) *cobra.Command {
 	var source sourceFlags
 	var verify bool
 	var snapshot string
+	revisions := backup.RevisionsExact
 	cmd := &cobra.Command{
 		Use:   "import (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE | --etcd-snapshot FILE)",
 		Short: "Write many keys",
@@ -27,11 +29,15 @@ Each write is retried until it is known to have happened, and is never done twic
 Files that are no value (above the limit, links, ...) are named on standard error and counted.
 
 With --etcd-snapshot it makes the revisioned keyspace --keyspace of what etcdctl snapshot save has saved,
-from etcd or from kvd: keys with their history, revisions and leases, so that watchers go on.`,
+from etcd or from kvd: keys with their history, revisions and leases, so that watchers go on.
+If the source took writes after the snapshot was saved, add --revisions jump.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot != "" {
-				return c.importSnapshot(cmd, c.text(snapshot), source.retryFor)
+				return c.importSnapshot(cmd, c.text(snapshot), revisions, source.retryFor)
+			}
+			if cmd.Flags().Changed("revisions") {
+				return usage("--revisions needs --etcd-snapshot")
 			}
 			if verify {
 				return c.transfer(cmd, &source, "verified", runVerify)
@@ -43,6 +49,7 @@ from etcd or from kvd: keys with their history, revisions and leases, so that wa
 	}
 	source.add(c, cmd)
 	cmd.Flags().StringVar(&snapshot, "etcd-snapshot", "", "the store of an etcd cluster from `FILE`: a saved snapshot, or a copy of member/snap/db")
+	cmd.Flags().Var(&revisions, "revisions", "with --etcd-snapshot, "+revisionsUsage)
 	cmd.Flags().BoolVar(&verify, "verify", false, "write nothing: read every key back and compare every byte, as the command verify does")
 	return cmd
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/backup"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/cmd/kvcli/transfer"
@@ -18,7 +19,7 @@ import (
 
 // importSnapshot makes a revisioned keyspace of a file of etcd's store. The file is read twice: what cannot be taken is found before anything is
 // written.
-func (c *invocation) importSnapshot(cmd *cobra.Command, path string, retryFor time.Duration) (err error) {
+func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration) (err error) {
 	for _, other := range append([]string{"from-dir", "jsonl", "json", "csv", "encoding", "prefix", "workers", "verify", "strict"}, csvFlags...) {
 		if cmd.Flags().Changed(other) {
 			return usage("--etcd-snapshot and --%s exclude each other", other)
@@ -50,6 +51,7 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, retryFor ti
 	if err := c.sayLeftOut(file); err != nil {
 		return err
 	}
+	h.End = c.endImport(revisions, retryFor)
 	sum, err := transfer.ImportHistory(cmd.Context(), s, h, transfer.Options{RetryFor: retryFor, OpTimeout: c.globals.timeout, Progress: writing.show})
 	writing.clear()
 	c.note = plural(sum.Keys, "change")

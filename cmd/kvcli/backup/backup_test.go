@@ -249,7 +249,9 @@ func TestRevisionsAreKept(t *testing.T) {
 	restored := func(what What, as string, oldest, newest kv.Revision) string {
 		t.Helper()
 		dir, _ := w.take(what)
-		must(t, w.restore(dir, "etcd", as, small))
+		exact := small
+		exact.Revisions = RevisionsExact
+		must(t, w.restore(dir, "etcd", as, exact))
 		for r := oldest; r <= newest; r++ {
 			if got, want := w.state(as, r), w.state("etcd", r); got != want {
 				t.Fatalf("%s at %d: %s, want %s", as, r, got, want)

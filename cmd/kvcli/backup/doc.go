@@ -5,7 +5,7 @@
 //	Restore  restore.go  targets.go claims keyspaces; load.go writes what they lack and reads it back
 //
 // manifest.go and file.go are the format, cluster.go is what is asked of the nodes, history.go and import.go deal with revisioned
-// keyspaces, expiry.go with keys that expire.
+// keyspaces, jump.go with the revisions and fencing tokens after a restore, expiry.go with keys that expire.
 //
 // Invariants:
 //   - Keys are full keys without the id of the keyspace. Work is divided by ranges of them, never by partitions, which may split.

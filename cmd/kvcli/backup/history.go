@@ -37,7 +37,7 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 func (t *taker) copyHistory(ctx context.Context, x *task) error {
 	h, k := x.History, x.definition()
 	for tried := kv.RevisionBelowAll; ; tried = h.Compacted {
-		a, err := t.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{}})
+		a, err := t.state(ctx, k)
 		if err != nil {
 			return err
 		}
@@ -52,6 +52,7 @@ func (t *taker) copyHistory(ctx context.Context, x *task) error {
 				x.Name, h.Compacted, x.backup.Timestamp)
 		}
 		if err := t.writeHistory(ctx, x); kv.KindOf(err) != kv.TooOld {
+			h.Gaps = a.State.Gaps.Between(h.Compacted, h.Revision)
 			return err
 		}
 	}

@@ -64,6 +64,10 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 		return err
 	}
 	m.page.Newest, m.page.Compacted = t.from.top().History.Revision, t.from[0].History.Compacted
+	m.page.Gaps = t.from.gaps()
+	if err := r.endImport(ctx, t.Name, &m.page, r.revisionsOf(t)); err != nil {
+		return err
+	}
 	if err := m.send(ctx); kv.KindOf(err) != kv.Exists { // which answers a second copy of the last page
 		return err
 	}
@@ -121,19 +125,47 @@ func (m *importer) send(ctx context.Context) error {
 
 // verifyHistory reads a keyspace as a backup would, and compares digests.
 func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
-	var want, got digest
-	if err := t.from.eachChange(want.add); err != nil {
+	a, err := r.state(ctx, t.Keyspace)
+	if err != nil {
 		return err
 	}
-	q := historyQuery{keyspace: t.Keyspace, compacted: t.from[0].History.Compacted, upTo: t.from.top().History.Revision}
+	q := historyQuery{keyspace: t.Keyspace, compacted: a.Compacted, upTo: t.from.top().History.Revision}
+	want, err := t.from.digest(q.compacted)
+	if err != nil {
+		return err
+	}
+	var got digest
 	reached, err := r.readHistory(ctx, q, got.add)
 	if err != nil {
 		return err
 	}
-	if reached != q.upTo || got.sum != want.sum {
+	// An empty history also equals the start of one that a client has written, which has not jumped.
+	jumped := a.Compacted > q.upTo || a.State.Gaps.Skip(q.upTo+1) > q.upTo+1
+	if reached < q.upTo || got.sum != want || !jumped && r.revisionsOf(t) != RevisionsExact {
 		return kv.Errorf(kv.Exists, "keyspace %q has another history than the backup: somebody else writes there; stop them, drop the keyspace, and restore again", t.Name)
 	}
 	return r.record(ctx, t, stateVerified)
+}
+
+// digest sums up what readHistory finds of a stack's history after a compaction.
+func (s stack) digest(compacted kv.Revision) (uint64, error) {
+	var d digest
+	shares := map[string]uint64{} // of the records that a later change of their key may remove
+	err := s.eachChange(func(x *record) error {
+		if compacted == s[0].History.Compacted || x.ModRevision > compacted {
+			return d.add(x)
+		}
+		d.sum -= shares[string(x.Key)]
+		delete(shares, string(x.Key))
+		if x.deleted && x.ModRevision < compacted {
+			return nil
+		}
+		before := d.sum
+		err := d.add(x)
+		shares[string(x.Key)] = d.sum - before
+		return err
+	})
+	return d.sum, err
 }
 
 // digest is that of a set of records.

@@ -58,6 +58,7 @@ type history struct {
 	// Exact: the keyspace was at Revision when the timestamp was drawn. If not, a plan's Revision is an upper bound.
 	Exact  bool                         `json:"exact"`
 	Leases map[kv.LeaseID]time.Duration `json:"leases_ns,omitempty"`
+	Gaps   kv.RevisionGaps              `json:"gaps,omitempty"`
 }
 
 type file struct {
@@ -197,7 +198,8 @@ func (k *keyspace) valid() bool {
 		end = k.Files[i].End
 	}
 	return len(end) == 0 && k.Scheme >= kv.SchemeRange && k.Scheme <= kv.SchemeRevisioned &&
-		(k.Scheme == kv.SchemeHash) == (k.Buckets > 0) && (k.Scheme == kv.SchemeRevisioned) == (k.History != nil)
+		(k.Scheme == kv.SchemeHash) == (k.Buckets > 0) && (k.Scheme == kv.SchemeRevisioned) == (k.History != nil) &&
+		(k.History == nil || k.History.Gaps.Valid(k.History.Revision))
 }
 
 func damaged(path, why string, args ...any) error {

@@ -157,14 +157,18 @@ func (t *taker) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQuer
 	return found
 }
 
-// draw is a new timestamp. Where no keyspace has timestamps, the newest one that the core has given will do.
 func (t *taker) draw(ctx context.Context) (kv.Timestamp, error) {
-	for _, k := range append(t.chosen(), t.topology.Keyspaces...) {
+	return t.drawIn(ctx, append(t.chosen(), t.topology.Keyspaces...), t.topology.Heard)
+}
+
+// drawIn is a new timestamp. Where no keyspace has timestamps, the newest one that the core has given will do.
+func (c cluster) drawIn(ctx context.Context, keyspaces []kv.Keyspace, heard kv.Timestamp) (kv.Timestamp, error) {
+	for _, k := range keyspaces {
 		if k.Scheme == kv.SchemeRevisioned {
 			continue
 		}
 		key := k.FullKey([]byte{0})
-		a, err := t.page(ctx, kv.Scan{Span: kv.Span{Start: key, End: key.Next()}, Keys: 1, KeysOnly: true})
+		a, err := c.page(ctx, kv.Scan{Span: kv.Span{Start: key, End: key.Next()}, Keys: 1, KeysOnly: true})
 		if err == nil {
 			return a.Timestamp, nil
 		}
@@ -172,5 +176,5 @@ func (t *taker) draw(ctx context.Context) (kv.Timestamp, error) {
 			return 0, err
 		}
 	}
-	return t.topology.Heard, nil
+	return heard, nil
 }

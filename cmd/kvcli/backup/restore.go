@@ -30,7 +30,7 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	if err := r.prepare(ctx); err != nil {
 		return Summary{}, err
 	}
-	if err := r.fill(ctx, c.Summary.Bytes); err != nil {
+	if err := r.fill(ctx, c); err != nil {
 		r.notef("the restore is not complete: the same command goes on with it; to give it up, drop its keyspaces and %s", r.journal.Name)
 		if kv.KindOf(err) == kv.Unavailable { // which would say that nothing was done
 			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)
@@ -47,7 +47,11 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 }
 
 // fill loads and verifies. Histories come first: they bring the leases that other keys have.
-func (r *restorer) fill(ctx context.Context, total int64) error {
+func (r *restorer) fill(ctx context.Context, c *Chain) error {
+	if err := r.advanceTokens(ctx, c.newest); err != nil {
+		return err
+	}
+	total := c.Summary.Bytes
 	var histories []*target
 	var pieces []piece
 	for _, t := range r.targets {

@@ -22,6 +22,8 @@ type Options struct {
 	// Progress hears of every page, Note of what the user should know. They are called one at a time, and may be nil.
 	Progress func(Progress)
 	Note     func(string)
+	// Revisions applies to a restore. It does not apply to kv.KeyspaceLeases: fencing tokens never repeat.
+	Revisions Revisions
 
 	fileBytes int64 // tests: in place of fileBytesDefault
 }

@@ -64,6 +64,9 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	for _, s := range c.stacks {
 		what += fmt.Sprintln(s.top().Name)
 	}
+	if r.Revisions != RevisionsJump { // a run with another choice must not take over what this one has imported
+		what += r.Revisions.String()
+	}
 	if err := r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 // world is a cluster of real nodes.
 type world struct {
 	*client.Client
-	t     *testing.T
+	t     testing.TB
 	ctx   context.Context
 	nodes *kvtest.Cluster
 }
@@ -25,7 +25,7 @@ type world struct {
 // small makes several files of little data.
 var small = Options{fileBytes: 32 << 10, RetryFor: time.Minute}
 
-func newWorld(t *testing.T, nodes int) *world {
+func newWorld(t testing.TB, nodes int) *world {
 	c := kvtest.NewCluster(t, nodes)
 	return &world{Client: c.Client(), t: t, ctx: t.Context(), nodes: c}
 }

@@ -20,6 +20,8 @@ type History struct {
 	Newest  kv.Revision
 	Changes int64
 	Leases  []kv.LeaseState // with their keys
+	// End, if set, may change the last page right before it is sent. Newest follows that page.
+	End func(ctx context.Context, last *kv.Import) error
 
 	file *etcdfile.File
 }
@@ -171,7 +173,14 @@ func (r *runner) importHistory(ctx context.Context, s store.Historian, h *Histor
 	if err := r.send(ctx, s, &p); err != nil {
 		return err
 	}
-	return r.end(ctx, s, &kv.Import{ID: p.ID, Newest: h.Newest, Compacted: h.file.Compacted})
+	last := &kv.Import{ID: p.ID, Newest: h.Newest, Compacted: h.file.Compacted}
+	if h.End != nil {
+		if err := h.End(ctx, last); err != nil {
+			return err
+		}
+		h.Newest = last.Newest
+	}
+	return r.end(ctx, s, last)
 }
 
 // historyPage is a page as it fills.

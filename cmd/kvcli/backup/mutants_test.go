@@ -1,0 +1,19 @@
+//go:build mutants
+
+package backup
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/test/planted"
+)
+
+// TestTestsShowMutants covers the planted bugs of a restore, which the simulator does not run.
+func TestTestsShowMutants(t *testing.T) {
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){
+		invariant.JumpFixed:        noRevisionIsReused,
+		invariant.GapsNotSaved:     noRevisionIsReused,
+		invariant.TokensLeftBehind: tokensKeepGrowing,
+	})
+}
