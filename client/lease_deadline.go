@@ -22,4 +22,4 @@ func (l *Lease) RenewEvery(interval time.Duration) {
 }
 
 // Lease returns the lease to which the lock is bound.
-func (l *Lock) Lease() *Lease { return l.lease }
+func (l *Lock) Lease() *Lease { return l.turn.lease }
