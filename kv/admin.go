@@ -186,6 +186,11 @@ type Status struct {
 	// Stale and Age are as in Topology. A stale status has no CoreLeader and is never healthy.
 	Stale bool
 	Age   time.Duration
+	// Problems counts what is wrong by sort, including what Unhealthy has no room for. Losses has the
+	// failures that the cluster would survive now. Both are empty if the status is stale, or comes
+	// from a program before version 9.
+	Problems []ProblemCount
+	Losses   []Losses
 }
 
 // NodeReport is one node in a Status.

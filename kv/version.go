@@ -36,6 +36,14 @@ const VersionEarlySplits = 9
 // restore has skipped, and can jump while it is in use.
 const VersionGaps = 9
 
+// VersionDomains is the first version in which the core gives up voters to survive the loss of a
+// failure domain.
+const VersionDomains = 9
+
+// VersionFindings is the first version in which nodes report their own problems, restarts and
+// freezes to the core, and leaders the size of their history.
+const VersionFindings = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

@@ -3049,6 +3049,8 @@ type StatusResponse struct {
 	Upgrade       string                 `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`                       // what the next version waits for; empty: none is to come
 	Stale         bool                   `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`                         // as in TopologyResponse
 	AgeNanos      int64                  `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	Problems      []*ProblemCount        `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	Losses        []*Losses              `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3160,6 +3162,134 @@ func (x *StatusResponse) GetAgeNanos() int64 {
 	return 0
 }
 
+func (x *StatusResponse) GetProblems() []*ProblemCount {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetLosses() []*Losses {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+// The number of problems of one sort, such as "stalled feeds".
+type ProblemCount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sort          string                 `protobuf:"bytes,1,opt,name=sort,proto3" json:"sort,omitempty"`
+	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProblemCount) Reset() {
+	*x = ProblemCount{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProblemCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProblemCount) ProtoMessage() {}
+
+func (x *ProblemCount) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
+func (*ProblemCount) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ProblemCount) GetSort() string {
+	if x != nil {
+		return x.Sort
+	}
+	return ""
+}
+
+func (x *ProblemCount) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+// The failure domains of one tier, by whether every partition would keep a quorum without them.
+type Losses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tier          string                 `protobuf:"bytes,1,opt,name=tier,proto3" json:"tier,omitempty"` // "node", or a name in the nodes' localities
+	Survived      []string               `protobuf:"bytes,2,rep,name=survived,proto3" json:"survived,omitempty"`
+	Fatal         []string               `protobuf:"bytes,3,rep,name=fatal,proto3" json:"fatal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Losses) Reset() {
+	*x = Losses{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Losses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Losses) ProtoMessage() {}
+
+func (x *Losses) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Losses.ProtoReflect.Descriptor instead.
+func (*Losses) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *Losses) GetTier() string {
+	if x != nil {
+		return x.Tier
+	}
+	return ""
+}
+
+func (x *Losses) GetSurvived() []string {
+	if x != nil {
+		return x.Survived
+	}
+	return nil
+}
+
+func (x *Losses) GetFatal() []string {
+	if x != nil {
+		return x.Fatal
+	}
+	return nil
+}
+
 type NodeReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Info           *NodeInfo              `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
@@ -3179,7 +3309,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3321,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3334,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -3296,7 +3426,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3308,7 +3438,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3321,7 +3451,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -3361,7 +3491,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +3503,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +3516,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -3411,7 +3541,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3553,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3566,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -3507,7 +3637,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3649,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3662,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -3622,7 +3752,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3634,7 +3764,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3647,7 +3777,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -3683,7 +3813,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3695,7 +3825,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3708,7 +3838,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -3798,7 +3928,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3810,7 +3940,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3823,7 +3953,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -3848,7 +3978,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3990,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4003,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 type CheckRequest struct {
@@ -3885,7 +4015,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4027,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4040,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -3932,7 +4062,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4074,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4087,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -4001,7 +4131,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4013,7 +4143,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4026,7 +4156,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -4075,7 +4205,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4217,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4230,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -4132,7 +4262,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4274,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4287,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 // Which transactions over several partitions concern a partition, and what they lock there.
@@ -4170,7 +4300,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4312,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4325,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -4217,7 +4347,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4359,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4372,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -4292,7 +4422,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4434,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4447,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -4409,7 +4539,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4551,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4564,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -4475,7 +4605,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4617,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4630,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -4527,7 +4657,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4539,7 +4669,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4552,7 +4682,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -4577,7 +4707,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4589,7 +4719,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4602,7 +4732,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 type OperatorsRequest struct {
@@ -4613,7 +4743,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4755,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4768,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 type OperatorsResponse struct {
@@ -4650,7 +4780,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4662,7 +4792,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4675,7 +4805,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -4700,7 +4830,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4842,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4855,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -4787,7 +4917,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4929,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4942,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -4838,7 +4968,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +4980,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +4993,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -4887,7 +5017,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +5029,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +5042,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -4967,7 +5097,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4979,7 +5109,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4992,7 +5122,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -5024,7 +5154,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5166,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5179,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -5111,7 +5241,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5123,7 +5253,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5136,7 +5266,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -5166,7 +5296,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5178,7 +5308,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5191,7 +5321,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -5240,7 +5370,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5252,7 +5382,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5265,7 +5395,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *User) GetName() string {
@@ -5300,7 +5430,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5442,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5455,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -5360,7 +5490,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5372,7 +5502,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5385,7 +5515,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -5655,7 +5785,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xeb\x02\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xc5\x03\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -5673,7 +5803,16 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\aupgrade\x18\t \x01(\tR\aupgrade\x12\x14\n" +
 	"\x05stale\x18\n" +
 	" \x01(\bR\x05stale\x12\x1b\n" +
-	"\tage_nanos\x18\v \x01(\x03R\bageNanos\"\xba\x02\n" +
+	"\tage_nanos\x18\v \x01(\x03R\bageNanos\x120\n" +
+	"\bproblems\x18\f \x03(\v2\x14.kvd.v1.ProblemCountR\bproblems\x12&\n" +
+	"\x06losses\x18\r \x03(\v2\x0e.kvd.v1.LossesR\x06losses\"8\n" +
+	"\fProblemCount\x12\x12\n" +
+	"\x04sort\x18\x01 \x01(\tR\x04sort\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\"N\n" +
+	"\x06Losses\x12\x12\n" +
+	"\x04tier\x18\x01 \x01(\tR\x04tier\x12\x1a\n" +
+	"\bsurvived\x18\x02 \x03(\tR\bsurvived\x12\x14\n" +
+	"\x05fatal\x18\x03 \x03(\tR\x05fatal\"\xba\x02\n" +
 	"\n" +
 	"NodeReport\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x12\x1a\n" +
@@ -5900,7 +6039,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
@@ -5947,40 +6086,42 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*JoinResponse)(nil),           // 42: kvd.v1.JoinResponse
 	(*StatusRequest)(nil),          // 43: kvd.v1.StatusRequest
 	(*StatusResponse)(nil),         // 44: kvd.v1.StatusResponse
-	(*NodeReport)(nil),             // 45: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),        // 46: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),      // 47: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),     // 48: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),            // 49: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),             // 50: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),          // 51: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),      // 52: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),     // 53: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),           // 54: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),          // 55: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),          // 56: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),  // 57: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil), // 58: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),    // 59: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),   // 60: kvd.v1.TransactionsResponse
-	(*TransactionStatus)(nil),      // 61: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),             // 62: kvd.v1.LockStatus
-	(*SplitRequest)(nil),           // 63: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),         // 64: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),        // 65: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),       // 66: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),      // 67: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),         // 68: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),          // 69: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),         // 70: kvd.v1.EventsResponse
-	(*Event)(nil),                  // 71: kvd.v1.Event
-	(*PolicyRequest)(nil),          // 72: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),      // 73: kvd.v1.ChangeUserRequest
-	(*SetQuotaRequest)(nil),        // 74: kvd.v1.SetQuotaRequest
-	(*PolicyResponse)(nil),         // 75: kvd.v1.PolicyResponse
-	(*User)(nil),                   // 76: kvd.v1.User
-	(*Grant)(nil),                  // 77: kvd.v1.Grant
-	(*Quota)(nil),                  // 78: kvd.v1.Quota
+	(*ProblemCount)(nil),           // 45: kvd.v1.ProblemCount
+	(*Losses)(nil),                 // 46: kvd.v1.Losses
+	(*NodeReport)(nil),             // 47: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),        // 48: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),      // 49: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),     // 50: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),            // 51: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),             // 52: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),          // 53: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),      // 54: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),     // 55: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),           // 56: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),          // 57: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),          // 58: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),  // 59: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil), // 60: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),    // 61: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),   // 62: kvd.v1.TransactionsResponse
+	(*TransactionStatus)(nil),      // 63: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),             // 64: kvd.v1.LockStatus
+	(*SplitRequest)(nil),           // 65: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),         // 66: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),        // 67: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),       // 68: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),      // 69: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),         // 70: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),          // 71: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),         // 72: kvd.v1.EventsResponse
+	(*Event)(nil),                  // 73: kvd.v1.Event
+	(*PolicyRequest)(nil),          // 74: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),      // 75: kvd.v1.ChangeUserRequest
+	(*SetQuotaRequest)(nil),        // 76: kvd.v1.SetQuotaRequest
+	(*PolicyResponse)(nil),         // 77: kvd.v1.PolicyResponse
+	(*User)(nil),                   // 78: kvd.v1.User
+	(*Grant)(nil),                  // 79: kvd.v1.Grant
+	(*Quota)(nil),                  // 80: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6010,87 +6151,89 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	26, // 24: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
 	39, // 25: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
 	40, // 26: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	45, // 27: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	46, // 28: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	40, // 29: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	40, // 30: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	51, // 31: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	50, // 32: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	49, // 33: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	56, // 34: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	61, // 35: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	62, // 36: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	68, // 37: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	71, // 38: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	76, // 39: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	37, // 40: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	78, // 41: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	77, // 42: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	4,  // 43: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 44: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 45: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 46: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 47: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 48: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 49: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 50: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 51: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 52: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 53: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 54: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 55: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 56: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 57: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	41, // 58: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	43, // 59: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	47, // 60: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	52, // 61: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	54, // 62: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	57, // 63: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	59, // 64: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 65: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	63, // 66: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	64, // 67: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	66, // 68: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	69, // 69: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	72, // 70: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	73, // 71: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	74, // 72: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	5,  // 73: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 74: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 75: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 76: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 77: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 78: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 79: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 80: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 81: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 82: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 83: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 84: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 85: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 86: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 87: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	42, // 88: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	44, // 89: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	48, // 90: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	53, // 91: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	55, // 92: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	58, // 93: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	60, // 94: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 95: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 96: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	65, // 97: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	67, // 98: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	70, // 99: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	75, // 100: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	75, // 101: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	75, // 102: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	73, // [73:103] is the sub-list for method output_type
-	43, // [43:73] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	47, // 27: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	48, // 28: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	45, // 29: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	46, // 30: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	40, // 31: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	40, // 32: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	53, // 33: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	52, // 34: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	51, // 35: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	58, // 36: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	63, // 37: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	64, // 38: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	70, // 39: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	73, // 40: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	78, // 41: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	37, // 42: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	80, // 43: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	79, // 44: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	4,  // 45: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 46: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 47: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 48: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 49: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 50: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 51: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 52: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 53: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 54: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 55: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 56: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 57: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 58: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 59: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	41, // 60: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	43, // 61: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	49, // 62: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	54, // 63: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	56, // 64: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	59, // 65: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	61, // 66: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 67: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	65, // 68: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	66, // 69: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	68, // 70: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	71, // 71: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	74, // 72: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	75, // 73: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	76, // 74: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	5,  // 75: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 76: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 77: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 78: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 79: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 80: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 81: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 82: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 83: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 84: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 85: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 86: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 87: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 88: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 89: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	42, // 90: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	44, // 91: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	50, // 92: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	55, // 93: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	57, // 94: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	60, // 95: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	62, // 96: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 97: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 98: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	67, // 99: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	69, // 100: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	72, // 101: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	77, // 102: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	77, // 103: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	77, // 104: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	75, // [75:105] is the sub-list for method output_type
+	45, // [45:75] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -6114,7 +6257,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   78,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -109,6 +109,12 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 			Duty: uint32(n.Duty), Left: n.Left, DiskFree: n.Disk.Free, DiskTotal: n.Disk.Total, Cpu: int64(n.CPU),
 		})
 	}
+	for _, p := range s.Problems {
+		m.Problems = append(m.Problems, &kvpb.ProblemCount{Sort: p.Sort, Count: int64(p.Count)})
+	}
+	for _, l := range s.Losses {
+		m.Losses = append(m.Losses, &kvpb.Losses{Tier: l.Tier, Survived: l.Survived, Fatal: l.Fatal})
+	}
 	return m
 }
 
@@ -128,6 +134,12 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 			Leaders: int(n.GetLeaders()), Replicas: int(n.GetReplicas()), Bytes: n.GetBytes(),
 			Duty: DutyOf(n.GetDuty()), Left: n.GetLeft(), Disk: kv.DiskSpace{Free: n.GetDiskFree(), Total: n.GetDiskTotal()}, CPU: int(n.GetCpu()),
 		})
+	}
+	for _, p := range m.GetProblems() {
+		s.Problems = append(s.Problems, kv.ProblemCount{Sort: p.GetSort(), Count: int(p.GetCount())})
+	}
+	for _, l := range m.GetLosses() {
+		s.Losses = append(s.Losses, kv.Losses{Tier: l.GetTier(), Survived: l.GetSurvived(), Fatal: l.GetFatal()})
 	}
 	return s
 }

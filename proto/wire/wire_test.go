@@ -325,7 +325,7 @@ func TestAdminMessages(t *testing.T) {
 		}
 	})
 	same(t, JoinMessage, JoinOf, func(a *kv.JoinAnswer) { a.Nodes = clean(a.Nodes) })
-	same(t, StatusMessage, StatusOf, func(a *kv.Status) { a.Nodes = clean(a.Nodes) })
+	same(t, StatusMessage, StatusOf, func(a *kv.Status) { a.Nodes, a.Problems, a.Losses = clean(a.Nodes), clean(a.Problems), clean(a.Losses) })
 	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) { a.Replicas, a.Peers, a.Slow = clean(a.Replicas), clean(a.Peers), clean(a.Slow) })
 	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
 	same(t, UserChangeMessage, UserChangeOf, func(*kv.UserChange) {})
