@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,9 @@ type Candidate struct {
 	Avoid bool
 	// Deprecated: Use Avoid.
 	Reluctant bool
+	// Core marks a node that votes in the system partition. Where one failure domain must hold a
+	// majority, partitions choose the same one as the core.
+	Core bool
 }
 
 func (c *Candidate) avoided() bool { return c.Avoid || c.Reluctant }
@@ -28,15 +32,17 @@ func (c *Candidate) avoided() bool { return c.Avoid || c.Reluctant }
 // the nodes that hold one already, or did until now; they need not be candidates, but only
 // those among nodes have a domain. It gives fewer than n if there are not enough nodes, and two in one failure
 // domain only if there are not enough domains.
+//
+// Founders derive the first voters of the core from it, each for itself and perhaps with different
+// releases, so its results must never change. Unlike Place, it does not apply rule Z1.
 func Choose(nodes []Candidate, existing []kv.NodeID, n int) []kv.NodeID {
-	return choose(choices(nodes), existing, n)
+	return choose(newChooser(choices(nodes), math.MaxInt), existing, n)
 }
 
-// choice is a candidate with its place: place[i] numbers the first i+1 tiers of its locality, so
-// that two choices of one list agree on them if the numbers are equal.
+// choice is a candidate with its position.
 type choice struct {
 	Candidate
-	place []int
+	position
 }
 
 // choices are sorted by node. The numbers in their places are below the sum of all their tiers.
@@ -59,8 +65,8 @@ func choices(nodes []Candidate) []choice {
 	return all
 }
 
-func choose(nodes []choice, existing []kv.NodeID, n int) []kv.NodeID {
-	c := newChooser(nodes)
+func choose(c *chooser, existing []kv.NodeID, n int) []kv.NodeID {
+	nodes := c.nodes
 	for i := range nodes {
 		if slices.Contains(existing, nodes[i].Node) {
 			c.take(i)
@@ -84,11 +90,12 @@ type chooser struct {
 	order  []int // indexes of nodes: by id, or the least loaded first
 	taken  []int // indexes of nodes that the partition has
 	counts []int // by number of a place: how many of the taken share it
+	limit  int   // of voters in one failure domain
 }
 
 // newChooser begins with the nodes by id.
-func newChooser(nodes []choice) *chooser {
-	c := &chooser{nodes: nodes, order: make([]int, len(nodes))}
+func newChooser(nodes []choice, limit int) *chooser {
+	c := &chooser{nodes: nodes, limit: limit, order: make([]int, len(nodes))}
 	numbers := 0
 	for i := range nodes {
 		c.order[i] = i
@@ -140,11 +147,14 @@ func (c *chooser) best(byLoad bool) int {
 	return best
 }
 
-// better compares lexicographically: willing, a domain of its own, spread over the tiers from the
-// coarsest, load, id.
+// better compares lexicographically: willing, no majority in one domain, a domain of its own,
+// spread over the tiers from the coarsest, load, id.
 func (c *chooser) better(x, o *choice) bool {
 	if x.avoided() != o.avoided() {
 		return o.avoided()
+	}
+	if d := c.excess(x) - c.excess(o); d != 0 {
+		return d < 0
 	}
 	if d := c.shared(x.place, len(x.place)) - c.shared(o.place, len(o.place)); d != 0 {
 		return d < 0
@@ -155,6 +165,10 @@ func (c *chooser) better(x, o *choice) bool {
 		}
 	}
 	return x.lighter(o) < 0
+}
+
+func (c *chooser) excess(x *choice) int {
+	return x.excess(c.limit, func(tier int) int { return c.counts[x.place[tier]] })
 }
 
 // shared counts the taken places that agree with this one on its first depth tiers.
@@ -231,9 +245,10 @@ func Voters(want, nodes int) int {
 // nodes). The first of each is its preferred leader. It spreads replicas and leaders as if the
 // partitions placed before already lay there.
 func Place(nodes []Candidate, count, voters int) [][]kv.NodeID {
-	c := newChooser(choices(nodes))
-	c.sortByLoad()
 	voters = min(voters, len(nodes))
+	c := newChooser(choices(nodes), minority(voters))
+	markHome(c.nodes, voters, everyNode)
+	c.sortByLoad()
 	placed := make([][]kv.NodeID, 0, count)
 	ids := make([]kv.NodeID, 0, count*voters)
 	for range count {

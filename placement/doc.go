@@ -7,7 +7,9 @@
 // Domains. A node's locality ("region=x,zone=y") is a list of tiers, the coarsest first. Two
 // nodes whose whole localities are equal are in one failure domain; a node without locality is
 // a domain of its own. Choose first takes domains that hold no replica of the partition, then
-// spreads over the coarser tiers, then takes the least loaded, then the lowest id.
+// spreads over the coarser tiers, then takes the least loaded, then the lowest id. Place
+// and Plan put one criterion before these: no domain of any tier gets a majority of a partition's
+// voters, unless that cannot be avoided (domains.go). Exposure tells which losses a cluster survives.
 //
 // The preferred first leader of a new partition is its first replica (see PreferredLeader):
 // Place rotates it, so that the leaders of a new keyspace are spread from the start.

@@ -73,7 +73,7 @@ func (p *planner) freeDisks() {
 }
 
 func (part *partition) keepsSpread(from, to *Node) bool {
-	return crowding(to, part.voters, from) <= crowding(from, part.voters, from)
+	return part.crowding(to, from) <= part.crowding(from, from)
 }
 
 // spread moves replicas out of failure domains that have more than their share. It reports whether any are to move.
@@ -84,14 +84,14 @@ func (p *planner) spread() (found bool) {
 		}
 		from := slices.MaxFunc(part.voters, func(a, b *Node) int {
 			return cmp.Or(
-				cmp.Compare(crowding(a, part.voters, a), crowding(b, part.voters, b)),
+				cmp.Compare(part.crowding(a, a), part.crowding(b, b)),
 				compareFlags(!part.leadsCore(a), !part.leadsCore(b)),
 				cmp.Compare(p.weight(a), p.weight(b)),
 				cmp.Compare(part.disturbance(b), part.disturbance(a)),
 			)
 		})
 		to := p.target(part, from, ForBalance)
-		if to == nil || crowding(to, part.voters, from) >= crowding(from, part.voters, from) {
+		if to == nil || part.crowding(to, from) >= part.crowding(from, from) {
 			continue
 		}
 		if found = true; !p.saturated(to, ForBalance) {
@@ -125,11 +125,11 @@ func (p *planner) leastCrowding(voters int) uint64 {
 	var usable []choice
 	for i := range p.nodes {
 		if n := &p.nodes[i]; !n.lost() {
-			usable = append(usable, choice{n.Candidate, n.place})
+			usable = append(usable, choice{n.Candidate, n.position})
 		}
 	}
 	var chosen []*Node
-	for _, n := range choose(usable, nil, voters) {
+	for _, n := range choose(newChooser(usable, minority(voters)), nil, voters) {
 		chosen = append(chosen, p.node(n))
 	}
 	return totalCrowding(chosen)
@@ -137,7 +137,7 @@ func (p *planner) leastCrowding(voters int) uint64 {
 
 func totalCrowding(nodes []*Node) (sum uint64) {
 	for i, n := range nodes {
-		sum += crowding(n, nodes[:i], nil)
+		sum += crowding(n, nodes[:i], nil, len(nodes))
 	}
 	return sum
 }

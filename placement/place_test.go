@@ -13,13 +13,15 @@ import (
 // plainPlace is Place by its definition: one look at all nodes for each replica.
 func plainPlace(nodes []Candidate, count, voters int) (placed [][]kv.NodeID) {
 	load := choices(nodes)
+	markHome(load, voters, everyNode)
+	limit := minority(min(voters, len(load)))
 	for range count {
 		var taken [][]int
 		var chosen []*choice
 		for len(chosen) < min(voters, len(load)) {
 			var best *choice
 			for i := range load {
-				if x := &load[i]; !slices.Contains(chosen, x) && (best == nil || plainBetter(x, best, taken)) {
+				if x := &load[i]; !slices.Contains(chosen, x) && (best == nil || plainBetter(x, best, taken, limit)) {
 					best = x
 				}
 			}
@@ -47,11 +49,15 @@ func plainPlace(nodes []Candidate, count, voters int) (placed [][]kv.NodeID) {
 	return placed
 }
 
-func plainBetter(x, o *choice, taken [][]int) bool {
+func plainBetter(x, o *choice, taken [][]int, limit int) bool {
 	if x.Avoid != o.Avoid {
 		return o.Avoid
 	}
 	shared := func(c *choice, depth int) int { return sharing(taken, c.place, min(depth, len(c.place))) }
+	excess := func(c *choice) int { return c.excess(limit, func(tier int) int { return shared(c, tier+1) }) }
+	if d := excess(x) - excess(o); d != 0 {
+		return d < 0
+	}
 	const whole = 99
 	for _, depth := range []int{whole, 1, 2, 3, 4} {
 		if d := shared(x, depth) - shared(o, depth); d != 0 {

@@ -48,7 +48,7 @@ type usage struct{ repairs, surplus, evacuations, replicaMoves, leaderMoves, dra
 
 // tally is what a plan works out about a node.
 type tally struct {
-	place     []int        // as of a choice
+	position
 	requests  int          // a second, of all that it leads
 	leads     []*partition // of planner.parts
 	holds     []*partition // likewise, but only healthy ones of data
@@ -89,14 +89,15 @@ func newPlanner(v *View) *planner {
 
 func (p *planner) addNodes() {
 	p.nodes, p.byID = slices.Clone(p.view.Nodes), map[kv.NodeID]*Node{}
-	slices.SortFunc(p.nodes, func(a, b Node) int { return cmp.Compare(a.Node, b.Node) })
-	candidates := make([]Candidate, 0, len(p.nodes))
-	for i := range p.nodes {
-		candidates = append(candidates, p.nodes[i].Candidate)
+	voters := 0 // that partitions of data want
+	if i := slices.IndexFunc(p.view.Partitions, func(x Partition) bool { return x.Descriptor.Partition != kv.SystemPartition }); i >= 0 {
+		voters = p.view.Partitions[i].Want
 	}
-	for i, c := range choices(candidates) {
-		p.nodes[i].tally = tally{place: c.place, leads: make([]*partition, 0, c.Leaders), holds: make([]*partition, 0, c.Replicas)}
-		p.byID[c.Node] = &p.nodes[i]
+	locate(p.nodes, voters)
+	for i := range p.nodes {
+		n := &p.nodes[i]
+		n.tally = tally{position: n.position, leads: make([]*partition, 0, n.Leaders), holds: make([]*partition, 0, n.Replicas)}
+		p.byID[n.Node] = n
 	}
 }
 

@@ -124,7 +124,7 @@ func (p *planner) shrinkStep(part *partition) (Operator, bool) {
 		return cmp.Or(
 			compareFlags(a.Leaving, b.Leaving),
 			compareFlags(a != part.leader, b != part.leader),
-			cmp.Compare(crowding(a, part.voters, a), crowding(b, part.voters, b)),
+			cmp.Compare(part.crowding(a, a), part.crowding(b, b)),
 			compareFlags(a.Draining, b.Draining),
 			cmp.Compare(p.weight(a), p.weight(b)),
 		)

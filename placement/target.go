@@ -9,7 +9,7 @@ import (
 const (
 	copiesDefault = 4
 	// tiersMax is how many tiers of a locality count when a replica moves.
-	tiersMax = 7
+	tiersMax = 6
 	// reserveMax bounds the tenth of a disk that moves leave free.
 	reserveMax = 16 << 30
 )
@@ -53,14 +53,31 @@ func closeness(a, b *Node) (c uint64) {
 	return c
 }
 
-// crowding is how close a node is to some others, but for one whose place it takes.
-func crowding(n *Node, others []*Node, without *Node) (sum uint64) {
+// crowding is how close a node is to some others, but for one whose place it takes. Above the
+// bytes of closeness it counts the domains that get a majority of the wanted voters by this node.
+func crowding(n *Node, others []*Node, without *Node, want int) (sum uint64) {
 	for _, o := range others {
 		if o != without {
 			sum += closeness(n, o)
 		}
 	}
-	return sum
+	if sum == 0 {
+		return 0
+	}
+	excess := n.excess(minority(want), func(tier int) (held int) {
+		for _, o := range others {
+			if o != without && o.shares(n.place) > tier {
+				held++
+			}
+		}
+		return held
+	})
+	return sum + uint64(min(excess, tiersMax))<<(8*(tiersMax+1))
+}
+
+// crowding is that of a node among the partition's voters.
+func (part *partition) crowding(n, without *Node) uint64 {
+	return crowding(n, part.voters, without, part.Want)
 }
 
 // target is the best node for a new replica, in the place of that on old if there is one; nil if none takes it. Failure domains
@@ -69,7 +86,7 @@ func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 	var least uint64
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		c := crowding(n, part.voters, old)
+		c := part.crowding(n, old)
 		if best != nil && c > least || !n.Takes(part.Partition, cause) {
 			continue
 		}

@@ -1,0 +1,159 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A partition survives the loss of a failure domain that holds a minority of its voters. Every
+// prefix of a locality is a domain: "region=x" as well as "region=x,zone=y". Placement keeps each
+// domain to a minority, except for the home domain (rules Z1 and Z2 of docs/design/placement.md).
+
+// minority is how many of a partition's voters one domain may hold. A single voter is exempt.
+func minority(voters int) int { return max(voters/2, 1) }
+
+// position is where a node lies among the nodes of one list.
+type position struct {
+	// place[i] numbers the domain of the first i+1 tiers of the node's locality.
+	place []int
+	// home is how many of those domains, from the coarsest, may hold a majority.
+	home int
+}
+
+// excess counts the node's domains in which one more voter would be one too many. held is the
+// number of voters in the node's domain at a tier.
+func (p *position) excess(limit int, held func(tier int) int) (n int) {
+	for tier := p.home; tier < len(p.place) && held(tier) >= limit; tier++ {
+		n++
+	}
+	return n
+}
+
+// shares counts the tiers, from the coarsest, in which the node lies in the same domain.
+func (p *position) shares(place []int) (n int) {
+	for n < min(len(p.place), len(place)) && p.place[n] == place[n] {
+		n++
+	}
+	return n
+}
+
+// capacity is how many voters, up to the wanted number, the usable nodes can hold without any
+// excess. Domains nest, so taking every node that fits finds the maximum.
+func capacity(nodes []choice, voters int, usable func(*choice) bool) (n int) {
+	held := map[int]int{}
+	for i := 0; i < len(nodes) && n < voters; i++ {
+		x := &nodes[i]
+		if usable(x) && x.excess(minority(voters), func(tier int) int { return held[x.place[tier]] }) == 0 {
+			n++
+			for _, p := range x.place {
+				held[p]++
+			}
+		}
+	}
+	return n
+}
+
+// markHome decides which domains may hold a majority. None may if the usable nodes can spread
+// the voters of a partition of data without that. Otherwise it is the coarsest domain that
+// suffices. Among equals, the one with most voters of the core wins, so that all partitions depend
+// on the same domain, and nodes that join elsewhere do not change it.
+func markHome(nodes []choice, voters int, usable func(*choice) bool) {
+	voters = max(3, Voters(voters, len(slices.DeleteFunc(slices.Clone(nodes), func(c choice) bool { return !usable(&c) }))))
+	suffices := func(domains ...[]int) bool {
+		for i := range nodes {
+			nodes[i].home = 0
+			for _, d := range domains {
+				nodes[i].home = max(nodes[i].home, nodes[i].shares(d))
+			}
+		}
+		return capacity(nodes, voters, usable) == voters
+	}
+	var best [][]int
+	for depth := 1; !suffices(best...); depth++ {
+		domains, most := domainsAt(nodes, depth), claim{}
+		if domains == nil { // With fewer than three usable nodes there is nothing to choose.
+			for i := range nodes {
+				nodes[i].home = len(nodes[i].place)
+			}
+			return
+		}
+		for _, d := range domains {
+			c := claimOf(nodes, d)
+			switch order := cmp.Or(cmp.Compare(c.core, most.core), cmp.Compare(c.replicas, most.replicas)); {
+			case order < 0 || !suffices(d):
+			case order > 0:
+				best, most = [][]int{d}, c
+			default:
+				best = append(best, d)
+			}
+		}
+	}
+}
+
+// domainsAt lists the domains that have so many tiers.
+func domainsAt(nodes []choice, depth int) (all [][]int) {
+	seen := map[int]bool{}
+	for i := range nodes {
+		if place := nodes[i].place; len(place) >= depth && !seen[place[depth-1]] {
+			seen[place[depth-1]], all = true, append(all, place[:depth])
+		}
+	}
+	return all
+}
+
+// claim is what speaks for a domain as the home: its voters of the core, and then its replicas,
+// which decide while the core has an even number of voters.
+type claim struct{ core, replicas int }
+
+func claimOf(nodes []choice, domain []int) (c claim) {
+	for i := range nodes {
+		if n := &nodes[i]; n.shares(domain) == len(domain) {
+			if c.replicas += n.Replicas; n.Core {
+				c.core++
+			}
+		}
+	}
+	if c.core == 0 {
+		return claim{}
+	}
+	return c
+}
+
+func everyNode(*choice) bool { return true }
+
+func notAvoided(c *choice) bool { return !c.Avoid }
+
+// locate sorts the nodes of a view by id, and gives them their positions. Nodes that are lost or
+// leaving do not count when the home domain is chosen; in the result they have Avoid.
+func locate(nodes []Node, voters int) []choice {
+	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.Node, b.Node) })
+	candidates := make([]Candidate, len(nodes))
+	for i := range nodes {
+		candidates[i] = nodes[i].Candidate
+		candidates[i].Avoid = nodes[i].lost() || nodes[i].Leaving
+	}
+	all := choices(candidates)
+	markHome(all, voters, notAvoided)
+	for i := range all {
+		nodes[i].position = all[i].position
+	}
+	return all
+}
+
+// SafeVoters is the largest odd number of voters, up to want, that the nodes can hold without
+// putting a majority into a failure domain whose loss partitions of base voters would survive.
+// Nodes with Avoid take no voter, but their domains count as available. The result is 1 if three
+// voters do not fit.
+func SafeVoters(nodes []Node, base, want int) int {
+	nodes = slices.Clone(nodes)
+	all := locate(nodes, base)
+	for i := range all {
+		all[i].Avoid = all[i].Avoid || nodes[i].avoided()
+	}
+	for n := Voters(want, len(all)); n > 1; n -= 2 {
+		if capacity(all, n, notAvoided) == n {
+			return n
+		}
+	}
+	return 1
+}

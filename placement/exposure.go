@@ -1,0 +1,113 @@
+package placement
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Exposure works out which single losses a cluster would survive, one partition after the other.
+type Exposure struct {
+	nodes   []Node // by id
+	index   map[kv.NodeID]int
+	domains []int  // scratch, by number of a domain: its voters of the current partition
+	fatal   []bool // by number of a domain: some partition has no quorum without it
+	needed  []bool // by index of a node, likewise
+	stopped bool   // some partition has no quorum even now
+}
+
+// NewExposure begins with no partitions. voters is the number that partitions of data want.
+func NewExposure(nodes []Node, voters int) *Exposure {
+	e := &Exposure{nodes: slices.Clone(nodes), index: make(map[kv.NodeID]int, len(nodes)), needed: make([]bool, len(nodes))}
+	locate(e.nodes, voters)
+	domains := 0
+	for i := range e.nodes {
+		e.index[e.nodes[i].Node], domains = i, max(domains, slices.Max(e.nodes[i].place)+1)
+	}
+	e.domains, e.fatal = make([]int, domains), make([]bool, domains)
+	return e
+}
+
+// Add takes a partition into account. It returns the coarsest failure domain that holds a majority
+// of the voters although the nodes allow a better placement, or "".
+func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string) {
+	present, sound := make([]int, 0, 8), make([]int, 0, 8) // on the stack
+	voters := 0
+	for _, r := range d.Replicas {
+		if r.Role != kv.RoleVoter {
+			continue
+		}
+		voters++
+		if i, ok := e.index[r.Node]; ok && !e.nodes[i].lost() {
+			present = append(present, i)
+			if e.nodes[i].Liveness == kv.NodeLive && !slices.Contains(damaged, r.ID) {
+				sound = append(sound, i)
+			}
+		}
+	}
+	spare := len(sound) - (voters/2 + 1)
+	e.stopped = e.stopped || spare < 0
+	for _, i := range sound {
+		e.needed[i] = e.needed[i] || spare == 0
+	}
+	e.above(sound, spare, func(n *Node, tier int) { e.fatal[n.place[tier]] = true })
+	e.above(present, minority(voters), func(n *Node, tier int) {
+		if crowded == "" && tier >= n.home {
+			crowded = n.domain(tier)
+		}
+	})
+	return crowded
+}
+
+// above visits the domains that hold more than limit of some nodes.
+func (e *Exposure) above(nodes []int, limit int, visit func(n *Node, tier int)) {
+	for _, i := range nodes {
+		for tier, p := range e.nodes[i].place {
+			if e.domains[p]++; e.domains[p] > limit {
+				visit(&e.nodes[i], tier)
+			}
+		}
+	}
+	for _, i := range nodes {
+		for _, p := range e.nodes[i].place {
+			e.domains[p] = 0
+		}
+	}
+}
+
+// domain is the name of the node's domain at a tier.
+func (n *Node) domain(tier int) string { return strings.Join(tiers(n.Candidate)[:tier+1], ",") }
+
+// Losses has an entry for nodes, and one for each tier that localities name. Only live nodes, and
+// domains that have one, are listed.
+func (e *Exposure) Losses() []kv.Losses {
+	all := []kv.Losses{{Tier: kv.TierNode}}
+	add := func(tier, name string, fatal bool) {
+		i := slices.IndexFunc(all, func(l kv.Losses) bool { return l.Tier == tier })
+		if i < 0 {
+			i, all = len(all), append(all, kv.Losses{Tier: tier})
+		}
+		if fatal || e.stopped {
+			all[i].Fatal = append(all[i].Fatal, name)
+		} else {
+			all[i].Survived = append(all[i].Survived, name)
+		}
+	}
+	listed := make([]bool, len(e.fatal))
+	for i := range e.nodes {
+		n := &e.nodes[i]
+		if n.Replaced || n.Liveness != kv.NodeLive {
+			continue
+		}
+		add(kv.TierNode, "node "+strconv.FormatUint(uint64(n.Node), 10), e.needed[i])
+		for tier, part := range slices.Backward(tiers(n.Candidate)) {
+			if name, _, ok := strings.Cut(part, "="); ok && !listed[n.place[tier]] {
+				listed[n.place[tier]] = true
+				add(name, n.domain(tier), e.fatal[n.place[tier]])
+			}
+		}
+	}
+	return all
+}
