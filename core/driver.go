@@ -36,7 +36,8 @@ type nodeState struct {
 	loops []loopState // one at least
 
 	overload overload
-	dead     bool // by the newest event about it
+	logged   kv.Liveness // by the newest event about it; 0: live
+	findings Findings
 
 	ability               Ability // what it speaks, if that is newer than the cluster's version
 	reportsWithoutAbility int     // since the last Ability
@@ -141,7 +142,7 @@ func (m *Machine) candidates() (all []placement.Candidate, live int) {
 			live++
 		}
 		all = append(all, placement.Candidate{
-			Node: n.ID, Locality: n.Locality, Replicas: m.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
+			Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
 			Avoid: !isLive || m.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
 		})
 		return true

@@ -140,6 +140,18 @@ func (s *state) registered() (n int) {
 	return n
 }
 
+// registeredNodes lists those nodes by id, as far as the applied state describes them.
+func (s *state) registeredNodes() (all []placement.Node) {
+	s.nodes.Ascend(func(n kv.NodeInfo) bool {
+		if !n.Replaced {
+			c := placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: s.replicas[n.ID]}
+			all = append(all, placement.Node{Candidate: c, Leaving: s.duties[n.ID] == kv.DutyLeaving})
+		}
+		return true
+	})
+	return all
+}
+
 // staying counts the registered nodes that are not leaving.
 func (s *state) staying() int {
 	n := s.registered()
@@ -153,7 +165,18 @@ func (s *state) staying() int {
 
 // dataVoters is how many voters a partition of data shall have. Dead and leaving nodes count, so that what is missing is seen.
 func (s *state) dataVoters() int {
-	return max(placement.Voters(s.cluster.Replicas, s.registered()), s.votersMin)
+	most := placement.Voters(s.cluster.Replicas, s.registered())
+	want := min(most, 3)
+	if want < most { // Rule Z3 is applied in the order in which nodes joined, so that none lowers the number.
+		nodes := s.registeredNodes()
+		for i := 0; i < len(nodes) && want < most; i++ {
+			for j := range nodes {
+				nodes[j].Leaving = j > i
+			}
+			want = max(want, placement.SafeVoters(nodes, want, most))
+		}
+	}
+	return max(want, s.votersMin)
 }
 
 // want is how many voters a partition shall have.

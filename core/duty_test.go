@@ -144,7 +144,7 @@ func TestEventsOfDeath(t *testing.T) {
 	}
 	f.nodes[3].alive = true
 	f.run(10 * time.Second)
-	if got := f.eventsOf("node-"); got != "node-dead node-back" {
+	if got := f.eventsOf("node-"); got != "node-silent node-dead node-back" {
 		t.Errorf("events: %s", got)
 	}
 	old := founded(t)

@@ -23,6 +23,7 @@ const (
 const (
 	eventSkew        = "skew"
 	eventGivenUp     = "given-up"
+	eventNodeSilent  = "node-silent"
 	eventNodeDead    = "node-dead"
 	eventNodeBack    = "node-back"
 	eventNodeRemoved = "node-removed"
@@ -112,8 +113,14 @@ func (m *Machine) recallEvents() {
 		if _, ok := m.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
 			m.part(e.Partition).reason = e.Text
 		}
-		if ns := m.lead.driver.nodes[e.Node]; ns != nil && (e.Kind == eventNodeDead || e.Kind == eventNodeBack) {
-			ns.dead = e.Kind == eventNodeDead
+		switch ns := m.lead.driver.nodes[e.Node]; {
+		case ns == nil:
+		case e.Kind == eventNodeSilent:
+			ns.logged = kv.NodeSuspected
+		case e.Kind == eventNodeDead:
+			ns.logged = kv.NodeDead
+		case e.Kind == eventNodeBack:
+			ns.logged = 0
 		}
 	}
 }
@@ -134,17 +141,20 @@ func (m *Machine) nodeEvent(c command, res result) {
 	}
 }
 
-// watchDeaths notes the nodes that have died or come back.
+// watchDeaths notes the nodes that have fallen silent, died or come back.
 func (m *Machine) watchDeaths() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		switch ns, liveness := m.nodeState(n.ID), m.liveness(n.ID); {
 		case n.Replaced:
-		case !ns.dead && liveness == kv.NodeDead:
-			ns.dead = true
+		case ns.logged == 0 && liveness == kv.NodeSuspected:
+			ns.logged = liveness
+			m.event(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.opts.SuspectAfter)})
+		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
+			ns.logged = liveness
 			m.event(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.opts.DeadAfter)})
-		case ns.dead && liveness == kv.NodeLive && ns.known():
-			ns.dead = false
-			m.event(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was dead, is live again", n.ID)})
+		case ns.logged != 0 && liveness == kv.NodeLive && ns.known():
+			m.event(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
+			ns.logged = 0
 		}
 		return true
 	})

@@ -2,12 +2,13 @@ package core
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
 )
 
-// setVoters raises the wanted number of voters of the system partition.
+// setVoters changes the wanted number of voters of the system partition.
 type setVoters struct{ Voters int }
 
 func (*setVoters) kind() kind { return kindSetVoters }
@@ -15,14 +16,17 @@ func (*setVoters) kind() kind { return kindSetVoters }
 func (c *setVoters) appendBody(b []byte) []byte { return binary.AppendUvarint(b, uint64(c.Voters)) }
 func (c *setVoters) decodeBody(d *kv.Decoder)   { c.Voters = int(d.Uvarint(kv.ReplicasMax)) }
 
-// apply never lowers the number: a core that lost nodes needs others in their place, not fewer.
+// apply lowers the number only as far as coreVotersKept, and only at a version at which all
+// replicas of the core do so.
 func (c *setVoters) apply(s *state) result {
 	switch {
 	case s.cluster == nil:
 		return result{err: notInitialized()}
 	case c.Voters%2 == 0 || c.Voters > CoreVotersMax:
 		return result{err: kv.Errorf(kv.Invalid, "the core has an odd number of voters, at most %d, not %d", CoreVotersMax, c.Voters)}
-	case c.Voters <= s.cluster.Voters:
+	case c.Voters == s.cluster.Voters:
+		return result{}
+	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < kv.VersionDomains):
 		return result{}
 	case len(s.duties) > 0 && c.Voters > s.staying(): // a node was taken out since this was proposed
 		return result{}
@@ -43,7 +47,9 @@ func (m *Machine) steady(ns *nodeState) bool {
 
 // growCore wants as many voters of the core as there are steady nodes for them: 1 of one or two
 // nodes, 3 of three or four, 5 of more. Two nodes keep one voter: two voters need both of
-// them, so they survive nothing that one does not, and stand still when either is down.
+// them, so they survive nothing that one does not, and stand still when either is down. The
+// core stays at 3 voters, or returns to 3, if 5 would not survive the loss of a failure domain that
+// 3 survive (rule Z3).
 func (m *Machine) growCore() {
 	if m.state.cluster == nil {
 		return
@@ -64,9 +70,37 @@ func (m *Machine) growCore() {
 		}
 		return true
 	})
-	want := placement.Voters(CoreVotersMax, steady)
-	if want > m.state.cluster.Voters && l.now >= l.driver.growAt {
+	want := max(m.state.cluster.Voters, placement.Voters(coreVotersKept, steady))
+	if want < placement.Voters(CoreVotersMax, steady) {
+		want = max(want, m.safeCoreVoters(func(n kv.NodeID) bool { return m.steady(m.nodeState(n)) }))
+	} else if m.coreTooLarge() {
+		want = coreVotersKept
+	}
+	if want != m.state.cluster.Voters && l.now >= l.driver.growAt {
 		l.driver.growAt = l.now.Add(m.opts.OperatorPause)
 		m.propose(&setVoters{Voters: want})
 	}
+}
+
+// coreTooLarge reports whether the nodes suffice for the core's voters, but their failure domains
+// do not. A core that merely lost nodes keeps its size: it needs others in their place.
+func (m *Machine) coreTooLarge() bool {
+	has := m.state.cluster.Voters
+	if has <= coreVotersKept || m.state.version < kv.VersionDomains {
+		return false
+	}
+	present := func(n kv.NodeID) bool { return m.liveness(n) != kv.NodeDead }
+	live := func(n kv.NodeID) bool { return m.liveness(n) == kv.NodeLive }
+	nodes := slices.DeleteFunc(m.state.registeredNodes(), func(n placement.Node) bool { return n.Leaving || !present(n.Node) })
+	return len(nodes) >= has && m.safeCoreVoters(present) < has && m.safeCoreVoters(live) == coreVotersKept
+}
+
+// safeCoreVoters is how many voters the usable nodes can hold. The failure domains of the other
+// nodes count, so that the core does not grow into one zone while another zone is down.
+func (m *Machine) safeCoreVoters(usable func(kv.NodeID) bool) int {
+	nodes := m.state.registeredNodes()
+	for i := range nodes {
+		nodes[i].Avoid = !usable(nodes[i].Node)
+	}
+	return placement.SafeVoters(nodes, m.state.dataVoters(), CoreVotersMax)
 }

@@ -9,7 +9,8 @@ import (
 )
 
 // ChooseCore sets the Core flag of the founders that shall vote in the system partition: up
-// to five, an odd number, spread over failure domains. The result is sorted by id.
+// to five, an odd number, spread over failure domains. The result is sorted by id. Every
+// founder computes it at each start, so it must never change; growCore corrects it where needed.
 func ChooseCore(founders []kv.NodeInfo) []kv.NodeInfo {
 	all := sortedNodes(founders)
 	chosen := placement.Choose(asCandidates(all), nil, placement.Voters(CoreVotersMax, len(all)))
@@ -57,7 +58,7 @@ func sortedNodes(nodes []kv.NodeInfo) []kv.NodeInfo {
 func asCandidates(nodes []kv.NodeInfo) []placement.Candidate {
 	var all []placement.Candidate
 	for _, n := range nodes {
-		all = append(all, placement.Candidate{Node: n.ID, Locality: n.Locality})
+		all = append(all, placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core})
 	}
 	return all
 }

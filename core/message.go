@@ -173,4 +173,5 @@ type LeaderReport struct {
 	Bytes      int64
 	Garbage    int64 // old versions
 	Stored     int64 // bytes of all versions, old ones too; 0 before kv.VersionUsers
+	History    int64 // bytes of the old versions, as last measured; 0 before kv.VersionFindings
 }

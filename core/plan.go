@@ -76,7 +76,7 @@ func (m *Machine) limits() placement.View {
 func (m *Machine) nodeView(n kv.NodeInfo) placement.Node {
 	ns, duty := m.nodeState(n.ID), m.state.duties[n.ID]
 	return placement.Node{
-		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
+		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID]}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
 		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns),
 		Full: ns.full(), Resting: ns.resting(), Disk: ns.disk(), Load: m.workOf(n.ID, ns),
 	}
@@ -170,6 +170,9 @@ func (m *Machine) Planned(t *PlanTask) {
 		x := &t.steps[i]
 		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && m.silence(x.Node) > reportsMissed {
 			continue
+		}
+		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && m.coreTooLarge() {
+			continue // The core is about to shrink, and the new voter could move its majority to another domain.
 		}
 		if !changed[x.Node] && m.unchanged(t, x.Partition, changed) {
 			m.startStep(x)

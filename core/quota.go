@@ -88,7 +88,7 @@ func (m *Machine) quotas() []kv.Quota {
 func (m *Machine) quotaStatus(problems *problemList) {
 	for _, q := range m.quotas() {
 		if k, _ := m.state.keyspace(q.Keyspace); q.Full() {
-			problems.add("keyspaces", fmt.Sprintf("keyspace %q has reached its quota of %s, and takes only deletions: kvcli keyspace set --quota raises it", k.Name, kv.FormatBytes(q.BytesMax)))
+			problems.add(kv.ProblemQuotas, fmt.Sprintf("keyspace %q has reached its quota of %s, and takes only deletions: kvcli keyspace set --quota raises it", k.Name, kv.FormatBytes(q.BytesMax)))
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	}
 	ps.term, ps.applied = r.Term, r.Applied
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size is that of the record's span
-		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored}, m.lead.now)
+		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History}, m.lead.now)
 	}
 	m.setLeader(r.Partition, ps, from)
 	m.leaderHeard(r.Partition)

@@ -75,27 +75,32 @@ func (m *Machine) status() *kv.Status {
 	problems := &problemList{status: s}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.nodeStatus(s, n, problems)
+		m.findingsStatus(n, problems)
 		return true
 	})
-	survey := m.survey()
+	survey, sizes := m.survey(), map[kv.KeyspaceID]size{}
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		ps := m.peek(d.Partition)
 		survey.noteLeft(d, ps)
 		if m.state.phase(d) != phaseDropping {
 			survey.partitionStatus(d, ps, problems)
+			sum := sizes[d.Keyspace]
+			sizes[d.Keyspace] = size{bytes: sum.bytes + ps.size.bytes, history: sum.history + ps.size.history}
 		}
 		return true
 	})
+	s.Losses = survey.exposure.Losses()
+	m.historyStatus(sizes, problems)
 	for i := range s.Nodes {
 		s.Nodes[i].Left = survey.leftOf(s.Nodes[i].Info.ID)
 	}
 	m.quotaStatus(problems)
-	problems.end()
 	for _, o := range m.lead.driver.operators {
 		if o.moveTo == 0 && !o.optional() {
-			s.Unhealthy = append(s.Unhealthy, fmt.Sprintf("partition %d: %v", o.partition, o))
+			problems.add(kv.ProblemRepairs, fmt.Sprintf("partition %d: %v", o.partition, o))
 		}
 	}
+	problems.end()
 	if lag := m.lead.oracle.lagMillis(); lag > clockLagReport {
 		s.Unhealthy = append(s.Unhealthy, fmt.Sprintf(
 			"timestamps are %v behind the wall clock of the core's leader, and follow at %d times its speed: is that clock right?",
@@ -117,15 +122,15 @@ func (m *Machine) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 	switch {
 	case n.Replaced:
 	case r.Liveness != kv.NodeLive:
-		problems.add("nodes", fmt.Sprintf("node %d at %s is %v: silent for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is %v: silent for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
 	case ns.full():
-		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is full: free some space there", n.ID, n.Address))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is full: free some space there", n.ID, n.Address))
 	case placement.NearlyFull(r.Disk):
-		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is nearly full, %d MiB are free: free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is nearly full, %d MiB are free: free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
 	case ns.slow():
-		problems.add("nodes", fmt.Sprintf("the disk of node %d at %s is slow or stalled: check the device and what else uses it", n.ID, n.Address))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is slow or stalled: check the device and what else uses it", n.ID, n.Address))
 	case ns.draining():
-		problems.add("nodes", fmt.Sprintf("node %d at %s is draining; partitions that it leads still: %d", n.ID, n.Address, len(ns.leads)))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is draining; partitions that it leads still: %d", n.ID, n.Address, len(ns.leads)))
 	}
 }
 
@@ -145,16 +150,17 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 		counts.Unknown++
 	case !led:
 		counts.Unavailable++
-		problems.add("unavailable partitions", fmt.Sprintf("partition %d has no leader", d.Partition))
+		problems.add(kv.ProblemUnavailable, fmt.Sprintf("partition %d has no leader", d.Partition))
 	case sound < s.wanted(d):
 		counts.UnderReplicated++
-		problems.add("under-replicated partitions", fmt.Sprintf("partition %d has %d sound voters, %d are wanted", d.Partition, sound, s.wanted(d)))
+		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d sound voters, %d are wanted", d.Partition, sound, s.wanted(d)))
 	}
+	s.domainStatus(d, ps, problems)
 	for _, r := range ps.damaged {
-		problems.add("damaged replicas", fmt.Sprintf("replica %d of partition %d on node %d is damaged", r, d.Partition, d.NodeOf(r)))
+		problems.add(kv.ProblemDamaged, fmt.Sprintf("replica %d of partition %d on node %d is damaged", r, d.Partition, d.NodeOf(r)))
 	}
 	if ps.failure.why != "" && !ps.failure.quiet && now < ps.failure.at.Add(s.opts.OperatorPause) {
-		problems.add("troubles", fmt.Sprintf("partition %d: %s", d.Partition, ps.failure.why))
+		problems.add(kv.ProblemTroubles, fmt.Sprintf("partition %d: %s", d.Partition, ps.failure.why))
 	}
 }
 
@@ -178,34 +184,24 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 	return x
 }
 
-// problemList keeps the sentences of one sort from filling a status.
-type problemList struct {
-	status *kv.Status
-	counts []problemCount // in the order of their first sentence
-}
-
-type problemCount struct {
-	sort string
-	n    int
-}
+// problemList counts the problems of a status, and keeps the sentences of one sort from filling it.
+type problemList struct{ status *kv.Status }
 
 func (c *problemList) add(sort, sentence string) {
-	for i := range c.counts {
-		if c.counts[i].sort == sort {
-			if c.counts[i].n++; c.counts[i].n <= unhealthyNamesMax {
-				c.status.Unhealthy = append(c.status.Unhealthy, sentence)
-			}
-			return
-		}
+	s := c.status
+	i := slices.IndexFunc(s.Problems, func(p kv.ProblemCount) bool { return p.Sort == sort })
+	if i < 0 {
+		i, s.Problems = len(s.Problems), append(s.Problems, kv.ProblemCount{Sort: sort})
 	}
-	c.counts = append(c.counts, problemCount{sort, 1})
-	c.status.Unhealthy = append(c.status.Unhealthy, sentence)
+	if s.Problems[i].Count++; s.Problems[i].Count <= unhealthyNamesMax {
+		s.Unhealthy = append(s.Unhealthy, sentence)
+	}
 }
 
 func (c *problemList) end() {
-	for _, x := range c.counts {
-		if x.n > unhealthyNamesMax {
-			c.status.Unhealthy = append(c.status.Unhealthy, fmt.Sprintf("and %d more %s", x.n-unhealthyNamesMax, x.sort))
+	for _, p := range c.status.Problems {
+		if p.Count > unhealthyNamesMax {
+			c.status.Unhealthy = append(c.status.Unhealthy, fmt.Sprintf("and %d more %s", p.Count-unhealthyNamesMax, p.Sort))
 		}
 	}
 }

@@ -16,6 +16,7 @@ type survey struct {
 	data      int               // wanted voters
 	repairing bool
 	left      map[kv.NodeID][]leftover
+	exposure  *placement.Exposure
 }
 
 // leftover are the partitions that keep a node from its duty for one reason.
@@ -27,11 +28,13 @@ type leftover struct {
 
 func (m *Machine) survey() *survey {
 	s := &survey{Machine: m, nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]leftover{}}
+	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
 		n := m.nodeView(info)
-		s.nodes[info.ID], s.all = &n, append(s.all, &n)
+		s.nodes[info.ID], s.all, nodes = &n, append(s.all, &n), append(nodes, n)
 		return true
 	})
+	s.exposure = placement.NewExposure(nodes, s.data)
 	s.repairing = slices.ContainsFunc(m.lead.driver.operators, func(o *operator) bool { return o.moveTo == 0 && !o.optional() })
 	return s
 }

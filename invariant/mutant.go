@@ -138,6 +138,9 @@ const HoldForgotten Mutant = "HoldForgotten"
 // GatherBlind: leaders gather at the oracle's node whether it has time for them or not.
 const GatherBlind Mutant = "GatherBlind"
 
+// CoreInOneZone: the core takes as many voters as there are nodes for, whatever their failure domains.
+const CoreInOneZone Mutant = "CoreInOneZone"
+
 // TwinsHeard: two copies of a node are heard in turns, and counted as one that has what both have.
 const TwinsHeard Mutant = "TwinsHeard"
 

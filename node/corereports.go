@@ -29,6 +29,7 @@ type coreReports struct {
 	complete   kv.Instant
 	unreported []*replica // not reported yet
 	bytes      int64      // of all replicas, as last summed up
+	findings   findings
 }
 
 // changed has a replica in the next report.
@@ -42,6 +43,7 @@ func (p *coreReports) changed(r *replica) {
 // tick reports to the core what this node holds and leads: all of it now and then and to a new
 // leader of the core, what is new soon.
 func (p *coreReports) tick() {
+	p.findings.tick(p.loop)
 	to := p.locator.leader()
 	if to == 0 || p.loop.now < p.at+reportSoonest {
 		return
@@ -82,6 +84,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	p.unreported, p.at = nil, p.loop.now
 	p.loop.send(to, Message{Report: rep})
 	p.load.send(to)
+	p.findings.send(p.loop, to, complete)
 	p.sendAbility(to)
 }
 
@@ -94,6 +97,9 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	l := core.LeaderReport{Partition: g.Partition(), Term: g.Term(), Applied: g.Applied(), Keys: r.applied.Keys, Bytes: r.applied.Bytes, Garbage: r.applied.Garbage}
 	if p.loop.id.Version() >= kv.VersionUsers {
 		l.Stored = r.stored()
+	}
+	if p.loop.id.Version() >= kv.VersionFindings {
+		l.History = r.sizing.found.OldBytes
 	}
 	if d := g.Descriptor(); d.Generation != r.generation {
 		l.Descriptor = d

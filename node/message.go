@@ -35,12 +35,16 @@ type Message struct {
 	SplitDeclined  *core.SplitDeclined
 	Birth          *Birth
 	Health         *replication.Health
+	Findings       *core.Findings
 }
 
 // Since is the version of the cluster's language that has the message: it is not sent to who speaks an older one.
 func (m *Message) Since() kv.Version {
 	if m.Health != nil {
 		return kv.VersionHealth
+	}
+	if m.Findings != nil {
+		return kv.VersionFindings
 	}
 	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
 		return 8

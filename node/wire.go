@@ -40,6 +40,7 @@ const (
 	wireSplitDeclined  byte = 21
 	wireBirth          byte = 22
 	wireHealth         byte = 23 // since version 9
+	wireFindings       byte = 24
 )
 
 // What the first byte of an encoded order says.
@@ -109,6 +110,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return words(append(b, wireAdvance), uint64(m.Advance.Mark), uint64(m.Advance.Reached))
 	case m.LoadReport != nil:
 		return appendLoadReport(append(b, wireLoadReport), m.LoadReport)
+	case m.Findings != nil:
+		return appendFindings(append(b, wireFindings), m.Findings)
 	case m.LeaderMoved != nil:
 		return words(append(b, wireLeaderMoved), uint64(m.LeaderMoved.Partition))
 	case m.SplitDeclined != nil:
@@ -159,12 +162,15 @@ func appendReport(b []byte, r *core.Report) []byte {
 	b = words(b, uint64(len(r.Leaders)))
 	for _, l := range r.Leaders {
 		b = words(b, uint64(l.Partition), uint64(l.Term), uint64(l.Applied), uint64(l.Keys), uint64(l.Bytes), uint64(l.Garbage))
-		b = append(b, flag(l.Descriptor != nil)|flag(l.Stored != 0)<<1)
+		b = append(b, flag(l.Descriptor != nil)|flag(l.Stored != 0)<<1|flag(l.History != 0)<<2)
 		if l.Descriptor != nil {
 			b = kv.AppendDescriptor(b, l.Descriptor)
 		}
 		if l.Stored != 0 {
 			b = words(b, uint64(l.Stored))
+		}
+		if l.History != 0 {
+			b = words(b, uint64(l.History))
 		}
 	}
 	return b
@@ -250,6 +256,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Advance = &core.Advance{Mark: version(d), Reached: version(d)}
 	case wireLoadReport:
 		m.LoadReport = decodeLoadReport(d)
+	case wireFindings:
+		m.Findings = decodeFindings(d)
 	case wireLeaderMoved:
 		m.LeaderMoved = &core.LeaderMoved{Partition: kv.PartitionID(word(d))}
 	case wireSplitDeclined:
@@ -378,6 +386,9 @@ func decodeReport(d *kv.Decoder) *core.Report {
 		}
 		if has&2 != 0 {
 			l.Stored = int64(word(d))
+		}
+		if has&4 != 0 {
+			l.History = int64(word(d))
 		}
 		r.Leaders = append(r.Leaders, l)
 	}

@@ -56,6 +56,8 @@ func samples() []Message {
 		{ClosedGap: &ClosedGap{Loop: 63, Epoch: 3<<32 | 1}},
 		{Retain: &core.Retain{Loop: 63, Ceiling: 1 << 60, Revision: 9, Retentions: []core.KeyspaceRetention{{Keyspace: 2, Retention: time.Hour}, {Keyspace: 1 << 31, Retention: kv.RetentionMax}}}},
 		{Digest: &Digest{Partition: 7, Check: 1, Index: 10, Replica: 1, Sum: kv.ReplicaDigest{Hash: 1 << 63, Keys: 2, Versions: 3}}},
+		{Findings: &core.Findings{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "a"}}, Notices: []core.Notice{{Kind: core.NoticeFrozen, Text: "b"}}}},
+		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Stored: 9, History: 1 << 40}}}},
 		{LoadReport: &core.LoadReport{Loop: 63, CPU: 1000, Draw: time.Millisecond, Partitions: []core.PartitionLoad{{Partition: 7, Requests: 9, Draws: 8, Writers: []placement.WriteShare{{Locality: "region=a", Share: 510}, {Locality: "region=b", Share: 490}}}, {Partition: 1 << 40, Requests: 1}}}},
 		{LeaderMoved: &core.LeaderMoved{Partition: 7}},
 		{Order: &core.Order{Split: &core.SplitOrder{Partition: 7, Generation: 3, New: 9, At: kv.Key("m"), ByLoad: true}}},

@@ -47,7 +47,11 @@ func newMachine(w *World, id kv.NodeID) *machine {
 
 // info is the machine as the registry has it.
 func (m *machine) info() kv.NodeInfo {
-	return kv.NodeInfo{ID: m.id, Address: fmt.Sprintf("node%d:7400", m.id), Nonce: uint64(m.id), Locality: fmt.Sprintf("zone=%d", m.id)}
+	zone := fmt.Sprint(m.id)
+	if zones := m.w.cfg.Zones; zones != "" {
+		zone = zones[m.id-1 : m.id]
+	}
+	return kv.NodeInfo{ID: m.id, Address: fmt.Sprintf("node%d:7400", m.id), Nonce: uint64(m.id), Locality: "zone=" + zone}
 }
 
 // start runs a process on what the disks hold (rule 52).

@@ -34,10 +34,11 @@ type Script struct {
 // Shape is the cluster of a scenario.
 type Shape struct {
 	Nodes, Partitions int
-	HashPartitions    int  // of a second keyspace, 0 = none
-	Revisioned        int  // revisioned keyspaces beside them
-	Imports           bool // the second revisioned keyspace is to take the history of the first one
-	Expiring          bool // with the keyspaces of kvd's own for keys that expire, and their sweepers; then Revisioned is 1, for the leases
+	Zones             string // one letter for each node; "": each node has a zone of its own
+	HashPartitions    int    // of a second keyspace, 0 = none
+	Revisioned        int    // revisioned keyspaces beside them
+	Imports           bool   // the second revisioned keyspace is to take the history of the first one
+	Expiring          bool   // with the keyspaces of kvd's own for keys that expire, and their sweepers; then Revisioned is 1, for the leases
 	ClockPPM          int64
 	QuorumReads       bool
 	LoopsMin          int // of a process: each start draws its own number, up to LoopsMax; 0 = one

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// frozenAfter is the gap between two ticks that counts as a freeze. It is the default time after
+	// which the core suspects a silent node.
+	frozenAfter = kv.Instant(3 * time.Second)
+	// noticeKept is how long a notice is repeated. One is lost if the core has no leader for longer.
+	noticeKept = kv.Instant(time.Hour)
+)
+
+// findings are the problems and notices of this node, for the core's leader. Loop 0 keeps them.
+type findings struct {
+	problems []kv.Problem
+	notices  []notice // the oldest first
+	changed  bool     // since they were last sent
+	started  kv.Instant
+	ticked   kv.Instant // 0: never
+}
+
+type notice struct {
+	core.Notice
+	at kv.Instant
+}
+
+// Problems replaces the problems that the world has found on this node. It is for loop 0.
+func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
+	n.at(now)
+	f, kept := &n.core.reports.findings, []kv.Problem(nil)
+	for _, p := range problems[:min(len(problems), core.FindingsMax)] {
+		kept = append(kept, kv.Problem{Sort: clip(p.Sort, core.FindingKindBytesMax), Text: clip(p.Text, core.FindingTextBytesMax)})
+	}
+	f.problems, f.changed = kept, f.changed || !slices.Equal(kept, f.problems)
+}
+
+func clip(s string, bytesMax int) string { return strings.ToValidUTF8(s[:min(len(s), bytesMax)], "") }
+
+// tick notices a restart at the first tick, and a freeze by the gap since the previous one.
+func (f *findings) tick(l *loop) {
+	switch id, gap := &l.id, l.now-f.ticked; {
+	case f.ticked == 0:
+		if f.started = l.now; id.Incarnation > 1 {
+			f.notice(l.now, core.NoticeRestarted, fmt.Sprintf("node %d has restarted (incarnation %d)", id.Node, id.Incarnation))
+		}
+	case gap >= frozenAfter:
+		f.notice(l.now, core.NoticeFrozen, fmt.Sprintf("node %d did not run for %v, after an uptime of %v: its process or machine was paused, or had no CPU",
+			id.Node, time.Duration(gap).Round(100*time.Millisecond), time.Duration(f.ticked-f.started).Round(time.Millisecond)))
+	}
+	f.ticked = l.now
+	for len(f.notices) > core.FindingsMax || len(f.notices) > 0 && l.now-f.notices[0].at > noticeKept {
+		f.notices = f.notices[1:]
+	}
+}
+
+func (f *findings) notice(now kv.Instant, kind, text string) {
+	f.notices, f.changed = append(f.notices, notice{core.Notice{Kind: kind, Text: text}, now}), true
+}
+
+// send follows a report. Repeating the findings with every complete one makes up for lost messages
+// and informs a new leader.
+func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
+	if l.id.Loop != 0 || l.id.Version() < kv.VersionFindings || !complete && !f.changed {
+		return
+	}
+	m := &core.Findings{Problems: f.problems}
+	for _, n := range f.notices {
+		m.Notices = append(m.Notices, n.Notice)
+	}
+	f.changed = false
+	l.send(to, Message{Findings: m})
+}
+
+func appendFindings(b []byte, f *core.Findings) []byte {
+	b = words(b, uint64(len(f.Problems)))
+	for _, p := range f.Problems {
+		b = kv.AppendString(kv.AppendString(b, p.Sort), p.Text)
+	}
+	b = words(b, uint64(len(f.Notices)))
+	for _, n := range f.Notices {
+		b = kv.AppendString(kv.AppendString(b, n.Kind), n.Text)
+	}
+	return b
+}
+
+func decodeFindings(d *kv.Decoder) *core.Findings {
+	f := &core.Findings{}
+	for range d.Count(core.FindingsMax, 2) {
+		f.Problems = append(f.Problems, kv.Problem{Sort: d.String(core.FindingKindBytesMax), Text: d.String(core.FindingTextBytesMax)})
+	}
+	for range d.Count(core.FindingsMax, 2) {
+		f.Notices = append(f.Notices, core.Notice{Kind: d.String(core.FindingKindBytesMax), Text: d.String(core.FindingTextBytesMax)})
+	}
+	return f
+}
