@@ -13,6 +13,15 @@ type health struct {
 	Level    string   `json:"level"`
 	Sentence string   `json:"sentence"`
 	Details  []string `json:"details"`
+	// These come from the core's leader.
+	Problems []problemRow `json:"problems"`
+	Survived []string     `json:"survived"` // losses, as in kv.Status.Survival
+	Fatal    []string     `json:"fatal"`
+}
+
+type problemRow struct {
+	Sort  string `json:"sort"`
+	Count int    `json:"count"`
 }
 
 // The levels of health.
@@ -45,6 +54,12 @@ func (s *survey) health(partitions []partitionRow) health {
 	}
 	if s.status != nil && s.status.Upgrade != "" {
 		h.Details = append(h.Details, s.status.Upgrade)
+	}
+	if s.status != nil {
+		h.Survived, h.Fatal = s.status.Survival()
+		for _, p := range s.status.Problems {
+			h.Problems = append(h.Problems, problemRow(p))
+		}
 	}
 	return h
 }

@@ -24,6 +24,7 @@ type hub struct {
 	server *Server
 	group  *sync.WaitGroup
 	stop   context.Context
+	health pollHealth
 
 	mu      sync.Mutex
 	streams map[*watchStream]struct{}
@@ -87,6 +88,7 @@ func (h *hub) close(s *watchStream) {
 
 // poll asks the store until there are no streams.
 func (h *hub) poll() {
+	h.health.polled(nil)
 	for started := false; h.wanted(); {
 		ctx, cancel := context.WithTimeout(h.stop, pollWait+pollPatience)
 		var err *kv.Error
@@ -96,6 +98,7 @@ func (h *hub) poll() {
 			err = h.begin(ctx)
 		}
 		cancel()
+		h.health.polled(err)
 		switch {
 		case err == nil:
 			started = true
@@ -116,6 +119,7 @@ func (h *hub) wanted() bool {
 		return true
 	}
 	h.polling, h.recent, h.bytes = false, nil, 0
+	h.health.stopped()
 	return false
 }
 

@@ -139,6 +139,19 @@ func (c collector) cluster(r *running, out scrape) {
 	for state, n := range nodes {
 		out.gauge("kvd_nodes", "Nodes of the cluster, by state. Only the leader of the core tells it.", float64(n), "state", state.String())
 	}
+	problems := map[string]int{}
+	for _, sort := range kv.ProblemSorts() {
+		problems[sort] = 0
+	}
+	for _, p := range a.Status.Problems {
+		problems[p.Sort] = p.Count
+	}
+	for sort, n := range problems {
+		out.gauge("kvd_problems", "Problems that kvcli status reports, by sort. Only the leader of the core tells it.", float64(n), "sort", sort)
+	}
+	for _, l := range a.Status.Losses {
+		out.gauge("kvd_fatal_domains", "Nodes or failure domains whose loss would leave a partition without a quorum, by tier. Only the leader of the core tells it.", float64(len(l.Fatal)), "tier", l.Tier)
+	}
 }
 
 // disks are two, since the log may have one of its own.

@@ -34,6 +34,7 @@ type Host struct {
 	metrics   *metrics
 	guard     *access.Guard
 	lastKnown lastKnown
+	checks    checks
 
 	policy atomic.Pointer[kv.Policy]
 	quotas atomic.Pointer[quotas] // nil: no keyspace has one
@@ -176,6 +177,7 @@ func (h *Host) Start(ctx context.Context) error {
 	h.group.Go(func() { h.findMissingPeers(beside, r) })
 	h.group.Go(func() { h.registerAddress(beside, r) })
 	h.group.Go(func() { h.watchReadiness(beside, r) })
+	h.group.Go(func() { h.watchProblems(beside, r) })
 	return nil
 }
 

@@ -68,6 +68,7 @@ type requestMetrics struct {
 	refused prometheus.Counter
 	slow    slowLog
 	keys    heat.Sampler
+	feeds   feedStalls
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
@@ -115,6 +116,8 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 		if m.slow.takes(elapsed) {
 			m.slow.add(slowRequest(s.Request, elapsed, timing, failed))
 		}
+	} else {
+		m.feeds.answered(s, err, stopwatch)
 	}
 	switch {
 	case timing == nil || s.Request.Trace:

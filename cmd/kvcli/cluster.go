@@ -55,6 +55,7 @@ func statusRecord(st *kv.Status) output.Record {
 		count[n.Liveness]++
 	}
 	p := st.Partitions
+	survived, fatal := st.Survival()
 	return append(output.Record{
 		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // text: it may not fit a number of JSON
 		{Name: "healthy", Value: len(st.Unhealthy) == 0 && !st.Stale},
@@ -77,6 +78,8 @@ func statusRecord(st *kv.Status) output.Record {
 		{Name: "version", Value: versionOfCluster(st)}, // of the cluster
 		{Name: "upgrade", Value: st.Upgrade},           // what the next version waits for
 		{Name: "advice", Value: adviceOn(st)},
+		{Name: "survives_loss_of", Value: survived},
+		{Name: "stops_on_loss_of", Value: fatal},
 	}, staleFields(st.Stale, st.Age)...)
 }
 

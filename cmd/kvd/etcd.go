@@ -99,6 +99,12 @@ func (d *etcdDoor) ready() (s string) {
 func (d *etcdDoor) open(n doorNode) {
 	ctx, cancel := context.WithCancel(context.Background())
 	d.cancel = cancel
+	n.host.AddCheck(func() []kv.Problem {
+		if s := d.server.Load(); s != nil {
+			return s.Problems()
+		}
+		return nil
+	})
 	d.group.Go(func() { d.serve(ctx, n) })
 }
 

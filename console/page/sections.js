@@ -21,10 +21,13 @@ function missingNodes(overview) {
 
 export function health(overview, unfolded) {
   const { nodes } = overview;
+  const { problems, survived, fatal } = overview.health;
+  const losses = (verb, list) => list && `${verb} the loss of: ${list.join("; ")}. `;
   const details = overview.health.details ?? [];
   const figure = (title, value) => el("div", el("dt", title), el("dd", value));
   const stored = (field, format) => lastKnown(overview, format)(sum(overview.keyspaces.map((k) => k[field])));
   return [
+    problems && el("p.problems", problems.map((p) => [badge("warning", `${p.sort}: ${number(p.count)}`), " "])),
     el("ul.details", (unfolded ? details : details.slice(0, detailsFolded)).map((text) => el("li", text))),
     details.length > detailsFolded && el("button.fold", unfolded ? "Show fewer" : `Show all ${details.length}`),
     el("dl.figures",
@@ -34,6 +37,7 @@ export function health(overview, unfolded) {
       figure("Partitions", overview.partitions.total ? number(overview.partitions.total) : unknown),
       figure("Keys", stored("keys", number)),
       figure("Data", stored("bytes", bytes))),
+    (survived || fatal) && note([losses("Survives", survived), losses("Stops on", fatal)]),
   ];
 }
 
@@ -161,7 +165,7 @@ export function events(overview, unfolded) {
     empty: "No events are known. Splits, moves, and nodes that join or die appear here.",
     columns: [
       ["Time", (e) => time(e.at)],
-      ["Kind", (e) => badge(["node-dead", "given-up", "skew"].includes(e.kind) ? "warning" : "plain", e.kind)],
+      ["Kind", (e) => badge(["node-silent", "node-frozen", "node-restarted", "node-dead", "given-up", "skew"].includes(e.kind) ? "warning" : "plain", e.kind)],
       ["Partition", (e) => e.partition || "", "number"],
       ["Event", (e) => e.text, "wide"],
     ],

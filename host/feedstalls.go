@@ -1,0 +1,93 @@
+package host
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// feedRetryMax is how long a feed may go without another failed request before it counts as ended,
+	// or as served by another node. It exceeds the timeout of a client's attempt.
+	feedRetryMax = kv.Instant(15 * time.Second)
+	// feedStallsMax bounds the feeds that are tracked. Any of them suffices to report a partition.
+	feedStallsMax = 1024
+)
+
+// feedStalls finds watches that make no progress. A node keeps no state for a watch, so it
+// recognizes one by the position that its requests ask for again and again.
+type feedStalls struct {
+	tracked atomic.Bool // failing is not empty; a successful request reads nothing else otherwise
+	mu      sync.Mutex
+	failing map[feedPosition]feedFailures
+}
+
+type feedPosition struct {
+	partition kv.PartitionID
+	after     uint64 // a timestamp, or a revision
+}
+
+type feedFailures struct {
+	first, last kv.Instant
+	cause       kv.Kind
+}
+
+func feedOf(q *kv.Request) (_ feedPosition, wait time.Duration) {
+	if q.Scan != nil && q.Scan.Feed != nil {
+		return feedPosition{q.Partition, uint64(q.Scan.Feed.After)}, q.Scan.Feed.Wait
+	}
+	return feedPosition{q.Partition, uint64(q.Revised.Changes.After)}, q.Revised.Changes.Wait
+}
+
+// answered notes the outcome of a request of kindWatch. Only errors that clients retry count, and a
+// request that was canceled while it waited for a change has not failed.
+func (f *feedStalls) answered(s *kv.Submission, err *kv.Error, clock func() kv.Instant) {
+	if err == nil && !f.tracked.Load() {
+		return
+	}
+	at, wait := feedOf(s.Request)
+	now := clock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch x, known := f.failing[at]; {
+	case err == nil:
+		delete(f.failing, at)
+	case err.Kind != kv.Unavailable && (err.Kind != kv.Timeout || now <= s.Arrived.Add(wait)):
+	case known:
+		f.failing[at] = feedFailures{x.first, now, err.Kind}
+	case len(f.failing) < feedStallsMax:
+		if f.failing == nil {
+			f.failing = map[feedPosition]feedFailures{}
+		}
+		f.failing[at] = feedFailures{s.Arrived, now, err.Kind}
+	}
+	f.tracked.Store(len(f.failing) > 0)
+}
+
+// stalled has one problem for each partition with a watch that has failed for kv.FeedStalledAfter.
+func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	longest := map[kv.PartitionID]feedFailures{}
+	for at, x := range f.failing {
+		switch other, ok := longest[at.partition]; {
+		case now-x.last > feedRetryMax:
+			delete(f.failing, at)
+		case x.last >= x.first.Add(kv.FeedStalledAfter) && (!ok || x.first < other.first):
+			longest[at.partition] = x
+		}
+	}
+	f.tracked.Store(len(f.failing) > 0)
+	for _, p := range slices.Sorted(maps.Keys(longest)) {
+		x := longest[p]
+		found = append(found, kv.Problem{Sort: kv.ProblemFeeds, Text: fmt.Sprintf(
+			"a watch of partition %d has made no progress for %v (%v): check that the partition has a leader, and kvcli locks for a transaction that holds the watch back",
+			p, time.Duration(x.last-x.first).Round(time.Second), x.cause)})
+	}
+	return found
+}

@@ -1,0 +1,73 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+)
+
+// checkEvery is how often a node looks for problems of its own.
+const checkEvery = time.Second
+
+// checks are the health checks that the host's owner has added.
+type checks struct {
+	mu  sync.Mutex
+	all []func() []kv.Problem
+}
+
+// AddCheck has check called every second. The problems that it returns appear in the status of the
+// cluster until it stops returning them. It must not block.
+func (h *Host) AddCheck(check func() []kv.Problem) {
+	h.checks.mu.Lock()
+	defer h.checks.mu.Unlock()
+	h.checks.all = append(h.checks.all, check)
+}
+
+// watchProblems runs the checks until ctx ends. The node passes their results to the core's leader.
+func (h *Host) watchProblems(ctx context.Context, r *running) {
+	tick := time.NewTicker(checkEvery)
+	defer tick.Stop()
+	for had := false; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		found := h.problems()
+		if had || len(found) > 0 {
+			r.loops[0].do(func(n *node.Node, now kv.Instant) { n.Problems(now, found) })
+		}
+		had = len(found) > 0
+	}
+}
+
+func (h *Host) problems() []kv.Problem {
+	found := h.expiredCerts()
+	h.checks.mu.Lock()
+	defer h.checks.mu.Unlock()
+	for _, check := range h.checks.all {
+		found = append(found, check()...)
+	}
+	return append(found, h.metrics.requests.feeds.stalled(stopwatch())...)
+}
+
+// expiredCerts can reach the core's leader, because connections that are open outlast a certificate.
+func (h *Host) expiredCerts() (found []kv.Problem) {
+	if !h.HasCerts() {
+		return nil
+	}
+	check := func(name string, end time.Time) {
+		if time.Now().After(end) {
+			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
+				"its %s certificate expired at %s, and new connections fail: renew it with kvd cert %[1]s --renew", name, end.UTC().Format(time.RFC3339))})
+		}
+	}
+	own, ca := h.options.Network.Certs.Expires()
+	check("node", own)
+	check("ca", ca)
+	return found
+}
