@@ -1,27 +1,80 @@
-# Alert rules for Prometheus. One job is one cluster, and its name begins with kvd. See ../monitoring.md.
+# Alert rules for Prometheus. See ../monitoring.md.
+#
+# The labels job and namespace identify a cluster. A target counts as a node if its job begins with
+# kvd, if it has the pod label of the manifests, or if it has served kvd's metrics in the last day.
 groups:
   - name: kvd
     rules:
+      - record: kvd:up
+        expr: >-
+          up{job=~"kvd.*"} or up{app_kubernetes_io_name="kvd"}
+          or (up and on (job, namespace, pod, instance) last_over_time(kvd_build_info[1d]))
+      # Targets vanish together with their pods, so this also looks at the recent past.
+      - alert: KvdClusterDown
+        expr: count by (job, namespace) (kvd:up or last_over_time(kvd_build_info[1d])) unless count by (job, namespace) (kvd:up == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No node of {{ $labels.job }} answers. Start the nodes, or check the way from Prometheus to them."}
       - alert: KvdNodeDown
-        expr: up{job=~"kvd.*"} == 0
+        expr: kvd:up == 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} does not answer. Start it, or replace it."}
       - alert: KvdCoreLeaderless
-        expr: count by (job) (kvd_build_info) unless count by (job) (kvd_partitions)
+        expr: count by (job, namespace) (kvd_build_info) unless count by (job, namespace) (kvd_partitions)
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No node of {{ $labels.job }} leads the core, so nothing can be written. Start the nodes that are down."}
       - alert: KvdPartitionsUnavailable
-        expr: max by (job) (kvd_partitions{state="unavailable"}) > 0
+        expr: max by (job, namespace) (kvd_partitions{state="unavailable"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} partitions of {{ $labels.job }} have no leader. See kvcli status."}
       - alert: KvdPartitionsUnderReplicated
-        expr: max by (job) (kvd_partitions{state="under_replicated"}) > 0
+        expr: max by (job, namespace) (kvd_partitions{state="under_replicated"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} partitions of {{ $labels.job }} lack a replica. See kvcli status."}
+      - alert: KvdTransactionsUnresolved
+        expr: max by (job, namespace) (kvd_problems{sort="unresolved transactions"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Transactions of {{ $labels.job }} stay unresolved, and block their keys. See kvcli status and kvcli locks."}
+      - alert: KvdClusterTimeWrong
+        expr: max by (job, namespace) (kvd_problems{sort="cluster time"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The time of {{ $labels.job }} and the clocks of its nodes disagree. See kvcli status."}
+      - alert: KvdWatchesStalled
+        expr: max by (job, namespace) (kvd_problems{sort="stalled feeds"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Watches of {{ $labels.job }} make no progress. See kvcli status."}
+      - alert: KvdMajorityInOneDomain
+        expr: max by (job, namespace) (kvd_problems{sort="failure domains"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "Partitions of {{ $labels.job }} would not survive the loss of one failure domain, although its nodes allow that. See kvcli status."}
+      - alert: KvdHistoryLarge
+        expr: max by (job, namespace) (kvd_problems{sort="history"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "Old versions far outweigh the live data in a keyspace of {{ $labels.job }}. See kvcli status."}
+      - alert: KvdCertificateExpired
+        expr: max by (job, namespace) (kvd_problems{sort="certificates"}) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "A certificate of {{ $labels.job }} has expired. See kvcli status."}
+      - alert: KvdQuotaReached
+        expr: max by (job, namespace) (kvd_problems{sort="keyspaces"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A keyspace of {{ $labels.job }} has reached its quota, and takes only deletions. See kvcli status."}
+      - alert: KvdUnhealthy
+        expr: max by (job, namespace) (kvd_problems{sort=~"nodes|damaged replicas|repairs|troubles"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "Nodes or replicas of {{ $labels.job }} need attention. See kvcli status."}
       - alert: KvdReplicaDamaged
         expr: kvd_replicas_damaged > 0
         for: 0m
@@ -43,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A {{ $labels.request }} on {{ $labels.instance }} takes {{ $value | humanizeDuration }} (p99). See kvcli slow."}
       - alert: KvdRequestsFail
-        expr: sum by (job) (rate(kvd_requests_total{kind=~"unavailable|timeout|ambiguous|disk full|internal"}[5m])) / sum by (job) (rate(kvd_requests_total[5m])) > 0.05
+        expr: sum by (job, namespace) (rate(kvd_requests_total{kind=~"unavailable|timeout|ambiguous|disk full|internal"}[5m])) / sum by (job, namespace) (rate(kvd_requests_total[5m])) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."}
@@ -68,7 +121,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Renew the {{ $labels.certificate }} certificate of {{ $labels.instance }} now: once it has expired, no connection opens."}
       - alert: KvdLeadersFlap
-        expr: sum by (job) (increase(kvd_leader_changes_total[15m])) > 4 * sum by (job) (kvd_leaders)
+        expr: sum by (job, namespace) (increase(kvd_leader_changes_total[15m])) > 4 * sum by (job, namespace) (kvd_leaders)
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Partitions of {{ $labels.job }} change their leaders again and again. The logs say why."}
@@ -78,7 +131,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The engine of {{ $labels.instance }} cannot keep up with the writes."}
       - alert: KvdNodeRestarts
-        expr: changes(process_start_time_seconds{job=~"kvd.*"}[30m]) > 2
+        expr: changes(process_start_time_seconds[30m]) > 2 and on (job, instance) kvd:up
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} starts again and again. See its log."}

@@ -1,0 +1,101 @@
+# Tests of the shipped alert rules, for promtool test rules.
+rule_files: [../../../docs/monitoring/alerts.yml]
+tests:
+  - name: the nodes of a job were never up
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kvd",instance="a"}', values: '0x10'}
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing",severity="critical"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="KvdClusterDown"}', value: 1}
+  - name: one node of two is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kvd",instance="a"}', values: '1x10'}
+      - {series: 'kvd_build_info{job="kvd",instance="a"}', values: '1x10'}
+      - {series: 'kvd_partitions{job="kvd",instance="a",state="all"}', values: '1x10'}
+      - {series: 'up{job="kvd",instance="b"}', values: '1 0x10'}
+      - {series: 'kvd_build_info{job="kvd",instance="b"}', values: '1 stale'}
+      - {series: 'kvd_partitions{job="kvd",instance="b",state="all"}', values: '1 stale'}
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing",severity="critical"})'
+        eval_time: 5m
+        exp_samples: []
+      - expr: 'count by (instance) (ALERTS{alertstate="firing",alertname="KvdNodeDown"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{instance="b"}', value: 1}
+  - name: the pods of the manifests are down in one namespace of two
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="up",instance="a"}', values: '1x10'}
+      - {series: 'kvd_build_info{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="up",instance="a"}', values: '1x10'}
+      - {series: 'kvd_partitions{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="up",instance="a",state="all"}', values: '1x10'}
+      - {series: 'up{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="down",instance="b"}', values: '1 0x10'}
+      - {series: 'kvd_build_info{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="down",instance="b"}', values: '1 stale'}
+      - {series: 'kvd_partitions{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="down",instance="b",state="all"}', values: '1 stale'}
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing",severity="critical"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="KvdClusterDown",namespace="down"}', value: 1}
+      - expr: 'count by (instance) (ALERTS{alertstate="firing",alertname="KvdNodeDown"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{instance="b"}', value: 1}
+  - name: the pods are gone, and their targets with them
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="gone",instance="a"}', values: '1 stale'}
+      - {series: 'kvd_build_info{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="gone",instance="a"}', values: '1 stale'}
+      - {series: 'kvd_partitions{job="kubernetes-pods",app_kubernetes_io_name="kvd",namespace="gone",instance="a",state="all"}', values: '1 stale'}
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing",severity="critical"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KvdClusterDown",namespace="gone"}', value: 1}
+  - name: a job of any name also scrapes other programs
+    interval: 1m
+    input_series:
+      - {series: 'up{job="all",instance="a"}', values: '1 0x10'}
+      - {series: 'kvd_build_info{job="all",instance="a"}', values: '1 stale'}
+      - {series: 'kvd_partitions{job="all",instance="a",state="all"}', values: '1 stale'}
+      - {series: 'up{job="all",instance="web"}', values: '1x10'}
+      - {series: 'up{job="all",instance="mail"}', values: '0x10'}
+    promql_expr_test:
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing",severity="critical"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="KvdClusterDown"}', value: 1}
+      - expr: 'count by (instance) (ALERTS{alertstate="firing",alertname="KvdNodeDown"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+  - name: each sort of problem has its alert
+    interval: 1m
+    input_series:
+      - {series: 'kvd_problems{job="unresolved transactions",sort="unresolved transactions"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="cluster time",sort="cluster time"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="stalled feeds",sort="stalled feeds"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="failure domains",sort="failure domains"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="history",sort="history"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="certificates",sort="certificates"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="keyspaces",sort="keyspaces"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="nodes",sort="nodes"}', values: '0x5 1x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: []
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="KvdTransactionsUnresolved",job="unresolved transactions"}', value: 1}
+          - {labels: '{alertname="KvdClusterTimeWrong",job="cluster time"}', value: 1}
+          - {labels: '{alertname="KvdWatchesStalled",job="stalled feeds"}', value: 1}
+          - {labels: '{alertname="KvdMajorityInOneDomain",job="failure domains"}', value: 1}
+          - {labels: '{alertname="KvdHistoryLarge",job="history"}', value: 1}
+          - {labels: '{alertname="KvdCertificateExpired",job="certificates"}', value: 1}
+          - {labels: '{alertname="KvdQuotaReached",job="keyspaces"}', value: 1}
+          - {labels: '{alertname="KvdUnhealthy",job="nodes"}', value: 1}
