@@ -31,6 +31,7 @@
 //     nor a garbage collection changes what it sees.
 //   - What the version cache answers for a view is what the engine shows in the view's state.
 //   - Garbage collection removes only what no read at or above the GC threshold can see.
+//   - Reclaim and Defragment change no result; they only return space to the filesystem.
 //   - Everything handed out is a copy; nothing aliases Pebble's buffers.
 //   - A value or key that does not decode, or that the disk does not give back, is Corruption: never served, never retried.
 //

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -24,6 +25,11 @@ type Engine struct {
 	pebbleMetrics metricsReader
 	closed        chan error // the result of closing db
 	stepped
+
+	reclaiming   reclaiming
+	closing      context.Context // ends when the store begins to close
+	beginClosing context.CancelFunc
+	users        sync.RWMutex // read-locked by calls that may overlap with closing
 
 	spans     *spans        // nil until the first claim
 	receivers atomic.Uint64 // numbers the staged files
@@ -59,6 +65,7 @@ func Open(opts Options) (*Engine, error) {
 		return nil, err
 	}
 	e := &Engine{opts: opts, health: newHealth(), pace: newPace(&opts), staging: fs.PathJoin(opts.Dir, stagingDirName)}
+	e.closing, e.beginClosing = context.WithCancel(context.Background())
 	e.readers = map[*Reader]struct{}{}
 	e.retained.byPartition = map[kv.PartitionID]Retained{}
 	// What a crash left of a snapshot being received was never part of the store.
@@ -103,6 +110,7 @@ func (e *Engine) Close() error {
 // With DiskFull the list of tables waits for space, and the store stays open until there is some, or the process ends.
 func (e *Engine) Abandon() error {
 	e.health.ending.Store(true)
+	e.beginClosing()
 	e.pace.end()
 	e.health.gate.end()
 	for r := range e.readers { // in any order: nothing is read any more
@@ -114,6 +122,8 @@ func (e *Engine) Abandon() error {
 	}
 	e.closed = make(chan error, 1)
 	go func() {
+		e.users.Lock()
+		defer e.users.Unlock()
 		e.pebbleMetrics.end()
 		e.closed <- e.db.Close()
 	}()
@@ -195,7 +205,10 @@ func (e *Engine) Metrics() Metrics {
 // DiskBytes estimates the bytes on disk of the versions in a span. Values in files of their own are counted as if
 // tables held equal shares of them.
 func (e *Engine) DiskBytes(s kv.Span) (uint64, error) {
-	lo, hi := spanBounds(kindData, s)
+	return e.diskBytes(spanBounds(kindData, s))
+}
+
+func (e *Engine) diskBytes(lo, hi []byte) (uint64, error) {
 	n, err := e.tableBytes(lo, hi)
 	m := e.pebbleMetrics.newest(e)
 	total := m.Total()

@@ -62,6 +62,7 @@ func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 		g.b.Discard()
 		return GCResult{}, err
 	}
+	defer e.noteFreed(a.Span, g.res)
 	if g.b.Empty() {
 		g.b.Discard()
 		return g.res, nil

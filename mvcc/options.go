@@ -98,9 +98,11 @@ const (
 	flushDeleteRangeDelay = 10 * time.Second
 	// blobDepthMax is over how many blob files the values of neighboring keys may be spread, before a compaction copies them all.
 	// Each flush adds one. Blocks hold few values, so a scan gains little from their order.
-	blobDepthMax     = 64
-	blobRewriteAge   = 5 * time.Minute
-	blobGarbageRatio = 0.3
+	blobDepthMax = 64
+	// Blob files are rewritten while more than blobGarbageRatio of all their bytes is garbage. Young
+	// ones are left alone, since more of their values may be about to go.
+	blobRewriteAge   = time.Minute
+	blobGarbageRatio = 0.2
 )
 
 // pebbleFormat is of Pebble's own files, named so that a newer Pebble does not raise it: a store could not go
