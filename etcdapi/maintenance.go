@@ -35,23 +35,33 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	if state.Leader == 0 {
 		r.Errors = []string{rpctypes.ErrNoLeader.Error()}
 	}
+	s.server.addUsage(ctx, r)
 	return r, nil
 }
 
-// Alarm implements pb.MaintenanceServer. kvd raises none: a full disk refuses writes by itself, and lets them in again.
+// Alarm implements pb.MaintenanceServer. NOSPACE ends by itself once there is room, so disarming it does nothing.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
-		return nil, refused("raise alarms", "there are none")
+		return nil, refused("raise alarms", "NOSPACE follows the keyspace's quota")
 	}
 	a, _, err := s.server.state(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.AlarmResponse{Header: s.server.header(a)}, nil
+	response := &pb.AlarmResponse{Header: s.server.header(a)}
+	if r.Action == pb.AlarmRequest_GET && r.Alarm != pb.AlarmType_CORRUPT {
+		response.Alarms = s.server.alarms()
+	}
+	return response, nil
 }
 
-// Defragment implements pb.MaintenanceServer. The engine does it by itself, all the time.
-func (s *maintenanceService) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+// Defragment implements pb.MaintenanceServer. Unlike etcd, the node goes on serving meanwhile.
+func (s *maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	if storage := s.server.options.Storage; storage != nil {
+		if err := storage.Defragment(ctx); err != nil {
+			return nil, status(err)
+		}
+	}
 	return &pb.DefragmentResponse{}, nil
 }
 

@@ -45,6 +45,8 @@ type Options struct {
 	Replica Replica
 	// Version returns the cluster version; nil: leases are checked by their owner alone.
 	Version func() kv.Version
+	// Storage reports sizes and defragments; nil: Status counts the live keys only.
+	Storage Storage
 }
 
 // Server serves one keyspace.

@@ -174,6 +174,7 @@ func (h *Host) Start(ctx context.Context) error {
 	beside, stop := context.WithCancel(context.Background())
 	h.stop = stop
 	h.group.Go(func() { returnMemory(beside) })
+	h.group.Go(func() { h.reclaimSpace(beside, r) })
 	h.group.Go(func() { h.findMissingPeers(beside, r) })
 	h.group.Go(func() { h.registerAddress(beside, r) })
 	h.group.Go(func() { h.watchReadiness(beside, r) })

@@ -103,13 +103,20 @@ func (q *quotas) addTransaction(all []growth, t *kv.Transaction) []growth {
 	for _, branch := range [...][]kv.Operation{t.Then, t.Else} {
 		for _, o := range branch {
 			if o.Put != nil {
-				all = q.add(all, o.Put.Key, o.Put.Value, true)
+				all = q.add(all, o.Put.Key, o.Put.Value, !startsCompaction(o.Put))
 			} else if o.Transaction != nil {
 				all = q.addTransaction(all, o.Transaction)
 			}
 		}
 	}
 	return all
+}
+
+// startsCompaction recognizes the put that precedes each compaction by Kubernetes' API server. It is
+// admitted like a deletion, because refusing it would keep a full keyspace full for ever.
+func startsCompaction(p *kv.RevisionPut) bool {
+	const key, valueBytesMax = "compact_rev_key", 20 // a revision in decimal digits
+	return len(p.Value) <= valueBytesMax && len(p.Key) > kv.KeyspacePrefixBytes && string(p.Key[kv.KeyspacePrefixBytes:]) == key
 }
 
 func (q *quotas) add(all []growth, key kv.Key, value []byte, put bool) []growth {

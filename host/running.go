@@ -35,6 +35,7 @@ type running struct {
 	info      atomic.Pointer[kv.NodeInfo] // of the registry
 	votesFrom kv.Instant                  // after a restart it votes for nobody until then (rule L6)
 	ended     chan struct{}               // closed when no loop turns any more
+	sizing    chan struct{}               // of one: held while the engine is asked for a size
 
 	backlogBytesMax int64 // may wait for the disks: as much as the writes of all requests may have
 }
@@ -58,7 +59,7 @@ func (h *Host) startNode() (*running, error) {
 		_ = log.Close()
 		return nil, err
 	}
-	r := &running{engine: engine, pace: pace, clock: clock, ended: make(chan struct{}), backlogBytesMax: h.options.Limits.RequestBytesMax}
+	r := &running{engine: engine, pace: pace, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
 	r.disk = &disk{log: log, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
 	if err := h.assemble(r, log, recovered); err != nil {
 		_ = engine.Abandon()

@@ -127,3 +127,13 @@ func (m *sizes) measured(r *replica, t *CollectTask) {
 		m.reports.changed(r)
 	}
 }
+
+// StoredBytes returns the span of this loop's replica of a partition, and an estimate of the bytes of
+// all its versions. ok is false if the loop runs no replica of the partition.
+func (n *Node) StoredBytes(p kv.PartitionID) (span kv.Span, bytes int64, ok bool) {
+	r := n.loop.replicas[p]
+	if r == nil {
+		return kv.Span{}, 0, false
+	}
+	return r.group.Descriptor().Span, r.stored(), true
+}

@@ -187,9 +187,10 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 	if n.host.HasCerts() {
 		scheme = "https://"
 	}
+	replica := etcdReplica{n, m.Keyspaces[0], m.Partitions[0].Descriptor.Partition}
 	s := etcdapi.New(etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.host.Info().ID,
-		URL: scheme + d.reachable(n.host.Address()), Replica: etcdReplica{n, m.Partitions[0].Descriptor.Partition},
+		URL: scheme + d.reachable(n.host.Address()), Replica: replica, Storage: replica,
 		Nodes: n.host.KnownNodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
@@ -298,6 +299,7 @@ func (d *etcdDoor) lookUp(ctx context.Context, n doorNode, timeout time.Duration
 // etcdReplica is this node's replica of the keyspace.
 type etcdReplica struct {
 	node      doorNode
+	keyspace  kv.Keyspace
 	partition kv.PartitionID
 }
 
@@ -309,6 +311,26 @@ func (r etcdReplica) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.
 // Leader implements etcdapi.Replica.
 func (r etcdReplica) Leader(ctx context.Context) (kv.NodeID, bool) {
 	return r.node.host.KnownLeader(ctx, r.partition)
+}
+
+// Bytes implements etcdapi.Storage.
+func (r etcdReplica) Bytes(ctx context.Context) (stored, onDisk int64, ok bool) {
+	return r.node.host.ReplicaBytes(ctx, r.partition)
+}
+
+// Quota implements etcdapi.Storage.
+func (r etcdReplica) Quota() (kv.Quota, bool) {
+	for _, q := range r.node.host.Quotas() {
+		if q.Keyspace == r.keyspace.ID {
+			return q, true
+		}
+	}
+	return kv.Quota{}, false
+}
+
+// Defragment implements etcdapi.Storage.
+func (r etcdReplica) Defragment(ctx context.Context) *kv.Error {
+	return r.node.host.Defragment(ctx, r.keyspace)
 }
 
 // etcdStore is the keyspace as etcdapi asks it.

@@ -1,0 +1,48 @@
+package etcdapi
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Storage is this node's storage of the keyspace.
+type Storage interface {
+	// Bytes estimates the keys and values of all versions, and their size on disk. ok is false if
+	// the node has no replica.
+	Bytes(ctx context.Context) (stored, onDisk int64, ok bool)
+	// Quota returns the keyspace's quota; ok is false if it has none.
+	Quota() (q kv.Quota, ok bool)
+	// Defragment returns the space of deleted versions to the filesystem.
+	Defragment(ctx context.Context) *kv.Error
+}
+
+// addUsage fills in the sizes as etcd means them: the size in use includes the history, and the
+// total also includes space that a defragmentation would free.
+func (s *Server) addUsage(ctx context.Context, r *pb.StatusResponse) {
+	storage := s.options.Storage
+	if storage == nil {
+		return
+	}
+	if stored, onDisk, ok := storage.Bytes(ctx); ok {
+		r.DbSizeInUse, r.DbSize = stored, max(stored, onDisk, 1)
+	}
+	if q, ok := storage.Quota(); ok {
+		r.DbSizeQuota = q.BytesMax
+	}
+	for _, a := range s.alarms() {
+		r.Errors = append(r.Errors, a.String())
+	}
+}
+
+// alarms has NOSPACE while the quota is used up.
+func (s *Server) alarms() []*pb.AlarmMember {
+	if s.options.Storage != nil {
+		if q, ok := s.options.Storage.Quota(); ok && q.Full() {
+			return []*pb.AlarmMember{{MemberID: uint64(s.options.Member), Alarm: pb.AlarmType_NOSPACE}}
+		}
+	}
+	return nil
+}

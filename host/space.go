@@ -1,0 +1,88 @@
+package host
+
+import (
+	"context"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+)
+
+// reclaimEvery is also how long the garbage collection of a span must have paused before the span is compacted.
+const reclaimEvery = 5 * time.Second
+
+// reclaimSpace returns the space of collected garbage to the filesystem, until ctx ends.
+func (h *Host) reclaimSpace(ctx context.Context, r *running) {
+	for sleep(ctx, reclaimEvery) {
+		// An unhealthy engine is reported by the disk watch.
+		if err := r.engine.Reclaim(ctx); err != nil && ctx.Err() == nil && r.engine.Health() == nil {
+			h.options.Log.Warn("the space of deleted data could not be reclaimed", "error", err)
+		}
+	}
+}
+
+// Defragment compacts this node's data of a keyspace, and returns when that is done.
+func (h *Host) Defragment(ctx context.Context, k kv.Keyspace) *kv.Error {
+	r := h.running.Load()
+	if r == nil {
+		return h.notRunning()
+	}
+	return kv.AsError(r.engine.Defragment(ctx, k.Span()))
+}
+
+// ReplicaBytes estimates the size of this node's replica of a partition. stored counts the keys and
+// values of all versions. onDisk is what they take in the engine's files, including deleted versions
+// whose space has not come back. ok is false if the node runs no such replica.
+func (h *Host) ReplicaBytes(ctx context.Context, p kv.PartitionID) (stored, onDisk int64, ok bool) {
+	r := h.running.Load()
+	if r == nil {
+		return 0, 0, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+	defer cancel()
+	type size struct {
+		span   kv.Span
+		stored int64
+	}
+	found := make(chan size, 1)
+	r.loops.of(p).do(func(n *node.Node, _ kv.Instant) {
+		if span, stored, ok := n.StoredBytes(p); ok {
+			found <- size{span, stored}
+		}
+		close(found)
+	})
+	var s size
+	select {
+	case s, ok = <-found:
+	case <-r.ended:
+	case <-ctx.Done():
+	}
+	if !ok {
+		return 0, 0, false
+	}
+	return s.stored, r.fileBytes(ctx, s.span), true
+}
+
+// sizeTimeout keeps a status request from waiting for a disk that hangs.
+const sizeTimeout = 250 * time.Millisecond
+
+// fileBytes returns 0 if the engine does not respond before ctx ends. One goroutine at a time waits
+// for the engine, and ends when that responds or closes.
+func (r *running) fileBytes(ctx context.Context, s kv.Span) int64 {
+	select {
+	case r.sizing <- struct{}{}:
+	case <-ctx.Done():
+		return 0
+	}
+	found := make(chan int64, 1)
+	go func() {
+		found <- r.engine.FileBytes(s)
+		<-r.sizing
+	}()
+	select {
+	case n := <-found:
+		return n
+	case <-ctx.Done():
+		return 0
+	}
+}
