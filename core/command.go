@@ -33,6 +33,7 @@ const (
 	kindRetireNode     kind = 17
 	kindChangeUser     kind = 18
 	kindSetQuota       kind = 19
+	kindRecordTime     kind = 20 // since version 9
 )
 
 // command is one change of the applied state.
@@ -116,6 +117,8 @@ func newCommand(k kind) command {
 		return &changeUser{}
 	case kindSetQuota:
 		return &setQuota{}
+	case kindRecordTime:
+		return &recordTime{}
 	}
 	return nil
 }

@@ -21,7 +21,7 @@
 //
 // Where to start: Machine (machine.go) has the exported methods; state.go has the applied state and what
 // each command does to it; command.go and keys.go are its two formats, described byte by
-// byte in docs/format.md; oracle.go stands alone; hold.go rests on it; driver.go, plan.go, operator.go and load.go are the
+// byte in docs/format.md; clock*.go keep cluster time, from which oracle.go draws; hold.go rests on that; driver.go, plan.go, operator.go and load.go are the
 // leader's side. Splits are in split_state.go and split.go, nodes that leave in duty.go, and what keeps them in survey.go.
 // users.go and quota.go have what nodes enforce, and policy.go tells it to them.
 //

@@ -18,7 +18,7 @@ import (
 //   - A hold is accepted only at or above every ceiling sent before, so a ceiling is a promise for ever.
 //   - A new leader sends no ceiling before all clients had the time to renew the holds of earlier leaders.
 type holds struct {
-	since   kv.Timestamp // the bound when this leadership began
+	since   kv.Timestamp // when this leadership began, or cluster time last stepped
 	open    []hold       // rising in both fields: one that came later and is lower hides those before
 	ceiling kv.Timestamp // the highest one sent
 	waiting []waitingHold
@@ -38,14 +38,23 @@ type waitingHold struct {
 }
 
 const (
-	// holdLapse is in the oracle's time, which may run at clockRate times the speed of clients' clocks: they renew
-	// every five seconds, and have some twenty to find the core's leader.
+	// holdLapse is in the oracle's time. Clients renew every five seconds; the rest is for finding
+	// the core's leader.
 	holdLapse = 5 * time.Minute
 	// holdSlack is how young a snapshot may be and need no hold. Nothing is collected sooner anyway.
 	holdSlack = kv.RetentionMin
 )
 
 func newHolds(bound kv.Timestamp) holds { return holds{since: bound} }
+
+// restart begins all waits again after cluster time has jumped to now: clients have had no time to
+// renew or to ask for their holds (rule T9).
+func (h *holds) restart(now kv.Timestamp) {
+	h.since = max(h.since, now)
+	for i := range h.open {
+		h.open[i].from = max(h.open[i].from, now)
+	}
+}
 
 // later is d after t in the oracle's time, never before 0.
 func later(t kv.Timestamp, d time.Duration) kv.Timestamp {
@@ -92,7 +101,8 @@ func (m *Machine) ceiling() kv.Timestamp {
 	}
 	c := later(limit, -holdSlack)
 	if at := h.lowest(limit); at != 0 {
-		c = min(c, max(at, later(limit, -m.opts.HoldMax)))
+		stepped := (&kv.ClusterTime{Steps: m.state.time.steps}).SteppedSince(at)
+		c = min(c, max(at, later(later(limit, -stepped), -m.opts.HoldMax)))
 	}
 	h.ceiling = max(h.ceiling, c)
 	return h.ceiling

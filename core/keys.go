@@ -117,6 +117,8 @@ func (s *state) load(key string, value []byte) error {
 	case keyBound:
 		d.Format(valueFormat)
 		s.bound = kv.Timestamp(d.Uvarint(maxUint64))
+	case keyTime:
+		s.time = decodeTimeRecord(d)
 	default:
 		name, ok := strings.CutPrefix(key, prefixUser)
 		if !ok {

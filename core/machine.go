@@ -17,6 +17,7 @@ type Machine struct {
 	state   *state
 	applied kv.LogIndex // of the newest entry with commands; 0 = none since the start
 	lead    *leadership // nil while not leading
+	clock   clock
 }
 
 // leadership is volatile: it begins with Lead and ends with Unlead.
@@ -25,6 +26,7 @@ type leadership struct {
 	now        kv.Instant // of the last tick
 	ticked     bool
 	oracle     *oracle
+	time       timeKeeping
 	proposals  map[uint64]*waiting // by number; commands not applied yet that a request waits for
 	lastNumber uint64
 	waiting    map[RequestID]*waiting
@@ -38,7 +40,10 @@ type leadership struct {
 
 // New is a machine without any state; see Load.
 func New(opts Options, sink Sink) *Machine {
-	return &Machine{opts: opts.withDefaults(), sink: sink, state: newState()}
+	m := &Machine{opts: opts.withDefaults(), sink: sink, state: newState()}
+	m.clock.sink, _ = sink.(ClockSink)
+	m.clock.peers = map[kv.NodeID]reading{}
+	return m
 }
 
 // Apply changes the state by one committed entry, in the order of the log. It returns the
@@ -85,8 +90,13 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	if term != m.lead.term {
 		return
 	}
-	if _, ok := p.command.(*extendBound); ok {
+	switch c := p.command.(type) {
+	case *initCluster:
+		m.startClock()
+	case *extendBound:
 		m.boundApplied()
+	case *recordTime:
+		m.timeRecorded(c)
 	}
 	if w := m.lead.proposals[p.number]; w != nil && p.number != 0 {
 		delete(m.lead.proposals, p.number)
@@ -101,14 +111,15 @@ func (m *Machine) Lead(term kv.Term) {
 	invariant.Check(m.lead == nil, "leadership of term %d begins, but that of the term before has not ended", term)
 	m.lead = &leadership{
 		term:      term,
-		oracle:    newOracle(m.state.bound, m.opts.ClockJumpMax),
+		oracle:    newOracle(m.state.bound),
+		time:      timeKeeping{founder: m.state.bound == 0},
 		proposals: map[uint64]*waiting{},
 		waiting:   map[RequestID]*waiting{},
 		driver:    newDriver(),
 		holds:     newHolds(m.state.bound),
 		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
 	}
-	m.extend()
+	m.startClock()
 	m.startDriver()
 }
 
@@ -127,16 +138,17 @@ func (m *Machine) Unlead() {
 // Leads reports whether the machine is between Lead and Unlead.
 func (m *Machine) Leads() bool { return m.lead != nil }
 
-// Tick is the passing of time while leading, every 50 ms or so. now is the node's monotonic
-// clock; wallMillis, in milliseconds since the Unix epoch, keeps timestamps near the clock for people.
+// Tick is the passing of time, every 50 ms or so, whether the machine leads or not. now is the node's
+// monotonic clock, and wallMillis its wall clock in milliseconds since the Unix epoch.
 func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
+	m.clock.tick(now, wallMillis)
+	m.queryClocks()
 	if m.lead == nil {
 		return
 	}
-	m.lead.oracle.tick(now, wallMillis)
 	m.advance(now)
 	m.lead.driver.sendLeft = ordersPerTickMax
-	m.extend()
+	m.keepTime()
 	m.sendOrders()
 	m.tickOperators()
 	m.tickSplitRequests()

@@ -35,7 +35,7 @@ const SystemName = "system"
 
 // Options of a Machine. The zero value means all defaults.
 type Options struct {
-	// Self is the node this machine runs on: Status names it as the core's leader.
+	// Self is the node this machine runs on: Status names it as the core's leader. A node sets it.
 	Self kv.NodeID
 	// SuspectAfter is how long a node may be silent before it is suspected. Default 3 s.
 	SuspectAfter time.Duration
@@ -65,8 +65,9 @@ type Options struct {
 	LoadMovesMax int
 	// DrainMovesMax is how many leaders move away from draining nodes at once. Default 32.
 	DrainMovesMax int
-	// ClockJumpMax is how far the wall clock may jump forward and be followed at once; what
-	// is beyond that is followed at ten times the speed of time. Default 10 s.
+	// ClockJumpMax is how far the wall clocks may jump forward and be followed at once, as if that
+	// much time had passed: keys expire and holds lapse by it. A larger jump is followed once it has
+	// lasted five minutes, and ends nothing. Default kv.ClockDriftMax; tests raise it to skip time.
 	ClockJumpMax time.Duration
 	// HoldMax is how long an open snapshot keeps what it reads from being collected. Default 24 h.
 	HoldMax time.Duration
@@ -89,7 +90,7 @@ func (o Options) withDefaults() Options {
 		{&o.PlanEvery, time.Second},
 		{&o.OperatorMax, 10 * time.Minute},
 		{&o.OperatorPause, 10 * time.Second},
-		{&o.ClockJumpMax, 10 * time.Second},
+		{&o.ClockJumpMax, kv.ClockDriftMax},
 		{&o.HoldMax, HoldMaxDefault},
 	}
 	for _, x := range durations {

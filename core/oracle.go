@@ -3,6 +3,7 @@ package core
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -13,97 +14,88 @@ import (
 //
 //	start                       last                    limit
 //	──┼────────── granted ───────┼────── may be granted ──┼──── never in this term yet
-//	  older bounds are below                              extended 3 s ahead, when less than 1.5 s is left
+//	  older bounds are below                              a window ahead of the clock
 //
-// Clock. It follows the wall clock, with two limits. If the wall clock goes back, the oracle's clock stands still, and timestamps
-// go on by counting. If the wall clock jumps forward, a token bucket limits how fast the oracle follows: ClockJumpMax (10 s) at once,
-// and then ten times the speed of the monotonic clock. The reason: outcomes are kept for 10 minutes and versions for an hour,
-// both in the oracle's time, and a clock that is set to next year must not end them all in one step. At ten times
-// the speed, 10 minutes are still one real minute. A cluster that was down for
-// a weekend needs five hours to catch up. An operator who trusts the clocks can raise
-// ClockJumpMax for that start. A cluster that never granted a timestamp takes its first wall clock as it is.
+// The next leader must start at the bound, so the window is how far its timestamps can be ahead of
+// the clock (rule T8). The clock is cluster time, which clock.go keeps.
 type oracle struct {
 	last  kv.Timestamp // Invariant: nothing above it was granted, by this leader or any before
 	limit kv.Timestamp // Invariant: <= the applied bound; 0 until this term's first extension is applied
 
-	clock      int64 // ms since the epoch, guarded
-	clockKnown bool  // a wall clock was seen, or a bound to start from
-	wall       int64 // ms, as of the last tick
-	tickAt     kv.Instant
-	ticked     bool
-	jump       time.Duration // what the bucket holds
-	jumpMax    time.Duration
+	running  bool  // cluster time is established
+	waitsOut bool  // nothing is granted until the clock is within leadMax of the inherited bound
+	clock    int64 // ms since the epoch
+	clockAt  kv.Instant
 
-	asked   kv.Timestamp // bound of the extension under way, 0 = none
-	askedAt kv.Instant
+	asked kv.Timestamp // the newest bound that was proposed
+	// timed is an extension in flight whose commit latency is measured; 0 = none.
+	timed     kv.Timestamp
+	timedAt   kv.Instant
+	latencies delay.Window
+	widening  int64 // ms that slow commits add to the window
 
 	waiting []waitingDraw // FIFO
 }
 
 type waitingDraw struct {
-	from kv.NodeID
-	draw Draw
+	from  kv.NodeID
+	draw  Draw
+	floor kv.Timestamp // the clock when it arrived
 }
 
+// All in ms.
 const (
-	extendBy       = 3000                        // ms that an extension reaches ahead
-	extendBelow    = 1500                        // ms left at which the next one is proposed
-	extendRetry    = kv.Instant(2 * time.Second) // an extension not applied by then is proposed again
-	clockRate      = 10                          // the speed at which a clock is followed
-	clockLagReport = 10_000                      // ms behind the wall at which Status says so
+	// leadMax is the window while commits are fast. It leaves a quarter of kv.TimeErrorMax for the
+	// error of the clock.
+	leadMax = 750
+	// extendEvery is how far the clock moves from one extension to the next. The rest of the window
+	// is the time that an extension has to commit.
+	extendEvery = 500
+	// latencyFree is the commit latency that the narrowest window absorbs.
+	latencyFree = 150
+	// windowUsualMax is the widest window that a new leader waits out, and the window of releases
+	// before kv.VersionClocks.
+	windowUsualMax = 3000
+	// clockAgeMax is the age at which a draw no longer uses the clock of the last tick.
+	clockAgeMax = 60
 )
 
 // newOracle starts above a bound: whatever was granted before is below it.
-func newOracle(bound kv.Timestamp, jumpMax time.Duration) *oracle {
-	o := &oracle{jump: jumpMax, jumpMax: jumpMax}
-	if bound > 0 {
-		o.last = bound - 1
-		o.clock = bound.UnixMillis()
-		o.clockKnown = true
-	}
-	return o
+func newOracle(bound kv.Timestamp) *oracle {
+	return &oracle{last: max(bound, 1) - 1, clock: max(bound.UnixMillis()-leadMax, 0)}
 }
 
-// tick moves the clock.
-func (o *oracle) tick(now kv.Instant, wallMillis int64) {
-	if o.ticked {
-		elapsed := time.Duration(max(now-o.tickAt, 0))
-		// An hour fills any bucket; the cap keeps the product from overflowing.
-		o.jump = min(o.jumpMax, o.jump+clockRate*min(elapsed, time.Hour))
-	}
-	if !o.ticked {
-		o.askedAt = now // what was proposed before the first tick
-	}
-	o.tickAt, o.ticked, o.wall = now, true, wallMillis
-	if !o.clockKnown {
-		o.clock, o.clockKnown = wallMillis, true
-		return
-	}
-	step := min(wallMillis-o.clock, o.jump.Milliseconds())
-	if step > 0 {
-		o.clock += step
-		o.jump -= time.Duration(step) * time.Millisecond
+func (o *oracle) now() kv.Timestamp { return kv.MakeTimestamp(o.clock, 0) }
+
+// lead returns how far timestamps are ahead of the clock, in ms.
+func (o *oracle) lead() int64 { return o.last.UnixMillis() - o.clock }
+
+// start follows the first setting of the clock. Waiting out an inherited window is of use only if
+// the clock is verified.
+func (o *oracle) start(verified bool) {
+	o.running, o.waitsOut = true, verified && o.lead() <= windowUsualMax
+	for i := range o.waiting {
+		o.waiting[i].floor = o.now()
 	}
 }
 
-// lagMillis is how far the guarded clock is behind the wall.
-func (o *oracle) lagMillis() int64 { return o.wall - o.clock }
-
-// extension is the bound that should be proposed now, false if none. Only one is under way
-// at a time, unless its result is unknown for long.
-func (o *oracle) extension(now kv.Instant) (kv.Timestamp, bool) {
-	if !o.clockKnown || o.asked != 0 && now-o.askedAt < extendRetry {
+// extension returns the bound that should be proposed now, false if none. Extensions do not wait
+// for each other, so a slow disk delays the limit but does not make it rise in larger steps.
+func (o *oracle) extension() (kv.Timestamp, bool) {
+	bound := kv.MakeTimestamp(o.clock+leadMax+o.widening, 0)
+	// While timestamps are ahead of the clock they only count on, and a few ms hold millions.
+	const reserve = 4 * DrawCountMax
+	switch {
+	case !o.running:
+		return 0, false
+	case o.asked < o.last+reserve:
+		bound = max(bound, o.last+2*reserve)
+	case bound < later(o.asked, extendEvery*time.Millisecond):
 		return 0, false
 	}
-	reached := max(o.clock, o.last.UnixMillis())
-	if len(o.waiting) == 0 && o.limit.UnixMillis()-reached >= extendBelow {
-		return 0, false
+	if o.asked = bound; o.timed == 0 {
+		o.timed, o.timedAt = bound, o.clockAt
 	}
-	bound := kv.MakeTimestamp(reached+extendBy, 0)
-	if bound <= o.limit {
-		return 0, false
-	}
-	o.asked, o.askedAt = bound, now
 	return bound, true
 }
 
@@ -111,23 +103,24 @@ func (o *oracle) extension(now kv.Instant) (kv.Timestamp, bool) {
 func (o *oracle) extended(bound kv.Timestamp) {
 	invariant.Check(bound >= o.limit, "the oracle's bound never goes back: %v after %v", bound, o.limit)
 	o.limit = bound
-	if o.asked <= bound {
-		o.asked = 0
+	if o.timed == 0 || o.timed > bound {
+		return
 	}
+	o.timed = 0
+	o.latencies.Add(o.clockAt, time.Duration(o.clockAt-o.timedAt))
+	// A single stall widens nothing: it is over, and the next leader would pay for it.
+	const seconds, times = 20, 2
+	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
+	o.widening = min(max(latency-latencyFree, 0), standstillMax-2*leadMax)
 }
 
-// draw takes count timestamps: near the clock if the limit allows it, else directly after
-// the last ones, else none.
-func (o *oracle) draw(count uint32) (first kv.Timestamp, ok bool) {
+// draw takes count timestamps that are not below floor, if the limit allows it.
+func (o *oracle) draw(count uint32, floor kv.Timestamp) (first kv.Timestamp, ok bool) {
 	n := kv.Timestamp(count)
-	first = o.last + 1
-	if c := kv.MakeTimestamp(o.clock, 0); c > first && c+n <= o.limit {
-		first = c
-	}
-	if first+n > o.limit {
+	first = max(o.last+1, floor)
+	if first+n > o.limit || o.waitsOut {
 		return 0, false
 	}
-	invariant.Check(first > o.last, "no timestamp is granted twice")
 	o.last = first + n - 1
 	return first, true
 }
@@ -138,7 +131,17 @@ func (o *oracle) queue(from kv.NodeID, d Draw) {
 	if len(o.waiting) >= DrawsWaitingMax {
 		o.waiting = o.waiting[1:]
 	}
-	o.waiting = append(o.waiting, waitingDraw{from, d})
+	o.waiting = append(o.waiting, waitingDraw{from, d, o.now()})
+}
+
+// DrawAt is Draw at a time of the monotonic clock. After a pause of the process a draw may come
+// before the next tick, and must not get a timestamp from before the pause.
+func (m *Machine) DrawAt(now kv.Instant, from kv.NodeID, d Draw) {
+	if m.lead != nil && now > m.clock.now.Add(clockAgeMax*time.Millisecond) {
+		m.clock.now = now
+		m.keepTime()
+	}
+	m.Draw(from, d)
 }
 
 // Draw asks for timestamps. It is answered by a Grant at once, or when the bound is
@@ -150,39 +153,38 @@ func (m *Machine) Draw(from kv.NodeID, d Draw) {
 	d.Count = min(d.Count, DrawCountMax)
 	o := m.lead.oracle
 	if len(o.waiting) == 0 {
-		if first, ok := o.draw(d.Count); ok {
+		if first, ok := o.draw(d.Count, o.now()); ok {
 			m.sink.Grant(from, Grant{Seq: d.Seq, First: first, Count: d.Count, Loop: d.Loop})
 			return
 		}
 	}
 	o.queue(from, d)
-	m.extend()
+	m.serve()
 }
 
-// extend proposes a higher bound if it is time to.
-func (m *Machine) extend() {
-	if m.state.cluster == nil {
-		return
-	}
-	if bound, ok := m.lead.oracle.extension(m.lead.now); ok {
-		m.propose(&extendBound{Bound: bound})
-	}
-}
-
-// boundApplied answers the draws that waited for it.
+// boundApplied follows an extension that this leader proposed.
 func (m *Machine) boundApplied() {
-	o := m.lead.oracle
-	o.extended(m.state.bound)
+	m.lead.oracle.extended(m.state.bound)
 	m.answerHolds()
+	m.serve()
+}
+
+// serve answers the waiting draws that the limit allows, and proposes a higher bound if it is time
+// to. A draw needs no timestamp newer than its arrival, so each extension serves the draws that came
+// before it, however long it took to commit.
+func (m *Machine) serve() {
+	o := m.lead.oracle
+	o.waitsOut = o.waitsOut && o.lead() > leadMax
 	for len(o.waiting) > 0 {
 		w := o.waiting[0]
-		first, ok := o.draw(w.draw.Count)
+		first, ok := o.draw(w.draw.Count, w.floor)
 		if !ok {
-			m.extend()
-			return
+			break
 		}
 		o.waiting = o.waiting[1:]
 		m.sink.Grant(w.from, Grant{Seq: w.draw.Seq, First: first, Count: w.draw.Count, Loop: w.draw.Loop})
 	}
-	o.waiting = nil
+	if bound, ok := o.extension(); ok {
+		m.propose(&extendBound{Bound: bound})
+	}
 }

@@ -176,37 +176,6 @@ func TestDrawsWaitingMax(t *testing.T) {
 	}
 }
 
-// The clock follows a jump of the wall clock as the bucket lets it.
-func TestOracleClock(t *testing.T) {
-	const start = 1_700_000_000_000
-	o := newOracle(kv.MakeTimestamp(start, 0), 10*time.Second)
-	now := kv.Instant(time.Hour)
-	steps := []struct {
-		elapsed time.Duration
-		wall    int64 // ms after start
-		clock   int64
-	}{
-		{0, 20, 20},
-		{50 * time.Millisecond, 70, 70},
-		{50 * time.Millisecond, -5000, 70},           // back: stands still
-		{50 * time.Millisecond, 120, 120},            // and goes on
-		{50 * time.Millisecond, 60_120, 10_120},      // forward: 10 s at once
-		{time.Second, 61_120, 20_120},                // then ten times the speed
-		{2 * time.Second, 63_120, 30_120},            // the bucket never holds more than 10 s
-		{time.Second, 31_000, 31_000},                // the wall clock was set right: on time
-		{100 * time.Hour, 360_031_000, 41_000},       // after a pause as well: 10 s at most
-		{50 * time.Millisecond, 360_031_050, 41_500}, //
-		{10 * time.Millisecond, 360_031_060, 41_600},
-	}
-	for i, s := range steps {
-		now = now.Add(s.elapsed)
-		o.tick(now, start+s.wall)
-		if o.clock != start+s.clock {
-			t.Errorf("step %d: the clock is at %d, want %d", i, o.clock-start, s.clock)
-		}
-	}
-}
-
 func BenchmarkDraw(b *testing.B) {
 	s := &countSink{}
 	m := New(Options{}, s)

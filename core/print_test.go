@@ -25,6 +25,8 @@ func commandString(c command) string {
 		return "put " + descriptorString(c.Descriptor)
 	case *setKeyspace:
 		return fmt.Sprintf("set keyspace %d: retention %v", c.Keyspace, c.Retention)
+	case *recordTime:
+		return fmt.Sprintf("record time %+v", *c)
 	case *extendBound:
 		return fmt.Sprintf("extend to %d", c.Bound.UnixMillis()-1_700_000_000_000)
 	}

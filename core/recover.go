@@ -2,6 +2,7 @@ package core
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -24,6 +25,7 @@ type Records struct {
 	Users         []kv.User               `json:",omitempty"`
 	Quotas        map[kv.KeyspaceID]int64 `json:",omitempty"`
 	Partitions    []kv.Descriptor         `json:",omitempty"`
+	TimeSteps     []kv.TimeStep           `json:",omitempty"`
 }
 
 // Records is the applied state, nil if the cluster is not initialized.
@@ -36,6 +38,7 @@ func (m *Machine) Records() *Records {
 		Cluster: s.cluster.ID, Version: s.version, Revision: s.revision, Bound: s.bound, Replicas: s.cluster.Replicas, Voters: s.cluster.Voters,
 		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.Nodes(), VotersMin: s.dataVoters(),
 	}
+	r.TimeSteps = slices.Clone(s.time.steps)
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Phase != phaseDropping {
 			r.Keyspaces = append(r.Keyspaces, k.Keyspace)
@@ -68,6 +71,13 @@ func (r *Records) Keys() ([]Write, error) {
 	if r.Version >= kv.VersionSplits { // or two survivors would give up one of their two copies
 		s.put(keyVotersMin, appendNumber(nil, uint64(r.VotersMin)))
 	}
+	if len(r.TimeSteps) > 0 {
+		for _, x := range r.TimeSteps {
+			s.time.addStep(x)
+		}
+		s.time.addUnverified(kv.TimeRange{From: 1, To: r.Bound}) // as a leader does that finds no record
+		s.putTime()
+	}
 	for _, n := range r.Nodes {
 		s.putNode(n)
 		if n.Replaced {
@@ -93,7 +103,7 @@ func (r *Records) Keys() ([]Write, error) {
 	})
 }
 
-// Time is about when the applied state was the newest: the oracle keeps its bound that far ahead.
+// Time is about when the applied state was the newest: the oracle keeps its bound a little ahead.
 func (m *Machine) Time() kv.Timestamp {
-	return kv.MakeTimestamp(max(m.state.bound.UnixMillis()-extendBy, 0), 0)
+	return kv.MakeTimestamp(max(m.state.bound.UnixMillis()-leadMax, 0), 0)
 }

@@ -20,6 +20,7 @@ type state struct {
 	names    map[string]kv.KeyspaceID // of keyspaces that are not being dropped
 	ids      idsRecord
 	bound    kv.Timestamp // the oracle's: no leader granted at or above it
+	time     timeRecord
 	revision kv.Revision
 	version  kv.Version // of the cluster
 	splits   splitRecords

@@ -150,6 +150,9 @@ func dump(s *state) map[string]string {
 	keys[keyCluster] = string(appendCluster(nil, s.cluster))
 	keys[keyIDs] = string(appendIDs(nil, s.ids))
 	keys[keyRevision] = string(appendNumber(nil, uint64(s.revision)))
+	if s.time.exists {
+		keys[keyTime] = string(appendTimeRecord(nil, &s.time))
+	}
 	if s.bound != 0 {
 		keys[keyBound] = string(appendNumber(nil, uint64(s.bound)))
 	}
@@ -242,6 +245,7 @@ func sampleCommands() []command {
 		&reserveSplit{Partition: 2}, &partitionBorn{Partition: 300}, &addEvents{Events: []kv.Event{{At: 5, Kind: "k", Partition: 2, Node: 3, Text: "why"}}},
 		&setDuty{Node: 3, Duty: kv.DutyLeaving}, &retireNode{Node: 3}, &setQuota{Keyspace: 1, BytesMax: 1 << 30},
 		&changeUser{Action: kv.UserGrant, Name: "app", Grant: kv.Grant{Verb: kv.VerbWrite, Keyspace: 1, Prefix: []byte("p")}},
+		&recordTime{Step: 60_000, Unverified: kv.TimeRange{From: 5, To: 300}},
 	}
 }
 
@@ -274,6 +278,7 @@ func TestCommandGolden(t *testing.T) {
 		"\b\a\x80\x80\x80\x80\xda\xf2ϗ\x06", "\n\b\xac\x02", "\v\t\x05", "\f\n\xac\x02\x80ॖ\xbb\x11",
 		"\t\v\x02", "\x0e\f\xac\x02", "\x0f\r\x01\x05\x02\x03\x01k\x03why", "\x10\x0e\x03\x02", "\x11\x0f\x03",
 		"\x13\x10\x01\x80\x80\x80\x80\x04", "\x12\x11\x03\x03app\x02\x01\x01p" + strings.Repeat("\x00", 33),
+		"\x14\x12\xe0\xd4\x03\x05\xac\x02",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

@@ -55,6 +55,10 @@ func (m *Machine) partitionInfo(d *kv.Descriptor) kv.PartitionInfo {
 }
 
 func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
+	if q.Time && m.lead != nil {
+		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.ClusterID(), Time: m.clusterTime()}}, nil)
+		return
+	}
 	t := m.Topology(q.Keyspace)
 	if t == nil {
 		m.sink.Reply(id, nil, noKeyspace(q.Keyspace))
@@ -95,17 +99,13 @@ func (m *Machine) status() *kv.Status {
 		s.Nodes[i].Left = survey.leftOf(s.Nodes[i].Info.ID)
 	}
 	m.quotaStatus(problems)
+	m.timeStatus(problems)
 	for _, o := range m.lead.driver.operators {
 		if o.moveTo == 0 && !o.optional() {
 			problems.add(kv.ProblemRepairs, fmt.Sprintf("partition %d: %v", o.partition, o))
 		}
 	}
 	problems.end()
-	if lag := m.lead.oracle.lagMillis(); lag > clockLagReport {
-		s.Unhealthy = append(s.Unhealthy, fmt.Sprintf(
-			"timestamps are %v behind the wall clock of the core's leader, and follow at %d times its speed: is that clock right?",
-			(time.Duration(lag)*time.Millisecond).Round(time.Second), clockRate))
-	}
 	return s
 }
 

@@ -17,7 +17,7 @@ type cluster struct {
 	ctx context.Context
 }
 
-var _ sweep.Cluster = cluster{}
+var _ sweep.TimedCluster = cluster{}
 
 // Times implements sweep.Cluster.
 func (c cluster) Times() sweep.Times {
@@ -29,6 +29,11 @@ func (c cluster) Times() sweep.Times {
 func (c cluster) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
 	_, drawn, err := c.options.Router.ReadMany(c.ctx, []kv.Key{key}, router.From{})
 	return drawn, err
+}
+
+// ClusterTime implements sweep.TimedCluster.
+func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
+	return c.options.Router.ClusterTime(c.ctx, kv.KeyspaceExpiry)
 }
 
 // Scan implements sweep.Cluster.

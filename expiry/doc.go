@@ -10,7 +10,8 @@
 //	entries that are due ──► delete k if it still has version v ──► delete the entry
 //
 // Promises:
-//   - A key goes only if its time has passed since its commit, by timestamps of the oracle: no clock of a client or a node counts.
+//   - A key goes only if its time has passed since its commit, by cluster time without its steps: no clock of a
+//     client or of a single node counts (docs/design/time.md).
 //   - A key that was written again, by whatever kind of write, is left alone.
 //   - A key that was written while its lease ended goes soon after: what ended leases have left is looked at twice.
 //   - An entry goes after its key. So a sweeper may end at any point, and several may sweep the same shard.

@@ -136,6 +136,9 @@ func (c collector) cluster(r *running, out scrape) {
 	for _, n := range a.Status.Nodes {
 		nodes[n.Liveness]++
 	}
+	if t := a.Status.Time; t != nil {
+		out.gauge("kvd_cluster_time_offset_seconds", "How far timestamps are ahead of the majority of the wall clocks; negative: behind. Only the leader of the core tells it.", t.Offset.Seconds())
+	}
 	for state, n := range nodes {
 		out.gauge("kvd_nodes", "Nodes of the cluster, by state. Only the leader of the core tells it.", float64(n), "state", state.String())
 	}

@@ -55,6 +55,8 @@ type TopologyQuery struct {
 	Local bool
 	// Detail asks for each partition's Detail, which only the core's leader has.
 	Detail bool
+	// Time asks for Topology.Time instead of the map. Older releases answer with the map.
+	Time bool
 }
 
 // JoinCluster registers a node; it is idempotent by Nonce.
@@ -121,6 +123,7 @@ type Topology struct {
 	// the leader last confirmed it; 0 = not known.
 	Stale bool
 	Age   time.Duration
+	Time  *ClusterTime // nil unless it was asked for, and the core's leader knows it
 }
 
 // PartitionInfo is a descriptor with the last known leader.
@@ -179,7 +182,7 @@ type Status struct {
 	Unhealthy  []string  // a sentence for each thing that is wrong
 	Held       Timestamp // the oldest that open snapshots hold; 0 = none is old enough
 	// HeldUntil is when that hold ends if nobody renews it, in timestamps: it stands while none above
-	// it may be granted. Timestamps may be granted up to three seconds ahead of the clock. 0 = nothing is held.
+	// it may be granted. Timestamps may be granted up to a second ahead of the clock. 0 = nothing is held.
 	HeldUntil Timestamp
 	Version   Version // of the cluster; 0: the answering node does not know versions
 	Upgrade   string  // what the next version waits for, in a sentence; empty: none is to come
@@ -191,6 +194,7 @@ type Status struct {
 	// from a program before version 9.
 	Problems []ProblemCount
 	Losses   []Losses
+	Time     *ClusterTime // nil: the core's leader runs an older release
 }
 
 // NodeReport is one node in a Status.

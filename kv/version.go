@@ -25,6 +25,10 @@ const VersionUsers = 8
 // VersionHealth is the first version in which nodes report the health of their disks to each other.
 const VersionHealth = 9
 
+// VersionClocks is the first version in which nodes compare their wall clocks, and the core records
+// the steps of cluster time and the periods in which it was not verified.
+const VersionClocks = 9
+
 // VersionReceipts is the first version in which writes to revisioned keyspaces carry an ID and leave
 // a receipt, so that their outcome is known after a change of leader.
 const VersionReceipts = 9

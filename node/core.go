@@ -78,7 +78,7 @@ func (c *coreReplica) draw(from kv.NodeID, d *core.Draw) {
 		c.reads.prove(r, &indexRead{draw: d, from: from})
 		return
 	}
-	c.machine.Draw(from, *d)
+	c.machine.DrawAt(c.loop.now, from, *d)
 }
 
 // grant sends the oracle's answer, under the lease of the system partition: it is dropped if
@@ -97,7 +97,7 @@ func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
 }
 
 // drawProven goes on with a request once this node has proven that it leads the core.
-func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) { c.machine.Draw(from, *d) }
+func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) { c.machine.DrawAt(c.loop.now, from, *d) }
 
 // held reports whether the machine is that of a replica. After one is gone its state stays as it was, and must lead nobody astray (rule L81).
 func (c *coreReplica) held() bool { return c.loop.replicas[kv.SystemPartition] != nil }
@@ -126,10 +126,17 @@ func (c *coreReplica) admin(id RequestID, req *kv.AdminRequest) {
 
 func (c *coreReplica) cancel(id RequestID) { c.machine.Cancel(core.RequestID(id)) }
 
-// tick is only for the leader.
-func (c *coreReplica) tick(wallMillis int64) {
+// tick keeps the clocks on every node, and drives the core on its leader. grantedAt is when the
+// oracle last answered this loop.
+func (c *coreReplica) tick(wallMillis int64, grantedAt kv.Instant) {
+	if c.loop.id.Loop != 0 {
+		return
+	}
+	if grantedAt != 0 {
+		c.machine.Granted(grantedAt, c.loop.observed)
+	}
+	c.machine.Tick(c.loop.now, wallMillis)
 	if r := c.loop.replicas[kv.SystemPartition]; r != nil && r.leading {
-		c.machine.Tick(c.loop.now, wallMillis)
 		if c.loop.out.Plan == nil {
 			c.loop.out.Plan = c.machine.TakePlan()
 		}

@@ -23,6 +23,30 @@ type garbageCollection struct {
 	loop      *loop
 	sizes     *sizes
 	retention retention
+	horizon   horizonWait
+}
+
+// horizonWait keeps the outcome horizon from passing commits that are recent in real time, after
+// cluster time has stepped forward (rule T9).
+type horizonWait struct {
+	observed kv.Timestamp // when it last changed
+	at       kv.Instant
+	until    kv.Instant
+}
+
+// stepMin is the smallest step that matters to an outcome horizon of ten minutes.
+const stepMin = time.Minute
+
+// look notices a step by comparing the observed timestamps with the monotonic clock.
+func (h *horizonWait) look(l *loop) {
+	if l.observed == h.observed {
+		return
+	}
+	gained := l.observed.UnixMillis() - h.observed.UnixMillis() - time.Duration(l.now-h.at).Milliseconds()
+	if h.observed != 0 && gained > max(stepMin, l.cfg.Core.ClockJumpMax).Milliseconds() {
+		h.until = l.now.Add(kv.OutcomeHorizon)
+	}
+	h.observed, h.at = l.observed, l.now
 }
 
 // retention is what the core has said of old versions, and when it is looked at them next.
@@ -101,6 +125,7 @@ type collecting struct {
 // tick moves the outcome horizon and the GC threshold of the partitions that are led here, and
 // starts to collect what fell below an applied threshold.
 func (k *garbageCollection) tick() {
+	k.horizon.look(k.loop)
 	x := &k.retention
 	if k.loop.now < x.at {
 		return
@@ -118,7 +143,7 @@ func (k *garbageCollection) tick() {
 		if !r.sizing.known && r.applied.Garbage > 0 {
 			k.sizes.changed(r) // by what the disk says, which may be long ago
 		}
-		if r.leading && r.timestamped != nil {
+		if r.leading && r.timestamped != nil && k.loop.now >= k.horizon.until {
 			k.advance(r)
 		}
 		k.collect(r)

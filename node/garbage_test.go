@@ -179,3 +179,26 @@ func TestCeilingsOnlyRise(t *testing.T) {
 		t.Errorf("%+v", x)
 	}
 }
+
+// TestStepKeepsOutcomes shows rule T9 for the outcome horizon.
+func TestStepKeepsOutcomes(t *testing.T) {
+	l := &loop{observed: kv.MakeTimestamp(1_700_000_000_000, 0)}
+	var h horizonWait
+	pass := func(monotonic, cluster time.Duration) (waits bool) {
+		h.look(l)
+		l.now = l.now.Add(monotonic)
+		h.look(l)
+		l.observed += kv.MakeTimestamp(cluster.Milliseconds(), 0)
+		h.look(l)
+		return l.now < h.until
+	}
+	if pass(time.Hour, time.Hour) {
+		t.Error("an hour without timestamps counts as a step")
+	}
+	if !pass(time.Second, time.Hour) || !pass(9*time.Minute, 9*time.Minute) {
+		t.Error("the horizon does not wait after a step")
+	}
+	if pass(time.Minute, time.Minute) {
+		t.Error("the horizon still waits ten minutes after a step")
+	}
+}

@@ -36,6 +36,8 @@ type Message struct {
 	Birth          *Birth
 	Health         *replication.Health
 	Findings       *core.Findings
+	ClockQuery     *core.ClockQuery
+	ClockReply     *core.ClockReply
 }
 
 // Since is the version of the cluster's language that has the message: it is not sent to who speaks an older one.
@@ -45,6 +47,9 @@ func (m *Message) Since() kv.Version {
 	}
 	if m.Findings != nil {
 		return kv.VersionFindings
+	}
+	if m.ClockQuery != nil || m.ClockReply != nil {
+		return kv.VersionClocks
 	}
 	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
 		return 8
@@ -56,7 +61,9 @@ func (m *Message) Since() kv.Version {
 }
 
 // Urgent messages overtake all others on a stream (L8).
-func (m *Message) Urgent() bool { return m.Heartbeat != nil || m.Ack != nil || m.Health != nil }
+func (m *Message) Urgent() bool {
+	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil || m.ClockQuery != nil || m.ClockReply != nil
+}
 
 // Digest is one replica's sum over its versions at the index of a digest command.
 type Digest struct {

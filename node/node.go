@@ -96,6 +96,7 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 		Self: id.Node, Incarnation: id.Incarnation, Fresh: id.Fresh, Params: cfg.Replication, Flow: cfg.Flow,
 		Loop: id.Loop, Loops: id.Loops, Cache: wal.NewCache(cfg.EntryCacheBytes), Logger: raftLogger{},
 	}, env{n})
+	cfg.Core.Self = id.Node
 	n.core.replica.machine = core.New(cfg.Core, coreSink{n})
 	if err := n.lifecycle.creations.loadSystem(boot); err != nil {
 		return nil, err
@@ -135,7 +136,7 @@ func (n *Node) TickEvery() time.Duration {
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)
 }
 
-// Tick is the passing of time; wallMillis keeps timestamps near the clock for people.
+// Tick is the passing of time; wallMillis is the wall clock, in ms since the Unix epoch.
 func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.at(now)
 	n.loop.groups.Tick()
@@ -149,7 +150,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.tickAt = n.loop.now + slowTick
 	n.loop.out.LeaderChanges = n.loop.groups.LeaderChanges()
 	n.loop.releaseAllSends()
-	n.core.replica.tick(wallMillis)
+	n.core.replica.tick(wallMillis, n.draws.grantedAt)
 	n.leading.terms.tick()
 	n.core.locator.tick()
 	n.requests.tick()

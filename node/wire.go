@@ -41,6 +41,8 @@ const (
 	wireBirth          byte = 22
 	wireHealth         byte = 23 // since version 9
 	wireFindings       byte = 24
+	wireClockQuery     byte = 25
+	wireClockReply     byte = 26
 )
 
 // What the first byte of an encoded order says.
@@ -121,6 +123,10 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
+	case m.ClockQuery != nil:
+		return appendClockQuery(append(b, wireClockQuery), m.ClockQuery)
+	case m.ClockReply != nil:
+		return appendClockReply(append(b, wireClockReply), m.ClockReply)
 	}
 	return b
 }
@@ -266,6 +272,10 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
 	case wireHealth:
 		m.Health = decodeHealth(d)
+	case wireClockQuery:
+		m.ClockQuery = decodeClockQuery(d)
+	case wireClockReply:
+		m.ClockReply = decodeClockReply(d)
 	default:
 		d.Fail("kind %d is not known", kind)
 	}

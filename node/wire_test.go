@@ -63,6 +63,8 @@ func samples() []Message {
 		{Order: &core.Order{Split: &core.SplitOrder{Partition: 7, Generation: 3, New: 9, At: kv.Key("m"), ByLoad: true}}},
 		{SplitDeclined: &core.SplitDeclined{Partition: 7, Skew: kv.SkewHotKey, Key: kv.Key("k")}},
 		{Birth: &Birth{Partition: 9, First: true}},
+		{ClockQuery: &core.ClockQuery{Incarnation: 3, Sent: -5}},
+		{ClockReply: &core.ClockReply{Query: core.ClockQuery{Incarnation: 3, Sent: 5}, Wall: 1 << 40, Term: 2, Age: time.Second, Steady: 1 << 39, Trust: 1, Jump: -7, JumpAge: time.Minute}},
 		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
 		{Report: &core.Report{Loops: 1, DiskSlow: true, Resting: true}},
 		{RemoteRequest: &RemoteRequest{Number: 3, Find: 7, Key: kv.Key("k")}},

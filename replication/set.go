@@ -113,9 +113,14 @@ func (s *Set) Groups() []*Group { return s.groups }
 // AwakeCount is the number of groups that are ticked.
 func (s *Set) AwakeCount() int { return len(s.lists.awake) }
 
-// Quiet reports whether a tick has nothing to do but to ask for support.
+// Quiet reports whether a tick has nothing to do but to ask for support. The core does not count
+// as awake: it commits twice a second even in an idle cluster, and needs no more than Raft's ticks.
 func (s *Set) Quiet() bool {
-	return len(s.lists.awake)+len(s.lists.campaigns)+len(s.lists.dirty)+len(s.lists.deferred) == 0
+	awake := len(s.lists.awake)
+	if awake == 1 && s.lists.awake[0].id == kv.SystemPartition {
+		awake = 0
+	}
+	return awake+len(s.lists.campaigns)+len(s.lists.dirty)+len(s.lists.deferred) == 0
 }
 
 // Supported reports whether a node's promise to this one runs, for its replica of a partition.

@@ -69,7 +69,7 @@ func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.H
 
 // Topology implements kvpb.AdminServer.
 func (svc *adminService) Topology(ctx context.Context, m *kvpb.TopologyRequest) (*kvpb.TopologyResponse, error) {
-	q := &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: m.GetKeyspace(), Local: m.GetLocal(), Detail: m.GetDetail()}}
+	q := &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: m.GetKeyspace(), Local: m.GetLocal(), Detail: m.GetDetail(), Time: m.GetTime()}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
 }
 

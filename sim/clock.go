@@ -1,6 +1,11 @@
 package sim
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+)
 
 // clock is one machine's idea of time: a monotonic clock that runs at its own rate from its
 // own zero, and a wall clock that may be anything.
@@ -9,7 +14,11 @@ type clock struct {
 	rate  float64 // of the monotonic clock against virtual time
 	zero  ns      // its reading at virtual time 0
 	wall  ns      // error of the wall clock
+	skew  ns      // its error while no fault has changed it
 }
+
+// skewMax is the error of a wall clock that counts as right.
+const skewMax = 200 * ms
 
 // epoch is the wall time at virtual time 0, in milliseconds since 1970.
 const epochMillis = 1_790_000_000_000
@@ -24,7 +33,8 @@ func newClock(c *scheduler, ratePPM int64) *clock {
 	default:
 		rate += float64(ratePPM) / 1e6 * (2*c.rng.Float64() - 1)
 	}
-	return &clock{sched: c, rate: rate, zero: c.upTo(1 << 40), wall: c.between(-200*ms, 200*ms)}
+	zero, skew := c.upTo(1<<40), c.between(-skewMax, skewMax)
+	return &clock{sched: c, rate: rate, zero: zero, wall: skew, skew: skew}
 }
 
 // now is the monotonic clock.
@@ -36,3 +46,19 @@ func (c *clock) now() kv.Instant {
 func (c *clock) span(d ns) ns { return ns(float64(d) / c.rate) }
 
 func (c *clock) wallMillis() int64 { return epochMillis + (c.sched.now+c.wall)/ms }
+
+// skipTime has a cluster take each forward jump of the wall clocks for time that has passed.
+func skipTime(n *node.Config) { n.Core.ClockJumpMax = 2 * time.Hour }
+
+// hurry runs all wall clocks at ten times their speed, until they have gained some time or the
+// faults end. The cluster must be configured with skipTime.
+func (w *World) hurry(gain ns) {
+	const every, step = 500 * ms, 4500 * ms
+	if gain <= 0 || w.phase.calm {
+		return
+	}
+	for _, m := range w.machines {
+		m.clock.wall += step
+	}
+	w.after(every, func() { w.hurry(gain - step) })
+}

@@ -39,6 +39,10 @@ func describe(m *node.Message) string {
 			l += fmt.Sprintf(" context %x", x.GetContext())
 		}
 		return l
+	case m.ClockQuery != nil:
+		return "clock query"
+	case m.ClockReply != nil:
+		return fmt.Sprintf("clock %+v", *m.ClockReply)
 	case m.Health != nil:
 		return fmt.Sprintf("health %+v", *m.Health)
 	case m.Draw != nil:

@@ -194,8 +194,7 @@ func (c *client) observe(t kv.Timestamp) {
 	c.s.Observe(t)
 }
 
-// Times in which keys whose time is over must go, once nothing fails. The oracle's time may stand still for some of it: each new leader of the core
-// begins ahead of the clocks, by 3 s at most.
+// Times in which keys whose time is over must go, once nothing fails.
 const (
 	goneMax  = 30 * s
 	foundMax = 10 * s // by sweepers that have just started, and look at everything
@@ -275,7 +274,10 @@ func (w *World) judgeExpiring(l *check.Ledger) []check.Finding {
 			x.Removals[o.ID] = true
 		}
 	}
-	return check.Expired(x, l)
+	if w.timeLimit() == timeByDefault {
+		return check.Expired(x, l)
+	}
+	return append(check.Expired(x, l), check.LivedOut(&w.hist.ops, x, l)...)
 }
 
 // expiringScenarios are those of keys that expire.
@@ -295,9 +297,9 @@ func expiringAlone() *Scenario {
 	c.Load.Clients, c.Load.Mix = 20, []Share{{"expiring", 1}}
 	c.Process.Transfer, c.Process.Pause, c.Process.Crash = 1500*time.Millisecond, 4*time.Second, 5*time.Second
 	c.Clients.LoseRequest = 0.05
+	c.configure(skipTime)
 	c.Script.Act = func(w *World) {
 		w.dropLitter()
-		// The oracle's time never goes back: if one clock alone were set, it could stand still for long.
 		w.every(8*time.Second, w.phase.endOf, func() {
 			ahead := w.upTo(20 * s)
 			for _, m := range w.machines {

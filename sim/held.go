@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// Snapshots that are open for longer than old versions are kept (docs/adr/0015). Time runs at ten times the
-// speed of the clocks, as fast as the oracle lets it: what is kept for ten minutes is kept for one.
+// Snapshots that are open for longer than old versions are kept (docs/adr/0015). The wall clocks run at ten times
+// their speed, and cluster time with them: what is kept for ten minutes is kept for one.
 
 // What clients do, on their own clocks, as package client/router does it.
 const (
@@ -148,11 +148,10 @@ func held() *Scenario {
 	c.Node = func(n *node.Config) {
 		n.Retention, n.RetainInterval, n.Core.HoldMax = kv.RetentionMin, 2*time.Second, holdMax
 	}
+	c.configure(skipTime)
 	c.Process.Crash, c.Process.DownMax = 25*time.Second, 6*time.Second
 	c.Script.Act = func(w *World) {
-		for _, m := range w.machines {
-			m.clock.wall += 48 * 3600 * s // the oracle follows as fast as it may
-		}
+		w.hurry(1 << 60)
 		w.every(4*time.Second, w.phase.endOf, func() {
 			w.transfer(w.traps.partitions[w.rng.IntN(len(w.traps.partitions))], kv.NodeID(1+w.rng.IntN(len(w.machines))))
 		})

@@ -64,6 +64,7 @@ type history struct {
 	values   uint64                      // written so far: each is unlike all others
 	lives    map[string]*check.Lifetime  // of values that expire
 	alive    map[kv.LeaseID]kv.Timestamp // see check.Expiring
+	shifts   []check.Shift
 }
 
 // outcome is what was said of a commit, once it was final.

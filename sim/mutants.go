@@ -25,6 +25,7 @@ func Mutants() []MutantCase {
 	all = append(append(append(all, storageMutants()...), limitMutants()...), append(newestMutants(), feedMutants()...)...)
 	all = append(all, splitMutants()...)
 	all = append(all, grayMutants()...)
+	all = append(all, timeMutants()...)
 	all = append(all, usersMutants()...)
 	all = append(all, gapMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)

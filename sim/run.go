@@ -124,6 +124,7 @@ func (w *World) live() {
 	w.replicasEqual()
 	w.judge()
 	w.judgeRevised()
+	w.judgeTime()
 	w.idle()
 }
 

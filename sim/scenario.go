@@ -94,6 +94,7 @@ type Limits struct {
 	Copies int           // whole snapshots that may be sent to one replica; 0 = not judged, noCopies = none
 	Gap    time.Duration // between two acknowledged writes to a partition, where no fault explains more; 0 = not judged
 	Budget Budget
+	time   timeLimit
 }
 
 const noCopies = -1

@@ -133,6 +133,7 @@ func scenarios() []*Scenario {
 	}
 	all = append(all, splitScenarios()...)
 	all = append(all, grayScenarios()...)
+	all = append(all, timeScenarios()...)
 	all = append(all, usersScenario())
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }
@@ -280,7 +281,7 @@ func horizon() *Scenario {
 	c.Load.Keys, c.Load.Clients = 2, 40
 	c.Process.Transfer = 10 * time.Second
 	c.Node = func(n *node.Config) {
-		n.Core.ClockJumpMax = 2 * time.Hour
+		skipTime(n)
 		n.Retention = 10 * time.Minute // the outcome horizon: the GC threshold may not pass it
 		n.RetainInterval = 3 * time.Second
 	}

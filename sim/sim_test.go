@@ -91,6 +91,10 @@ var smoke = []struct {
 	{"split-behind", []uint64{1}, 0, 0},
 	{"split-gap", []uint64{1}, 0, 0},
 	{"gray", []uint64{1}, 6 * time.Second, 0},
+	{"time-outages", []uint64{1}, 50 * time.Second, 0},
+	{"time-jumps", []uint64{1}, 30 * time.Second, 0},
+	{"time-jumps-alone", []uint64{1}, 30 * time.Second, 0},
+	{"time-slow", []uint64{1}, 20 * time.Second, 0},
 }
 
 // TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run. Most second

@@ -104,7 +104,7 @@ type sweeps struct {
 	*script
 }
 
-var _ sweep.Cluster = sweeps{}
+var _ sweep.TimedCluster = sweeps{}
 
 // Times implements sweep.Cluster.
 func (x sweeps) Times() sweep.Times {
@@ -125,6 +125,18 @@ func (x sweeps) Draw(key kv.Key) (at kv.Timestamp, err *kv.Error) {
 		}}, x.c.timeout(0))
 	})
 	return at, err
+}
+
+// ClusterTime implements sweep.TimedCluster.
+func (x sweeps) ClusterTime() (t *kv.ClusterTime, err *kv.Error) {
+	err = errEnded()
+	x.wait(func(answered func()) {
+		x.sweeper.p.w.askTime(func(told *kv.ClusterTime) {
+			t, err = told, nil
+			answered()
+		})
+	})
+	return t, err
 }
 
 // Scan implements sweep.Cluster.

@@ -78,6 +78,7 @@ var workloads = map[string]workload{
 
 	"expiring": expiring,
 	"overdue":  overdue,
+	"timed":    timed,
 }
 
 // bankTotal is what the accounts of each bank hold together.

@@ -35,6 +35,14 @@ type Cluster interface {
 	Unreadable(entry []byte, why *kv.Error)
 }
 
+// TimedCluster is a Cluster that can ask the core's leader for cluster time. With any other Cluster,
+// and with a leader of an older release, keys expire by drawn timestamps alone.
+type TimedCluster interface {
+	Cluster
+	// ClusterTime returns nil if the leader runs an older release.
+	ClusterTime() (*kv.ClusterTime, *kv.Error)
+}
+
 // Times are all the times that a process knows.
 type Times struct {
 	Clock    kv.Instant   // its own

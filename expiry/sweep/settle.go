@@ -14,6 +14,9 @@ const (
 	commitPatience = 5 * time.Second
 	// misfiledMin is how long before its time an entry is filed again, and not looked at until then.
 	misfiledMin = time.Second
+	// clockMargin is added to every TTL. It covers the drift that cluster time follows without a
+	// record, and the age of the clock from which the key's timestamp was drawn (rule T6).
+	clockMargin = kv.ClockDriftMax + 100*time.Millisecond
 )
 
 // settle removes the keys whose time is over, and the entries that are done with. An error is about the index.
@@ -21,19 +24,20 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	if len(entries) == 0 {
 		return nil
 	}
-	now, err := s.now(entries)
+	clock, err := s.clock(entries)
 	if err != nil {
 		return err
 	}
+	now, misfiled := clock.Now, kv.MakeTimestamp(misfiledMin.Milliseconds(), 0)
 	var due []kv.Expiry
 	var changes []kv.Write // of the index
 	// A faulty client can write two entries that belong in the same place, and a commit with a key twice would always be refused.
 	refiled := map[string]bool{}
 	for _, e := range entries {
-		switch end := e.End(); {
+		switch end := e.End() + kv.MakeTimestamp(clock.SteppedSince(e.Version).Milliseconds(), 0); {
 		case end <= now:
 			due = append(due, e)
-		case end > now+kv.MakeTimestamp(misfiledMin.Milliseconds(), 0):
+		case end > now+misfiled && end > e.Due:
 			changes = append(changes, s.drop(&e))
 			e.Due = end
 			if key, value := e.Encode(); !refiled[string(key)] {
@@ -44,7 +48,7 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 			s.low = min(s.low, e.Due)
 		}
 	}
-	for _, e := range s.remove(due, now) {
+	for _, e := range s.remove(due, max(now, s.cluster.Times().Observed)) {
 		changes = append(changes, s.drop(&e))
 	}
 	if len(changes) == 0 {
@@ -59,13 +63,25 @@ func (s *sweep) drop(e *kv.Expiry) kv.Write {
 	return kv.Write{Kind: kv.WriteDelete, Key: s.index.FullKey(key)}
 }
 
-// now is a timestamp that was drawn: a new one if that may make a difference for the entries.
-func (s *sweep) now(entries []kv.Expiry) (kv.Timestamp, *kv.Error) {
+// clock returns the time by which entries are judged. Timestamps will not do if there is a choice:
+// they are ahead after a change of the core's leader, and do not show the steps of cluster time.
+func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 	t := s.cluster.Times()
-	if !slices.ContainsFunc(entries, func(e kv.Expiry) bool { return e.End() > t.Observed && e.End() <= t.Present }) {
-		return t.Observed, nil
+	if c, ok := s.cluster.(TimedCluster); ok {
+		clock, err := c.ClusterTime()
+		if err != nil {
+			return nil, err
+		}
+		if clock != nil {
+			clock.Now = back(clock.Now, clockMargin)
+			return clock, nil
+		}
 	}
-	return s.cluster.Draw(s.index.FullKey(kv.ExpiryDue(s.No, 0)))
+	if !slices.ContainsFunc(entries, func(e kv.Expiry) bool { return e.End() > t.Observed && e.End() <= t.Present }) {
+		return &kv.ClusterTime{Now: t.Observed}, nil
+	}
+	now, err := s.cluster.Draw(s.index.FullKey(kv.ExpiryDue(s.No, 0)))
+	return &kv.ClusterTime{Now: now}, err
 }
 
 // remove deletes the keys of entries that still have the entries' versions, and returns the entries that are done with. All keys of a

@@ -2373,6 +2373,7 @@ type TopologyRequest struct {
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty: all
 	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`      // take the answer of this node, which may be old
 	Detail        bool                   `protobuf:"varint,3,opt,name=detail,proto3" json:"detail,omitempty"`    // with the detail of each partition
+	Time          bool                   `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`        // only the time is wanted; older releases answer as if this were not set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2428,6 +2429,13 @@ func (x *TopologyRequest) GetDetail() bool {
 	return false
 }
 
+func (x *TopologyRequest) GetTime() bool {
+	if x != nil {
+		return x.Time
+	}
+	return false
+}
+
 type TopologyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -2438,6 +2446,7 @@ type TopologyResponse struct {
 	CoreLeader    uint64                 `protobuf:"varint,6,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"` // who leads the core, as the answering node believes; 0: not known
 	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                             // the answer does not come from the core's leader
 	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`       // if stale: the time since the leader last confirmed it; 0: not known
+	Time          *ClusterTime           `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`                                // if it was asked for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2528,6 +2537,194 @@ func (x *TopologyResponse) GetAgeNanos() int64 {
 	return 0
 }
 
+func (x *TopologyResponse) GetTime() *ClusterTime {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+// The clock from which timestamps are drawn; see docs/design/time.md.
+type ClusterTime struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Now           uint64                 `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"`                                    // 0: not established yet
+	OffsetNanos   int64                  `protobuf:"varint,2,opt,name=offset_nanos,json=offsetNanos,proto3" json:"offset_nanos,omitempty"` // timestamps ahead of the majority of the wall clocks; negative: behind
+	Verified      bool                   `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`                          // timestamps are within a second of the wall clocks
+	Steps         []*TimeStep            `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`                                 // forward jumps while the cluster ran, oldest first
+	Unverified    []*TimeRange           `protobuf:"bytes,5,rep,name=unverified,proto3" json:"unverified,omitempty"`                       // oldest first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterTime) Reset() {
+	*x = ClusterTime{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterTime) ProtoMessage() {}
+
+func (x *ClusterTime) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterTime.ProtoReflect.Descriptor instead.
+func (*ClusterTime) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ClusterTime) GetNow() uint64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+func (x *ClusterTime) GetOffsetNanos() int64 {
+	if x != nil {
+		return x.OffsetNanos
+	}
+	return 0
+}
+
+func (x *ClusterTime) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
+}
+
+func (x *ClusterTime) GetSteps() []*TimeStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *ClusterTime) GetUnverified() []*TimeRange {
+	if x != nil {
+		return x.Unverified
+	}
+	return nil
+}
+
+type TimeStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bound         uint64                 `protobuf:"varint,1,opt,name=bound,proto3" json:"bound,omitempty"` // all timestamps from before the jump are below it
+	ByNanos       int64                  `protobuf:"varint,2,opt,name=by_nanos,json=byNanos,proto3" json:"by_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimeStep) Reset() {
+	*x = TimeStep{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimeStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimeStep) ProtoMessage() {}
+
+func (x *TimeStep) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimeStep.ProtoReflect.Descriptor instead.
+func (*TimeStep) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *TimeStep) GetBound() uint64 {
+	if x != nil {
+		return x.Bound
+	}
+	return 0
+}
+
+func (x *TimeStep) GetByNanos() int64 {
+	if x != nil {
+		return x.ByNanos
+	}
+	return 0
+}
+
+type TimeRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // 0: it has not ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimeRange) Reset() {
+	*x = TimeRange{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimeRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimeRange) ProtoMessage() {}
+
+func (x *TimeRange) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimeRange.ProtoReflect.Descriptor instead.
+func (*TimeRange) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *TimeRange) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *TimeRange) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 type Keyspace struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2541,7 +2738,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2750,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2763,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Keyspace) GetId() uint32 {
@@ -2620,7 +2817,7 @@ type PartitionInfo struct {
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2829,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2842,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PartitionInfo) GetPartition() *Descriptor {
@@ -2718,7 +2915,7 @@ type PartitionDetail struct {
 
 func (x *PartitionDetail) Reset() {
 	*x = PartitionDetail{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2927,7 @@ func (x *PartitionDetail) String() string {
 func (*PartitionDetail) ProtoMessage() {}
 
 func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2940,7 @@ func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionDetail.ProtoReflect.Descriptor instead.
 func (*PartitionDetail) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PartitionDetail) GetRequests() int64 {
@@ -2802,7 +2999,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +3011,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +3024,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -2883,7 +3080,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3092,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3105,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -2943,7 +3140,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3152,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3165,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinResponse) GetClusterId() uint64 {
@@ -3001,7 +3198,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3210,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3223,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StatusRequest) GetLocal() bool {
@@ -3051,13 +3248,14 @@ type StatusResponse struct {
 	AgeNanos      int64                  `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
 	Problems      []*ProblemCount        `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
 	Losses        []*Losses              `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
+	Time          *ClusterTime           `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,7 +3267,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3280,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StatusResponse) GetClusterId() uint64 {
@@ -3176,6 +3374,13 @@ func (x *StatusResponse) GetLosses() []*Losses {
 	return nil
 }
 
+func (x *StatusResponse) GetTime() *ClusterTime {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 // The number of problems of one sort, such as "stalled feeds".
 type ProblemCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3187,7 +3392,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3404,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3417,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -3241,7 +3446,7 @@ type Losses struct {
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3253,7 +3458,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3266,7 +3471,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Losses) GetTier() string {
@@ -3309,7 +3514,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3526,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3539,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -3426,7 +3631,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3643,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3656,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -3491,7 +3696,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3708,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3721,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -3541,7 +3746,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +3758,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +3771,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -3637,7 +3842,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3854,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3867,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -3752,7 +3957,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +3969,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +3982,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -3813,7 +4018,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +4030,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +4043,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -3928,7 +4133,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4145,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4158,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -3978,7 +4183,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3990,7 +4195,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4003,7 +4208,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 type CheckRequest struct {
@@ -4015,7 +4220,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4232,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4245,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -4062,7 +4267,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4279,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4292,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -4131,7 +4336,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4143,7 +4348,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4156,7 +4361,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -4205,7 +4410,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4217,7 +4422,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4230,7 +4435,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -4262,7 +4467,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4274,7 +4479,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4287,7 +4492,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 // Which transactions over several partitions concern a partition, and what they lock there.
@@ -4300,7 +4505,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +4517,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +4530,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -4347,7 +4552,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4564,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4577,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -4422,7 +4627,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4434,7 +4639,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4447,7 +4652,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -4539,7 +4744,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4756,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4769,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -4605,7 +4810,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4617,7 +4822,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4630,7 +4835,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -4657,7 +4862,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4669,7 +4874,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4682,7 +4887,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -4707,7 +4912,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +4924,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +4937,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 type OperatorsRequest struct {
@@ -4743,7 +4948,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4755,7 +4960,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4768,7 +4973,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 type OperatorsResponse struct {
@@ -4780,7 +4985,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4792,7 +4997,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4805,7 +5010,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -4830,7 +5035,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +5047,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +5060,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -4917,7 +5122,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4929,7 +5134,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4942,7 +5147,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -4968,7 +5173,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +5185,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +5198,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5017,7 +5222,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5029,7 +5234,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5042,7 +5247,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -5097,7 +5302,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5314,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5327,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -5154,7 +5359,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5166,7 +5371,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5179,7 +5384,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -5241,7 +5446,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5458,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5471,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -5296,7 +5501,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5308,7 +5513,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5321,7 +5526,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -5370,7 +5575,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5382,7 +5587,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5395,7 +5600,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *User) GetName() string {
@@ -5430,7 +5635,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5442,7 +5647,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5455,7 +5660,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -5490,7 +5695,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5502,7 +5707,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5515,7 +5720,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -5726,11 +5931,12 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\vHoldRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"&\n" +
 	"\fHoldResponse\x12\x16\n" +
-	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\"[\n" +
+	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\"o\n" +
 	"\x0fTopologyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\bR\x06detail\"\xaa\x02\n" +
+	"\x06detail\x18\x03 \x01(\bR\x06detail\x12\x12\n" +
+	"\x04time\x18\x04 \x01(\bR\x04time\"\xd3\x02\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -5743,7 +5949,22 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\vcore_leader\x18\x06 \x01(\x04R\n" +
 	"coreLeader\x12\x14\n" +
 	"\x05stale\x18\a \x01(\bR\x05stale\x12\x1b\n" +
-	"\tage_nanos\x18\b \x01(\x03R\bageNanos\"\x8f\x01\n" +
+	"\tage_nanos\x18\b \x01(\x03R\bageNanos\x12'\n" +
+	"\x04time\x18\t \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\"\xb9\x01\n" +
+	"\vClusterTime\x12\x10\n" +
+	"\x03now\x18\x01 \x01(\x04R\x03now\x12!\n" +
+	"\foffset_nanos\x18\x02 \x01(\x03R\voffsetNanos\x12\x1a\n" +
+	"\bverified\x18\x03 \x01(\bR\bverified\x12&\n" +
+	"\x05steps\x18\x04 \x03(\v2\x10.kvd.v1.TimeStepR\x05steps\x121\n" +
+	"\n" +
+	"unverified\x18\x05 \x03(\v2\x11.kvd.v1.TimeRangeR\n" +
+	"unverified\";\n" +
+	"\bTimeStep\x12\x14\n" +
+	"\x05bound\x18\x01 \x01(\x04R\x05bound\x12\x19\n" +
+	"\bby_nanos\x18\x02 \x01(\x03R\abyNanos\"/\n" +
+	"\tTimeRange\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\x8f\x01\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -5785,7 +6006,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xc5\x03\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xee\x03\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -5805,7 +6026,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	" \x01(\bR\x05stale\x12\x1b\n" +
 	"\tage_nanos\x18\v \x01(\x03R\bageNanos\x120\n" +
 	"\bproblems\x18\f \x03(\v2\x14.kvd.v1.ProblemCountR\bproblems\x12&\n" +
-	"\x06losses\x18\r \x03(\v2\x0e.kvd.v1.LossesR\x06losses\"8\n" +
+	"\x06losses\x18\r \x03(\v2\x0e.kvd.v1.LossesR\x06losses\x12'\n" +
+	"\x04time\x18\x0e \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\"8\n" +
 	"\fProblemCount\x12\x12\n" +
 	"\x04sort\x18\x01 \x01(\tR\x04sort\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\"N\n" +
@@ -6039,7 +6261,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
@@ -6078,50 +6300,53 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*HoldResponse)(nil),           // 34: kvd.v1.HoldResponse
 	(*TopologyRequest)(nil),        // 35: kvd.v1.TopologyRequest
 	(*TopologyResponse)(nil),       // 36: kvd.v1.TopologyResponse
-	(*Keyspace)(nil),               // 37: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),          // 38: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),        // 39: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),               // 40: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),            // 41: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),           // 42: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),          // 43: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),         // 44: kvd.v1.StatusResponse
-	(*ProblemCount)(nil),           // 45: kvd.v1.ProblemCount
-	(*Losses)(nil),                 // 46: kvd.v1.Losses
-	(*NodeReport)(nil),             // 47: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),        // 48: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),      // 49: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),     // 50: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),            // 51: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),             // 52: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),          // 53: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),      // 54: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),     // 55: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),           // 56: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),          // 57: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),          // 58: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),  // 59: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil), // 60: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),    // 61: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),   // 62: kvd.v1.TransactionsResponse
-	(*TransactionStatus)(nil),      // 63: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),             // 64: kvd.v1.LockStatus
-	(*SplitRequest)(nil),           // 65: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),         // 66: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),        // 67: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),       // 68: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),      // 69: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),         // 70: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),          // 71: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),         // 72: kvd.v1.EventsResponse
-	(*Event)(nil),                  // 73: kvd.v1.Event
-	(*PolicyRequest)(nil),          // 74: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),      // 75: kvd.v1.ChangeUserRequest
-	(*SetQuotaRequest)(nil),        // 76: kvd.v1.SetQuotaRequest
-	(*PolicyResponse)(nil),         // 77: kvd.v1.PolicyResponse
-	(*User)(nil),                   // 78: kvd.v1.User
-	(*Grant)(nil),                  // 79: kvd.v1.Grant
-	(*Quota)(nil),                  // 80: kvd.v1.Quota
+	(*ClusterTime)(nil),            // 37: kvd.v1.ClusterTime
+	(*TimeStep)(nil),               // 38: kvd.v1.TimeStep
+	(*TimeRange)(nil),              // 39: kvd.v1.TimeRange
+	(*Keyspace)(nil),               // 40: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),          // 41: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),        // 42: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),               // 43: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),            // 44: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),           // 45: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),          // 46: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),         // 47: kvd.v1.StatusResponse
+	(*ProblemCount)(nil),           // 48: kvd.v1.ProblemCount
+	(*Losses)(nil),                 // 49: kvd.v1.Losses
+	(*NodeReport)(nil),             // 50: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),        // 51: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),      // 52: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),     // 53: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),            // 54: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),             // 55: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),          // 56: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),      // 57: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),     // 58: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),           // 59: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),          // 60: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),          // 61: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),  // 62: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil), // 63: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),    // 64: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),   // 65: kvd.v1.TransactionsResponse
+	(*TransactionStatus)(nil),      // 66: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),             // 67: kvd.v1.LockStatus
+	(*SplitRequest)(nil),           // 68: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),         // 69: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),        // 70: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),       // 71: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),      // 72: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),         // 73: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),          // 74: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),         // 75: kvd.v1.EventsResponse
+	(*Event)(nil),                  // 76: kvd.v1.Event
+	(*PolicyRequest)(nil),          // 77: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),      // 78: kvd.v1.ChangeUserRequest
+	(*SetQuotaRequest)(nil),        // 79: kvd.v1.SetQuotaRequest
+	(*PolicyResponse)(nil),         // 80: kvd.v1.PolicyResponse
+	(*User)(nil),                   // 81: kvd.v1.User
+	(*Grant)(nil),                  // 82: kvd.v1.Grant
+	(*Quota)(nil),                  // 83: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6145,95 +6370,99 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	26, // 18: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
 	3,  // 19: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
 	25, // 20: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
-	37, // 21: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	38, // 22: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	40, // 23: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
-	26, // 24: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	39, // 25: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	40, // 26: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	47, // 27: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	48, // 28: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	45, // 29: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	46, // 30: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	40, // 31: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	40, // 32: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	53, // 33: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	52, // 34: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	51, // 35: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	58, // 36: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	63, // 37: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	64, // 38: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	70, // 39: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	73, // 40: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	78, // 41: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	37, // 42: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	80, // 43: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	79, // 44: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	4,  // 45: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 46: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 47: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 48: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 49: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 50: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 51: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 52: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 53: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 54: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 55: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 56: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 57: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 58: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 59: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	41, // 60: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	43, // 61: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	49, // 62: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	54, // 63: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	56, // 64: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	59, // 65: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	61, // 66: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 67: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	65, // 68: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	66, // 69: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	68, // 70: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	71, // 71: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	74, // 72: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	75, // 73: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	76, // 74: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	5,  // 75: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 76: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 77: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 78: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 79: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 80: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 81: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 82: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 83: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 84: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 85: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 86: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 87: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 88: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 89: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	42, // 90: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	44, // 91: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	50, // 92: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	55, // 93: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	57, // 94: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	60, // 95: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	62, // 96: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 97: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 98: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	67, // 99: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	69, // 100: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	72, // 101: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	77, // 102: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	77, // 103: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	77, // 104: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	75, // [75:105] is the sub-list for method output_type
-	45, // [45:75] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	40, // 21: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	41, // 22: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
+	43, // 23: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	37, // 24: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
+	38, // 25: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
+	39, // 26: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
+	26, // 27: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
+	42, // 28: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	43, // 29: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	50, // 30: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	51, // 31: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	48, // 32: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	49, // 33: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	37, // 34: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	43, // 35: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	43, // 36: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	56, // 37: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	55, // 38: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	54, // 39: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	61, // 40: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	66, // 41: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	67, // 42: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	73, // 43: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	76, // 44: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	81, // 45: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	40, // 46: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	83, // 47: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	82, // 48: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	4,  // 49: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 50: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 51: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 52: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 53: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 54: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 55: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 56: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 57: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 58: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 59: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 60: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 61: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 62: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 63: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	44, // 64: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	46, // 65: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	52, // 66: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	57, // 67: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	59, // 68: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	62, // 69: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	64, // 70: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 71: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	68, // 72: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	69, // 73: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	71, // 74: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	74, // 75: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	77, // 76: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	78, // 77: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	79, // 78: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	5,  // 79: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 80: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 81: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 82: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 83: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 84: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 85: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 86: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 87: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 88: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 89: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 90: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 91: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 92: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 93: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	45, // 94: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	47, // 95: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	53, // 96: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	58, // 97: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	60, // 98: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	63, // 99: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	65, // 100: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 101: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 102: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	70, // 103: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	72, // 104: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	75, // 105: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	80, // 106: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	80, // 107: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	80, // 108: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	79, // [79:109] is the sub-list for method output_type
+	49, // [49:79] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -6257,7 +6486,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   80,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -10,12 +10,11 @@
 package peerpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -719,23 +718,20 @@ func file_proto_peerpb_peerpb_proto_rawDescGZIP() []byte {
 	return file_proto_peerpb_peerpb_proto_rawDescData
 }
 
-var (
-	file_proto_peerpb_peerpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-	file_proto_peerpb_peerpb_proto_msgTypes  = make([]protoimpl.MessageInfo, 9)
-	file_proto_peerpb_peerpb_proto_goTypes   = []any{
-		StoreState(0),        // 0: kvd.peer.v1.StoreState
-		(*Chunk)(nil),        // 1: kvd.peer.v1.Chunk
-		(*BulkAck)(nil),      // 2: kvd.peer.v1.BulkAck
-		(*Introduction)(nil), // 3: kvd.peer.v1.Introduction
-		(*HelloRequest)(nil), // 4: kvd.peer.v1.HelloRequest
-		(*HelloReply)(nil),   // 5: kvd.peer.v1.HelloReply
-		(*Whereabouts)(nil),  // 6: kvd.peer.v1.Whereabouts
-		(*Founder)(nil),      // 7: kvd.peer.v1.Founder
-		(*FormRequest)(nil),  // 8: kvd.peer.v1.FormRequest
-		(*FormReply)(nil),    // 9: kvd.peer.v1.FormReply
-	}
-)
-
+var file_proto_peerpb_peerpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_peerpb_peerpb_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_peerpb_peerpb_proto_goTypes = []any{
+	(StoreState)(0),      // 0: kvd.peer.v1.StoreState
+	(*Chunk)(nil),        // 1: kvd.peer.v1.Chunk
+	(*BulkAck)(nil),      // 2: kvd.peer.v1.BulkAck
+	(*Introduction)(nil), // 3: kvd.peer.v1.Introduction
+	(*HelloRequest)(nil), // 4: kvd.peer.v1.HelloRequest
+	(*HelloReply)(nil),   // 5: kvd.peer.v1.HelloReply
+	(*Whereabouts)(nil),  // 6: kvd.peer.v1.Whereabouts
+	(*Founder)(nil),      // 7: kvd.peer.v1.Founder
+	(*FormRequest)(nil),  // 8: kvd.peer.v1.FormRequest
+	(*FormReply)(nil),    // 9: kvd.peer.v1.FormReply
+}
 var file_proto_peerpb_peerpb_proto_depIdxs = []int32{
 	0, // 0: kvd.peer.v1.Introduction.state:type_name -> kvd.peer.v1.StoreState
 	3, // 1: kvd.peer.v1.HelloRequest.from:type_name -> kvd.peer.v1.Introduction

@@ -11,6 +11,7 @@ import (
 func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m := &kvpb.TopologyResponse{ClusterId: t.ClusterID, Nodes: nodeMessages(t.Nodes), Heard: uint64(t.Heard), CoreLeader: uint64(t.CoreLeader)}
 	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
+	m.Time = clusterTimeMessage(t.Time)
 	for _, p := range t.Partitions {
 		m.Partitions = append(m.Partitions, &kvpb.PartitionInfo{
 			Partition: descriptorMessage(p.Descriptor), Leader: uint64(p.Leader), Term: uint64(p.Term),
@@ -27,7 +28,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		Heard: kv.Timestamp(m.GetHeard()), CoreLeader: kv.NodeID(m.GetCoreLeader()),
 		Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
 	}
-	t.Keyspaces = keyspacesOf(m.GetKeyspaces())
+	t.Keyspaces, t.Time = keyspacesOf(m.GetKeyspaces()), clusterTimeOf(m.GetTime())
 	for _, p := range m.GetPartitions() {
 		t.Partitions = append(t.Partitions, kv.PartitionInfo{
 			Descriptor: descriptorOf(p.GetPartition()), Leader: kv.NodeID(p.GetLeader()), Term: kv.Term(p.GetTerm()),
@@ -96,7 +97,7 @@ func JoinOf(m *kvpb.JoinResponse) *kv.JoinAnswer {
 func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 	m := &kvpb.StatusResponse{
 		ClusterId: s.ClusterID, CoreLeader: uint64(s.CoreLeader), Unhealthy: s.Unhealthy, Held: uint64(s.Held), HeldUntil: uint64(s.HeldUntil),
-		Version: uint32(s.Version), Upgrade: s.Upgrade, Stale: s.Stale, AgeNanos: int64(s.Age),
+		Version: uint32(s.Version), Upgrade: s.Upgrade, Stale: s.Stale, AgeNanos: int64(s.Age), Time: clusterTimeMessage(s.Time),
 		Partitions: &kvpb.PartitionCounts{
 			Total: int64(s.Partitions.Total), UnderReplicated: int64(s.Partitions.UnderReplicated),
 			Unavailable: int64(s.Partitions.Unavailable), Unknown: int64(s.Partitions.Unknown),
@@ -124,6 +125,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 	s := &kv.Status{
 		ClusterID: m.GetClusterId(), CoreLeader: kv.NodeID(m.GetCoreLeader()), Unhealthy: m.GetUnhealthy(), Held: kv.Timestamp(m.GetHeld()), HeldUntil: kv.Timestamp(m.GetHeldUntil()),
 		Version: kv.Version(m.GetVersion()), Upgrade: m.GetUpgrade(), Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
+		Time: clusterTimeOf(m.GetTime()),
 		Partitions: kv.PartitionCounts{
 			Total: int(c.GetTotal()), UnderReplicated: int(c.GetUnderReplicated()), Unavailable: int(c.GetUnavailable()), Unknown: int(c.GetUnknown()),
 		},

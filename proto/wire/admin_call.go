@@ -31,7 +31,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp)}, opts...)
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, err
 	case q.Topology != nil:
-		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail}, opts...)
+		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail, Time: q.Topology.Time}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
 	case q.Join != nil:
 		m, err := c.Join(ctx, &kvpb.JoinRequest{Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce}, opts...)

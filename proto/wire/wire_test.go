@@ -312,9 +312,16 @@ func same[A, M any](t *testing.T, there func(*A) *M, back func(*M) *A, clean fun
 	}
 }
 
+func cleanTime(t *kv.ClusterTime) {
+	if t != nil {
+		t.Steps, t.Unverified = clean(t.Steps), clean(t.Unverified)
+	}
+}
+
 func TestAdminMessages(t *testing.T) {
 	same(t, TopologyMessage, TopologyOf, func(a *kv.Topology) {
 		a.Keyspaces, a.Partitions, a.Nodes = clean(a.Keyspaces), clean(a.Partitions), clean(a.Nodes)
+		cleanTime(a.Time)
 		for i := range a.Keyspaces {
 			a.Keyspaces[i].Partitions &= 0xffff
 		}
@@ -325,7 +332,10 @@ func TestAdminMessages(t *testing.T) {
 		}
 	})
 	same(t, JoinMessage, JoinOf, func(a *kv.JoinAnswer) { a.Nodes = clean(a.Nodes) })
-	same(t, StatusMessage, StatusOf, func(a *kv.Status) { a.Nodes, a.Problems, a.Losses = clean(a.Nodes), clean(a.Problems), clean(a.Losses) })
+	same(t, StatusMessage, StatusOf, func(a *kv.Status) {
+		a.Nodes, a.Problems, a.Losses = clean(a.Nodes), clean(a.Problems), clean(a.Losses)
+		cleanTime(a.Time)
+	})
 	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) { a.Replicas, a.Peers, a.Slow = clean(a.Replicas), clean(a.Peers), clean(a.Slow) })
 	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
 	same(t, UserChangeMessage, UserChangeOf, func(*kv.UserChange) {})

@@ -31,7 +31,7 @@ var floors = []struct {
 	{2, "replication", []string{"internal/delay", "kv", "invariant", "wal"}, true},
 	{2, "txn", []string{"kv", "invariant"}, true},
 	{2, "placement", []string{"kv", "invariant"}, true},
-	{2, "core", []string{"kv", "invariant", "placement"}, true},
+	{2, "core", []string{"internal/delay", "kv", "invariant", "placement"}, true},
 	{3, "client/session", []string{"kv", "placement"}, true},
 	{2, "partition/command", []string{"kv", "kv/codec", "mvcc"}, true},
 	{2, "partition/lead", []string{"kv", "invariant", "txn", "partition/command"}, true},

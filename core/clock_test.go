@@ -1,0 +1,214 @@
+package core
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+func TestMajorityTime(t *testing.T) {
+	for _, c := range []struct {
+		walls  []int64
+		voters int
+		want   int64 // 0: no majority
+	}{
+		{[]int64{1000}, 1, 1000},
+		{[]int64{1000}, 3, 0},
+		{[]int64{1000, 1100, 1400}, 3, 1100},
+		{[]int64{1000, 1100, 90_000}, 3, 1050},
+		{[]int64{1, 1000, 1100}, 3, 1050},
+		{[]int64{1000, 1400, 1600}, 3, 1500},
+		{[]int64{1000, 1600, 2200}, 3, 0},
+		{[]int64{1000, 1000, 5000, 5000}, 5, 0},
+		{[]int64{1000, 1000, 5000, 5010, 5020}, 5, 5010},
+	} {
+		if got, ok := majorityTime(c.walls, c.voters); got != c.want || ok != (c.want != 0) {
+			t.Errorf("%+v: got %d, %v", c, got, ok)
+		}
+	}
+}
+
+const clockEpoch = 1_700_000_000_000
+
+// clockWorld is the leader of a core of three voters, and the wall clocks of all three.
+type clockWorld struct {
+	oracleSink
+	t       *testing.T
+	m       *Machine
+	keys    map[string][]byte
+	index   kv.LogIndex
+	term    kv.Term
+	now     kv.Instant                  // also the true time since clockEpoch
+	off     map[kv.NodeID]time.Duration // errors of the wall clocks; a missing node is down
+	queries map[kv.NodeID]ClockQuery
+}
+
+func (w *clockWorld) QueryClock(to kv.NodeID, q ClockQuery) { w.queries[to] = q }
+func (w *clockWorld) ReplyClock(kv.NodeID, ClockReply)      {}
+
+func newClockWorld(t *testing.T) *clockWorld {
+	w := &clockWorld{t: t, keys: map[string][]byte{}, queries: map[kv.NodeID]ClockQuery{}}
+	w.setClocks(0, 0, 0)
+	w.restart(0)
+	if err := w.m.InitCluster(1, founders(3), 3); err != nil {
+		t.Fatal(err)
+	}
+	w.m.propose(&raiseVersion{Version: kv.VersionClocks})
+	w.run(time.Minute)
+	return w
+}
+
+func (w *clockWorld) setClocks(off ...time.Duration) {
+	w.off = map[kv.NodeID]time.Duration{}
+	for i, d := range off {
+		w.off[kv.NodeID(i+1)] = d
+	}
+}
+
+// restart is an outage: only the stored keys survive it.
+func (w *clockWorld) restart(down time.Duration) {
+	w.now, w.queue, w.m = w.now.Add(down), nil, New(Options{Self: 1}, w)
+	if err := w.m.Load(func(yield func(string, []byte) bool) {
+		for k, v := range w.keys {
+			yield(k, v)
+		}
+	}); err != nil {
+		w.t.Fatal(err)
+	}
+	w.term++
+	w.m.Lead(w.term)
+}
+
+func (w *clockWorld) run(d time.Duration) {
+	wall := func(n kv.NodeID) int64 { return clockEpoch + millis(w.now.Add(w.off[n])) }
+	for end := w.now.Add(d); w.now < end; {
+		w.now = w.now.Add(50 * time.Millisecond)
+		w.m.Tick(w.now, wall(1))
+		for _, n := range sortedKeys(w.queries) {
+			if _, up := w.off[n]; up {
+				w.m.ClockReply(w.now, n, ClockReply{Query: w.queries[n], Wall: wall(n)})
+			}
+		}
+		clear(w.queries)
+		for len(w.queue) > 0 {
+			w.index++
+			writes, err := w.m.Apply(w.index, w.term, PackCommands(w.take()))
+			if err != nil {
+				w.t.Fatal(err)
+			}
+			for _, x := range writes {
+				w.keys[x.Key] = x.Value
+			}
+		}
+	}
+}
+
+// want draws a timestamp, and checks how far it is ahead of true time and what the status says.
+func (w *clockWorld) want(ahead time.Duration, verified bool, report string) kv.Timestamp {
+	w.t.Helper()
+	w.grants = nil
+	w.m.Draw(1, Draw{Count: 1})
+	if len(w.grants) != 1 {
+		w.t.Fatalf("%d grants for a draw", len(w.grants))
+	}
+	var s kv.Status
+	w.m.timeStatus(&problemList{status: &s})
+	got, said := duration(w.grants[0].First.UnixMillis()-clockEpoch-millis(w.now)), strings.Join(s.Unhealthy, "; ")
+	if (got-ahead).Abs() > kv.TimeErrorMax || s.Time.Verified != verified || !strings.Contains(said, report) || report == "" && said != "" {
+		w.t.Fatalf("timestamps are %v ahead, want %v; the status has %+v and says %q", got, ahead, s.Time, said)
+	}
+	return w.grants[0].First
+}
+
+func TestStepForward(t *testing.T) {
+	const by = 48 * time.Hour // more than HoldMax
+	w := newClockWorld(t)
+	before := w.want(0, true, "")
+	w.setClocks(by, by, 0)
+	for range 4 {
+		w.m.Admin(RequestID(w.now), &kv.AdminRequest{Hold: &kv.Hold{Timestamp: before}})
+		w.run(70 * time.Second)
+		w.want(0, false, "cluster time is 48h0m0s behind most wall clocks")
+	}
+	for range 10 {
+		w.run(time.Minute)
+		if c := w.m.ceiling(); c > before {
+			t.Fatalf("the ceiling %v has passed the hold at %v", c, before)
+		}
+		w.m.Admin(RequestID(w.now), &kv.AdminRequest{Hold: &kv.Hold{Timestamp: before}})
+	}
+	w.restart(time.Second)
+	w.run(time.Second)
+	after, told := w.want(by, true, "node 3 at n3 is 48h0m0s behind"), w.m.clusterTime()
+	if told.SteppedSince(before) != by || told.SteppedSince(after) != 0 {
+		t.Errorf("the steps are %+v", told.Steps)
+	}
+	earlier, during := later(before, -time.Second), later(before, time.Minute)
+	if !told.Verifies(earlier, earlier) || told.Verifies(during, during) || told.Verifies(earlier, after) || !told.Verifies(after, after) {
+		t.Errorf("the unverified periods are %+v", told.Unverified)
+	}
+}
+
+// TestClocksWrongAtStartup: cluster time cannot go back, but it keeps running, and meets the clocks.
+func TestClocksWrongAtStartup(t *testing.T) {
+	w := newClockWorld(t)
+	w.setClocks(time.Minute, time.Minute, time.Minute)
+	w.restart(0)
+	w.run(time.Second)
+	w.want(time.Minute, true, "")
+	w.setClocks(0, 0, 0)
+	w.restart(0)
+	w.run(jumpWait - time.Second)
+	w.want(time.Minute-3*time.Second, false, "ahead of most wall clocks, and will begin to follow")
+	w.run(5 * time.Minute)
+	w.want(27*time.Second, false, "runs a tenth slower")
+	w.run(5 * time.Minute)
+	w.want(0, true, "")
+	if steps := w.m.clusterTime().Steps; len(steps) != 0 {
+		t.Errorf("the steps are %+v", steps)
+	}
+}
+
+func TestGuess(t *testing.T) {
+	for _, wrong := range []time.Duration{-1000 * time.Hour, 1000 * time.Hour} {
+		w := newClockWorld(t)
+		w.setClocks(wrong, 0)
+		w.restart(time.Hour)
+		w.run(2 * time.Second)
+		w.want(0, false, "no majority of the core's voters agrees")
+		w.setClocks(wrong, 0, 0)
+		w.run(2 * time.Second)
+		w.want(0, true, "node 1 at n1")
+	}
+}
+
+// TestHoldOver: one clock is wrong and another node is down. The third still confirms cluster time.
+func TestHoldOver(t *testing.T) {
+	w := newClockWorld(t)
+	w.setClocks(time.Hour, 0)
+	w.run(2 * jumpWait)
+	w.want(0, true, "node 1 at n1 is 1h0m0s ahead of cluster time")
+}
+
+func TestTimeRecordIsBounded(t *testing.T) {
+	const n = 3 * timeRecordsMax
+	s := newState()
+	s.cluster = &clusterRecord{}
+	for i := range kv.Timestamp(n) {
+		s.bound = 100 * (i + 1)
+		(&recordTime{Step: 1000, Unverified: kv.TimeRange{From: s.bound, To: s.bound + 10}}).apply(s)
+	}
+	loaded := newState()
+	if err := loaded.load(keyTime, s.out[len(s.out)-1].Value); err != nil || !reflect.DeepEqual(loaded.time, s.time) {
+		t.Fatalf("loaded %+v, %v, want %+v", loaded.time, err, s.time)
+	}
+	told := kv.ClusterTime{Verified: true, Steps: s.time.steps, Unverified: s.time.unverified}
+	for i := range kv.Timestamp(n) {
+		if at := 100 * (i + 1); told.SteppedSince(at-1) < time.Duration(n-i)*time.Second || told.Verifies(at, at) {
+			t.Fatalf("merging has lost entry %d: %+v", i, told)
+		}
+	}
+}

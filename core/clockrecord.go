@@ -1,0 +1,199 @@
+package core
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// This file keeps the durable record of cluster time: its forward steps, which TTLs must leave out,
+// and the periods in which reads by time are not exact (rules T6 and T7).
+
+const keyTime = "oracle/time"
+
+// timeRecordsMax bounds each list. Beyond it the two oldest entries are merged, which only makes old
+// keys expire later and more reads count as unverified.
+const timeRecordsMax = 32
+
+type timeRecord struct {
+	steps      []kv.TimeStep
+	unverified []kv.TimeRange // only the last one may be open
+	stepped    int64          // the sum of the steps, in ms
+	exists     bool
+}
+
+// open returns the unverified period that has not ended, or nil.
+func (r *timeRecord) open() *kv.TimeRange {
+	if n := len(r.unverified); n > 0 && r.unverified[n-1].To == 0 {
+		return &r.unverified[n-1]
+	}
+	return nil
+}
+
+func (r *timeRecord) addStep(s kv.TimeStep) {
+	r.stepped += s.By.Milliseconds()
+	if r.steps = append(r.steps, s); len(r.steps) > timeRecordsMax {
+		r.steps[1].By += r.steps[0].By
+		r.steps = slices.Delete(r.steps, 0, 1)
+	}
+}
+
+// addUnverified adds a period, or updates the open one.
+func (r *timeRecord) addUnverified(p kv.TimeRange) {
+	if open := r.open(); open != nil {
+		open.From, open.To = min(open.From, p.From), p.To
+		return
+	}
+	if r.unverified = append(r.unverified, p); len(r.unverified) > timeRecordsMax {
+		a, b := r.unverified[0], &r.unverified[1]
+		b.From, b.To = min(a.From, b.From), max(a.To, b.To)
+		r.unverified = slices.Delete(r.unverified, 0, 1)
+	}
+}
+
+func (s *state) putTime() {
+	s.time.exists = true
+	s.put(keyTime, appendTimeRecord(nil, &s.time))
+}
+
+func appendTimeRecord(b []byte, r *timeRecord) []byte {
+	b = appendNumber(b, uint64(len(r.steps)))
+	for _, x := range r.steps {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Bound)), uint64(x.By.Milliseconds()))
+	}
+	b = binary.AppendUvarint(b, uint64(len(r.unverified)))
+	for _, x := range r.unverified {
+		b = appendTimeRange(b, x)
+	}
+	return b
+}
+
+func decodeTimeRecord(d *kv.Decoder) timeRecord {
+	d.Format(valueFormat)
+	r := timeRecord{exists: true}
+	for range d.Count(timeRecordsMax, 2) {
+		r.addStep(kv.TimeStep{Bound: kv.Timestamp(d.Uvarint(maxUint64)), By: duration(int64(d.Uvarint(wallMax)))})
+	}
+	for range d.Count(timeRecordsMax, 2) {
+		r.unverified = append(r.unverified, decodeTimeRange(d))
+	}
+	return r
+}
+
+func appendTimeRange(b []byte, r kv.TimeRange) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.From)), uint64(r.To))
+}
+
+func decodeTimeRange(d *kv.Decoder) kv.TimeRange {
+	return kv.TimeRange{From: kv.Timestamp(d.Uvarint(maxUint64)), To: kv.Timestamp(d.Uvarint(maxUint64))}
+}
+
+// recordTime changes the record, and creates it if there is none.
+type recordTime struct {
+	Step       int64        // ms by which cluster time jumps forward now; 0: none
+	Unverified kv.TimeRange // From is 0 if there is none
+}
+
+func (*recordTime) kind() kind { return kindRecordTime }
+
+func (c *recordTime) appendBody(b []byte) []byte {
+	return appendTimeRange(binary.AppendUvarint(b, uint64(c.Step)), c.Unverified)
+}
+
+func (c *recordTime) decodeBody(d *kv.Decoder) {
+	c.Step, c.Unverified = int64(d.Uvarint(wallMax)), decodeTimeRange(d)
+}
+
+func (c *recordTime) apply(s *state) result {
+	if s.cluster == nil {
+		return result{}
+	}
+	if c.Step != 0 {
+		s.time.addStep(kv.TimeStep{Bound: s.bound, By: duration(c.Step)})
+	}
+	if c.Unverified.From != 0 {
+		s.time.addUnverified(c.Unverified)
+	}
+	s.putTime()
+	return result{}
+}
+
+// timeKeeping is the leader's part of the record.
+type timeKeeping struct {
+	proposed bool // a recordTime is in flight
+	founder  bool // no timestamp was granted before this leadership
+	// doubtAt is when this leader found cluster time unverified, if that is not recorded yet.
+	doubtAt kv.Timestamp
+}
+
+func (m *Machine) proposeTime(c recordTime) {
+	m.lead.time.proposed = true
+	m.propose(&c)
+}
+
+// stepForward moves cluster time forward. The step takes effect when its record is applied, so no
+// timestamp from after it exists without the record.
+func (m *Machine) stepForward(ms int64) {
+	switch {
+	case m.state.version < kv.VersionClocks:
+		m.clock.course.offset += ms
+		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
+	case !m.lead.time.proposed:
+		m.proposeTime(recordTime{Step: ms})
+	}
+}
+
+// timeRecorded follows the application of a recordTime that this leader proposed.
+func (m *Machine) timeRecorded(c *recordTime) {
+	m.lead.time.proposed = false
+	if c.Step != 0 {
+		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
+		m.event(kv.Event{Kind: "time-step", Text: "cluster time has followed the wall clocks, which were ahead by " + roughly(c.Step).String()})
+	}
+}
+
+func roughly(ms int64) time.Duration { return duration(abs(ms)).Round(100 * time.Millisecond) }
+
+// timeVerified reports whether the timestamps that are granted now are close to the wall clocks.
+func (m *Machine) timeVerified() bool {
+	o := m.lead.oracle
+	return o.running && m.clock.course.trust == timeVerified && (o.waitsOut || o.lead() <= leadMax)
+}
+
+// recordTrust brings the record of unverified periods in line with the present.
+func (m *Machine) recordTrust() {
+	k, o, r := &m.lead.time, m.lead.oracle, &m.state.time
+	verified, open := m.timeVerified(), r.open()
+	from := o.now()
+	if c := &m.clock; c.course.jump < 0 && c.now >= c.course.jumpAt.Add(jumpWait) {
+		from = later(from, duration(c.course.jump)) // the majority was right: its times are affected
+	}
+	if !verified && open == nil && k.doubtAt == 0 {
+		k.doubtAt = max(min(from, o.last), 1)
+	}
+	if m.state.version < kv.VersionClocks || k.proposed {
+		return
+	}
+	var p kv.TimeRange
+	switch {
+	case !r.exists && !k.founder: // nothing is known of the time before the upgrade
+		p.From = 1
+	case !verified && (open == nil || from < open.From):
+		p.From = max(from, 1)
+	case verified && open != nil:
+		p.From = open.From
+	case k.doubtAt != 0:
+		p.From = k.doubtAt
+	case r.exists:
+		return
+	}
+	if k.doubtAt != 0 {
+		p.From, k.doubtAt = min(p.From, k.doubtAt), 0
+	}
+	if verified && p.From != 0 {
+		p.To = max(o.now(), o.last) + 1
+	}
+	m.proposeTime(recordTime{Unverified: p})
+}

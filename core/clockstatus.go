@@ -1,0 +1,60 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// clusterTime describes cluster time. The machine must be leading.
+func (m *Machine) clusterTime() *kv.ClusterTime {
+	o, r := m.lead.oracle, &m.state.time
+	t := &kv.ClusterTime{Steps: slices.Clone(r.steps), Unverified: slices.Clone(r.unverified)}
+	if !o.running {
+		return t
+	}
+	t.Now, t.Verified = o.now(), m.timeVerified() && r.exists && m.lead.time.doubtAt == 0
+	if at, agreed := majorityTime(m.voterClocks(nil)); agreed {
+		t.Offset = duration(max(o.clock, o.last.UnixMillis()) - at)
+	}
+	return t
+}
+
+// timeStatus reports cluster time that the wall clocks do not confirm, and names wrong clocks.
+func (m *Machine) timeStatus(problems *problemList) {
+	problems.status.Time = m.clusterTime()
+	if !m.lead.oracle.running {
+		return
+	}
+	c, k := &m.clock, &m.clock.course
+	right, agreed := majorityTime(m.voterClocks(nil))
+	reference := "the other clocks"
+	if !agreed {
+		right, reference = m.clusterMillis(), "cluster time"
+	}
+	switch left := millis(k.jumpAt.Add(jumpWait)) - millis(c.now); {
+	case k.trust == timeVerified:
+	case agreed && left > 0:
+		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and will begin to follow them in %v: if they are wrong, correct them before then",
+			aheadOrBehind(-k.jump), roughly(left)))
+	case agreed && k.jump < 0:
+		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and runs a tenth slower until they meet: keys expire late until then",
+			aheadOrBehind(-k.jump)))
+	case !agreed && m.state.version >= kv.VersionClocks:
+		problems.add(kv.ProblemClusterTime, "cluster time is not verified, because no majority of the core's voters agrees on the time: synchronize their clocks")
+	}
+	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		if wall, ok := m.wallOf(n.ID); ok && !n.Replaced && abs(wall-right) > driftMax {
+			problems.add(kv.ProblemClusterTime, fmt.Sprintf("the wall clock of node %d at %s is %s %s: check its time service", n.ID, n.Address, aheadOrBehind(wall-right), reference))
+		}
+		return true
+	})
+}
+
+func aheadOrBehind(ms int64) string {
+	if ms < 0 {
+		return roughly(ms).String() + " behind"
+	}
+	return roughly(ms).String() + " ahead of"
+}
