@@ -130,9 +130,10 @@ func WithLease(l *Lease) WriteOption {
 
 // FixedBound says how old a state may be read: one state, the same for all keys.
 type FixedBound struct {
-	at    Timestamp
-	stale time.Duration
-	err   *kv.Error // why it cannot be kept
+	at     Timestamp
+	byTime bool // at stands for a time of day, which the cluster must vouch for
+	stale  time.Duration
+	err    *kv.Error // why it cannot be kept
 }
 
 // Strong reads the newest state: all that was acknowledged before the read began is seen.
@@ -148,7 +149,8 @@ func At(t Timestamp) FixedBound {
 }
 
 // StaleBy reads the state a while ago, as of the newest timestamp that the client has observed. Any
-// replica may answer, also one that lags behind by no more than that.
+// replica may answer, also one that lags behind by no more than that. It does not check that cluster
+// time is right; Client.CheckTime does.
 func StaleBy(d time.Duration) FixedBound { return FixedBound{stale: d} }
 
 // Bound says how old a state may be read at most; who answers chooses which: the nearest replica

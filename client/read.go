@@ -95,7 +95,7 @@ func (c *Client) from(ctx context.Context, b anyBound) (router.From, *kv.Error) 
 // has observed.
 func (c *Client) before(d time.Duration) (t Timestamp, ok bool) {
 	heard, when := c.router.Observed()
-	back := d - time.Since(when)
+	back := d - time.Since(when) - heardLate(heard, when)
 	if heard == 0 || back <= 0 {
 		return heard, false
 	}
@@ -112,6 +112,8 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	switch {
 	case b.err != nil:
 		return 0, b.err
+	case b.byTime:
+		return b.at, c.checkTime(ctx, b.at, b.at)
 	case b.stale == 0:
 		return b.at, nil
 	case b.stale < 0:

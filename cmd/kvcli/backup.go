@@ -35,6 +35,7 @@ DIR must be new or empty. If the backup is interrupted, the same command goes on
 			if what.At, err = parseTimestamp(at); err != nil {
 				return backup.Summary{}, err
 			}
+			c.warnOfTime(ctx, at, 0)
 		}
 		r, err := b.router(ctx)
 		if err != nil {

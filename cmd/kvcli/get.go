@@ -26,6 +26,7 @@ func newGet(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			bound.warn(cmd.Context(), c)
 			keys, err := c.parse(args...)
 			switch {
 			case err != nil:

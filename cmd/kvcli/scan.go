@@ -33,6 +33,7 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 	if out.Bound, err = r.bound.bound(); err != nil {
 		return out, err
 	}
+	r.bound.warn(cmd.Context(), c)
 	if len(args) > 0 {
 		words, err := c.parse(args[0])
 		if err != nil {

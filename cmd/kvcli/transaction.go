@@ -47,6 +47,9 @@ func newBegin(c *invocation) *cobra.Command {
 			if err := c.giveUp(cmd.Context()); err != nil {
 				return err
 			}
+			if b != (store.Bound{}) {
+				c.warnOfTime(cmd.Context(), args[2], b.StaleBy)
+			}
 			return c.withStore(cmd, func(ctx context.Context, _ store.Store) error { return c.begin(ctx, readOnly, b) })
 		},
 	}
