@@ -92,6 +92,7 @@ func start(cfg *config, out *logWriter) error {
 	n := &process{signals: signals, out: out, log: log, doors: cfg.doors, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
 	dialer := cfg.host.Network.Dialer()
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
+	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
 	cfg.host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 		n.clients = server.Register(r, h, server.Options{Certs: dialer, Log: log.Named("doors"), Dev: cfg.dev})
 		n.console.Register(r)
