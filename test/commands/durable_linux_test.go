@@ -23,10 +23,7 @@ func TestNewNamesAreSynced(t *testing.T) {
 	cluster.NeedStrace(t)
 	c := cluster.Start(t, 1)
 	c.MustCLI(t, "put", "a/b", "1")
-	dir, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	dir := realTempDir(t)
 	words := strings.NewReplacer("kvcli", c.Binaries.KVCLI, "kvd", c.Binaries.KVD, "$dir", dir, "$data", c.Nodes[0].File())
 	for _, line := range []string{
 		"kvd cert ca --out $dir/new/ca",
@@ -40,26 +37,48 @@ func TestNewNamesAreSynced(t *testing.T) {
 		if strings.HasPrefix(line, "kvd recover") {
 			c.Nodes[0].Stop(t)
 		}
-		trace := filepath.Join(t.TempDir(), "trace")
-		args := []string{"-f", "-y", "-o", trace, "-e", "trace=mkdirat,?renameat,renameat2,openat,fsync,fdatasync,syncfs"}
-		if r := cluster.Run(t, []string{"KVD_TARGET=" + c.Target()}, "strace", append(args, strings.Fields(words.Replace(line))...)...); r.Code != 0 {
-			t.Fatal(r)
-		}
-		text, err := os.ReadFile(trace)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if created, left := unsynced(string(text), dir); created == 0 || len(left) > 0 {
-			t.Errorf("%s has created %d names, of which these are not durable: %v", line, created, left)
+		if left := unsynced(t, c, dir, strings.Fields(words.Replace(line))...); len(left) > 0 {
+			t.Errorf("%s: these names are not durable: %v", line, left)
 		}
 	}
 }
 
-// unsynced counts the names below dir that a trace has created and that still exist. It returns
-// those whose directory was not synced afterwards.
-func unsynced(trace, dir string) (created int, left map[string]bool) {
-	left = map[string]bool{}
-	for line := range strings.Lines(trace) {
+// TestDataDirectoryIsSynced checks the names without which a node cannot restart.
+func TestDataDirectoryIsSynced(t *testing.T) {
+	t.Parallel()
+	cluster.NeedStrace(t)
+	c := cluster.New(t, 1)
+	dir := realTempDir(t)
+	const script = `"$0" start --data "$1/new/data" --listen 127.0.0.1:0 2>"$2" &
+		until grep -qs ^ready "$2"; do kill -0 $! || exit; sleep 0.1; done; kill -KILL $!`
+	left := unsynced(t, c, dir, "sh", "-c", script, c.Binaries.KVD, dir, filepath.Join(t.TempDir(), "log"))
+	for _, name := range []string{"new", "new/data", "new/data/store", "new/data/log", "new/data/state"} {
+		path := filepath.Join(dir, name)
+		if _, err := os.Stat(path); err != nil || left[path] {
+			t.Errorf("%s is missing or not durable: %v", name, err)
+		}
+	}
+}
+
+func realTempDir(t *testing.T) string {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// unsynced traces a command, which must create names below dir. It returns those that still exist
+// and whose directory was not synced afterwards.
+func unsynced(t *testing.T, c *cluster.Cluster, dir string, command ...string) map[string]bool {
+	file := filepath.Join(t.TempDir(), "trace")
+	args := []string{"-f", "-y", "-o", file, "-e", "trace=mkdirat,?renameat,renameat2,openat,fsync,fdatasync,syncfs"}
+	if r := cluster.Run(t, []string{"KVD_TARGET=" + c.Target()}, "strace", append(args, command...)...); r.Code != 0 {
+		t.Fatal(r)
+	}
+	trace, err := os.ReadFile(file)
+	created, left := 0, map[string]bool{}
+	for line := range strings.Lines(string(trace)) {
 		if m := createsName.FindStringSubmatch(line); m != nil && !strings.Contains(line, "= -1") {
 			if _, err := os.Stat(m[1] + m[2]); err == nil && strings.HasPrefix(m[1]+m[2], dir) {
 				left[m[1]+m[2]] = true
@@ -73,5 +92,8 @@ func unsynced(trace, dir string) (created int, left map[string]bool) {
 			}
 		}
 	}
-	return created, left
+	if created == 0 {
+		t.Errorf("%q has created nothing: %v", command, err)
+	}
+	return left
 }
