@@ -42,7 +42,7 @@ var needs = map[string]kv.Verb{
 	".Read.Keys": kv.VerbRead, ".Scan.Span": kv.VerbRead, ".Reads.Key": kv.VerbRead, ".Spans": kv.VerbRead,
 	".Range.Keys": kv.VerbRead, ".Compares.Keys": kv.VerbRead, ".Changes.Keys": kv.VerbRead,
 	".Writes.Key": kv.VerbWrite, ".Anchor": kv.VerbWrite, ".Put.Key": kv.VerbWrite, ".Delete.Keys": kv.VerbWrite,
-	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser,
+	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser, ".Jump": noUser,
 	".Value": noKey, ".Locality": noKey, ".Feed": noKey, ".Lease.Grant": noKey, ".Lease.Look": noKey, ".Scope": noKey,
 }
 
@@ -139,6 +139,8 @@ func TestReadersHoldUpNobody(t *testing.T) {
 	r := rightsWith(reads(shop, ""), reads(etcd, ""))
 	expect(t, "a claim", r.Request(&kv.Request{Read: &kv.Read{Keys: []kv.Key{key(shop, "k")}, Claim: kv.Age{1}}}, 0), kv.Denied)
 	expect(t, "a pause", r.revised(&kv.Revised{State: &kv.StateQuery{Pause: true}}, etcd.ID), kv.Denied)
+	expect(t, "the gaps", r.revised(&kv.Revised{State: &kv.StateQuery{Gaps: true}}, etcd.ID), allowed)
+	expect(t, "a jump", r.revised(&kv.Revised{Jump: &kv.Jump{To: 100}}, etcd.ID), kv.Denied)
 	expect(t, "a compaction", r.revised(&kv.Revised{Compact: &kv.Compact{}}, etcd.ID), kv.Denied)
 	expect(t, "own keys at another partition", r.revised(&kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key(etcd, "k")}}}, leases.ID), kv.Denied)
 }

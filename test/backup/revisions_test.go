@@ -277,3 +277,34 @@ func TestEtcdSnapshotsAndJumps(t *testing.T) {
 		}
 	}
 }
+
+// The survivor of a restored cluster has jumped, and has no version at or above its revision.
+func TestRecoveryAfterRestore(t *testing.T) {
+	t.Parallel()
+	c, dir := cluster.New(t, 3), filepath.Join(t.TempDir(), "backup")
+	ports := startWithPorts(t, c)
+	ports[0].put("one")
+	c.MustCLI(t, "backup", dir)
+	drop(t, c, ports)
+	c.MustCLI(t, "restore", dir)
+	jump, lostToken := arrived(c, ports), token(t, c)
+	c.WaitHealthy(t)
+	status, err := c.Status(t)
+	must(t, err)
+	c.Nodes[0].Kill(t)
+	lost := ports[1].put("lost")
+	c.KillAll(t)
+
+	r := cluster.Run(t, nil, c.Binaries.KVD, "recover", "--data", c.Nodes[0].Data, "--confirm", status.ClusterID)
+	if r.Code != 0 || !strings.Contains(r.Stdout, fmt.Sprint("revision ", jump)) || strings.Contains(r.Stdout, "ahead of the clock") {
+		t.Fatal(r)
+	}
+	c.Nodes[0].Restart(t)
+	recovered := ports[0].await(c, func(r int64) bool { return r > lost })
+	ports[0].reads(lost, "compacted")
+	ports[0].reads(recovered, "one")
+	ports[0].watch(lost + 1)(compactedAt(recovered))
+	if next := ports[0].put("two"); next != recovered+1 || token(t, c) <= lostToken {
+		t.Errorf("revision %d follows the jump to %d, or the token is not above %d", next, recovered, lostToken)
+	}
+}
