@@ -47,6 +47,15 @@ func (c *ClusterTime) SteppedSince(t Timestamp) (sum time.Duration) {
 	return sum
 }
 
+// End returns when the key of an entry expires: later than Expiry.End by the steps since it was
+// written. c may be nil.
+func (c *ClusterTime) End(e *Expiry) Timestamp {
+	if c == nil {
+		return e.End()
+	}
+	return e.End() + MakeTimestamp(c.SteppedSince(e.Version).Milliseconds(), 0)
+}
+
 // Verifies reports whether the timestamps from one time to another are within TimeErrorMax of the
 // time of day. It is false for all times while cluster time is not verified, because it is not
 // known yet which clocks were right.

@@ -64,6 +64,7 @@ func newWatch(c *invocation) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		c.warnOfTime(cmd.Context(), w.from, 0)
 		o.OnWait = func(why error) {
 			fmt.Fprintf(c.app.err, "nothing comes: %s; kvcli locks shows if a transaction holds it up\n", explain(why))
 		}

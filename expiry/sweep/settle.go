@@ -34,7 +34,7 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	// A faulty client can write two entries that belong in the same place, and a commit with a key twice would always be refused.
 	refiled := map[string]bool{}
 	for _, e := range entries {
-		switch end := e.End() + kv.MakeTimestamp(clock.SteppedSince(e.Version).Milliseconds(), 0); {
+		switch end := clock.End(&e); {
 		case end <= now:
 			due = append(due, e)
 		case end > now+misfiled && end > e.Due:

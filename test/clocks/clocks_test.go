@@ -1,9 +1,14 @@
 package clocks
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"math"
+	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -85,6 +90,21 @@ func reports(t *testing.T, c *cluster.Cluster, text string) (said string) {
 		return err
 	})
 	return said
+}
+
+func metric(t *testing.T, n *cluster.Node, name string) (value float64) {
+	t.Helper()
+	r, err := http.Get("http://" + n.Admin + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Body.Close()
+	text, err := io.ReadAll(r.Body)
+	_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
+	if _, bad := fmt.Sscan(rest, &value); err != nil || bad != nil {
+		t.Fatalf("no metric %s: %v", name, errors.Join(err, bad))
+	}
+	return value
 }
 
 func leader(t *testing.T, c *cluster.Cluster) (led *cluster.Node) {
@@ -187,6 +207,9 @@ func TestJump(t *testing.T) {
 	expires(t, c, db, 4*time.Second, func() {
 		setClock(t, c.Nodes[0], 1000*time.Hour)
 		reports(t, c, "cluster time is 1000h0m0s behind most wall clocks")
+		if offset := metric(t, c.Nodes[0], "kvd_cluster_time_offset_seconds"); math.Abs(offset+1000*3600) > 1 {
+			t.Errorf("the offset is %v s", offset)
+		}
 		_, during = put(t, c, db, "k", "v")
 		if r := c.CLI(t, "get", "k", "--max-stale", "1ms"); r.Code != 0 || !strings.Contains(r.Stderr, "may miss writes") {
 			t.Errorf("a read by time does not warn:\n%v", r)
@@ -203,4 +226,37 @@ func TestJump(t *testing.T) {
 	if err := db.CheckTime(t.Context(), after.Add(2*kv.TimeErrorMax), after.Add(time.Hour)); err != nil {
 		t.Errorf("the time after the jump is not verified: %v", err)
 	}
+}
+
+// TestStep starts two of three nodes with clocks that disagree. Cluster time takes the earlier one,
+// and steps forward when the third node decides. The step must end no TTL, in copies either.
+func TestStep(t *testing.T) {
+	t.Parallel()
+	c := startWithClocks(t, -time.Hour, -time.Hour, -time.Hour)
+	c.WaitHealthy(t)
+	c.MustCLI(t, "put", "first", "x", "--ttl", "100h") // creates the index while all nodes run
+	c.KillAll(t)
+	setClock(t, c.Nodes[1], 0)
+	setClock(t, c.Nodes[2], 0)
+	c.Nodes[0].Launch(t)
+	c.Nodes[1].Restart(t)
+	reports(t, c, "no majority of the core's voters agrees")
+	called := time.Now()
+	c.MustCLI(t, "put", "lasting", "x", "--ttl", "30m")
+
+	c.Nodes[2].Restart(t)
+	reports(t, c, c.Nodes[0].Address+" is 1h0m0s behind the other clocks")
+	db := c.Client(t)
+	expires(t, c, db, time.Second, func() {})
+	var line struct {
+		Expires time.Time `json:"kvd_expires"`
+	}
+	exported := c.MustCLI(t, "export", "lasting")
+	if err := json.Unmarshal([]byte(exported), &line); err != nil || line.Expires.Before(called.Add(30*time.Minute-kv.TimeErrorMax)) {
+		t.Errorf("a key that was written at %v for 30 minutes is exported as %q: %v", called, exported, err)
+	}
+	dir := filepath.Join(t.TempDir(), "backup")
+	c.MustCLI(t, "backup", dir)
+	c.MustCLI(t, "restore", dir, "--keyspace", "default", "--as", "copy")
+	c.MustCLI(t, "get", "lasting", "--keyspace", "copy")
 }

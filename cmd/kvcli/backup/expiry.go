@@ -25,6 +25,10 @@ func (t *taker) readLifetimes(ctx context.Context, m *manifest) (lifetimes, erro
 	if index.ID == 0 || m.WithoutExpiry {
 		return all, nil
 	}
+	a, err := t.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: index.Name, Time: true}})
+	if err != nil {
+		return nil, err
+	}
 	for row, err := range t.rows(ctx, kv.Scan{Span: index.Span(), Timestamp: m.Timestamp}) {
 		if kv.KindOf(err) == kv.TooOld {
 			err = kv.Errorf(kv.TooOld, "which keys were to expire is not retained before %v: take a newer moment, or add --without-expiry; "+
@@ -38,14 +42,14 @@ func (t *taker) readLifetimes(ctx context.Context, m *manifest) (lifetimes, erro
 			return nil, err
 		}
 		if k := m.find(e.Key.Keyspace()); k != nil && uint64(e.Version) > k.After {
-			all.add(&e)
+			all.add(&e, a.Topology.Time)
 		}
 	}
 	return all, nil
 }
 
 // add keeps what is said of the newest version of a key, which may have an entry of each kind.
-func (all lifetimes) add(e *kv.Expiry) {
+func (all lifetimes) add(e *kv.Expiry, clock *kv.ClusterTime) {
 	l := all[string(e.Key)]
 	if e.Version < l.version {
 		return
@@ -56,7 +60,7 @@ func (all lifetimes) add(e *kv.Expiry) {
 	if e.Lease != 0 {
 		l.lease = e.Lease
 	} else {
-		l.expires = e.End().UnixMillis()
+		l.expires = clock.End(e).UnixMillis()
 	}
 	all[string(e.Key)] = l
 }

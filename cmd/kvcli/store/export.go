@@ -75,6 +75,7 @@ func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) 
 func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive func()) (map[string]end, error) {
 	ends := map[string]end{}
 	var ks *kv.Keyspace
+	var clock *kv.ClusterTime
 	for p, err := range c.entries(ctx, s, alive) {
 		switch kv.KindOf(err) {
 		case 0:
@@ -91,6 +92,10 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 				return nil, err
 			}
 			ks = &t.Keyspaces[0]
+			var failed *kv.Error
+			if clock, failed = c.Router().ClusterTime(ctx, ks.Name); failed != nil {
+				return nil, failed
+			}
 		}
 		alive()
 		e, err := kv.DecodeExpiry(p.Key, p.Value, p.Version)
@@ -105,7 +110,7 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 			continue
 		}
 		if e.Version > ends[string(key)].version {
-			ends[string(key)] = end{version: e.Version, at: e.End()}
+			ends[string(key)] = end{version: e.Version, at: clock.End(&e)}
 		}
 	}
 	return ends, nil
