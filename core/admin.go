@@ -44,6 +44,8 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.createKeyspace(id, req.CreateKeyspace)
 	case req.DropKeyspace != nil:
 		m.dropKeyspace(id, req.DropKeyspace)
+	case req.Transactions != nil && req.Transactions.Lost:
+		m.sink.Reply(id, &kv.AdminResponse{Transactions: m.lostWrites(req.Transactions.LostAfter)}, nil)
 	case req.SetKeyspace != nil:
 		m.setKeyspace(id, req.SetKeyspace)
 	case req.Hold != nil:
@@ -222,16 +224,6 @@ func (m *Machine) leaderHeard(p kv.PartitionID) {
 	if len(w.leaders) == 0 {
 		m.answer(w, &kv.AdminResponse{Topology: m.Topology(w.keyspace)}, nil)
 	}
-}
-
-func (m *Machine) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
-	k, ok := m.Keyspace(r.Name)
-	if !ok {
-		m.sink.Reply(id, nil, noKeyspace(r.Name))
-		return
-	}
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("drop keyspace %q", r.Name)})
-	m.proposeFor(w, &dropKeyspace{Keyspace: k.ID})
 }
 
 // join registers a node. A new nonce at the address of a node that is heard right now is more

@@ -254,17 +254,7 @@ func spans(k kv.Keyspace, splitAt [][]byte) []kv.Span {
 	return all
 }
 
-func (c *dropKeyspace) apply(s *state) result {
-	k, ok := s.keyspace(c.Keyspace)
-	if !ok || k.Phase == phaseDropping {
-		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
-	}
-	k.Phase = phaseDropping
-	s.putKeyspace(k)
-	s.dropGrants(k.ID)
-	s.putQuota(k.ID, 0)
-	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
-}
+func (c *dropKeyspace) apply(s *state) result { return s.drop(c.Keyspace, false) }
 
 func (s *state) idsOf(k kv.Keyspace) []kv.PartitionID {
 	var all []kv.PartitionID

@@ -34,6 +34,10 @@ const (
 	kindChangeUser     kind = 18
 	kindSetQuota       kind = 19
 	kindRecordTime     kind = 20 // since version 9
+	kindSealKeyspace   kind = 21
+	kindEndSealing     kind = 22
+	kindSaveLost       kind = 23
+	kindDismissLost    kind = 24
 )
 
 // command is one change of the applied state.
@@ -119,6 +123,14 @@ func newCommand(k kind) command {
 		return &setQuota{}
 	case kindRecordTime:
 		return &recordTime{}
+	case kindSealKeyspace:
+		return &sealKeyspace{}
+	case kindEndSealing:
+		return &endSealing{}
+	case kindSaveLost:
+		return &saveLost{}
+	case kindDismissLost:
+		return &dismissLost{}
 	}
 	return nil
 }
@@ -252,7 +264,7 @@ func (c *createKeyspace) decodeBody(d *kv.Decoder) {
 	c.Retention = d.Retention()
 }
 
-// dropKeyspace frees the name and condemns the data.
+// dropKeyspace frees the name and condemns the data at once, without waiting for transactions.
 type dropKeyspace struct{ Keyspace kv.KeyspaceID }
 
 func (*dropKeyspace) kind() kind { return kindDropKeyspace }

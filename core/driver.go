@@ -28,6 +28,8 @@ type driver struct {
 	workMoves      []workMove
 	awaitingLeader map[kv.PartitionID]*waiting
 	finishing      map[kv.KeyspaceID]kv.Instant // when its keyspaceReady or forgetKeyspace was proposed
+	sealing        map[kv.KeyspaceID]*sealing
+	unresolved     map[kv.PartitionID]unresolvedAt
 }
 
 // nodeState is one node by the last reports of its loops (reported.go).
@@ -67,6 +69,7 @@ func newDriver() driver {
 	return driver{
 		nodes: map[kv.NodeID]*nodeState{}, parts: newPartitionTable(),
 		awaitingLeader: map[kv.PartitionID]*waiting{}, finishing: map[kv.KeyspaceID]kv.Instant{},
+		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedAt{},
 	}
 }
 
@@ -154,7 +157,7 @@ func (m *Machine) candidates() (all []placement.Candidate, live int) {
 func (m *Machine) stateChanged(res result) {
 	for _, p := range res.touched {
 		d, ok := m.state.partition(p)
-		if !ok || m.state.phase(d) == phaseDropping {
+		if !ok || m.state.dropped(d) {
 			m.stopAwaiting(p)
 		}
 		if ok {
@@ -165,6 +168,9 @@ func (m *Machine) stateChanged(res result) {
 	}
 	if res.born != 0 {
 		m.splitApplied(res.touched[0], res.born)
+	}
+	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
+		m.driveSealing(k)
 	}
 	m.refreshDamaged(res.touched)
 	m.sendOrders()
@@ -256,6 +262,7 @@ func (m *Machine) sendOrders() {
 	}
 	m.sendFrom(&d.fresh)
 	m.sendFrom(&d.sent)
+	m.sendSeals()
 }
 
 // sendFrom sends what is due at the head of a queue.
@@ -333,12 +340,15 @@ func (ps *partitionState) finish(is func(*order) bool) {
 	})
 }
 
-// finishKeyspaces ends creations whose replicas all exist, and forgets dropped keyspaces
+// finishKeyspaces drives sealings, ends creations whose replicas all exist, and forgets dropped keyspaces
 // whose replicas are all gone, but for those on dead nodes: should one of these come back, its report names
 // replicas that have no record, and they are dropped then.
 func (m *Machine) finishKeyspaces() {
 	f := m.lead.driver.finishing
 	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+		if k.Sealing {
+			m.driveSealing(k)
+		}
 		if at, ok := f[k.ID]; k.Phase == phaseReady || ok && m.lead.now-at < proposalRetry || m.ordersLeft(k) {
 			return true
 		}

@@ -74,6 +74,8 @@ type fakePart struct {
 	term   kv.Term
 	bytes  int64
 	skew   kv.Skew // why it finds no key for a split
+
+	unresolved bool // it does not drain
 }
 
 type fakeOrder struct {
@@ -280,6 +282,10 @@ func (f *fakeCluster) obey(id kv.NodeID, n *fakeNode, o Order) {
 		delete(n.damaged, ref)
 		n.dropped[ref] = true
 		f.m.OrderDone(id, OrderDone{Partition: ref.Partition, Replica: ref.Replica, Dropped: true})
+	case o.Seal != nil:
+		if p := f.parts[o.Seal.Partition]; p != nil && p.leader == id && p.desc.Generation == o.Seal.Generation && !p.unresolved {
+			f.m.TransactionReport(id, &TransactionReport{Drained: o.Seal.Partition})
+		}
 	case o.ChangeReplicas != nil:
 		f.change(id, o.ChangeReplicas)
 	case o.Split != nil:

@@ -20,6 +20,7 @@ const (
 	keyRevision     = "meta/revision"
 	keyVersion      = "meta/version" // of the cluster; absent: kv.VersionOldest
 	keyVotersMin    = "meta/replicas"
+	keyDrops        = "meta/drops"
 	keyBound        = "oracle/bound"
 	prefixKeyspace  = "keyspace/"
 	prefixNode      = "node/"
@@ -30,12 +31,13 @@ const (
 	prefixEvent     = "event/"
 	prefixDuty      = "duty/"
 	prefixQuota     = "quota/"
+	prefixLost      = "lost/"
 	prefixUser      = "user/" // and a name
 	idDigits        = 20
 )
 
 // prefixes are those of the keys that end in an id.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixLost}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -68,6 +70,9 @@ func appendIDs(b []byte, ids idsRecord) []byte {
 }
 
 func appendKeyspaceRecord(b []byte, k keyspaceRecord) []byte {
+	if k.Sealing {
+		k.Phase += phaseSealing
+	}
 	b = append(b, valueFormat, byte(k.Phase))
 	return kv.AppendKeyspace(b, k.Keyspace)
 }
@@ -89,6 +94,7 @@ func (m *Machine) Load(kvs func(yield func(key string, value []byte) bool)) erro
 		return failed
 	}
 	s.sortEvents()
+	slices.SortFunc(s.drops.lost, func(a, b kv.LostWrite) int { return cmp.Compare(a.Seq, b.Seq) })
 	m.state = s
 	return nil
 }
@@ -114,6 +120,8 @@ func (s *state) load(key string, value []byte) error {
 	case keyVotersMin:
 		d.Format(valueFormat)
 		s.votersMin = int(d.Uvarint(kv.ReplicasMax))
+	case keyDrops:
+		s.loadDrops(d)
 	case keyBound:
 		d.Format(valueFormat)
 		s.bound = kv.Timestamp(d.Uvarint(maxUint64))
@@ -147,13 +155,14 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 		found = uint64(n.ID)
 	case prefixKeyspace:
 		d.Format(valueFormat)
-		k := keyspaceRecord{Phase: phase(d.Byte())}
+		stored := phase(d.Byte())
+		k := keyspaceRecord{Phase: stored &^ phaseSealing, Sealing: stored&phaseSealing != 0}
 		k.Keyspace = d.Keyspace()
 		if k.Phase < phaseCreating || k.Phase > phaseDropping {
 			d.Fail("unknown phase %d", k.Phase)
 		}
 		s.keyspaces.ReplaceOrInsert(k)
-		if k.Phase != phaseDropping {
+		if !k.dropped() {
 			s.names[k.Name] = k.ID
 		}
 		found = uint64(k.ID)
@@ -188,6 +197,10 @@ func (s *state) loadNote(prefix string, id uint64, d *kv.Decoder) {
 		s.duties[kv.NodeID(id)] = decodeDuty(d)
 	case prefixQuota:
 		s.quotas[kv.KeyspaceID(id)] = int64(d.Uvarint(math.MaxInt64))
+	case prefixLost:
+		w := d.LostWrite()
+		w.Seq = id
+		s.drops.addLost(w)
 	case prefixEvent:
 		s.events = append(s.events, decodeEvent(d, id))
 	}

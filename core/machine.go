@@ -156,6 +156,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	if d := &m.lead.driver; m.lead.now >= d.planAt {
 		d.planAt = m.lead.now.Add(m.opts.PlanEvery)
 		m.finishKeyspaces()
+		m.forgetResolved()
 		m.finishSplits()
 		m.retireNodes()
 		m.forgetReplaced()

@@ -55,6 +55,10 @@ type Order struct {
 	MoveLeader *LeaderMove
 	// Split goes to a partition's leader.
 	Split *SplitOrder
+	// Seal goes to a partition's leader, which responds with a TransactionReport once it has drained.
+	Seal *SealOrder
+	// Settle goes to a partition's leader, in response to a TransactionReport.
+	Settle *kv.Settlement
 }
 
 // Partition is the partition that the order is about.
@@ -72,6 +76,10 @@ func (o *Order) Partition() kv.PartitionID {
 		return o.MoveLeader.Partition
 	case o.Split != nil:
 		return o.Split.Partition
+	case o.Seal != nil:
+		return o.Seal.Partition
+	case o.Settle != nil:
+		return o.Settle.Partition
 	}
 	return 0
 }
@@ -116,6 +124,12 @@ type SplitOrder struct {
 	New        kv.PartitionID // reserved for the upper half; 0 with ByLoad: the leader only looks for a skew; 0 with ByLoad: only sample the requests, and answer with SplitDeclined
 	At         kv.Key         // empty: the leader chooses the key that halves the bytes, or with ByLoad the requests
 	ByLoad     bool
+}
+
+// SealOrder closes a partition of a dropped keyspace to new work.
+type SealOrder struct {
+	Partition  kv.PartitionID
+	Generation kv.Generation // of the core's record; a leader with another one ignores the order
 }
 
 // SplitDeclined says that a leader has found no key at which a split would help.

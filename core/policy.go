@@ -66,7 +66,7 @@ func (s *state) policy() *kv.Policy {
 		p.Users = append(p.Users, u)
 	}
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
-		if k.Phase != phaseDropping {
+		if !k.dropped() {
 			p.Keyspaces = append(p.Keyspaces, k.Keyspace)
 		}
 		return true
@@ -81,7 +81,7 @@ func (m *Machine) policyChanged(c command) {
 		m.event(kv.Event{Kind: "user", Text: c.describe(m.state)})
 	case *setQuota:
 		m.event(kv.Event{Kind: "quota", Text: c.describe(m.state)})
-	case *createKeyspace, *setKeyspace, *dropKeyspace:
+	case *createKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return
 	}

@@ -26,7 +26,7 @@ func (c *setQuota) decodeBody(d *kv.Decoder) {
 }
 
 func (c *setQuota) apply(s *state) result {
-	if k, ok := s.keyspace(c.Keyspace); !ok || k.Phase == phaseDropping {
+	if k, ok := s.keyspace(c.Keyspace); !ok || k.dropped() {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
 	}
 	s.putQuota(c.Keyspace, c.BytesMax)

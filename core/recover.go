@@ -26,6 +26,7 @@ type Records struct {
 	Quotas        map[kv.KeyspaceID]int64 `json:",omitempty"`
 	Partitions    []kv.Descriptor         `json:",omitempty"`
 	TimeSteps     []kv.TimeStep           `json:",omitempty"`
+	LostWrites    []kv.LostWrite          `json:",omitempty"`
 }
 
 // Records is the applied state, nil if the cluster is not initialized.
@@ -40,11 +41,12 @@ func (m *Machine) Records() *Records {
 	}
 	r.TimeSteps = slices.Clone(s.time.steps)
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
-		if k.Phase != phaseDropping {
+		if !k.dropped() {
 			r.Keyspaces = append(r.Keyspaces, k.Keyspace)
 		}
 		return true
 	})
+	r.LostWrites = append(r.LostWrites, s.drops.lost...)
 	for _, name := range sortedKeys(s.users) {
 		r.Users = append(r.Users, s.users[name])
 	}
@@ -52,7 +54,7 @@ func (m *Machine) Records() *Records {
 		r.Quotas = maps.Clone(s.quotas)
 	}
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {
-		if s.phase(d) != phaseDropping {
+		if !s.dropped(d) {
 			r.Partitions = append(r.Partitions, *d)
 		}
 		return true
@@ -87,6 +89,10 @@ func (r *Records) Keys() ([]Write, error) {
 	for _, k := range r.Keyspaces {
 		s.putKeyspace(keyspaceRecord{Keyspace: k, Phase: phaseReady})
 		s.putQuota(k.ID, r.Quotas[k.ID])
+	}
+	if len(r.LostWrites) > 0 {
+		s.drops.lastLost = r.LostWrites[0].Seq - 1
+		(&saveLost{Writes: r.LostWrites}).apply(s)
 	}
 	for _, u := range r.Users {
 		s.putUser(u)

@@ -26,7 +26,7 @@ func (c *setKeyspace) decodeBody(d *kv.Decoder) {
 
 func (c *setKeyspace) apply(s *state) result {
 	k, ok := s.keyspace(c.Keyspace)
-	if !ok || k.Phase == phaseDropping {
+	if !ok || k.dropped() {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
 	}
 	if err := checkRetention(k.Scheme, c.Retention); err != nil {

@@ -102,7 +102,7 @@ func (m *Machine) tickSplitRequests() {
 // driveSplitRequest looks the key up anew each time: other splits may have come first.
 func (m *Machine) driveSplitRequest(w *waiting) {
 	k, ok := m.state.keyspace(w.splitAt.Keyspace())
-	if !ok || k.Phase == phaseDropping {
+	if !ok || k.dropped() {
 		m.answer(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.what))
 		return
 	}

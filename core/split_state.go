@@ -59,7 +59,7 @@ func (k keyspaceRecord) established(v kv.Version) bool {
 }
 
 func (k keyspaceRecord) splittable(v kv.Version) bool {
-	return k.established(v) && k.Scheme != kv.SchemeRevisioned && !k.Own()
+	return k.established(v) && !k.Sealing && k.Scheme != kv.SchemeRevisioned && !k.Own()
 }
 
 // partitionCount includes the reserved ids: a split that has happened cannot be refused.

@@ -25,6 +25,7 @@ type state struct {
 	version  kv.Version // of the cluster
 	splits   splitRecords
 	events   []kv.Event // the newest ones, by Seq
+	drops    dropRecords
 	departures
 	policyRecords
 
@@ -78,7 +79,13 @@ const (
 type keyspaceRecord struct {
 	kv.Keyspace
 	Phase phase
+	// Sealing says that it was dropped, and that its partitions stay until their transactions have
+	// ended. It is no phase, because first replicas that are missing must still be made.
+	Sealing bool
 }
+
+// phaseSealing is added to the stored phase of a keyspace that is sealing.
+const phaseSealing = 0x80
 
 const treeDegree = 32
 
@@ -96,6 +103,7 @@ func newState() *state {
 		ids:           idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
 		version:       kv.VersionOldest,
 		splits:        newSplitRecords(),
+		drops:         dropRecords{isLost: map[lostName]bool{}},
 		departures:    departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}},
 		policyRecords: newPolicyRecords(),
 	}
@@ -166,7 +174,7 @@ func (s *state) deleteNode(n kv.NodeInfo) {
 
 func (s *state) putKeyspace(k keyspaceRecord) {
 	s.keyspaces.ReplaceOrInsert(k)
-	if k.Phase != phaseDropping {
+	if !k.dropped() {
 		s.names[k.Name] = k.ID
 	} else if s.names[k.Name] == k.ID {
 		delete(s.names, k.Name)

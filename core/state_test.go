@@ -17,7 +17,15 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(24) {
+	switch rng.IntN(28) {
+	case 24:
+		return &sealKeyspace{dropKeyspace{Keyspace: keyspace}}
+	case 25:
+		return &endSealing{Keyspaces: []kv.KeyspaceID{keyspace}, Drained: rng.IntN(2) == 0}
+	case 26:
+		return &saveLost{Writes: []kv.LostWrite{{ID: kv.TxID{byte(rng.IntN(4))}, Key: kv.MakeKey(keyspace, nil), Kind: kv.WritePut, Value: []byte("v")}}}
+	case 27:
+		return &dismissLost{Through: rng.Uint64N(8)}
 	case 20:
 		return &setQuota{Keyspace: keyspace, BytesMax: rng.Int64N(3)}
 	case 21, 22, 23:
@@ -178,6 +186,12 @@ func dump(s *state) map[string]string {
 	for k, bytesMax := range s.quotas {
 		keys[idKey(prefixQuota, k)] = string(appendNumber(nil, uint64(bytesMax)))
 	}
+	if r := &s.drops; r.lastLost != 0 || len(r.drained) > 0 {
+		keys[keyDrops] = string(appendDrops(nil, r))
+	}
+	for _, w := range s.drops.lost {
+		keys[idKey(prefixLost, w.Seq)] = string(kv.AppendLostWrite([]byte{valueFormat}, &w))
+	}
 	if s.votersMin != 0 {
 		keys[keyVotersMin] = string(appendNumber(nil, uint64(s.votersMin)))
 	}
@@ -246,6 +260,8 @@ func sampleCommands() []command {
 		&setDuty{Node: 3, Duty: kv.DutyLeaving}, &retireNode{Node: 3}, &setQuota{Keyspace: 1, BytesMax: 1 << 30},
 		&changeUser{Action: kv.UserGrant, Name: "app", Grant: kv.Grant{Verb: kv.VerbWrite, Keyspace: 1, Prefix: []byte("p")}},
 		&recordTime{Step: 60_000, Unverified: kv.TimeRange{From: 5, To: 300}},
+		&sealKeyspace{dropKeyspace{Keyspace: 300}}, &endSealing{Keyspaces: []kv.KeyspaceID{2, 300}, Drained: true}, &dismissLost{Through: 300},
+		&saveLost{Writes: []kv.LostWrite{{ID: kv.TxID{1}, AsOf: 5, Dropped: 3, Key: kv.Key("key"), Kind: kv.WritePut, Value: []byte("v")}}},
 	}
 }
 
@@ -279,6 +295,8 @@ func TestCommandGolden(t *testing.T) {
 		"\t\v\x02", "\x0e\f\xac\x02", "\x0f\r\x01\x05\x02\x03\x01k\x03why", "\x10\x0e\x03\x02", "\x11\x0f\x03",
 		"\x13\x10\x01\x80\x80\x80\x80\x04", "\x12\x11\x03\x03app\x02\x01\x01p" + strings.Repeat("\x00", 33),
 		"\x14\x12\xe0\xd4\x03\x05\xac\x02",
+		"\x15\x13\xac\x02", "\x16\x14\x02\x02\xac\x02\x01", "\x18\x15\xac\x02",
+		"\x17\x16\x01\x01" + strings.Repeat("\x00", 15) + "\x05\x03\x03key\x01\x01v",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

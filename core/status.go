@@ -28,7 +28,7 @@ func (m *Machine) Topology(keyspace string) *kv.Topology {
 		t.Partitions = append(t.Partitions, m.partitionInfo(d))
 	}
 	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
-		if k.Phase != phaseDropping {
+		if !k.dropped() {
 			t.Keyspaces = append(t.Keyspaces, k.Keyspace)
 			m.addPartitions(t, k.Keyspace)
 		}
@@ -86,7 +86,7 @@ func (m *Machine) status() *kv.Status {
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		ps := m.peek(d.Partition)
 		survey.noteLeft(d, ps)
-		if m.state.phase(d) != phaseDropping {
+		if !m.state.dropped(d) {
 			survey.partitionStatus(d, ps, problems)
 			sum := sizes[d.Keyspace]
 			sizes[d.Keyspace] = size{bytes: sum.bytes + ps.size.bytes, history: sum.history + ps.size.history}
@@ -100,6 +100,7 @@ func (m *Machine) status() *kv.Status {
 	}
 	m.quotaStatus(problems)
 	m.timeStatus(problems)
+	m.transactionStatus(problems)
 	for _, o := range m.lead.driver.operators {
 		if o.moveTo == 0 && !o.optional() {
 			problems.add(kv.ProblemRepairs, fmt.Sprintf("partition %d: %v", o.partition, o))

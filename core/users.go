@@ -82,7 +82,7 @@ func sameGrant(a kv.Grant) func(kv.Grant) bool {
 }
 
 func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
-	if k, ok := s.keyspace(g.Keyspace); g.Verb != kv.VerbAdmin && (!ok || k.Phase == phaseDropping) {
+	if k, ok := s.keyspace(g.Keyspace); g.Verb != kv.VerbAdmin && (!ok || k.dropped()) {
 		return kv.Errorf(kv.NotFound, "keyspace %d does not exist", g.Keyspace)
 	}
 	if slices.ContainsFunc(u.Grants, sameGrant(g)) {

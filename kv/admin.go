@@ -45,8 +45,16 @@ type Hold struct{ Timestamp Timestamp }
 // HoldAnswer says that all from Oldest on, and the timestamp that was asked for if it is not older, is held.
 type HoldAnswer struct{ Oldest Timestamp }
 
-// DropKeyspace removes a keyspace with all its data.
-type DropKeyspace struct{ Name string }
+// DropKeyspace removes a keyspace with all its data, or deals with what an earlier drop has left.
+// Exactly one field is set.
+type DropKeyspace struct {
+	Name string
+	// Force names a dropped keyspace that is to be deleted without waiting for its transactions any
+	// longer. It never affects a keyspace that exists, even one of that name.
+	Force string
+	// DismissThrough deletes the lost writes up to and including this Seq.
+	DismissThrough uint64
+}
 
 // TopologyQuery asks for the keyspace of a name ("" = all), its partitions and all nodes.
 type TopologyQuery struct {

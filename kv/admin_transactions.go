@@ -4,14 +4,20 @@ import "time"
 
 // TransactionsQuery asks a partition's leader which transactions over several partitions are
 // under way there.
-type TransactionsQuery struct{ Partition PartitionID }
+type TransactionsQuery struct {
+	Partition PartitionID
+	// Lost, with SystemPartition, asks for a page of the lost writes whose Seq is above LostAfter.
+	Lost      bool
+	LostAfter uint64
+}
 
 // TransactionsAnswer is what one leader knows, at one moment: at most TransactionsMax transactions.
 type TransactionsAnswer struct {
 	Partition    PartitionID
 	Node         NodeID // who leads the partition
 	Transactions []TransactionStatus
-	More         int // transactions that are left out: the youngest
+	More         int         // transactions that are left out: the youngest
+	Lost         []LostWrite // in the order of Seq; an empty page is the last
 }
 
 // TransactionStatus is one transaction as one partition sees it.

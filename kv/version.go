@@ -48,6 +48,10 @@ const VersionDomains = 9
 // freezes to the core, and leaders the size of their history.
 const VersionFindings = 9
 
+// VersionSeals is the first version in which a dropped keyspace is sealed, and is deleted only when
+// its transactions have ended, and in which leaders report unresolved transactions.
+const VersionSeals = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

@@ -20,6 +20,7 @@ type ReplicaState struct {
 	GC          kv.Timestamp // the GC threshold: reads below it are refused (rule D6)
 	Horizon     kv.Timestamp // the outcome horizon: outcomes at or below it may be forgotten (rule I2)
 	Counters    Counters
+	Sealed      bool // its keyspace is being dropped, and its leaders refuse new work (rule Q2)
 }
 
 // Counters estimate the size of a partition, as Measure does; their owner keeps them.
@@ -193,6 +194,8 @@ const (
 	countersBytes = 24
 	// stateFormat is the first byte of the state record.
 	stateFormat byte = 1
+	// stateSealed ends the state record of a sealed partition, since kv.VersionSeals.
+	stateSealed byte = 1
 )
 
 func appendApplied(dst []byte, index kv.LogIndex, term kv.Term) []byte {
@@ -246,6 +249,9 @@ func appendStateRecord(dst []byte, s *ReplicaState) []byte {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(r.Node))
 		dst = append(dst, byte(r.Role))
 	}
+	if s.Sealed {
+		dst = append(dst, stateSealed)
+	}
 	return dst
 }
 
@@ -269,6 +275,9 @@ func decodeStateRecord(b []byte, s *ReplicaState) error {
 	const replicaBytes = 17
 	for range c.Count(replicaBytes) {
 		d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(c.Uint64()), Node: kv.NodeID(c.Uint64()), Role: kv.Role(c.Byte())})
+	}
+	if s.Sealed = len(c.Rest()) == 1 && c.Rest()[0] == stateSealed; s.Sealed {
+		c.Byte()
 	}
 	return decoded(&c, "the state of a replica")
 }

@@ -43,7 +43,7 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 		a.withLeader(id, req, req.ChangeReplicas.Partition, func(r *replica, id RequestID, req *kv.AdminRequest) {
 			a.changes.begin(r, changeRequester{request: id}, req.ChangeReplicas.Add, req.ChangeReplicas.Remove)
 		})
-	case req.Transactions != nil:
+	case req.Transactions != nil && !req.Transactions.Lost:
 		a.withLeader(id, req, req.Transactions.Partition, a.transactions)
 	case req.Topology != nil && req.Topology.Local && a.locator.isMember() && a.core.topology(req.Topology.Keyspace) != nil:
 		a.reply(id, &kv.AdminResponse{Topology: a.core.topology(req.Topology.Keyspace)}, nil)

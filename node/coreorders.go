@@ -28,6 +28,10 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 		k.change(from, o.ChangeReplicas)
 	case o.Split != nil:
 		k.splits.begin(from, o.Split)
+	case o.Seal != nil:
+		k.seal(from, o.Seal)
+	case o.Settle != nil:
+		k.settle(o.Settle)
 	case o.MoveLeader != nil:
 		if r := k.loop.replicas[o.MoveLeader.Partition]; r != nil && r.leading {
 			to, _ := r.group.Descriptor().ReplicaOn(o.MoveLeader.To)

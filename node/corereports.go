@@ -30,6 +30,8 @@ type coreReports struct {
 	unreported []*replica // not reported yet
 	bytes      int64      // of all replicas, as last summed up
 	findings   findings
+
+	unresolvedAt kv.Instant // when unresolved transactions were last looked for
 }
 
 // changed has a replica in the next report.
@@ -85,6 +87,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	p.loop.send(to, Message{Report: rep})
 	p.load.send(to)
 	p.findings.send(p.loop, to, complete)
+	p.reportUnresolved(to)
 	p.sendAbility(to)
 }
 

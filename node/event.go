@@ -119,6 +119,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.LoadReport(from, m.LoadReport)
 	case m.Findings != nil:
 		n.core.replica.machine.Findings(from, m.Findings)
+	case m.Transactions != nil:
+		n.core.replica.machine.TransactionReport(from, m.Transactions)
 	case m.LeaderMoved != nil:
 		n.core.replica.machine.LeaderMoved(*m.LeaderMoved)
 	case m.SplitDeclined != nil:

@@ -53,6 +53,10 @@ type timestamped interface {
 	Drain(from kv.Key)
 	Shut() (left string)
 	Reopen(upper *kv.Descriptor)
+	// Seal, Unresolved and Settle end the transactions of dropped keyspaces.
+	Seal(generation kv.Generation) (drained bool)
+	Unresolved() kv.Unresolved
+	Settle(s *kv.Settlement)
 	Restoring() bool
 	Transactions(most int) (list []kv.TransactionStatus, more int)
 }

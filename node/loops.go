@@ -57,7 +57,7 @@ func AdminLoop(req *kv.AdminRequest, loops int) int {
 		return req.Check.Partition.Loop(loops)
 	case req.ChangeReplicas != nil:
 		return req.ChangeReplicas.Partition.Loop(loops)
-	case req.Transactions != nil:
+	case req.Transactions != nil && !req.Transactions.Lost:
 		return req.Transactions.Partition.Loop(loops)
 	}
 	return 0

@@ -38,6 +38,7 @@ type Message struct {
 	Findings       *core.Findings
 	ClockQuery     *core.ClockQuery
 	ClockReply     *core.ClockReply
+	Transactions   *core.TransactionReport
 }
 
 // Since is the version of the cluster's language that has the message: it is not sent to who speaks an older one.
@@ -50,6 +51,9 @@ func (m *Message) Since() kv.Version {
 	}
 	if m.ClockQuery != nil || m.ClockReply != nil {
 		return kv.VersionClocks
+	}
+	if m.Transactions != nil || m.Order != nil && (m.Order.Seal != nil || m.Order.Settle != nil) {
+		return kv.VersionSeals
 	}
 	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
 		return 8

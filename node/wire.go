@@ -43,6 +43,7 @@ const (
 	wireFindings       byte = 24
 	wireClockQuery     byte = 25
 	wireClockReply     byte = 26
+	wireTransactions   byte = 27
 )
 
 // What the first byte of an encoded order says.
@@ -53,6 +54,8 @@ const (
 	orderChange byte = 4
 	orderMove   byte = 5
 	orderSplit  byte = 6 // since version 8
+	orderSeal   byte = 7 // since version 9
+	orderSettle byte = 8
 )
 
 const (
@@ -121,6 +124,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return kv.AppendBytes(words(append(b, wireSplitDeclined), uint64(d.Partition), uint64(d.Skew)), d.Key)
 	case m.Birth != nil:
 		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
+	case m.Transactions != nil:
+		return appendTransactionReport(append(b, wireTransactions), m.Transactions)
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
 	case m.ClockQuery != nil:
@@ -203,6 +208,10 @@ func appendOrder(b []byte, o *core.Order) []byte {
 		return kv.AppendString(words(append(b, orderChange), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
 	case o.MoveLeader != nil:
 		return kv.AppendString(words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To)), o.MoveLeader.Reason)
+	case o.Seal != nil:
+		return words(append(b, orderSeal), uint64(o.Seal.Partition), uint64(o.Seal.Generation))
+	case o.Settle != nil:
+		return appendSettlement(append(b, orderSettle), o.Settle)
 	case o.Split != nil:
 		s := o.Split
 		return append(kv.AppendBytes(words(append(b, orderSplit), uint64(s.Partition), uint64(s.Generation), uint64(s.New)), s.At), flag(s.ByLoad))
@@ -270,6 +279,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.SplitDeclined = &core.SplitDeclined{Partition: kv.PartitionID(word(d)), Skew: kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))), Key: d.Bytes(limits.FullKeyBytesMax)}
 	case wireBirth:
 		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
+	case wireTransactions:
+		m.Transactions = decodeTransactionReport(d)
 	case wireHealth:
 		m.Health = decodeHealth(d)
 	case wireClockQuery:
@@ -427,6 +438,10 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.ChangeReplicas.Reason = d.String(kv.LocalityBytesMax)
 	case orderMove:
 		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
+	case orderSeal:
+		o.Seal = &core.SealOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d))}
+	case orderSettle:
+		o.Settle = decodeSettlement(d)
 	case orderSplit:
 		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
 		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), d.Byte() == 1

@@ -88,6 +88,10 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 
 // start runs a commit whose id was never seen. Nothing is marked if it is refused.
 func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
+	if cs.gate.seal != unsealed {
+		cs.sink.Reply(id, nil, cs.sealed())
+		return
+	}
 	c := newCommit(cs, q)
 	c.timer = t
 	if len(q.Parts) > 0 {

@@ -25,6 +25,7 @@ type distributed struct {
 	participant participant
 	recoverer   recoverer
 	lockedReads lockedReads
+	lost        lostWrites
 }
 
 func newDistributed(l *leader) distributedLayer {

@@ -15,6 +15,7 @@ type question struct {
 	ask     kv.AskKind
 	pending bool
 	at      kv.Instant // of the newest; before there was one, of the arrival
+	saved   int        // how many of the latches need not be saved any more if the anchor is gone (rule Q6)
 }
 
 // fate is what the anchor said of a transaction.

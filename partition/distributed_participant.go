@@ -101,6 +101,10 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.prepareAgain(p, id)
 		return
 	}
+	if pa.gate.seal != unsealed {
+		pa.sink.Reply(id, nil, pa.sealed())
+		return
+	}
 	if pa.gate.refuses(req) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return

@@ -150,6 +150,9 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 		return
 	}
 	x.in.restoring = false
+	if r.Restored.Sealed {
+		x.in.gate.seal = sealDurable
+	}
 	x.in.participant.restoreLocks(r.Restored.Locks)
 	for i := range r.Restored.Records {
 		k := &r.Restored.Records[i]

@@ -8,8 +8,10 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// gate keeps requests away from the keys that a split takes from the partition (docs/design/splits.md).
+// gate keeps requests away from the keys that a split takes from the partition (docs/design/splits.md),
+// and new work away from a sealed partition.
 type gate struct {
+	seal  sealPhase
 	phase gatePhase
 	keys  kv.Span
 	gone  []*kv.Descriptor // the partitions that were split off last, for those who still ask here
@@ -36,6 +38,9 @@ func (p *Partition) Drain(from kv.Key) {
 // X2, X3). Otherwise it hurries what is left, and names some of it.
 func (p *Partition) Shut() (left string) {
 	l := p.lead
+	if l.gate.seal != unsealed {
+		return "the drop of its keyspace"
+	}
 	if left = l.underWay(l.gate.keys); left != "" {
 		l.proposals.FlushDeferred()
 		l.sink.Hasten(p)

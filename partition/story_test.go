@@ -44,6 +44,9 @@ import (
 //	tick [now=SECONDS]               gc TS | horizon TS | digest N
 //	collect                          what G allows is collected
 //	drain K | shut | reopen          the steps of a split at K; reopen gives it up
+//	seal [generation=1]              the core orders the seal
+//	unresolved                       what the leader reports to the core
+//	gone K drained|undrained [saved] the core says that the keyspace of K is gone, and that it has saved what was reported
 //	settle                           everything is answered, committed and applied
 //	show                             what is left
 //	transactions [max=N]             those that are listed, with their locks
@@ -83,6 +86,7 @@ type story struct {
 	task     *view.Task
 	result   *view.Result
 	follower follower
+	lost     []kv.LostWrite // of the last report
 }
 
 func (s *story) run(d *datadriven.TestData) {
@@ -201,6 +205,32 @@ func (s *story) runLog(d *datadriven.TestData) {
 		s.show()
 	case "transactions":
 		s.transactions(s.number(d, "max", kv.TransactionsMax))
+	default:
+		s.runDrop(d)
+	}
+}
+
+func (s *story) runDrop(d *datadriven.TestData) {
+	switch d.Cmd {
+	case "seal":
+		s.say("drained: %v", s.p.Seal(kv.Generation(s.number(d, "generation", 1))))
+	case "unresolved":
+		u := s.p.Unresolved()
+		s.say("%d unresolved for %v, waiting for %x", u.Count, u.Age, u.Keyspaces)
+		for _, w := range u.Lost {
+			s.say("lost: id %d kind %d %s=%s", w.ID[15], w.Kind, w.Key, w.Value)
+		}
+		s.lost = u.Lost
+	case "gone":
+		w := s.words(d)
+		x := &kv.Settlement{Undrained: []kv.KeyspaceID{kv.Key(w[0]).Keyspace()}}
+		if w[1] == "drained" {
+			x.Drained, x.Undrained = x.Undrained, nil
+		}
+		if slices.Contains(w, "saved") {
+			x.Saved = s.lost
+		}
+		s.p.Settle(x)
 	default:
 		s.t.Fatalf("%s: unknown command %q", d.Pos, d.Cmd)
 	}

@@ -315,6 +315,8 @@ func describe(t *view.Task) string {
 		return to + " what is known"
 	case t.Restore != nil:
 		return "read what is locked"
+	case t.Look != nil:
+		return "the values of locks"
 	case t.Ahead != nil:
 		return "encode"
 	case t.Read != nil:
@@ -443,6 +445,8 @@ func describeEntry(data []byte) string {
 			parts = append(parts, s+"}")
 		case command.KindPrepare, command.KindRecord, command.KindResolve, command.KindForget, command.KindBarrier, command.KindStage, command.KindDecide:
 			parts = append(parts, describeTransaction(c))
+		case command.KindSeal:
+			parts = append(parts, "seal")
 		case command.KindGC:
 			parts = append(parts, "setGC{"+stamp(c.Timestamp)+"}")
 		case command.KindHorizon:

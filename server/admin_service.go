@@ -49,7 +49,7 @@ func (svc *adminService) CreateKeyspace(ctx context.Context, m *kvpb.CreateKeysp
 
 // DropKeyspace implements kvpb.AdminServer.
 func (svc *adminService) DropKeyspace(ctx context.Context, m *kvpb.DropKeyspaceRequest) (*kvpb.DropKeyspaceResponse, error) {
-	q := &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: m.GetName()}}
+	q := &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: m.GetName(), Force: m.GetForce(), DismissThrough: m.GetDismissThrough()}}
 	return ask(ctx, svc, q, done[kvpb.DropKeyspaceResponse])
 }
 
@@ -113,7 +113,7 @@ func (svc *adminService) ChangeReplicas(ctx context.Context, m *kvpb.ChangeRepli
 
 // Transactions implements kvpb.AdminServer.
 func (svc *adminService) Transactions(ctx context.Context, m *kvpb.TransactionsRequest) (*kvpb.TransactionsResponse, error) {
-	q := &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.PartitionID(m.GetPartition())}}
+	q := &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.PartitionID(m.GetPartition()), Lost: m.GetLost(), LostAfter: m.GetLostAfter()}}
 	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.TransactionsAnswer { return r.Transactions }, wire.TransactionsMessage))
 }
 

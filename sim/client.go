@@ -87,7 +87,7 @@ func (k *clientCall) act(a session.Action) {
 		})
 	case session.Done:
 		k.ended = true
-		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revised { // no keyspace is ever dropped here
+		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revised && w.spaces.dropping == nil {
 			w.violate("keyspace", "", "client %d was told: %v", k.c.id, a.Err)
 		}
 		w.spendRequest(k.c, a.Err)

@@ -82,6 +82,9 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 		}
 	}
 	if m.RemoteRequest != nil {
+		if n.w.spaces.dropping.delays(from, m.RemoteRequest.Request) {
+			return
+		}
 		n.w.traps.called(n.w, from, to, raw, m.RemoteRequest.Request)
 		if n.w.traps.loses(n.w, to, m.RemoteRequest.Request) || n.w.traps.held(n.w, from, to, raw, m.RemoteRequest.Request) {
 			return

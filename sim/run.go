@@ -115,6 +115,7 @@ func (w *World) live() {
 	w.settle()
 	w.settleRevised()
 	w.settleExpiring()
+	w.settleDrops()
 	w.upgraded()
 	w.placed()
 	w.drained()

@@ -132,6 +132,7 @@ func scenarios() []*Scenario {
 		{Name: "jointunion", About: "a joint configuration of which one half promises nothing", Script: Script{Play: playJointUnion}},
 	}
 	all = append(all, splitScenarios()...)
+	all = append(all, dropScenarios()...)
 	all = append(all, grayScenarios()...)
 	all = append(all, timeScenarios()...)
 	all = append(all, usersScenario())

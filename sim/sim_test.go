@@ -42,6 +42,8 @@ var smoke = []struct {
 	{"loops", []uint64{1, 2}, 6 * time.Second, 0},
 	{"looptraps", []uint64{1}, 6 * time.Second, 0},
 	{"crossing", []uint64{1, 2}, 6 * time.Second, 0},
+	{"drops", []uint64{1}, 6 * time.Second, 0},
+	{"drops-forced", []uint64{1}, 6 * time.Second, 0},
 	{"lists", []uint64{1}, 4 * time.Second, 0},
 	{"transfers", []uint64{1}, 4 * time.Second, 0},
 	{"skews", []uint64{1}, 4 * time.Second, 0},

@@ -160,7 +160,7 @@ func (w *World) drained() {
 func (w *World) resolved() {
 	end := w.now + drainMax
 	for w.phase.broken == nil {
-		id, what := w.unresolved()
+		id, what := w.unresolvedIn(w.traps.partitions)
 		if id == 0 {
 			return
 		}
@@ -172,9 +172,9 @@ func (w *World) resolved() {
 	}
 }
 
-// unresolved is a partition that has a lock or a record, or no leader to tell; 0: there is none.
-func (w *World) unresolved() (kv.PartitionID, string) {
-	for _, id := range w.traps.partitions {
+// unresolvedIn is a partition that has a lock or a record, or no leader to tell; 0: there is none.
+func (w *World) unresolvedIn(partitions []kv.PartitionID) (kv.PartitionID, string) {
+	for _, id := range partitions {
 		p, _ := w.leader(id)
 		if p == nil {
 			return id, "no leader"

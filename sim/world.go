@@ -32,6 +32,7 @@ type keyspaces struct {
 	expiry       kv.Keyspace // the index of keys that expire; without ID: there is none
 	revised      []*revisedSpace
 	gateways     [gateways]gateway
+	dropping     *dropping // nil: no keyspace is dropped
 }
 
 // phase is how far the run is.

@@ -35,6 +35,7 @@ const Format = 1
 //	             (uvarint), versions, number of rows (uvarint), per row: key, 1, value | key, 0: it goes
 //	import     = 15, revision of the keyspace from now on (8; 0 = more is to come), GC threshold (8),
 //	             number of versions (uvarint), per version: revision (uvarint), version; rows as in revise
+//	seal       = 16
 //	attempt    = id (16), term (8), asOf (8), age (16), partition of the anchor (uvarint), anchor key
 //	lock       = 1, version                          exclusive, with what is written
 //	           | 2, key, end                         shared; no end: the key alone
@@ -62,6 +63,7 @@ const (
 	KindDecide  Kind = 13
 	KindRevise  Kind = 14
 	KindImport  Kind = 15
+	KindSeal    Kind = 16 // since version 9
 )
 
 // Version is one version that a command makes.

@@ -51,6 +51,7 @@ func testCommands() []Command {
 		{Kind: KindDecide, Attempt: testAttempt(), Locks: []mvcc.Lock{{Key: kv.Key("k"), Strength: mvcc.Exclusive}}},
 		{Kind: KindForget, Attempt: kv.Attempt{ID: testID(2), Anchor: kv.Key("a")}},
 		{Kind: KindBarrier},
+		{Kind: KindSeal},
 		{
 			Kind: KindRevise, Revision: 7, Timestamp: 3,
 			Versions: []Version{{Key: kv.Key("k"), Value: []byte("v")}, {Key: kv.Key("gone"), Tombstone: true}},

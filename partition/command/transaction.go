@@ -100,8 +100,8 @@ func appendTransaction(dst []byte, c *Command) []byte {
 	case KindForget:
 		dst = append(append(dst, byte(KindForget)), c.ID[:]...)
 		dst = AppendBytes(dst, c.Anchor)
-	case KindBarrier:
-		dst = append(dst, byte(KindBarrier))
+	case KindBarrier, KindSeal:
+		dst = append(dst, byte(c.Kind))
 	}
 	return dst
 }
@@ -174,7 +174,7 @@ func (d *decoder) transaction(c *Command) {
 	case KindForget:
 		d.id(&c.ID)
 		c.Anchor = d.bytes()
-	case KindBarrier:
+	case KindBarrier, KindSeal:
 	default:
 		d.unknown("its kind is unknown")
 	}

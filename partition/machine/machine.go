@@ -107,6 +107,8 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 			m.state.GC = g
 			m.changed = true
 		}
+	case command.KindSeal:
+		m.state.Sealed, m.changed = true, true
 	case command.KindDigest:
 		res.Digests = append(res.Digests, c.Digest)
 	case command.KindDescriptor:

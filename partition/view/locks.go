@@ -14,11 +14,16 @@ type Restore struct{ Span kv.Span }
 type Restored struct {
 	Locks   []mvcc.Lock // by key; values are left out
 	Records []mvcc.Record
+	Sealed  bool
 }
 
-func (x *Restore) execute(r *mvcc.Reader) *Result {
-	found := &Restored{}
-	err := r.Locks(x.Span, func(k *mvcc.Lock) error {
+func (x *Restore) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
+	state, _, err := r.ReplicaState(p)
+	if err != nil {
+		return Failed(err)
+	}
+	found := &Restored{Sealed: state.Sealed}
+	err = r.Locks(x.Span, func(k *mvcc.Lock) error {
 		k.Value = nil
 		found.Locks = append(found.Locks, *k)
 		return nil

@@ -147,7 +147,7 @@ func (t *Task) Execute(r *mvcc.Reader) *Result {
 	case t.Evaluation != nil:
 		return t.Evaluation.execute(r, r)
 	case t.Restore != nil:
-		return t.Restore.execute(r)
+		return t.Restore.execute(r, t.Partition)
 	default:
 		return t.Lookup.execute(r, t.Partition)
 	}

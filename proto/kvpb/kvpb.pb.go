@@ -2112,11 +2112,16 @@ func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{27}
 }
 
+// Exactly one field is set.
 type DropKeyspaceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The name of a keyspace whose drop still waits for transactions: it is deleted without waiting any longer.
+	Force string `protobuf:"bytes,2,opt,name=force,proto3" json:"force,omitempty"`
+	// Deletes the lost writes (see TransactionsRequest) up to and including this seq.
+	DismissThrough uint64 `protobuf:"varint,3,opt,name=dismiss_through,json=dismissThrough,proto3" json:"dismiss_through,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DropKeyspaceRequest) Reset() {
@@ -2154,6 +2159,20 @@ func (x *DropKeyspaceRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *DropKeyspaceRequest) GetForce() string {
+	if x != nil {
+		return x.Force
+	}
+	return ""
+}
+
+func (x *DropKeyspaceRequest) GetDismissThrough() uint64 {
+	if x != nil {
+		return x.DismissThrough
+	}
+	return 0
 }
 
 type DropKeyspaceResponse struct {
@@ -4497,8 +4516,11 @@ func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
 
 // Which transactions over several partitions concern a partition, and what they lock there.
 type TransactionsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Asks the core instead for a page of the writes whose outcome was lost with a dropped keyspace.
+	Lost          bool   `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
+	LostAfter     uint64 `protobuf:"varint,3,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"` // the seq after which the page begins
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4540,12 +4562,27 @@ func (x *TransactionsRequest) GetPartition() uint64 {
 	return 0
 }
 
+func (x *TransactionsRequest) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
+}
+
+func (x *TransactionsRequest) GetLostAfter() uint64 {
+	if x != nil {
+		return x.LostAfter
+	}
+	return 0
+}
+
 type TransactionsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`                // who leads it
 	Transactions  []*TransactionStatus   `protobuf:"bytes,3,rep,name=transactions,proto3" json:"transactions,omitempty"` // oldest first
 	More          int64                  `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                // transactions that are left out
+	Lost          []*LostWrite           `protobuf:"bytes,5,rep,name=lost,proto3" json:"lost,omitempty"`                 // by seq; an empty page is the last
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4608,6 +4645,106 @@ func (x *TransactionsResponse) GetMore() int64 {
 	return 0
 }
 
+func (x *TransactionsResponse) GetLost() []*LostWrite {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+type LostWrite struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Seq     uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Id      []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`                  // of the transaction, 16 bytes
+	AsOf    uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // about when it began to commit
+	Dropped uint32                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"`       // the id of the keyspace that knew its outcome
+	Key     []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                // a full key
+	// Numbers of kv.WriteKind, for a write that was not applied. 0: the transaction was applied, although it may have aborted.
+	Kind          uint32 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`
+	Value         []byte `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostWrite) Reset() {
+	*x = LostWrite{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostWrite) ProtoMessage() {}
+
+func (x *LostWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
+func (*LostWrite) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *LostWrite) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LostWrite) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *LostWrite) GetAsOf() uint64 {
+	if x != nil {
+		return x.AsOf
+	}
+	return 0
+}
+
+func (x *LostWrite) GetDropped() uint32 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *LostWrite) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *LostWrite) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *LostWrite) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 type TransactionStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"` // coordinator, participant, resolver
@@ -4627,7 +4764,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4639,7 +4776,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4652,7 +4789,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -4744,7 +4881,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4756,7 +4893,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4769,7 +4906,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -4810,7 +4947,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4959,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4972,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -4862,7 +4999,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +5011,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +5024,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -4912,7 +5049,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +5061,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5074,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 type OperatorsRequest struct {
@@ -4948,7 +5085,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4960,7 +5097,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4973,7 +5110,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 type OperatorsResponse struct {
@@ -4985,7 +5122,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4997,7 +5134,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5010,7 +5147,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -5035,7 +5172,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5047,7 +5184,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5060,7 +5197,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -5122,7 +5259,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5271,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5284,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -5173,7 +5310,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5185,7 +5322,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5198,7 +5335,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5222,7 +5359,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5234,7 +5371,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5247,7 +5384,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -5302,7 +5439,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5314,7 +5451,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5327,7 +5464,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -5359,7 +5496,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5371,7 +5508,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5384,7 +5521,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -5446,7 +5583,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5595,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5608,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -5501,7 +5638,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5650,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5663,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -5575,7 +5712,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5587,7 +5724,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5600,7 +5737,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *User) GetName() string {
@@ -5635,7 +5772,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5784,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5797,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -5695,7 +5832,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5707,7 +5844,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5720,7 +5857,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -5920,9 +6057,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"partitions\x12\x19\n" +
 	"\bsplit_at\x18\x04 \x03(\fR\asplitAt\x12'\n" +
 	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\"\x18\n" +
-	"\x16CreateKeyspaceResponse\")\n" +
+	"\x16CreateKeyspaceResponse\"h\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\tR\x05force\x12'\n" +
+	"\x0fdismiss_through\x18\x03 \x01(\x04R\x0edismissThrough\"\x16\n" +
 	"\x14DropKeyspaceResponse\"Q\n" +
 	"\x12SetKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
@@ -6118,14 +6257,26 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x10\n" +
 	"\x03add\x18\x02 \x01(\x04R\x03add\x12\x16\n" +
 	"\x06remove\x18\x03 \x01(\x04R\x06remove\"\x18\n" +
-	"\x16ChangeReplicasResponse\"3\n" +
+	"\x16ChangeReplicasResponse\"f\n" +
 	"\x13TransactionsRequest\x12\x1c\n" +
-	"\tpartition\x18\x01 \x01(\x04R\tpartition\"\x9b\x01\n" +
+	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x12\n" +
+	"\x04lost\x18\x02 \x01(\bR\x04lost\x12\x1d\n" +
+	"\n" +
+	"lost_after\x18\x03 \x01(\x04R\tlostAfter\"\xc2\x01\n" +
 	"\x14TransactionsResponse\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12=\n" +
 	"\ftransactions\x18\x03 \x03(\v2\x19.kvd.v1.TransactionStatusR\ftransactions\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\x03R\x04more\"\xb4\x02\n" +
+	"\x04more\x18\x04 \x01(\x03R\x04more\x12%\n" +
+	"\x04lost\x18\x05 \x03(\v2\x11.kvd.v1.LostWriteR\x04lost\"\x98\x01\n" +
+	"\tLostWrite\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\fR\x02id\x12\x13\n" +
+	"\x05as_of\x18\x03 \x01(\x04R\x04asOf\x12\x18\n" +
+	"\adropped\x18\x04 \x01(\rR\adropped\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\fR\x03key\x12\x12\n" +
+	"\x04kind\x18\x06 \x01(\rR\x04kind\x12\x14\n" +
+	"\x05value\x18\a \x01(\fR\x05value\"\xb4\x02\n" +
 	"\x11TransactionStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x0e\n" +
@@ -6261,7 +6412,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
@@ -6329,24 +6480,25 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*ChangeReplicasResponse)(nil), // 63: kvd.v1.ChangeReplicasResponse
 	(*TransactionsRequest)(nil),    // 64: kvd.v1.TransactionsRequest
 	(*TransactionsResponse)(nil),   // 65: kvd.v1.TransactionsResponse
-	(*TransactionStatus)(nil),      // 66: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),             // 67: kvd.v1.LockStatus
-	(*SplitRequest)(nil),           // 68: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),         // 69: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),        // 70: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),       // 71: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),      // 72: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),         // 73: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),          // 74: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),         // 75: kvd.v1.EventsResponse
-	(*Event)(nil),                  // 76: kvd.v1.Event
-	(*PolicyRequest)(nil),          // 77: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),      // 78: kvd.v1.ChangeUserRequest
-	(*SetQuotaRequest)(nil),        // 79: kvd.v1.SetQuotaRequest
-	(*PolicyResponse)(nil),         // 80: kvd.v1.PolicyResponse
-	(*User)(nil),                   // 81: kvd.v1.User
-	(*Grant)(nil),                  // 82: kvd.v1.Grant
-	(*Quota)(nil),                  // 83: kvd.v1.Quota
+	(*LostWrite)(nil),              // 66: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),      // 67: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),             // 68: kvd.v1.LockStatus
+	(*SplitRequest)(nil),           // 69: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),         // 70: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),        // 71: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),       // 72: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),      // 73: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),         // 74: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),          // 75: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),         // 76: kvd.v1.EventsResponse
+	(*Event)(nil),                  // 77: kvd.v1.Event
+	(*PolicyRequest)(nil),          // 78: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),      // 79: kvd.v1.ChangeUserRequest
+	(*SetQuotaRequest)(nil),        // 80: kvd.v1.SetQuotaRequest
+	(*PolicyResponse)(nil),         // 81: kvd.v1.PolicyResponse
+	(*User)(nil),                   // 82: kvd.v1.User
+	(*Grant)(nil),                  // 83: kvd.v1.Grant
+	(*Quota)(nil),                  // 84: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6390,79 +6542,80 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	55, // 38: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
 	54, // 39: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
 	61, // 40: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	66, // 41: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	67, // 42: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	73, // 43: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	76, // 44: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	81, // 45: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	40, // 46: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	83, // 47: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	82, // 48: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	4,  // 49: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 50: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 51: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 52: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 53: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 54: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 55: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 56: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 57: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 58: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 59: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 60: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 61: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 62: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 63: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	44, // 64: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	46, // 65: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	52, // 66: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	57, // 67: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	59, // 68: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	62, // 69: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	64, // 70: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 71: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	68, // 72: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	69, // 73: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	71, // 74: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	74, // 75: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	77, // 76: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	78, // 77: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	79, // 78: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	5,  // 79: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 80: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 81: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 82: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 83: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 84: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 85: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 86: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 87: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 88: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 89: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 90: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 91: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 92: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 93: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	45, // 94: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	47, // 95: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	53, // 96: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	58, // 97: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	60, // 98: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	63, // 99: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	65, // 100: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 101: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 102: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	70, // 103: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	72, // 104: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	75, // 105: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	80, // 106: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	80, // 107: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	80, // 108: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	79, // [79:109] is the sub-list for method output_type
-	49, // [49:79] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	67, // 41: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	66, // 42: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	68, // 43: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	74, // 44: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	77, // 45: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	82, // 46: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	40, // 47: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	84, // 48: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	83, // 49: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	4,  // 50: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 51: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 52: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 53: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 54: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 55: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 56: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 57: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 58: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 59: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 60: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 61: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 62: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 63: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 64: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	44, // 65: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	46, // 66: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	52, // 67: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	57, // 68: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	59, // 69: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	62, // 70: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	64, // 71: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 72: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	69, // 73: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	70, // 74: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	72, // 75: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	75, // 76: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	78, // 77: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	79, // 78: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	80, // 79: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	5,  // 80: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 81: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 82: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 83: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 84: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 85: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 86: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 87: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 88: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 89: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 90: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 91: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 92: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 93: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 94: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	45, // 95: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	47, // 96: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	53, // 97: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	58, // 98: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	60, // 99: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	63, // 100: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	65, // 101: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 102: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 103: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	71, // 104: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	73, // 105: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	76, // 106: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	81, // 107: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	81, // 108: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	81, // 109: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	80, // [80:110] is the sub-list for method output_type
+	50, // [50:80] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -6486,7 +6639,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   83,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -21,7 +21,8 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		_, err := c.CreateKeyspace(ctx, CreateKeyspaceMessage(q.CreateKeyspace), opts...)
 		return &kv.AdminResponse{}, err
 	case q.DropKeyspace != nil:
-		_, err := c.DropKeyspace(ctx, &kvpb.DropKeyspaceRequest{Name: q.DropKeyspace.Name}, opts...)
+		r := q.DropKeyspace
+		_, err := c.DropKeyspace(ctx, &kvpb.DropKeyspaceRequest{Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.SetKeyspace != nil:
 		r := q.SetKeyspace
@@ -53,7 +54,8 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		_, err := c.ChangeReplicas(ctx, &kvpb.ChangeReplicasRequest{Partition: uint64(r.Partition), Add: uint64(r.Add), Remove: uint64(r.Remove)}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.Transactions != nil:
-		m, err := c.Transactions(ctx, &kvpb.TransactionsRequest{Partition: uint64(q.Transactions.Partition)}, opts...)
+		r := q.Transactions
+		m, err := c.Transactions(ctx, &kvpb.TransactionsRequest{Partition: uint64(r.Partition), Lost: r.Lost, LostAfter: r.LostAfter}, opts...)
 		return &kv.AdminResponse{Transactions: TransactionsOf(m)}, err
 	}
 	a, err := callSince8(ctx, c, q, opts)

@@ -24,6 +24,11 @@ func TransactionsMessage(a *kv.TransactionsAnswer) *kvpb.TransactionsResponse {
 		}
 		m.Transactions = append(m.Transactions, x)
 	}
+	for _, w := range a.Lost {
+		m.Lost = append(m.Lost, &kvpb.LostWrite{
+			Seq: w.Seq, Id: w.ID[:], AsOf: uint64(w.AsOf), Dropped: uint32(w.Dropped), Key: w.Key, Kind: uint32(w.Kind), Value: w.Value,
+		})
+	}
 	return m
 }
 
@@ -44,6 +49,14 @@ func TransactionsOf(m *kvpb.TransactionsResponse) *kv.TransactionsAnswer {
 			t.Locks = append(t.Locks, kv.LockStatus{Span: kv.Span{Start: k.GetStart(), End: k.GetEnd()}, Exclusive: k.GetExclusive(), Waiters: int(k.GetWaiters())})
 		}
 		a.Transactions = append(a.Transactions, t)
+	}
+	for _, x := range m.GetLost() {
+		w := kv.LostWrite{
+			Seq: x.GetSeq(), AsOf: kv.Timestamp(x.GetAsOf()), Dropped: kv.KeyspaceID(x.GetDropped()),
+			Key: x.GetKey(), Kind: kv.WriteKind(x.GetKind()), Value: x.GetValue(),
+		}
+		copy(w.ID[:], x.GetId())
+		a.Lost = append(a.Lost, w)
 	}
 	return a
 }

@@ -1,0 +1,200 @@
+package core
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// drainedKept is how many drained keyspaces are remembered. One that is forgotten counts as
+// undrained, so that a lock which it left is reported needlessly.
+const drainedKept = 1024
+
+// dropped reports whether the keyspace no longer exists for users.
+func (k keyspaceRecord) dropped() bool { return k.Sealing || k.Phase == phaseDropping }
+
+// dropped reports the same of a partition's keyspace.
+func (s *state) dropped(d *kv.Descriptor) bool {
+	k, _ := s.keyspace(d.Keyspace)
+	return k.dropped()
+}
+
+// gone reports whether a keyspace existed and its replicas are deleted, or are being deleted.
+func (s *state) gone(id kv.KeyspaceID) bool {
+	k, ok := s.keyspace(id)
+	return k.Phase == phaseDropping || !ok && id != 0 && id < s.ids.Keyspace
+}
+
+// sealKeyspace frees the name. The partitions stay until their transactions have ended (rule Q1).
+type sealKeyspace struct{ dropKeyspace }
+
+func (*sealKeyspace) kind() kind { return kindSealKeyspace }
+
+func (c *sealKeyspace) apply(s *state) result { return s.drop(c.Keyspace, true) }
+
+// drop takes a keyspace away from its users.
+func (s *state) drop(id kv.KeyspaceID, seal bool) result {
+	k, ok := s.keyspace(id)
+	if !ok || k.dropped() {
+		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", id)}
+	}
+	if k.Sealing = seal; !seal {
+		k.Phase = phaseDropping
+	}
+	s.putKeyspace(k)
+	s.dropGrants(k.ID)
+	s.putQuota(k.ID, 0)
+	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
+}
+
+// endSealing has the replicas of sealed keyspaces deleted.
+type endSealing struct {
+	Keyspaces []kv.KeyspaceID
+	Drained   bool // false: an administrator does not want to wait
+}
+
+func (*endSealing) kind() kind { return kindEndSealing }
+
+func (c *endSealing) appendBody(b []byte) []byte {
+	if b = kv.AppendKeyspaceIDs(b, c.Keyspaces); c.Drained {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func (c *endSealing) decodeBody(d *kv.Decoder) {
+	c.Keyspaces, c.Drained = d.KeyspaceIDs(), d.Uvarint(1) == 1
+}
+
+func (c *endSealing) apply(s *state) (res result) {
+	for _, id := range c.Keyspaces {
+		k, _ := s.keyspace(id)
+		if !k.Sealing {
+			continue
+		}
+		k.Sealing, k.Phase = false, phaseDropping
+		s.putKeyspace(k)
+		res.touched = append(res.touched, s.idsOf(k.Keyspace)...)
+		if r := &s.drops; c.Drained {
+			r.drained = append(r.drained[max(len(r.drained)+1-drainedKept, 0):], id)
+			s.putDrops()
+		}
+	}
+	return res
+}
+
+// dropRecords is the applied state that outlasts dropped keyspaces.
+type dropRecords struct {
+	drained   []kv.KeyspaceID // deleted after they had drained, the newest last
+	lastLost  uint64          // the Seq that was assigned last
+	lost      []kv.LostWrite  // by Seq
+	lostBytes int
+	isLost    map[lostName]bool
+}
+
+func appendDrops(b []byte, r *dropRecords) []byte {
+	return kv.AppendKeyspaceIDs(appendNumber(b, r.lastLost), r.drained)
+}
+
+func (s *state) putDrops() { s.put(keyDrops, appendDrops(nil, &s.drops)) }
+
+func (s *state) loadDrops(d *kv.Decoder) {
+	d.Format(valueFormat)
+	s.drops.lastLost, s.drops.drained = d.Uvarint(math.MaxUint64), d.KeyspaceIDs()
+}
+
+// sealing is the leader's progress with one keyspace. A new leader asks all partitions again.
+type sealing struct {
+	since   kv.Instant // on the listened clock
+	drained map[kv.PartitionID]bool
+	unasked []kv.PartitionID // of the present round of orders
+}
+
+func (m *Machine) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
+	switch *r {
+	case kv.DropKeyspace{Name: r.Name}:
+		m.beginDrop(id, r.Name)
+	case kv.DropKeyspace{Force: r.Force}:
+		m.forceDrop(id, r.Force)
+	case kv.DropKeyspace{DismissThrough: r.DismissThrough}:
+		m.dismissLost(id, r.DismissThrough)
+	default:
+		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request may drop a keyspace, force a drop or dismiss lost writes, but only one of them"))
+	}
+}
+
+func (m *Machine) beginDrop(id RequestID, name string) {
+	k, ok := m.Keyspace(name)
+	if !ok {
+		m.sink.Reply(id, nil, noKeyspace(name))
+		return
+	}
+	var c command = &sealKeyspace{dropKeyspace{Keyspace: k.ID}}
+	if m.state.version < kv.VersionSeals || k.ID.Revisioned() { // no transaction includes a revisioned keyspace
+		c = &dropKeyspace{Keyspace: k.ID}
+	}
+	m.proposeFor(m.await(&waiting{id: id, what: fmt.Sprintf("drop keyspace %q", name)}), c)
+}
+
+func (m *Machine) forceDrop(id RequestID, name string) {
+	c := &endSealing{}
+	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+		if k.Sealing && k.Name == name {
+			c.Keyspaces = append(c.Keyspaces, k.ID)
+		}
+		return true
+	})
+	if len(c.Keyspaces) == 0 {
+		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is waiting: it has finished, or was not begun with kvcli keyspace drop", name))
+		return
+	}
+	m.proposeFor(m.await(&waiting{id: id, what: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
+}
+
+// driveSealing begins a round of orders to the partitions of a sealing keyspace that have not
+// drained, or ends the sealing if there are none (rule Q3).
+func (m *Machine) driveSealing(k keyspaceRecord) {
+	d := &m.lead.driver
+	x := d.sealing[k.ID]
+	if x == nil {
+		x = &sealing{since: d.listened, drained: map[kv.PartitionID]bool{}}
+		d.sealing[k.ID] = x
+	}
+	if len(x.unasked) > 0 {
+		return
+	}
+	if x.unasked = m.undrained(k, x); len(x.unasked) == 0 {
+		m.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
+	}
+}
+
+func (m *Machine) undrained(k keyspaceRecord, x *sealing) []kv.PartitionID {
+	return slices.DeleteFunc(m.state.idsOf(k.Keyspace), func(p kv.PartitionID) bool { return x.drained[p] })
+}
+
+// sendSeals continues the rounds of orders, within the limit of one tick.
+func (m *Machine) sendSeals() {
+	d := &m.lead.driver
+	for _, id := range sortedKeys(d.sealing) {
+		if k, _ := m.state.keyspace(id); !k.Sealing {
+			delete(d.sealing, id)
+			continue
+		}
+		for x := d.sealing[id]; len(x.unasked) > 0 && d.sendLeft > 0; x.unasked = x.unasked[1:] {
+			p, _ := m.state.partition(x.unasked[0])
+			if leader := m.peek(p.Partition).leader; leader != 0 {
+				m.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
+				d.sendLeft--
+			}
+		}
+	}
+}
+
+// markDrained notes that a partition has drained. That is final, whichever leader says it.
+func (m *Machine) markDrained(p kv.PartitionID) {
+	if d, ok := m.state.partition(p); ok && m.lead.driver.sealing[d.Keyspace] != nil {
+		m.lead.driver.sealing[d.Keyspace].drained[p] = true
+	}
+}

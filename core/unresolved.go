@@ -1,0 +1,118 @@
+package core
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// unresolvedMax is the age at which a transaction or a drop makes the status unhealthy. By then,
+	// requests that wait for the same locks have failed with the default timeout.
+	unresolvedMax = kv.RequestTimeoutDefault
+	// unresolvedLasts is how long a TransactionReport counts unless it is repeated: four reports.
+	unresolvedLasts = kv.Instant(2 * time.Second)
+)
+
+// TransactionReport is what one loop of a node tells the core's leader about the transactions of
+// the partitions that it leads. It is sent only if there is something to tell.
+type TransactionReport struct {
+	Drained    kv.PartitionID // in response to a SealOrder; 0 = none
+	Unresolved []kv.Unresolved
+}
+
+// unresolvedAt is the last report about a partition's unresolved transactions.
+type unresolvedAt struct {
+	count int
+	age   time.Duration
+	until kv.Instant
+}
+
+// TransactionReport learns which partitions have drained, and which have unresolved transactions.
+func (m *Machine) TransactionReport(from kv.NodeID, r *TransactionReport) {
+	if m.lead == nil || m.state.version < kv.VersionSeals {
+		return
+	}
+	m.markDrained(r.Drained)
+	for i := range r.Unresolved {
+		u := &r.Unresolved[i]
+		if d, ok := m.state.partition(u.Partition); ok && m.state.phase(d) != phaseDropping {
+			m.lead.driver.unresolved[u.Partition] = unresolvedAt{u.Count, u.Age, m.lead.now + unresolvedLasts}
+			m.settle(from, u)
+		}
+	}
+}
+
+// settle tells a partition's leader which of the keyspaces that it waits for are gone (rule Q5). A
+// lost write is confirmed when it is reported again after it was saved (rule Q6).
+func (m *Machine) settle(leader kv.NodeID, u *kv.Unresolved) {
+	s := &kv.Settlement{Partition: u.Partition}
+	for _, k := range u.Keyspaces {
+		switch {
+		case !m.state.gone(k):
+		case slices.Contains(m.state.drops.drained, k):
+			s.Drained = append(s.Drained, k)
+		default:
+			s.Undrained = append(s.Undrained, k)
+		}
+	}
+	var unsaved []kv.LostWrite
+	for _, w := range u.Lost {
+		if m.state.drops.isLost[nameOf(&w)] || m.state.harmless(&w) {
+			s.Saved = append(s.Saved, kv.LostWrite{ID: w.ID, Key: w.Key})
+		} else {
+			unsaved = append(unsaved, w)
+		}
+	}
+	if len(unsaved) > 0 && !m.state.drops.full() {
+		m.propose(&saveLost{Writes: unsaved})
+	}
+	if len(s.Drained)+len(s.Undrained) > 0 {
+		m.sink.Order(leader, Order{Settle: s})
+	}
+}
+
+// forgetResolved drops the reports that were not repeated.
+func (m *Machine) forgetResolved() {
+	maps.DeleteFunc(m.lead.driver.unresolved, func(_ kv.PartitionID, u unresolvedAt) bool { return m.lead.now >= u.until })
+}
+
+// transactionStatus reports lost writes, and the drops and transactions that take too long.
+func (m *Machine) transactionStatus(problems *problemList) {
+	if r := &m.state.drops; len(r.lost) > 0 {
+		text := fmt.Sprintf("%d writes were saved from transactions whose outcome was lost with a dropped keyspace, and which may be applied in part: "+
+			"check them with kvcli keyspace lost-writes, then dismiss them", len(r.lost))
+		if r.full() {
+			text += "; there is no room for more, so further ones stay locked until then"
+		}
+		problems.add(kv.ProblemUnresolved, text)
+	}
+	d := &m.lead.driver
+	for _, id := range sortedKeys(d.sealing) {
+		if k, _ := m.state.keyspace(id); k.Sealing && time.Duration(d.listened-d.sealing[id].since) >= unresolvedMax {
+			m.sealingStatus(k, problems)
+		}
+	}
+	for _, p := range sortedKeys(d.unresolved) {
+		if u := d.unresolved[p]; u.age >= unresolvedMax {
+			problems.add(kv.ProblemUnresolved, fmt.Sprintf("partition %d has had unresolved transactions for %v, %d at present: kvcli txs shows which partitions they wait for",
+				p, u.age.Round(time.Second), u.count))
+		}
+	}
+}
+
+func (m *Machine) sealingStatus(k keyspaceRecord, problems *problemList) {
+	left := m.undrained(k, m.lead.driver.sealing[k.ID])
+	if len(left) == 0 {
+		return
+	}
+	why := "has unresolved transactions"
+	if m.liveness(m.peek(left[0]).leader) != kv.NodeLive {
+		why = "has no leader"
+	}
+	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q waits for %d of its partitions, of which partition %d %s: "+
+		"start the nodes that are down, or give up the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name))
+}

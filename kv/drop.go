@@ -1,0 +1,99 @@
+package kv
+
+import (
+	"encoding/binary"
+	"math"
+	"time"
+)
+
+// LostWrite is a write of a transaction whose outcome was lost, because a keyspace that it involved
+// was dropped without waiting for it. The cluster keeps it until an administrator dismisses it.
+type LostWrite struct {
+	Seq     uint64 // assigned when the write is saved, from 1, and never reused
+	ID      TxID
+	AsOf    Timestamp  // about when the transaction began to commit
+	Dropped KeyspaceID // the keyspace that knew the outcome
+	Key     Key
+	// Kind is WritePut or WriteDelete for a write that was not applied, although its transaction may
+	// have committed. It is 0 for a transaction that was applied in all remaining keyspaces, although
+	// it may have aborted; Key is then its first write.
+	Kind  WriteKind
+	Value []byte
+}
+
+// LostWritesPageBytes is the size at which a list of lost writes is cut. The last write may exceed it.
+const LostWritesPageBytes = 1 << 20
+
+// Bytes is the size by which lost writes are paged and limited. It includes the fixed fields.
+func (w *LostWrite) Bytes() int { return 128 + len(w.Key) + len(w.Value) }
+
+// AppendLostWrite appends the encoding of a lost write without its Seq:
+//
+//	[id, 16 bytes][as-of][dropped keyspace][key][kind byte][value]
+func AppendLostWrite(b []byte, w *LostWrite) []byte {
+	b = binary.AppendUvarint(append(b, w.ID[:]...), uint64(w.AsOf))
+	b = AppendBytes(binary.AppendUvarint(b, uint64(w.Dropped)), w.Key)
+	return AppendBytes(append(b, byte(w.Kind)), w.Value)
+}
+
+// LostWrite reads what AppendLostWrite wrote.
+func (d *Decoder) LostWrite() (w LostWrite) {
+	copy(w.ID[:], d.in.Take(len(w.ID)))
+	w.AsOf, w.Dropped = Timestamp(d.Uvarint(maxUint64)), KeyspaceID(d.Uvarint(math.MaxUint32))
+	w.Key = d.Bytes(KeyspacePrefixBytes + BucketBytes + KeyBytesMax)
+	w.Kind, w.Value = WriteKind(d.Byte()), d.Bytes(ValueBytesMax)
+	return w
+}
+
+// AppendLostWrites appends a count and the writes.
+func AppendLostWrites(b []byte, all []LostWrite) []byte {
+	b = binary.AppendUvarint(b, uint64(len(all)))
+	for i := range all {
+		b = AppendLostWrite(b, &all[i])
+	}
+	return b
+}
+
+// LostWrites reads what AppendLostWrites wrote.
+func (d *Decoder) LostWrites() (all []LostWrite) {
+	const encodedMin = 21
+	for range d.Count(CommitKeysMax, encodedMin) {
+		all = append(all, d.LostWrite())
+	}
+	return all
+}
+
+// AppendKeyspaceIDs appends a count and the ids.
+func AppendKeyspaceIDs(b []byte, ids []KeyspaceID) []byte {
+	b = binary.AppendUvarint(b, uint64(len(ids)))
+	for _, id := range ids {
+		b = binary.AppendUvarint(b, uint64(id))
+	}
+	return b
+}
+
+// KeyspaceIDs reads what AppendKeyspaceIDs wrote.
+func (d *Decoder) KeyspaceIDs() (ids []KeyspaceID) {
+	for range d.Count(math.MaxInt32, 1) {
+		ids = append(ids, KeyspaceID(d.Uvarint(math.MaxUint32)))
+	}
+	return ids
+}
+
+// Unresolved is what a partition's leader tells the core about its transactions over several
+// partitions that have been unresolved for a second or more.
+type Unresolved struct {
+	Partition PartitionID
+	Count     int
+	Age       time.Duration // of the oldest
+	Keyspaces []KeyspaceID  // from which they await a response, ascending
+	Lost      []LostWrite   // to be saved before their transactions are settled
+}
+
+// Settlement is the core's response to an Unresolved that names keyspaces which no longer exist.
+type Settlement struct {
+	Partition PartitionID
+	Drained   []KeyspaceID // were deleted after all their transactions had ended
+	Undrained []KeyspaceID // may have been deleted with the outcomes of transactions
+	Saved     []LostWrite  // those of Unresolved.Lost that are durable or not needed, without values
+}

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"math"
+	"time"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// seal passes an order to seal a partition to its leader, and responds once it has drained.
+func (k *coreOrders) seal(from kv.NodeID, o *core.SealOrder) {
+	if r := k.loop.replicas[o.Partition]; r != nil && r.timestamped != nil && r.timestamped.Seal(o.Generation) {
+		k.loop.send(from, Message{Transactions: &core.TransactionReport{Drained: o.Partition}})
+	}
+}
+
+// settle tells a partition's leader which of the keyspaces that it waits for are gone.
+func (k *coreOrders) settle(s *kv.Settlement) {
+	if r := k.loop.replicas[s.Partition]; r != nil && r.timestamped != nil {
+		r.timestamped.Settle(s)
+	}
+}
+
+// reportUnresolved tells the core's leader about transactions that have been unresolved for some
+// time. A leader that has any is among the active replicas.
+func (p *coreReports) reportUnresolved(to kv.NodeID) {
+	if p.loop.now < p.unresolvedAt+reportInterval || p.loop.id.Version() < kv.VersionSeals {
+		return
+	}
+	p.unresolvedAt = p.loop.now
+	var all []kv.Unresolved
+	for _, r := range p.loop.active {
+		if r.timestamped == nil {
+			continue
+		}
+		switch u := r.timestamped.Unresolved(); {
+		case len(u.Lost) > 0: // values may be large, so each page is a message of its own
+			p.loop.send(to, Message{Transactions: &core.TransactionReport{Unresolved: []kv.Unresolved{u}}})
+		case u.Count > 0:
+			all = append(all, u)
+		}
+	}
+	if len(all) > 0 {
+		p.loop.send(to, Message{Transactions: &core.TransactionReport{Unresolved: all}})
+	}
+}
+
+func appendTransactionReport(b []byte, r *core.TransactionReport) []byte {
+	b = words(b, uint64(r.Drained), uint64(len(r.Unresolved)))
+	for _, u := range r.Unresolved {
+		b = words(b, uint64(u.Partition), uint64(u.Count), uint64(u.Age))
+		b = kv.AppendLostWrites(kv.AppendKeyspaceIDs(b, u.Keyspaces), u.Lost)
+	}
+	return b
+}
+
+func decodeTransactionReport(d *kv.Decoder) *core.TransactionReport {
+	r := &core.TransactionReport{Drained: kv.PartitionID(word(d))}
+	for range d.Count(reportEntriesMax, 5) {
+		r.Unresolved = append(r.Unresolved, kv.Unresolved{
+			Partition: kv.PartitionID(word(d)), Count: int(d.Uvarint(math.MaxInt32)), Age: time.Duration(d.Uvarint(math.MaxInt64)),
+			Keyspaces: d.KeyspaceIDs(), Lost: d.LostWrites(),
+		})
+	}
+	return r
+}
+
+func appendSettlement(b []byte, s *kv.Settlement) []byte {
+	b = kv.AppendKeyspaceIDs(words(b, uint64(s.Partition)), s.Drained)
+	return kv.AppendLostWrites(kv.AppendKeyspaceIDs(b, s.Undrained), s.Saved)
+}
+
+func decodeSettlement(d *kv.Decoder) *kv.Settlement {
+	return &kv.Settlement{Partition: kv.PartitionID(word(d)), Drained: d.KeyspaceIDs(), Undrained: d.KeyspaceIDs(), Saved: d.LostWrites()}
+}

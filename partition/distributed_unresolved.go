@@ -1,0 +1,180 @@
+package partition
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/view"
+	"github.com/kvd-db/kvd/txn"
+)
+
+// unresolvedAfter is the age at which a transaction is reported to the core. Nearly all end within
+// milliseconds, so a healthy partition reports nothing.
+const unresolvedAfter = time.Second
+
+// lostWrites are the writes whose outcome was lost, on their way to the core (rule Q6).
+type lostWrites struct {
+	reading bool           // the values of some locks are being read
+	unsent  []kv.LostWrite // for the next report
+}
+
+func (x *lostWrites) evaluated(_ *view.Task, r *view.Result) {
+	x.reading = false
+	if page, ok := r.Found.(view.LockValues); ok { // after an error, the next settlement reads again
+		x.unsent = page
+	}
+}
+
+// Unresolved describes the transactions that have been unresolved here for some time. Count is 0 if
+// there are none, or if this node does not lead. Lost writes are returned once.
+func (p *Partition) Unresolved() kv.Unresolved {
+	u := kv.Unresolved{Partition: p.id}
+	if p.lead == nil {
+		return u
+	}
+	ds := p.lead.distributed.(*distributed)
+	awaited := map[kv.KeyspaceID]bool{}
+	now := p.sink.Now()
+	for x := ds.participant.first; x != nil && x.arrived.at <= now.Add(-unresolvedAfter); x = x.next {
+		if x.phase == preparing {
+			continue
+		}
+		u.Count, u.Age = u.Count+1, max(u.Age, time.Duration(now-x.arrived.at))
+		if x.AsOf != 0 { // the arrival is forgotten when the leader changes
+			u.Age = max(u.Age, ds.observedSince(x.AsOf)-ds.opts.SeenWindow)
+		}
+		awaited[x.Anchor.Keyspace()] = true
+	}
+	for _, a := range ds.anchoredFor(unresolvedAfter) {
+		u.Count, u.Age = u.Count+1, max(u.Age, ds.observedSince(a.timestamp))
+		for i := range a.where {
+			if !a.acks.Has(i) {
+				awaited[a.where[i].Span.Start.Keyspace()] = true
+			}
+		}
+	}
+	u.Keyspaces = slices.Sorted(maps.Keys(awaited))
+	u.Lost, ds.lost.unsent = ds.lost.unsent, nil
+	return u
+}
+
+// anchored is a transaction whose record is here and awaits responses from its participants.
+type anchored struct {
+	attempt   *kv.Attempt
+	timestamp kv.Timestamp
+	where     []mvcc.Participant
+	acks      *txn.AckSet
+	asker     remoteAsker // a *record, a *recovery or a stagePart
+}
+
+// anchoredFor returns those whose commit timestamp has at least the given age, ordered by id.
+func (ds *distributed) anchoredFor(age time.Duration) (all []anchored) {
+	for _, r := range ds.resolver.records {
+		if ds.observedSince(r.timestamp) >= age {
+			all = append(all, anchored{&r.attempt, r.timestamp, r.where, r.acks, r})
+		}
+	}
+	for id, at := range ds.coordinator.undecided {
+		if ds.observedSince(at) < age || ds.resolver.records[id] != nil {
+			continue
+		}
+		if r := ds.recoverer.recoveries[id]; r != nil {
+			all = append(all, anchored{&r.attempt, at, r.where, r.acks, r})
+		} else if c, ok := ds.seen.Look(id).Owner.(*commit); ok {
+			o := distributedOf(c)
+			all = append(all, anchored{&o.attempt, at, o.where, o.staging.acks, stagePart{c}})
+		}
+	}
+	slices.SortFunc(all, func(a, b anchored) int { return bytes.Compare(a.attempt.ID[:], b.attempt.ID[:]) })
+	return all
+}
+
+// Settle ends the transactions that wait for keyspaces which no longer exist (rules Q5 to Q7).
+func (p *Partition) Settle(s *kv.Settlement) {
+	l := p.lead
+	if l == nil || l.restoring {
+		return
+	}
+	ds := l.distributed.(*distributed)
+	for i := range s.Saved {
+		if x := ds.participant.byID[s.Saved[i].ID]; x != nil && bytes.Equal(x.unsaved(), s.Saved[i].Key) {
+			x.question.saved++
+		}
+	}
+	locks := ds.participant.settle(s)
+	if recoveries := ds.settleRecords(s); len(recoveries) > 0 {
+		ds.lost.unsent = recoveries
+	} else if len(locks) > 0 && len(ds.lost.unsent) == 0 && !ds.lost.reading {
+		ds.lost.reading = true
+		ds.sink.Read(&view.Task{Partition: ds.id, Term: ds.term, Look: locks, Owner: &ds.lost})
+	}
+	l.run()
+}
+
+// unsaved is the key of the next exclusive lock that the core has not saved, or nil if there is none.
+func (p *prepared) unsaved() kv.Key {
+	for ; p.question.saved < len(p.guard.Latches); p.question.saved++ {
+		if x := &p.guard.Latches[p.question.saved]; x.Mode != txn.Shared {
+			return x.Span.Start
+		}
+	}
+	return nil
+}
+
+// settle removes the locks whose anchor is gone. It returns about a page of those that have to be
+// saved first, without their values.
+func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
+	room := kv.LostWritesPageBytes
+	for p, next := pa.first, pa.first; p != nil; p = next {
+		next = p.next
+		anchor := p.Anchor.Keyspace()
+		drained := slices.Contains(s.Drained, anchor)
+		switch {
+		case !drained && !slices.Contains(s.Undrained, anchor):
+		case p.arrived.unclaimed, p.phase != locked && p.phase != inMemory:
+		case p.staged.durable: // the anchor has told a read that it committed
+			pa.learn(p, fate{known: true, commit: p.staged.at})
+		case drained, p.phase == inMemory, p.unsaved() == nil:
+			pa.learn(p, fate{known: true})
+		case !p.applies:
+			for i := p.question.saved; i < len(p.guard.Latches) && room > 0; i++ {
+				if x := &p.guard.Latches[i]; x.Mode != txn.Shared {
+					w := kv.LostWrite{ID: p.ID, AsOf: p.AsOf, Dropped: anchor, Key: x.Span.Start}
+					unsaved, room = append(unsaved, w), room-w.Bytes()
+				}
+			}
+		}
+	}
+	return unsaved
+}
+
+// settleRecords responds in place of the participants that are gone. It returns up to a page of the
+// recoveries that have to be reported first.
+func (ds *distributed) settleRecords(s *kv.Settlement) (unsaved []kv.LostWrite) {
+	room := kv.LostWritesPageBytes
+	for _, a := range ds.anchoredFor(unresolvedAfter) {
+		_, committed := a.asker.(*record)
+		_, recovering := a.asker.(*recovery)
+		for i := range a.where {
+			k := a.where[i].Span.Start.Keyspace()
+			drained := slices.Contains(s.Drained, k)
+			switch {
+			case a.acks.Has(i), !drained && !slices.Contains(s.Undrained, k):
+			case committed:
+				a.asker.answered(i, nil, nil)
+			case drained, !recovering:
+				a.asker.answered(i, nil, ds.aborted(a.attempt.ID))
+			case slices.ContainsFunc(s.Saved, func(w kv.LostWrite) bool { return w.ID == a.attempt.ID }):
+				a.asker.answered(i, nil, nil)
+			case room > 0:
+				w := kv.LostWrite{ID: a.attempt.ID, AsOf: a.attempt.AsOf, Dropped: k, Key: a.attempt.Anchor}
+				unsaved, room = append(unsaved, w), room-w.Bytes()
+			}
+		}
+	}
+	return unsaved
+}

@@ -1,0 +1,33 @@
+package view
+
+import (
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+)
+
+// LockValues is a Look that completes lost writes, of which the leader knows only the keys, from
+// their locks. Result.Found is a LockValues with the first page of them.
+type LockValues []kv.LostWrite
+
+// Length implements Look.
+func (LockValues) Length() Length { return Long }
+
+// ExecuteAtHand implements Look.
+func (LockValues) ExecuteAtHand(*Task, mvcc.Newest) (*Result, bool) { return nil, false }
+
+// Execute implements Look. It leaves out locks that have been resolved meanwhile.
+func (x LockValues) Execute(_ *Task, r *mvcc.Reader) *Result {
+	var page LockValues
+	for i, bytes := 0, 0; i < len(x) && bytes < kv.LostWritesPageBytes; i++ {
+		w := x[i]
+		k, ok, err := r.LockOn(w.Key)
+		if err != nil {
+			return Failed(err)
+		}
+		if ok && k.ID == w.ID {
+			w.Kind, w.Value = k.Write, k.Value
+			page, bytes = append(page, w), bytes+w.Bytes()
+		}
+	}
+	return &Result{Found: page}
+}

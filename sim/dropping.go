@@ -1,0 +1,332 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+)
+
+// dropping is the workload that creates and drops one keyspace after another, under transactions
+// that also write to two keyspaces which stay. Each transaction writes keys of its own, so the final
+// state shows whether it was atomic.
+type dropping struct {
+	w       *World
+	force   float64 // share of the drops that are forced
+	kept    []kv.Keyspace
+	doomed  []*doomed
+	writes  []*crossWrite
+	slow    map[kv.TxID]ns // until when the requests that would resolve a transaction are lost
+	pending int            // transactions and drops in flight
+}
+
+// doomed is a keyspace that is to be dropped.
+type doomed struct {
+	kv.Keyspace
+	topology  *kv.Topology // of all keyspaces, from before the drop
+	undrained bool         // its drop may not have waited for transactions
+	dropped   bool
+	// The shares of slow transactions before the drop, of those with their anchor in this keyspace and
+	// of the others. A drop that waits for the one kind would hide that it ignores the other.
+	slow [2]float64
+}
+
+// crossWrite is one transaction of the workload.
+type crossWrite struct {
+	in    *doomed
+	keys  []kv.Key // in the keyspaces that stay
+	value []byte
+	err   *kv.Error
+}
+
+func dropScenarios() []*Scenario {
+	scenario := func(name, about string, force float64) *Scenario {
+		c := base(name, about)
+		c.Load.Clients, c.Load.Mix, c.LoopsMax, c.Duration = 2, []Share{{"register", 1}}, 2, 12*time.Second
+		c.Clients.Double = 0 // as in the scenarios of splits
+		c.Process.Crash, c.Process.Pause, c.Links.Cut = 5*time.Second, 8*time.Second, 6*time.Second
+		c.Node, c.Traps = inParallelNowAndThen, []Trap{{"late", 0}}
+		c.Script.Act = func(w *World) { w.startDropping(force) }
+		return c
+	}
+	return []*Scenario{
+		scenario("drops", "keyspaces that are dropped under transactions which also write to others", 0),
+		scenario("drops-forced", "drops, of which most are forced, and parallel commits whose coordinators crash", 0.8),
+	}
+}
+
+func dropMutants() []MutantCase {
+	waiting, forced := []string{"drops"}, []string{"drops-forced"}
+	return []MutantCase{
+		{Mutant: invariant.SealVolatile, Scenarios: waiting, Seeds: 10},
+		{Mutant: invariant.DrainedEarly, Scenarios: waiting, Seeds: 10},
+		{Mutant: invariant.SealingIsGone, Scenarios: waiting, Seeds: 5},
+		{Mutant: invariant.GoneAwaited, Scenarios: forced, Seeds: 5},
+		{Mutant: invariant.LostUnsaved, Scenarios: forced, Seeds: 5},
+		{Mutant: invariant.StagingLost, Scenarios: forced, Seeds: 20},
+	}
+}
+
+func (w *World) startDropping(force float64) {
+	x := &dropping{w: w, force: force, slow: map[kv.TxID]ns{}, pending: 1}
+	w.spaces.dropping = x
+	w.create([]*kv.CreateKeyspace{{Name: "kept0", Scheme: kv.SchemeRange}, {Name: "kept1", Scheme: kv.SchemeRange}}, x.next)
+	w.every(15*time.Millisecond, w.phase.endOf, x.write)
+	w.every(100*time.Millisecond, w.phase.endOf, x.moveLeader)
+}
+
+// final reports whether the core has done a request, now or at an earlier attempt.
+func final(a answer) bool { return a.err == nil || a.err.Kind == kv.NotFound }
+
+// next creates a keyspace, and drops it after a while.
+func (x *dropping) next() {
+	w := x.w
+	if w.now > w.phase.endOf {
+		x.pending--
+		return
+	}
+	name := fmt.Sprint("doomed", len(x.doomed))
+	w.create([]*kv.CreateKeyspace{{Name: name, Scheme: kv.SchemeRange, SplitAt: [][]byte{[]byte("b")}}}, func() {
+		w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, final, func(a answer) {
+			t := a.admin.Topology
+			named := func(name string) (kv.Keyspace, bool) {
+				i := slices.IndexFunc(t.Keyspaces, func(k kv.Keyspace) bool { return k.Name == name })
+				return t.Keyspaces[max(i, 0)], i >= 0
+			}
+			k, ok := named(name)
+			if !ok { // the response of a deposed leader of the core
+				x.next()
+				return
+			}
+			first, _ := named("kept0")
+			second, _ := named("kept1")
+			d := &doomed{Keyspace: k, topology: t, slow: [2]float64{0.25 * float64(w.rng.IntN(2)), 0.25 * float64(w.rng.IntN(3)/2)}}
+			x.kept, x.doomed = []kv.Keyspace{first, second}, append(x.doomed, d)
+			w.after(w.between(500*ms, 2*s), func() { x.drop(d) })
+		})
+	})
+}
+
+// drop drops a keyspace, often in the middle of a split.
+func (x *dropping) drop(d *doomed) {
+	w := x.w
+	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, final, func(a answer) {
+		forced := w.chance(x.force)
+		d.undrained = forced || a.admin.Status.Version < kv.VersionSeals
+		if w.chance(0.5) {
+			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, Key: []byte("c")}})
+		}
+		w.after(w.upTo(10*ms), func() {
+			w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: d.Name}}, final, func(answer) {
+				w.hist.counts["keyspace dropped"]++
+				d.dropped = true
+				if !forced {
+					x.next()
+					return
+				}
+				w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}, final, func(answer) { x.next() })
+			})
+		})
+	})
+}
+
+// recent is the newest keyspace or the one that was dropped last, and sometimes an earlier one.
+func (x *dropping) recent() *doomed {
+	back := x.w.rng.IntN(2)
+	if x.w.chance(0.1) {
+		back = x.w.rng.IntN(5)
+	}
+	return x.doomed[max(len(x.doomed)-1-back, 0)]
+}
+
+// write starts a transaction from a new client, whose map is from before the drop.
+func (x *dropping) write() {
+	w := x.w
+	core, _ := w.leader(kv.SystemPartition)
+	if len(x.doomed) == 0 || core == nil {
+		return
+	}
+	t := &crossWrite{in: x.recent(), value: w.value()}
+	for _, k := range x.kept {
+		t.keys = append(t.keys, k.FullKey(t.value))
+	}
+	keys := append([]kv.Key{t.in.FullKey(fmt.Appendf(nil, "%c%s", 'a'+w.rng.IntN(3), t.value))}, t.keys...)
+	share := t.in.slow[0]
+	if w.chance(0.4) { // the first key is the anchor
+		slices.Reverse(keys)
+		share = t.in.slow[1]
+	}
+	call := &clientCall{done: func(_ *kv.Response, err *kv.Error) { t.err, x.pending = err, x.pending-1 }}
+	if t.in.dropped || w.chance(share) {
+		call.begun = func(q *kv.Commit) { x.slow[q.ID] = w.now + slowFor }
+	}
+	q := &kv.Commit{}
+	for _, k := range keys {
+		q.Writes = append(q.Writes, kv.Write{Kind: kv.WritePut, Key: k, Value: t.value})
+	}
+	c := newClient(w, 3000+len(x.writes), w.rng.Uint64())
+	c.s.Map.Learn("", t.in.topology)
+	c.observe(core.heard())
+	q.Age = c.age()
+	x.writes, x.pending = append(x.writes, t), x.pending+1
+	c.do(session.Op{Key: keys[0], Split: true, Request: kv.Request{Commit: q}}, call, c.timeout(0))
+}
+
+// moveLeader moves the leader of a partition of the workload, also of one that is sealed.
+func (x *dropping) moveLeader() {
+	if len(x.doomed) == 0 {
+		return
+	}
+	d := x.recent()
+	all := d.partitions(d.Keyspace, x.kept[x.w.rng.IntN(len(x.kept))])
+	x.w.transfer(all[x.w.rng.IntN(len(all))], x.w.anyMachine(false).id)
+}
+
+// partitions are those of some keyspaces, without halves that were split off later.
+func (d *doomed) partitions(of ...kv.Keyspace) (ids []kv.PartitionID) {
+	for _, p := range d.topology.Partitions {
+		if slices.ContainsFunc(of, func(k kv.Keyspace) bool { return k.ID == p.Descriptor.Keyspace }) {
+			ids = append(ids, p.Descriptor.Partition)
+		}
+	}
+	return ids
+}
+
+// slowFor is how long a slow transaction stays unresolved. It is longer than a drop takes without one.
+const slowFor = 4 * s
+
+// delays reports whether a request between partitions is lost, so that its transaction stays unresolved.
+func (x *dropping) delays(from kv.NodeID, q *kv.Request) bool {
+	switch {
+	case x == nil || x.w.phase.calm || q == nil:
+	case q.Resolve != nil:
+		return x.w.now < x.slow[q.Resolve.ID]
+	case q.Outcome != nil:
+		return x.w.now < x.slow[q.Outcome.ID]
+	case q.Stage != nil && q.Stage.Recover:
+		if x.slow[q.Stage.ID] == 0 {
+			x.slow[q.Stage.ID] = x.w.now + slowFor
+		}
+		return x.w.now < x.slow[q.Stage.ID]
+	case q.Stage != nil && x.force > 0 && x.w.rng.IntN(50) == 0: // its record may stay STAGING
+		x.w.after(x.w.between(500*us, 2*ms), func() { x.w.machine(from).crash(x.w.between(20*ms, 300*ms)) })
+	}
+	return false
+}
+
+// dropsMax is how long drops and their transactions may take once nothing fails.
+const dropsMax = 40 * s
+
+// settleDrops waits until nothing is left of the dropped keyspaces, and checks the transactions.
+func (w *World) settleDrops() {
+	x := w.spaces.dropping
+	if x == nil {
+		return
+	}
+	for end := w.now + dropsMax; w.phase.broken == nil; w.run(w.now + 100*ms) {
+		left := x.left()
+		if left == "" {
+			break
+		}
+		if w.now > end {
+			w.violate("drops leave nothing", "", "%d s after the end of all faults, %s", dropsMax/s, left)
+		}
+	}
+	lost, done := map[string]kv.LostWrite{}, false
+	x.listLost(0, lost, func() { done = true })
+	for w.phase.broken == nil && !done {
+		w.run(w.now + 100*ms)
+	}
+	w.hist.counts["lost writes"] = len(lost)
+	for _, t := range x.writes {
+		if w.phase.broken == nil {
+			x.judge(t, lost)
+		}
+	}
+}
+
+// left names something that has not ended yet, or is empty.
+func (x *dropping) left() string {
+	if x.pending > 0 {
+		return fmt.Sprintf("%d transactions or drops have no response", x.pending)
+	}
+	for _, d := range x.doomed {
+		for _, id := range d.partitions(d.Keyspace) {
+			if p, _ := x.w.leader(id); p != nil {
+				return fmt.Sprintf("partition %d of the dropped keyspace %s still has a leader", id, d.Name)
+			}
+		}
+		if id, what := x.w.unresolvedIn(d.partitions(x.kept...)); id != 0 {
+			return fmt.Sprintf("partition %d has %s", id, what)
+		}
+	}
+	return ""
+}
+
+// listLost collects the saved writes by key.
+func (x *dropping) listLost(after uint64, lost map[string]kv.LostWrite, then func()) {
+	x.w.admin(&kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.SystemPartition, Lost: true, LostAfter: after}}, final, func(a answer) {
+		page := a.admin.Transactions.Lost
+		if len(page) == 0 {
+			then()
+			return
+		}
+		for _, l := range page {
+			lost[string(l.Key)] = l
+		}
+		x.listLost(page[len(page)-1].Seq, lost, then)
+	})
+}
+
+// judge checks that a transaction is applied in all remaining keyspaces or in none, and as its client
+// was told. Only a drop that did not wait may have saved a write instead of applying it.
+func (x *dropping) judge(t *crossWrite, lost map[string]kv.LostWrite) {
+	w := x.w
+	applied, missing := 0, 0
+	for i, k := range t.keys {
+		l, saved := lost[string(k)]
+		switch {
+		case saved && (!t.in.undrained || l.Dropped != t.in.ID):
+			w.violate("drops wait", string(k), "the outcome of the write of %q was lost with keyspace %d, whose drop was not forced", k, l.Dropped)
+		case bytes.Equal(x.read(x.kept[i], k), t.value):
+			applied++
+		case !saved || !bytes.Equal(l.Value, t.value):
+			missing++
+		}
+	}
+	switch refused := t.err != nil && t.err.Kind != kv.Ambiguous; {
+	case missing > 0 && (applied > 0 || t.err == nil), refused && applied > 0:
+		w.violate("drops keep transactions atomic", string(t.keys[0]), "of the transaction %s with keyspace %s, whose client was told %v, %d writes are applied and %d are neither applied nor saved",
+			t.value, t.in.Name, t.err, applied, missing)
+	case applied > 0:
+		w.hist.counts["committed beside a drop"]++
+	}
+}
+
+// read is the newest value of a key in the engine of its leader.
+func (x *dropping) read(in kv.Keyspace, k kv.Key) []byte {
+	id := x.doomed[0].partitions(in)[0]
+	p, _ := x.w.leader(id)
+	for end := x.w.now + quiesceMax; p == nil && x.w.step(end); {
+		p, _ = x.w.leader(id)
+	}
+	if p == nil {
+		x.w.violate("healing", "", "partition %d has no leader at the end", id)
+		return nil
+	}
+	r, err := p.applier.engine.NewReader()
+	var v mvcc.Version
+	if err == nil {
+		defer r.Close()
+		v, _, err = r.Get(k, mvcc.MaxTimestamp)
+	}
+	if err != nil {
+		x.w.violate("no fatal errors", "", "reading the engine of node %d: %v", p.m.id, err)
+	}
+	return slices.Clone(v.Value)
+}
