@@ -75,7 +75,8 @@ func (a *Admin) SetRetention(ctx context.Context, name string, d time.Duration) 
 	return err
 }
 
-// DropKeyspace removes a keyspace with all its data.
+// DropKeyspace removes a keyspace with all its data. The name is free when it returns. The data is
+// deleted in the background, once the transactions that involve the keyspace have ended.
 func (a *Admin) DropKeyspace(ctx context.Context, name string) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: name}})
 	return err

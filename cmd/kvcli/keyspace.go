@@ -17,7 +17,7 @@ import (
 
 func newKeyspace(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "keyspace", Short: "Create, list, set and drop keyspaces", Args: exactly(), RunE: needSubcommand}
-	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceDrop(c))
+	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceDrop(c), newForceDrop(c), newLostWrites(c), newDismiss(c))
 	return cmd
 }
 
@@ -276,8 +276,11 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 func newKeyspaceDrop(c *invocation) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:               "drop NAME",
-		Short:             "Drop a keyspace with all its data",
+		Use:   "drop NAME",
+		Short: "Drop a keyspace with all its data",
+		Long: `drop removes a keyspace. Its name is free at once. Its data is deleted in the background, once the
+transactions that also involve other keyspaces have ended. If a partition without a leader holds
+that up, kvcli status says so, and force-drop ends the wait.`,
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
