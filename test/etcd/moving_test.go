@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvd-db/kvd/test/etcd/store"
@@ -192,4 +194,34 @@ func TestMoving(t *testing.T) {
 		t.Fatal(err)
 	}
 	same(t, "etcd", past(t, c, compacted, newest), want)
+}
+
+// TestMovingAfterJump: etcd continues from the jump, though the snapshot has no change there.
+func TestMovingAfterJump(t *testing.T) {
+	s, k := one(t, store.KVD)
+	ctx := t.Context() // no deadline: the tools may have to be built
+	_, saved := fill(ctx, t, k)
+	dir := t.TempDir()
+	backup, snapshot := filepath.Join(dir, "backup"), filepath.Join(dir, "kvd.db")
+	runTool(t, store.Kvcli, "--target", s.Members[0].Peer(), "backup", backup)
+	s, k = one(t, store.KVD)
+	runTool(t, store.Kvcli, "--target", s.Members[0].Peer(), "restore", backup)
+	runTool(t, store.Etcdctl, "--endpoints", s.Members[0].Address, "snapshot", "save", snapshot)
+	want, err := k.Get(ctx, "", clientv3.WithPrefix())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s, c := one(t, store.Etcd)
+	if err := s.Restore(t.Context(), snapshot); err != nil {
+		t.Fatal(err)
+	}
+	got, err := c.Get(ctx, "", clientv3.WithPrefix())
+	if err != nil {
+		t.Fatal(err)
+	}
+	same(t, "etcd", fmt.Sprint(got.Header.Revision, got.Kvs), fmt.Sprint(want.Header.Revision, want.Kvs))
+	if _, err := c.Get(ctx, "k1", clientv3.WithRev(saved+1)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("a read at a skipped revision: %v", err)
+	}
 }
