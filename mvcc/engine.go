@@ -76,6 +76,9 @@ func Open(opts Options) (*Engine, error) {
 		return nil, wrapError("creating "+e.staging, err)
 	}
 	e.versionCache = newVersionCache(opts.versionCacheBytes())
+	if d := &e.versionCache.dead; opts.Deterministic {
+		d.keysMin = min(d.keysMin, 2) // a simulation has few keys
+	}
 	e.pebble = opts.pebbleOptions(e.health, e.pace)
 	defer e.pebble.Cache.Unref() // Pebble holds its own reference
 	db, err := pebble.Open(opts.Dir, e.pebble)

@@ -10,6 +10,16 @@ import (
 // included, and returns its newest version. It passes over every block that holds nothing
 // newer, so that a large span that did not change costs little.
 func (r *Reader) NewestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, bool, error) {
+	for {
+		near, far, skipped := r.e.versionCache.dead.cut(s, false, r.lastBatch, after)
+		if k, ts, ok, err := r.newestIn(near, after); ok || err != nil || skipped == 0 {
+			return k, ts, ok, err
+		}
+		s = far
+	}
+}
+
+func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, bool, error) {
 	if s.IsEmpty() || after >= MaxTimestamp-1 {
 		return nil, 0, false, nil
 	}

@@ -22,7 +22,7 @@ type ScanArgs struct {
 	Keys       int // at most so many rows; 0 = kv.ScanPageKeysMax
 	Bytes      int // at most so many bytes of keys and values; 0 = kv.ScanPageBytesMax
 	// Newest, if it is not nil, is raised to the newest version that the page shows, deletions included. It may be
-	// raised to that of the first key behind the page, too.
+	// raised to that of the first key behind the page, or of a tombstone near the span, too.
 	Newest *kv.Timestamp
 }
 
@@ -66,10 +66,34 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if s.a.Bytes <= 0 || s.a.Bytes > kv.ScanPageBytesMax {
 		s.a.Bytes = kv.ScanPageBytesMax
 	}
+	runs := &r.e.versionCache.dead
+	if a.After != 0 || len(a.Span.Start) == 0 || len(a.Span.End) == 0 || runs.keysMin == 0 {
+		runs = nil
+	}
+	for left := a.Span; ; {
+		var skipped kv.Timestamp
+		if runs != nil {
+			s.a.Span, left, skipped = runs.cut(left, a.Reverse, r.lastBatch, a.Timestamp)
+		}
+		if err := s.pass(r, runs); err != nil {
+			return nil, nil, 0, err
+		}
+		if skipped == 0 || s.resume != nil {
+			return s.rows, s.resume, s.count, nil
+		}
+		s.shows(skipped)
+	}
+}
+
+// pass reads s.a.Span, or as much of it as the page has room for.
+func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
+	if s.a.Span.IsEmpty() {
+		return nil
+	}
 	cache := &r.e.versionCache.scans
-	if cache.serves(&s.a) {
+	if s.gap = nil; cache.serves(&s.a) {
 		if done, err := s.fromCache(cache, r.lastBatch); done {
-			return s.rows, s.resume, s.count, err
+			return err
 		}
 	}
 	if s.gap != nil {
@@ -77,15 +101,16 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 		defer stretchRoom.Put(room)
 		s.gap.rows = room[:0]
 	}
-	if lo, hi := spanBounds(kindData, s.a.Span); a.After == 0 {
+	if lo, hi := spanBounds(kindData, s.a.Span); s.a.After == 0 {
 		r.setBounds(lo, hi)
 	} else { // blocks that hold nothing newer are not read
-		if s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: filters(newerThan(a.After))}); err != nil {
-			return nil, nil, 0, err
+		if s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: filters(newerThan(s.a.After))}); err != nil {
+			return err
 		}
 		defer func() { _ = s.it.Close() }() // its error is looked at below
 	}
-	if a.Reverse {
+	s.streak = streak{runs: runs, reverse: s.a.Reverse, run: deadRun{span: s.a.Span, batch: r.lastBatch}}
+	if s.a.Reverse {
 		err = s.reverse()
 	} else {
 		err = s.forward()
@@ -93,13 +118,11 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if err == nil {
 		err = wrapError("scanning", s.it.Error())
 	}
-	if err != nil {
-		return nil, nil, 0, err
-	}
-	if s.gap != nil {
+	s.streak.stop()
+	if err == nil && s.gap != nil {
 		s.fillGap(cache)
 	}
-	return s.rows, s.resume, s.count, nil
+	return err
 }
 
 // scan is one Scan under way.
@@ -117,6 +140,9 @@ type scan struct {
 
 	gap    *stretch // what the cache lacks, as far as it was read; nil: it gets nothing
 	shared bool     // rows come from memory that never changes, and are not copied
+
+	streak streak
+	hidden bool // the current key may have a version that is too new for the scan
 
 	yield   func()
 	yieldAt int // value of left
@@ -142,7 +168,8 @@ func (s *scan) forward() error {
 			return nil
 		}
 		s.maybeYield()
-		if ts > s.a.Timestamp {
+		if s.hidden = ts > s.a.Timestamp; s.hidden {
+			s.streak.stop()
 			found, err := s.olderForward()
 			if err != nil {
 				return err
@@ -221,6 +248,9 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 		return false, err
 	}
 	if v.Tombstone {
+		if !s.hidden && !s.shared {
+			s.streak.dead(k, ts)
+		}
 		return s.a.After == 0 || s.row(k, 0, nil), nil
 	}
 	if n := s.a.ValueBytes; n > 0 && len(v.Value) > n {
@@ -238,6 +268,7 @@ func (s *scan) shows(ts kv.Timestamp) {
 
 // row adds a row, or reports false if the page has no room for it.
 func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
+	s.streak.stop()
 	size := len(k)
 	if !s.a.KeysOnly {
 		size += len(value)
@@ -302,6 +333,9 @@ func (s *scan) reverse() error {
 		if err != nil {
 			return err
 		}
+		if s.hidden {
+			s.streak.stop()
+		}
 		if ts > s.a.After {
 			s.shows(ts)
 			more, err := s.take(k, ts)
@@ -331,6 +365,7 @@ func (s *scan) take(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 // and keeps its stored value in s.stored. ts is 0 if there is none. left says whether the
 // iterator has left the key, to the one before.
 func (s *scan) newestBackward() (ts kv.Timestamp, left bool, err error) {
+	s.hidden = true
 	for range reverseStepsMax {
 		s.left--
 		_, t, err := splitDataKey(s.it.Key())
@@ -348,6 +383,7 @@ func (s *scan) newestBackward() (ts kv.Timestamp, left bool, err error) {
 		}
 		ts = t
 		if !s.it.Prev() || !samePrefix(s.it.Key(), s.prefix) {
+			s.hidden = false
 			return ts, true, nil
 		}
 	}

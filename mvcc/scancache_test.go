@@ -44,6 +44,7 @@ func scanBothWays(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) (hit
 func TestScanCacheShowsWhatTheEngineHas(t *testing.T) {
 	for _, size := range []int64{256 << 10, 8 << 20} {
 		rng, e := rand.New(rand.NewPCG(3, 4)), openTest(t, Options{FS: NewMemFS(), Deterministic: true, CacheBytes: size})
+		e.versionCache.dead.keysMin = 0 // a skipped run may raise Newest
 		var readers []*Reader
 		hits := 0
 		for ts := kv.Timestamp(1); ts < 1000 && !t.Failed(); ts++ {

@@ -30,6 +30,7 @@ type versionCache struct {
 	visible atomic.Uint64
 	counts  rememberedCounts // forgotten with the versions when a replica's data are replaced or deleted
 	scans   scanCache
+	dead    deadRuns
 
 	hits, misses atomic.Int64 // keys that were read from here, or from the engine
 }
@@ -51,7 +52,7 @@ func newVersionCache(maxBytes int64) *versionCache {
 	if maxBytes <= 0 {
 		return c
 	}
-	c.scans.max = int(maxBytes / scanCacheShare)
+	c.scans.max, c.dead.keysMin = int(maxBytes/scanCacheShare), deadRunKeysMin
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
 		n *= 2
@@ -159,6 +160,7 @@ func (c *versionCache) replace(do func() error) error {
 
 // write updates the shards with batch n; false: the batch changes more than single versions.
 func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
+	runs := c.dead.begin(n)
 	for r := b.Reader(); ; {
 		kind, ek, stored, ok, err := r.Next()
 		switch {
@@ -176,6 +178,9 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 			return false
 		}
 		c.scans.write(n, k)
+		if runs && kind == pebble.InternalKeyKindSet {
+			c.dead.write(k)
+		}
 		hash := hashKey(k)
 		c.shard(hash).write(n, hash, k, ts, stored, kind == pebble.InternalKeyKindSet, k.Keyspace().Revisioned() && !late)
 	}
@@ -185,6 +190,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 func (c *versionCache) clear(n uint64) {
 	c.counts.forget(n)
 	c.scans.clear(n)
+	c.dead.clear(n)
 	for i := range c.shards {
 		c.shards[i].clear(n)
 	}

@@ -1,0 +1,164 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// mostlyDelete writes one of 300 keys, nine times in ten a tombstone.
+func mostlyDelete(t testing.TB, e *Engine, rng *rand.Rand, ts kv.Timestamp) {
+	b, k := e.NewBatch(), cacheTestKey(rng.IntN(300))
+	if rng.IntN(10) > 0 {
+		must(t, b.Delete(k, ts, kv.TxID{}))
+	} else {
+		must(t, b.Put(k, ts, kv.TxID{}, fmt.Append(nil, ts)))
+	}
+	must(t, b.Commit())
+}
+
+// compareWithPlainScan checks a scan and a validation against those that skip nothing.
+func compareWithPlainScan(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) {
+	from := rng.IntN(300)
+	var got, want kv.Timestamp
+	a := ScanArgs{
+		Span: kv.Span{Start: cacheTestKey(from), End: cacheTestKey(from + 1 + rng.IntN(200))}, Timestamp: ts,
+		Reverse: rng.IntN(2) == 0, KeysOnly: rng.IntN(4) == 0, Keys: 1 + rng.IntN(12), Bytes: 1 << 20, Newest: &got,
+	}
+	rows, resume, _, err := r.Scan(a)
+	a.Newest = &want
+	plain := scan{it: r.it, a: a, left: ScanExaminedMax}
+	if bad := plain.pass(&Reader{e: &Engine{caches: caches{versionCache: &versionCache{}}}, it: r.it}, nil); bad != nil {
+		t.Error(bad)
+	}
+	r.bounded = true
+	if err != nil || got < want || got > ts || !reflect.DeepEqual(rows, plain.rows) || !bytes.Equal(resume, plain.resume) {
+		t.Errorf("%+v: %d rows up to %q, newest %d, %v; want %d up to %q, newest %d", a, len(rows), resume, got, err, len(plain.rows), plain.resume, want)
+	}
+	key, _, _, err := r.NewestIn(a.Span, want)
+	if plainKey, _, _, _ := r.newestIn(a.Span, want); err != nil || !bytes.Equal(key, plainKey) {
+		t.Errorf("the first key after %d in %v is %q, %v; want %q", want, a.Span, key, err, plainKey)
+	}
+}
+
+func TestDeadRunsHideNothing(t *testing.T) {
+	rng, e := rand.New(rand.NewPCG(8, 9)), openTest(t, Options{FS: NewMemFS(), Deterministic: true})
+	defer e.Abandon()
+	var readers []*Reader
+	withRuns := 0
+	for ts := kv.Timestamp(1); ts < 2000 && !t.Failed(); ts++ {
+		mostlyDelete(t, e, rng, ts)
+		if ts%500 == 0 {
+			_, err := e.CollectGarbage(GCArgs{Span: kv.Span{Start: cacheTestKey(0)}, Threshold: ts / 2, Full: true})
+			must(t, err)
+		}
+		r, err := e.NewReader()
+		must(t, err)
+		if readers = append(readers, r); len(readers) > 3 {
+			readers[0].Close()
+			readers = readers[1:]
+		}
+		for range 5 {
+			compareWithPlainScan(t, readers[rng.IntN(len(readers))], rng, []kv.Timestamp{MaxTimestamp, ts - ts/20}[rng.IntN(2)])
+		}
+		withRuns += min(len(e.versionCache.dead.runs), 1)
+	}
+	if d := &e.versionCache.dead; withRuns < 1000 || len(d.claims) > 0 {
+		t.Errorf("there were runs %d times, and %d claims are left", withRuns, len(d.claims))
+	}
+}
+
+// TestWritesDuringAScanShortenItsRun puts keys among the tombstones while a scan steps over them.
+func TestWritesDuringAScanShortenItsRun(t *testing.T) {
+	for _, reverse := range []bool{false, true} {
+		const keys = 4 * yieldEvery
+		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true})
+		b := e.NewBatch()
+		for i := range keys {
+			must(t, b.Delete(cacheTestKey(i), 1, kv.TxID{}))
+		}
+		must(t, b.Commit())
+		for want := range 2 {
+			r, err := e.NewReader()
+			must(t, err)
+			r.SetYield(sync.OnceFunc(func() {
+				put(t, e, string(cacheTestKey(100)), 2, []byte("a"))
+				put(t, e, string(cacheTestKey(keys-100)), 2, []byte("b"))
+			}))
+			rows, _, _, err := r.Scan(ScanArgs{Span: kv.Span{Start: cacheTestKey(0), End: cacheTestKey(keys)}, Timestamp: MaxTimestamp, Reverse: reverse})
+			if err != nil || len(rows) != 2*want || len(e.versionCache.dead.runs) == 0 {
+				t.Errorf("reverse %v: %d rows, %v; want %d", reverse, len(rows), err, 2*want)
+			}
+			r.Close()
+		}
+		must(t, e.Abandon())
+	}
+}
+
+func TestDeadRunsBesideWrites(t *testing.T) {
+	e := openTest(t, Options{FS: NewMemFS()})
+	defer e.Abandon()
+	e.versionCache.dead.keysMin = 2
+	var done atomic.Bool
+	var scanners sync.WaitGroup
+	defer scanners.Wait()
+	defer done.Store(true)
+	for i := range uint64(3) {
+		scanners.Go(func() {
+			for rng := rand.New(rand.NewPCG(i, 5)); !done.Load() && !t.Failed(); runtime.Gosched() {
+				r, err := e.NewReader()
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				compareWithPlainScan(t, r, rng, MaxTimestamp)
+				r.Close()
+			}
+		})
+	}
+	rng := rand.New(rand.NewPCG(6, 7))
+	for ts := range kv.Timestamp(5000) {
+		mostlyDelete(t, e, rng, ts+1)
+		runtime.Gosched()
+	}
+}
+
+// TestQueueHeadStaysShort counts the versions that a take looks at, with a backlog and without.
+func TestQueueHeadStaysShort(t *testing.T) {
+	for _, backlog := range []int{0, 100} {
+		const items = 5000
+		e := openTest(t, Options{FS: NewMemFS()})
+		queue := kv.Span{Start: kv.MakeKey(2, nil), End: kv.MakeKey(3, nil)}
+		for i := range items {
+			ts := kv.Timestamp(2*i + 1)
+			put(t, e, string(cacheTestKey(i)), ts, []byte("job"))
+			if i < backlog {
+				continue
+			}
+			r, err := e.NewReader()
+			must(t, err)
+			rows, _, _, err := r.Scan(ScanArgs{Span: queue, Timestamp: ts, Keys: 1})
+			if err != nil || len(rows) != 1 || !bytes.Equal(rows[0].Key, cacheTestKey(i-backlog)) {
+				t.Fatalf("item %d: %v, %v", i, rows, err)
+			}
+			if stats := r.it.Stats(); stats.ForwardStepCount[0]+stats.ForwardSeekCount[0] > 4*deadRunKeysMin {
+				t.Fatalf("item %d: %v", i, stats)
+			}
+			r.Close()
+			b := e.NewBatch()
+			must(t, b.Delete(rows[0].Key, ts+1, kv.TxID{}))
+			must(t, b.Commit())
+		}
+		if n := len(e.versionCache.dead.runs); n == 0 || n > 3 {
+			t.Errorf("with a backlog of %d there are %d runs", backlog, n)
+		}
+		must(t, e.Abandon())
+	}
+}
