@@ -48,7 +48,9 @@ func compareWithPlainScan(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timesta
 	}
 }
 
-func TestDeadRunsHideNothing(t *testing.T) {
+func TestDeadRunsHideNothing(t *testing.T) { deadRunsHideNothing(t) }
+
+func deadRunsHideNothing(t testing.TB) {
 	rng, e := rand.New(rand.NewPCG(8, 9)), openTest(t, Options{FS: NewMemFS(), Deterministic: true})
 	defer e.Abandon()
 	var readers []*Reader
@@ -76,7 +78,9 @@ func TestDeadRunsHideNothing(t *testing.T) {
 }
 
 // TestWritesDuringAScanShortenItsRun puts keys among the tombstones while a scan steps over them.
-func TestWritesDuringAScanShortenItsRun(t *testing.T) {
+func TestWritesDuringAScanShortenItsRun(t *testing.T) { writesDuringAScan(t) }
+
+func writesDuringAScan(t testing.TB) {
 	for _, reverse := range []bool{false, true} {
 		const keys = 4 * yieldEvery
 		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true})

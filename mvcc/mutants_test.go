@@ -19,6 +19,11 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.AtHandStale:  readsBring,
 	invariant.AtHandIngest: snapshotComes,
 
+	invariant.DeadRunKept:    deadRunsHideNothing,
+	invariant.DeadRunTooNew:  deadRunsHideNothing,
+	invariant.DeadRunLate:    deadRunsHideNothing,
+	invariant.DeadRunWritten: writesDuringAScan,
+
 	invariant.ShortRowsStay: recordsReplaced,
 }
 
