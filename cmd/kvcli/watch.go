@@ -2,9 +2,9 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 
@@ -22,8 +22,7 @@ order of their commits. The last line of a transaction has the place to go on fr
 
 With -- CMD ARGS it runs a command for each transaction instead. The command gets the same
 lines as JSON on its standard input, and the place in $KVD_RESUME. If it fails, the watch
-ends, and says where to go on. If the watch is interrupted or killed, the command and all
-processes that it has started get SIGTERM, and three seconds later SIGKILL.`
+ends, and says where to go on.`
 
 // watchFlags are the flags of watch.
 type watchFlags struct {
@@ -180,22 +179,12 @@ func watchRecord(e *store.Event, prev bool) output.Record {
 
 // runWatched runs the command for one transaction.
 func (c *invocation) runWatched(ctx context.Context, run []string, input *bytes.Buffer, resume string) error {
-	path, err := exec.LookPath(run[0])
-	if err = cmp.Or(ctx.Err(), err); err != nil {
-		return kv.Errorf(kv.Internal, "%s: %v", run[0], err)
-	}
-	j := c.newJob(path, run, "KVD_RESUME="+resume)
-	j.Stdin, j.End = bytes.NewReader(input.Bytes()), ctx.Done()
+	cmd := exec.CommandContext(ctx, run[0], run[1:]...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input.Bytes()), c.app.out, c.app.err
+	cmd.Env = append(os.Environ(), "KVD_RESUME="+resume)
 	input.Reset()
-	switch r, err := j.Run(); {
-	case err != nil:
+	if err := cmd.Run(); err != nil {
 		return kv.Errorf(kv.Internal, "%s: %v", run[0], err)
-	case r.Ended: // even after exit code 0 the transaction may not have been handled
-		return ctx.Err()
-	case r.Status.Signaled():
-		return kv.Errorf(kv.Internal, "%s: signal: %v", run[0], r.Status.Signal())
-	case r.Status.ExitStatus() != 0:
-		return kv.Errorf(kv.Internal, "%s: exit status %d", run[0], r.Status.ExitStatus())
 	}
 	return nil
 }

@@ -208,32 +208,6 @@ func TestJobs(t *testing.T) {
 			h.signal(syscall.SIGTERM)
 			h.wantSuccessorAlone()
 		},
-		"watch is interrupted": func(h *holder) {
-			c.MustCLI(h, "put", "a", "1")
-			h.start(family+"echo ready; wait", "watch", "a", "--initial")
-			h.await("ready")
-			h.signal(syscall.SIGTERM)
-			h.wantExit(130)
-			if left := h.alive(); len(left) > 0 {
-				h.Errorf("%v are running", left)
-			}
-		},
-		"watch is killed": func(h *holder) {
-			c.MustCLI(h, "put", "b", "1")
-			h.start(family+"echo ready; wait", "watch", "b", "--initial")
-			h.await("ready")
-			h.signal(syscall.SIGKILL)
-			h.awaitNoWorkers()
-		},
-		"watch keeps daemons": func(h *holder) {
-			h.start(family, "watch", "c", "--limit", "1")
-			h.await("watching from")
-			c.MustCLI(h, "put", "c", "1")
-			h.wantExit(0)
-			if left := h.alive(); len(left) != 3 {
-				h.Errorf("only %v are running", left)
-			}
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
