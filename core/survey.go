@@ -13,6 +13,7 @@ type survey struct {
 	*Machine
 	nodes     map[kv.NodeID]*placement.Node
 	all       []*placement.Node // by id
+	alive     []bool            // indexed by id: a status looks up every replica, and timestamps wait meanwhile
 	data      int               // wanted voters
 	repairing bool
 	left      map[kv.NodeID][]leftover
@@ -32,6 +33,8 @@ func (m *Machine) survey() *survey {
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
 		n := m.nodeView(info)
 		s.nodes[info.ID], s.all, nodes = &n, append(s.all, &n), append(nodes, n)
+		s.alive = append(s.alive, make([]bool, int(info.ID)+1-len(s.alive))...)
+		s.alive[info.ID] = n.Liveness == kv.NodeLive
 		return true
 	})
 	s.exposure = placement.NewExposure(nodes, s.data)
@@ -40,8 +43,7 @@ func (m *Machine) survey() *survey {
 }
 
 func (s *survey) live(n kv.NodeID) bool {
-	x := s.nodes[n]
-	return x != nil && x.Liveness == kv.NodeLive
+	return n < kv.NodeID(len(s.alive)) && s.alive[n]
 }
 
 func (s *survey) sound(ps *partitionState, r kv.Replica) bool {
