@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition"
 )
 
 const (
 	// feedRetryMax is how long a feed may go without another failed request before it counts as ended,
-	// or as served by another node. It exceeds the timeout of a client's attempt.
-	feedRetryMax = kv.Instant(15 * time.Second)
+	// or as served by another node. It exceeds the time that a request may wait in a partition.
+	feedRetryMax = kv.Instant(partition.WaitMaxDefault + 5*time.Second)
 	// feedStallsMax bounds the feeds that are tracked. Any of them suffices to report a partition.
 	feedStallsMax = 1024
 )
