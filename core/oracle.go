@@ -23,7 +23,7 @@ type oracle struct {
 	limit kv.Timestamp // Invariant: <= the applied bound; 0 until this term's first extension is applied
 
 	running  bool  // cluster time is established
-	waitsOut bool  // nothing is granted until the clock is within leadMax of the inherited bound
+	waitsOut bool  // nothing is granted until the clock is close to the inherited bound
 	clock    int64 // ms since the epoch
 	clockAt  kv.Instant
 
@@ -45,9 +45,12 @@ type waitingDraw struct {
 
 // All in ms.
 const (
-	// leadMax is the window while commits are fast. It leaves a quarter of kv.TimeErrorMax for the
-	// error of the clock.
-	leadMax = 750
+	// windowMin is the window while commits are fast.
+	windowMin = 750
+	// leadMax is how far verified timestamps may be ahead of the clock. It exceeds windowMin by more
+	// than the clocks of two leaders usually differ, and leaves the rest of kv.TimeErrorMax for the
+	// error of measuring the wall clocks.
+	leadMax = 900
 	// extendEvery is how far the clock moves from one extension to the next. The rest of the window
 	// is the time that an extension has to commit.
 	extendEvery = 500
@@ -62,7 +65,7 @@ const (
 
 // newOracle starts above a bound: whatever was granted before is below it.
 func newOracle(bound kv.Timestamp) *oracle {
-	return &oracle{last: max(bound, 1) - 1, clock: max(bound.UnixMillis()-leadMax, 0)}
+	return &oracle{last: max(bound, 1) - 1, clock: max(bound.UnixMillis()-windowMin, 0)}
 }
 
 func (o *oracle) now() kv.Timestamp { return kv.MakeTimestamp(o.clock, 0) }
@@ -82,7 +85,7 @@ func (o *oracle) start(verified bool) {
 // extension returns the bound that should be proposed now, false if none. Extensions do not wait
 // for each other, so a slow disk delays the limit but does not make it rise in larger steps.
 func (o *oracle) extension() (kv.Timestamp, bool) {
-	bound := kv.MakeTimestamp(o.clock+leadMax+o.widening, 0)
+	bound := kv.MakeTimestamp(o.clock+windowMin+o.widening, 0)
 	// While timestamps are ahead of the clock they only count on, and a few ms hold millions.
 	const reserve = 4 * DrawCountMax
 	switch {
@@ -111,7 +114,7 @@ func (o *oracle) extended(bound kv.Timestamp) {
 	// A single stall widens nothing: it is over, and the next leader would pay for it.
 	const seconds, times = 20, 2
 	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
-	o.widening = min(max(latency-latencyFree, 0), standstillMax-2*leadMax)
+	o.widening = min(max(latency-latencyFree, 0), standstillMax-2*windowMin)
 }
 
 // draw takes count timestamps that are not below floor, if the limit allows it.
@@ -174,7 +177,7 @@ func (m *Machine) boundApplied() {
 // before it, however long it took to commit.
 func (m *Machine) serve() {
 	o := m.lead.oracle
-	o.waitsOut = o.waitsOut && o.lead() > leadMax
+	o.waitsOut = o.waitsOut && o.lead() > windowMin+clockAgeMax
 	for len(o.waiting) > 0 {
 		w := o.waiting[0]
 		first, ok := o.draw(w.draw.Count, w.floor)

@@ -111,5 +111,5 @@ func (r *Records) Keys() ([]Write, error) {
 
 // Time is about when the applied state was the newest: the oracle keeps its bound a little ahead.
 func (m *Machine) Time() kv.Timestamp {
-	return kv.MakeTimestamp(max(m.state.bound.UnixMillis()-leadMax, 0), 0)
+	return kv.MakeTimestamp(max(m.state.bound.UnixMillis()-windowMin, 0), 0)
 }
