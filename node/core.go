@@ -97,7 +97,9 @@ func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
 }
 
 // drawProven goes on with a request once this node has proven that it leads the core.
-func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) { c.machine.DrawAt(c.loop.now, from, *d) }
+func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) {
+	c.machine.DrawAt(c.loop.now, from, *d)
+}
 
 // held reports whether the machine is that of a replica. After one is gone its state stays as it was, and must lead nobody astray (rule L81).
 func (c *coreReplica) held() bool { return c.loop.replicas[kv.SystemPartition] != nil }
