@@ -25,8 +25,13 @@ type Records struct {
 	Users         []kv.User               `json:",omitempty"`
 	Quotas        map[kv.KeyspaceID]int64 `json:",omitempty"`
 	Partitions    []kv.Descriptor         `json:",omitempty"`
-	TimeSteps     []kv.TimeStep           `json:",omitempty"`
-	LostWrites    []kv.LostWrite          `json:",omitempty"`
+	History
+}
+
+// History is what the core remembers of past events whose effects outlast a recovery.
+type History struct {
+	TimeSteps  []kv.TimeStep  `json:",omitempty"`
+	LostWrites []kv.LostWrite `json:",omitempty"`
 }
 
 // Records is the applied state, nil if the cluster is not initialized.
