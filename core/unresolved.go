@@ -83,8 +83,8 @@ func (m *Machine) forgetResolved() {
 // transactionStatus reports lost writes, and the drops and transactions that take too long.
 func (m *Machine) transactionStatus(problems *problemList) {
 	if r := &m.state.drops; len(r.lost) > 0 {
-		text := fmt.Sprintf("%d writes were saved from transactions whose outcome was lost with a dropped keyspace, and which may be applied in part: "+
-			"check them with kvcli keyspace lost-writes, then dismiss them", len(r.lost))
+		text := fmt.Sprintf("transactions may be applied in part, because their outcome was lost with a dropped keyspace: "+
+			"check their saved writes (%d) with kvcli keyspace lost-writes, then dismiss them", len(r.lost))
 		if r.full() {
 			text += "; there is no room for more, so further ones stay locked until then"
 		}

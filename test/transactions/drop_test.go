@@ -146,7 +146,7 @@ func awaitVersion(t *testing.T, c *cluster.Cluster, want kv.Version) {
 // dismissAll checks that lost writes are reported until they are dismissed.
 func dismissAll(t *testing.T, c *cluster.Cluster, lost []lostWrite) {
 	t.Helper()
-	awaitReport(t, c, fmt.Sprintf("%d writes were saved", len(lost)))
+	awaitReport(t, c, fmt.Sprintf("saved writes (%d)", len(lost)))
 	last := fmt.Sprint(lost[len(lost)-1].Seq)
 	if r := c.CLI(t, "keyspace", "dismiss-writes", last); r.Code == 0 {
 		t.Errorf("the writes are dismissed without --yes: %s", r)
