@@ -73,7 +73,7 @@ func (m *Machine) setClusterMillis(t int64) { m.clock.course.offset += t - m.clu
 
 // startClock lets a new leader grant without waiting for a tick.
 func (m *Machine) startClock() {
-	if c := &m.clock; c.course.term == 0 {
+	if c := m.clock; c.course.term == 0 {
 		c.queryAt = c.now
 		m.queryClocks()
 	}
@@ -82,7 +82,7 @@ func (m *Machine) startClock() {
 
 // keepTime brings cluster time up to date on the leader, and lets the oracle go on.
 func (m *Machine) keepTime() {
-	c, o := &m.clock, m.lead.oracle
+	c, o := m.clock, m.lead.oracle
 	if !c.ticked || m.state.cluster == nil {
 		return
 	}
@@ -109,7 +109,7 @@ func (m *Machine) keepTime() {
 
 // establish sets cluster time after an outage (rule T2). It returns false if it is too early to.
 func (m *Machine) establish(walls []int64, voters int) bool {
-	c := &m.clock
+	c := m.clock
 	at, agreed := majorityTime(walls, voters)
 	if !agreed {
 		if len(walls) < voters && time.Duration(m.lead.driver.listened) < m.agreementWait() {
@@ -140,7 +140,7 @@ func (m *Machine) agreementWait() time.Duration {
 // guess returns the earliest clock that the stored bound does not refute. A time that is too early
 // can be corrected later, and ends no TTL.
 func (m *Machine) guess(walls []int64) int64 {
-	c := &m.clock
+	c := m.clock
 	at, _ := m.wallOf(m.opts.Self)
 	floor := m.state.bound.UnixMillis() - standstillMax
 	for _, wall := range walls {
@@ -156,7 +156,7 @@ func (m *Machine) guess(walls []int64) int64 {
 
 // correct compares cluster time with the wall clocks (rules T4 and T5).
 func (m *Machine) correct(walls []int64, voters int) {
-	c, k := &m.clock, &m.clock.course
+	c, k := m.clock, &m.clock.course
 	elapsed := millis(c.now) - millis(k.keptAt)
 	k.term, k.keptAt = m.lead.term, c.now
 	now, tolerance := m.clusterMillis(), driftMax+elapsed/monotonicError

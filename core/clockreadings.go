@@ -150,7 +150,7 @@ func majorityTime(walls []int64, voters int) (int64, bool) {
 // queryClocks asks the other nodes for their clocks when that is due. Members of the core ask each
 // other. The leader asks all nodes, so that the status can name any wrong clock.
 func (m *Machine) queryClocks() {
-	c := &m.clock
+	c := m.clock
 	d, ok := m.state.partition(kv.SystemPartition)
 	if c.sink == nil || !ok || !c.ticked || c.now < c.queryAt {
 		return
@@ -176,7 +176,7 @@ func (m *Machine) queryClocks() {
 
 // ClockQuery answers another node's query.
 func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
-	c := &m.clock
+	c := m.clock
 	if c.sink == nil || !c.ticked {
 		return
 	}
@@ -190,7 +190,7 @@ func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 
 // ClockReply takes the answer to a query of this process.
 func (m *Machine) ClockReply(now kv.Instant, from kv.NodeID, r ClockReply) {
-	c, sent := &m.clock, r.Query.Sent
+	c, sent := m.clock, r.Query.Sent
 	if !c.ticked || now < sent || now > sent.Add(roundTripMax) {
 		return
 	}

@@ -167,7 +167,7 @@ func (m *Machine) recordTrust() {
 	k, o, r := &m.lead.time, m.lead.oracle, &m.state.time
 	verified, open := m.timeVerified(), r.open()
 	from := o.now()
-	if c := &m.clock; c.course.jump < 0 && c.now >= c.course.jumpAt.Add(jumpWait) {
+	if c := m.clock; c.course.jump < 0 && c.now >= c.course.jumpAt.Add(jumpWait) {
 		from = later(from, duration(c.course.jump)) // the majority was right: its times are affected
 	}
 	if !verified && open == nil && k.doubtAt == 0 {

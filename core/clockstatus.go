@@ -27,7 +27,7 @@ func (m *Machine) timeStatus(problems *problemList) {
 	if !m.lead.oracle.running {
 		return
 	}
-	c, k := &m.clock, &m.clock.course
+	c, k := m.clock, &m.clock.course
 	right, agreed := majorityTime(m.voterClocks(nil))
 	reference := "the other clocks"
 	if !agreed {

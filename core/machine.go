@@ -17,7 +17,7 @@ type Machine struct {
 	state   *state
 	applied kv.LogIndex // of the newest entry with commands; 0 = none since the start
 	lead    *leadership // nil while not leading
-	clock   clock
+	clock   *clock
 }
 
 // leadership is volatile: it begins with Lead and ends with Unlead.
@@ -40,7 +40,7 @@ type leadership struct {
 
 // New is a machine without any state; see Load.
 func New(opts Options, sink Sink) *Machine {
-	m := &Machine{opts: opts.withDefaults(), sink: sink, state: newState()}
+	m := &Machine{opts: opts.withDefaults(), sink: sink, state: newState(), clock: &clock{}}
 	m.clock.sink, _ = sink.(ClockSink)
 	m.clock.peers = map[kv.NodeID]reading{}
 	return m
