@@ -34,7 +34,7 @@ func upgrading() *Scenario {
 	c.Process.Crash, c.Process.DownMax, c.Process.Pause, c.Process.Transfer = 1800*time.Millisecond, 6*time.Second, 6*time.Second, 4*time.Second
 	c.Links.Cut = 5 * time.Second
 	c.Node = func(n *node.Config) {
-		n.Core.SuspectAfter, n.Core.DeadAfter, n.Core.PlanEvery = 400*time.Millisecond, 2500*time.Millisecond, 200*time.Millisecond
+		n.Core.SuspectAfter, n.Core.DeadAfter, n.Core.PlanEvery = 700*time.Millisecond, 2500*time.Millisecond, 200*time.Millisecond
 	}
 	c.Duration = 30 * time.Second
 	return c
