@@ -129,7 +129,8 @@ func (p *prepared) unsaved() kv.Key {
 // saved first, without their values.
 func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 	room := kv.LostWritesPageBytes
-	for p, next := pa.first, pa.first; p != nil; p = next {
+	var next *prepared // p may leave the list
+	for p := pa.first; p != nil; p = next {
 		next = p.next
 		anchor := p.Anchor.Keyspace()
 		drained := slices.Contains(s.Drained, anchor)
