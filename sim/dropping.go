@@ -31,6 +31,8 @@ type doomed struct {
 	topology  *kv.Topology // of all keyspaces, from before the drop
 	undrained bool         // its drop may not have waited for transactions
 	dropped   bool
+	// firstDrained says that its first partition, which never splits, has reported that it has drained.
+	firstDrained bool
 	// The shares of slow transactions before the drop, of those with their anchor in this keyspace and
 	// of the others. A drop that waits for the one kind would hide that it ignores the other.
 	slow [2]float64
@@ -63,12 +65,12 @@ func dropScenarios() []*Scenario {
 func dropMutants() []MutantCase {
 	waiting, forced := []string{"drops"}, []string{"drops-forced"}
 	return []MutantCase{
-		{Mutant: invariant.SealVolatile, Scenarios: waiting, Seeds: 10},
-		{Mutant: invariant.DrainedEarly, Scenarios: waiting, Seeds: 10},
+		{Mutant: invariant.SealVolatile, Scenarios: waiting, Seeds: 30},
+		{Mutant: invariant.DrainedEarly, Scenarios: waiting, Seeds: 30},
 		{Mutant: invariant.SealingIsGone, Scenarios: waiting, Seeds: 5},
 		{Mutant: invariant.GoneAwaited, Scenarios: forced, Seeds: 5},
 		{Mutant: invariant.LostUnsaved, Scenarios: forced, Seeds: 5},
-		{Mutant: invariant.StagingLost, Scenarios: forced, Seeds: 20},
+		{Mutant: invariant.StagingLost, Scenarios: forced, Seeds: 30},
 	}
 }
 
@@ -76,7 +78,11 @@ func (w *World) startDropping(force float64) {
 	x := &dropping{w: w, force: force, slow: map[kv.TxID]ns{}, pending: 1}
 	w.spaces.dropping = x
 	w.create([]*kv.CreateKeyspace{{Name: "kept0", Scheme: kv.SchemeRange}, {Name: "kept1", Scheme: kv.SchemeRange}}, x.next)
-	w.every(15*time.Millisecond, w.phase.endOf, x.write)
+	w.every(15*time.Millisecond, w.phase.endOf, func() {
+		if len(x.doomed) > 0 {
+			x.write(x.recent())
+		}
+	})
 	w.every(100*time.Millisecond, w.phase.endOf, x.moveLeader)
 }
 
@@ -145,23 +151,28 @@ func (x *dropping) recent() *doomed {
 }
 
 // write starts a transaction from a new client, whose map is from before the drop.
-func (x *dropping) write() {
+func (x *dropping) write(in *doomed) {
 	w := x.w
 	core, _ := w.leader(kv.SystemPartition)
-	if len(x.doomed) == 0 || core == nil {
+	if core == nil {
 		return
 	}
-	t := &crossWrite{in: x.recent(), value: w.value()}
+	t := &crossWrite{in: in, value: w.value()}
 	for _, k := range x.kept {
 		t.keys = append(t.keys, k.FullKey(t.value))
 	}
 	keys := append([]kv.Key{t.in.FullKey(fmt.Appendf(nil, "%c%s", 'a'+w.rng.IntN(3), t.value))}, t.keys...)
+	late := in.firstDrained && in.UserKey(keys[0])[0] == 'a'
 	share := t.in.slow[0]
 	if w.chance(0.4) { // the first key is the anchor
 		slices.Reverse(keys)
 		share = t.in.slow[1]
 	}
-	call := &clientCall{done: func(_ *kv.Response, err *kv.Error) { t.err, x.pending = err, x.pending-1 }}
+	call := &clientCall{done: func(_ *kv.Response, err *kv.Error) {
+		if t.err, x.pending = err, x.pending-1; late && err == nil {
+			w.violate("drained is final", "", "the transaction %s has committed in a partition of %s that had drained", t.value, in.Name)
+		}
+	}}
 	if t.in.dropped || w.chance(share) {
 		call.begun = func(q *kv.Commit) { x.slow[q.ID] = w.now + slowFor }
 	}
@@ -187,6 +198,22 @@ func (x *dropping) moveLeader() {
 	x.w.transfer(all[x.w.rng.IntN(len(all))], x.w.anyMachine(false).id)
 }
 
+// drained moves the leader of a partition that has just reported that it has drained, and sends the
+// next leader some transactions before the partition is deleted (rule Q2).
+func (x *dropping) drained(from kv.NodeID, id kv.PartitionID) {
+	w := x.w
+	for _, d := range x.doomed {
+		if w.phase.calm || !slices.Contains(d.partitions(d.Keyspace), id) {
+			continue
+		}
+		d.firstDrained = d.firstDrained || id == d.partitions(d.Keyspace)[0]
+		w.after(ms, func() { w.transfer(id, from%kv.NodeID(len(w.machines))+1) })
+		for range 8 {
+			w.after(w.between(20*ms, 200*ms), func() { x.write(d) })
+		}
+	}
+}
+
 // partitions are those of some keyspaces, without halves that were split off later.
 func (d *doomed) partitions(of ...kv.Keyspace) (ids []kv.PartitionID) {
 	for _, p := range d.topology.Partitions {
@@ -198,7 +225,7 @@ func (d *doomed) partitions(of ...kv.Keyspace) (ids []kv.PartitionID) {
 }
 
 // slowFor is how long a slow transaction stays unresolved. It is longer than a drop takes without one.
-const slowFor = 4 * s
+const slowFor = 10 * s
 
 // delays reports whether a request between partitions is lost, so that its transaction stays unresolved.
 func (x *dropping) delays(from kv.NodeID, q *kv.Request) bool {

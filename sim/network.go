@@ -81,6 +81,9 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 			return
 		}
 	}
+	if x := n.w.spaces.dropping; x != nil && m.Transactions != nil {
+		x.drained(from, m.Transactions.Drained)
+	}
 	if m.RemoteRequest != nil {
 		if n.w.spaces.dropping.delays(from, m.RemoteRequest.Request) {
 			return
