@@ -41,7 +41,10 @@ func (m *Machine) timeStatus(problems *problemList) {
 	case agreed && k.jump < 0:
 		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and runs a tenth slower until they meet: keys expire late until then",
 			aheadOrBehind(-k.jump)))
-	case !agreed && m.state.version >= kv.VersionClocks:
+	case m.state.version < kv.VersionClocks:
+	case agreed:
+		problems.add(kv.ProblemClusterTime, "cluster time is not verified yet, and is about to follow most wall clocks")
+	default:
 		problems.add(kv.ProblemClusterTime, "cluster time is not verified, because no majority of the core's voters agrees on the time: synchronize their clocks")
 	}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

@@ -351,7 +351,7 @@ func TestAdminMessages(t *testing.T) {
 	same(t, EventsMessage, EventsOf, func(a *kv.EventsAnswer) { a.Events = clean(a.Events) })
 	same(t, CheckMessage, CheckOf, func(a *kv.CheckAnswer) { a.Digests = clean(a.Digests) })
 	same(t, TransactionsMessage, TransactionsOf, func(a *kv.TransactionsAnswer) {
-		a.Transactions = clean(a.Transactions)
+		a.Transactions, a.Lost = clean(a.Transactions), clean(a.Lost)
 		for i := range a.Transactions {
 			x := &a.Transactions[i]
 			x.AnchorKey, x.Missing, x.Locks = append(kv.Key{}, x.AnchorKey...), clean(x.Missing), clean(x.Locks)

@@ -245,7 +245,12 @@ func TestStep(t *testing.T) {
 	c.MustCLI(t, "put", "lasting", "x", "--ttl", "30m")
 
 	c.Nodes[2].Restart(t)
-	reports(t, c, c.Nodes[0].Address+" is 1h0m0s behind the other clocks")
+	c.Eventually(t, "the step is applied, and only the wrong clock is reported", func() error {
+		if said := reports(t, c, c.Nodes[0].Address+" is 1h0m0s behind the other clocks"); strings.Contains(said, "cluster time") {
+			return errors.New(said)
+		}
+		return nil
+	})
 	db := c.Client(t)
 	expires(t, c, db, time.Second, func() {})
 	var line struct {
