@@ -88,16 +88,6 @@ func (h *holder) alive() (pids []int) {
 	return pids
 }
 
-func (h *holder) awaitNoWorkers() {
-	h.Helper()
-	h.c.Eventually(h, "the job ends", func() error {
-		if left := h.alive(); len(left) > 0 {
-			return fmt.Errorf("%v are running", left)
-		}
-		return nil
-	})
-}
-
 func (h *holder) signal(s syscall.Signal) { h.ok(h.cmd.Process.Signal(s)) }
 
 func (h *holder) wantExit(code int) {
