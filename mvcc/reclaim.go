@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -18,6 +19,14 @@ import (
 const (
 	reclaimShare    = 5
 	reclaimBytesMin = 4 << 20
+)
+
+// A store that commits more than reclaimBusyBytes between two calls of Reclaim is busy. Its writes
+// cause compactions anyway, and should not compete with more, so up to reclaimSkipsMax calls in a row
+// do nothing.
+const (
+	reclaimBusyBytes = 1 << 20
+	reclaimSkipsMax  = 60
 )
 
 // freedSpan is a span in which versions were deleted since it was last compacted.
@@ -35,6 +44,9 @@ type reclaiming struct {
 
 	compacting sync.Mutex // held during a manual compaction
 	activity   int64      // Pebble's flushes and compactions at the last call of Reclaim; guarded by compacting
+	skips      int        // calls in a row that found the store busy; guarded by compacting
+
+	committed atomic.Int64 // bytes since the last call of Reclaim
 }
 
 // add records a step of a collection, and merges it with the spans that it overlaps.
@@ -90,6 +102,10 @@ func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 // every few seconds. It blocks while it compacts, at the pace of other compactions.
 func (e *Engine) Reclaim(ctx context.Context) error {
 	return e.compacting(ctx, func(ctx context.Context) error {
+		if r := &e.reclaiming; r.committed.Swap(0) > reclaimBusyBytes && r.skips < reclaimSkipsMax {
+			r.skips++
+			return nil
+		}
 		for _, f := range e.reclaiming.settled() {
 			size, err := e.diskBytes(f.lo, f.hi)
 			if err == nil && uint64(f.bytes)*reclaimShare >= size {
@@ -100,6 +116,7 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 				return err
 			}
 		}
+		e.reclaiming.skips = 0
 		// Pebble looks for blob files to rewrite only after a flush or a compaction.
 		m, before := e.pebbleMetrics.newest(e), e.reclaiming.activity
 		e.reclaiming.activity = m.Flush.Count + m.Compact.Count

@@ -28,6 +28,7 @@ func (u *unflushed) reset() {
 
 // committed adds a batch that is in, and flushes if it is time. A full disk concerns the next batch.
 func (e *Engine) committed(bytes, deletes int) error {
+	e.reclaiming.committed.Add(int64(bytes))
 	u := &e.unflushed
 	size, gone := u.bytes.Add(int64(bytes)), u.deletes.Add(int64(deletes))
 	if !e.opts.Deterministic {
