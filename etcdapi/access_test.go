@@ -187,6 +187,9 @@ func TestWatchEndsWithGrant(t *testing.T) {
 func TestWaitForLockEndsWithGrant(t *testing.T) {
 	g := serveGuarded(t, "l/")
 	g.ok(lock(t, g.ctx, g.admin, 0))
+	g.model.mu.Lock()
+	before := len(g.model.asked)
+	g.model.mu.Unlock()
 	ended := make(chan error, 1)
 	go func() {
 		_, err := lock(t, g.ctx, g.app, 0)
@@ -195,7 +198,7 @@ func TestWaitForLockEndsWithGrant(t *testing.T) {
 	g.model.waitFor(t, 2)
 	for placed := false; !placed && g.ctx.Err() == nil; time.Sleep(time.Millisecond) { // until it has looked who is before it
 		g.model.mu.Lock()
-		placed = g.model.asked[len(g.model.asked)-1].Range != nil
+		placed = slices.ContainsFunc(g.model.asked[before:], func(q *kv.Revised) bool { return q.Range != nil })
 		g.model.mu.Unlock()
 	}
 	g.grant()

@@ -107,7 +107,12 @@ func TestOwnersDoNotOverlap(t *testing.T) {
 			}
 		})
 	}
-	for ; running.Load() > 0; time.Sleep(20 * time.Millisecond) {
+	// The pause grows while nothing commits, or a slow machine would never let an owner get that far.
+	const pauseMin = 20 * time.Millisecond
+	for pause, seen := pauseMin, int64(0); running.Load() > 0; time.Sleep(pause) {
+		if pause = min(2*pause, 5*time.Second); commits.Load() > seen {
+			pause, seen = pauseMin, commits.Load()
+		}
 		if leases, err := admin.Leases(ctx); err == nil && len(leases) > 0 {
 			_ = admin.RevokeLease(ctx, leases[0].ID) // the next round tries again
 		}
