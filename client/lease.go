@@ -31,7 +31,7 @@ type leaseTerm struct {
 	due     time.Time     // to be renewed
 	timer   *time.Timer   // fires at until
 	sooner  time.Duration // by which RenewEvery shortens the time between renewals
-	holders []*Lease      // whoever wants it to be renewed: KeepAlive adds one
+	holders []*Lease      // the handles that keep it renewed; KeepAlive adds one
 }
 
 // GrantLease makes a lease that ends about ttl after the client has last reached the cluster; the shortest ttl is 2 seconds. It is renewed

@@ -10,7 +10,7 @@ import (
 // lineReader splits a script into lines, which end with LF, CR LF or CR.
 type lineReader struct {
 	in     *bufio.Reader
-	rest   string // what is left of the text up to the next LF
+	rest   string // the unread text before the next LF
 	withLF bool   // that text has ended with LF
 }
 
