@@ -88,7 +88,8 @@ func checkSections(b *browser, c *cluster.Cluster) {
 	b.click("#partitions .fold")
 	b.awaitText("#partitions", "the core", "people bucket 11", `default start to "m<u>long`)
 	b.awaitText("#slow", "transaction", "on node")
-	b.awaitText("#events", "split")
+	// Moves of leaders can push the split behind the fold at any time.
+	b.await(`$$("#events .fold").filter(e => e.innerText == "Show more").forEach(e => e.click()), $("#events").innerText.includes("was split off")`, "true")
 	b.awaitText("#users", `reader read default prefix "<u>/"`, "without TLS")
 	b.await(`$$("main :is(img, script, u)").length`, "0")
 	b.await(`performance.getEntriesByType("resource").filter(r => !r.name.startsWith(location.origin) || r.responseStatus >= 400).map(r => r.name)`, "")
