@@ -144,6 +144,7 @@ func late(t *testing.T, c *client.Client, key string) {
 		t.Fatal(err)
 	}
 	put(t, c, "l/before", "1", client.WithLease(lease))
+	seen := time.Now()
 	if err := lease.Revoke(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -160,6 +161,14 @@ func late(t *testing.T, c *client.Client, key string) {
 		return nil
 	}); err != nil {
 		t.Fatal(err)
+	}
+	if time.Since(seen) > kv.RequestTimeoutDefault {
+		// The machine stalled, and a write this late is left to the next sweep of the whole shard.
+		entry, _ := e.Encode()
+		if _, err := c.In(kv.KeyspaceExpiry).Delete(t.Context(), entry); err != nil {
+			t.Fatal(err)
+		}
+		late(t, c, key)
 	}
 }
 

@@ -35,7 +35,7 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	refiled := map[string]bool{}
 	for _, e := range entries {
 		switch end := clock.End(&e); {
-		case end <= now:
+		case e.Lease != 0, end <= now: // only the entries of ended leases are settled
 			due = append(due, e)
 		case end > now+misfiled && end > e.Due:
 			changes = append(changes, s.drop(&e))

@@ -91,3 +91,23 @@ func TestEntriesForOnePlaceStopNobody(t *testing.T) {
 		t.Errorf("%v, and %d entries are left, want 1", err, len(m.rows))
 	}
 }
+
+// timed is a memory whose core reports cluster time.
+type timed struct{ *memory }
+
+func (m timed) ClusterTime() (*kv.ClusterTime, *kv.Error) { return &kv.ClusterTime{Now: m.now}, nil }
+
+// The margin for clocks applies to TTLs only. Timestamps can be ahead of cluster time, too.
+func TestKeysOfEndedLeaseAreRemovedHoweverNew(t *testing.T) {
+	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
+	for _, written := range []int64{9_900, 10_750} {
+		m := &memory{now: kv.MakeTimestamp(10_000, 0)}
+		e := kv.Expiry{Lease: 1, Version: kv.MakeTimestamp(written, 0), Key: kv.MakeKey(9, []byte("k"))}
+		key, value := e.Encode()
+		m.put(index.FullKey(key), value)
+		m.put(e.Key, nil)
+		if err := new(Shard).Sweep(timed{m}, index, Ended{}); err != nil || len(m.rows) != 0 {
+			t.Errorf("written at %d ms: %v, and %d rows are left", written, err, len(m.rows))
+		}
+	}
+}
