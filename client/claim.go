@@ -13,6 +13,9 @@ import (
 // without.
 const claimKeysMax = 16
 
+// claimLasts is the age at which a leader has dropped a claim by itself.
+const claimLasts = 200 * time.Millisecond
+
 // claims is what a transaction claims at its first read: what it will write again, if it was overtaken, or
 // else those of the keys that it reads which are hot. It gets its turn among those that claim them.
 type claims struct {
@@ -22,6 +25,10 @@ type claims struct {
 	// found is what was there at a timestamp, by full key. It counts if the view has got that one.
 	found map[string]seen
 	at    Timestamp
+	// taken are the keys that are claimed, until the commit is sent. takenAt is the time of the last
+	// claim. The view's mu guards both.
+	taken   []kv.Key
+	takenAt time.Time
 }
 
 // claimed is one key.
@@ -71,12 +78,39 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 	if err != nil {
 		return 0
 	}
+	v.noteClaimed(full)
 	c.found = make(map[string]seen, len(full))
 	for i, k := range full {
 		c.found[string(k)] = seenOf(found[i])
 	}
 	c.at = at
 	return at
+}
+
+// noteClaimed records keys that the transaction has claimed.
+func (v *view) noteClaimed(keys []kv.Key) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	c := &v.claims
+	c.taken, c.takenAt = append(c.taken, keys[:min(len(keys), claimKeysMax-len(c.taken))]...), time.Now()
+}
+
+// takeClaimed returns the claimed keys once, and the time by which their claims expire.
+func (v *view) takeClaimed() (keys []kv.Key, expire time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	keys, v.claims.taken = v.claims.taken, nil
+	return keys, v.claims.takenAt.Add(claimLasts)
+}
+
+// releaseClaims ends the claims of a transaction that sends no commit. Otherwise every other writer
+// of the keys waits for them to expire, and one that gives up after that wait delays the next.
+func (a *attempt) releaseClaims(ctx context.Context) {
+	if keys, expire := a.view.takeClaimed(); len(keys) > 0 && time.Now().Before(expire) && ctx.Err() == nil {
+		ctx, cancel := context.WithDeadline(ctx, expire)
+		defer cancel()
+		a.client.router.ReleaseClaims(ctx, keys, a.run.age, a.run.meter)
+	}
 }
 
 // look is what was found at a full key that was claimed.

@@ -177,6 +177,7 @@ func tooManyBytes(n int) *kv.Error {
 
 // send brings a commit to its end. If its answer was lost, the outcome is asked for, which makes it final.
 func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commit, *kv.Error) {
+	a.view.takeClaimed() // the commit ends them
 	call := a.client.router.NewCall()
 	defer call.Release()
 	call.Meter = a.run.meter

@@ -218,6 +218,7 @@ func (r *run) jitter(err error) time.Duration {
 // end is the end of the transaction: its figures, its callbacks, its hooks.
 func (r *run) end(ctx context.Context, a *attempt, done Commit, err error) (Commit, error) {
 	defer r.call.end(&err)
+	a.releaseClaims(ctx)
 	done.Stats.Attempts, done.Stats.RPCs = r.attempts, r.meter.Sends()
 	done.Stats.Backoff, done.Stats.Elapsed = r.backoff, time.Since(r.began)
 	if t := r.settings.trace; t != nil {

@@ -208,7 +208,9 @@ func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.
 
 func (v *view) fetch(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (_ Timestamp, err *kv.Error) {
 	from := v.from(at)
-	from.Claim = claim
+	if from.Claim = claim; !claim.IsZero() {
+		defer v.noteClaimed(full)
+	}
 	if len(full) == 1 {
 		all[0], at, err = v.getOne(ctx, full[0], from)
 		return at, err

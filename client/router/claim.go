@@ -3,8 +3,10 @@ package router
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 
+	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,6 +42,27 @@ func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, met
 		return r.ReadManyMetered(ctx, keys, From{}, meter)
 	}
 	return m.found, m.at, err
+}
+
+// ReleaseClaims ends the claims that the transaction of an age has on keys. A leader ends a claim
+// when a commit of the same age arrives, so each key gets one whose condition cannot hold. Such a
+// commit writes nothing, and nodes of every release understand it. Errors are ignored, because
+// claims also expire.
+func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) {
+	never := kv.Expect{Kind: kv.ExpectVersion, Version: math.MaxInt64}
+	calls := make([]*ClientCall, len(keys))
+	for i, k := range keys {
+		c := r.NewCall()
+		c.Writes[0] = kv.Write{Kind: kv.WriteDelete, Key: k, Expect: never}
+		c.Commit, c.Meter = kv.Commit{Age: age, Writes: c.Writes[:]}, meter
+		c.Op = session.Op{Key: k, Request: kv.Request{Commit: &c.Commit}}
+		c.Start(ctx)
+		calls[i] = c
+	}
+	for _, c := range calls {
+		_, _ = c.Finish(ctx)
+		c.Release()
+	}
 }
 
 // asOf reports whether all that was found, at the timestamp at or later, is also what was there at that.
