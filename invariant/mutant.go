@@ -208,6 +208,8 @@ const (
 	PauseExpires         Mutant = "PauseExpires"         // time in which the leader stood still counts for leases
 	LeaseKept            Mutant = "LeaseKept"            // a new leader does not give leases their whole time
 	OldLeaseDeletes      Mutant = "OldLeaseDeletes"      // a key goes with a lease that it had once
+	UnlistedOverlooked   Mutant = "UnlistedOverlooked"   // a transaction is decided on keys that an ended lease has deleted
+	UnlistedStillRead    Mutant = "UnlistedStillRead"    // a read does not wait until the keys of an ended lease are deleted
 	ImportsMix           Mutant = "ImportsMix"           // a page is taken whoever imports
 	ImportForgotten      Mutant = "ImportForgotten"      // a new leader does not know that an import is under way
 	LatePageShown        Mutant = "LatePageShown"        // a late copy of a page brings old versions into the version cache

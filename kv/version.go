@@ -52,6 +52,10 @@ const VersionFindings = 9
 // its transactions have ended, and in which leaders report unresolved transactions.
 const VersionSeals = 9
 
+// VersionRevoke is the first version in which the replicas find the keys of a large lease that ends,
+// so that the log need not list them.
+const VersionRevoke = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

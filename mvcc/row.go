@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -40,6 +42,51 @@ func (b *Batch) DeleteRow(k kv.Key) error {
 	ek := appendRowKey(nil, k)
 	b.rows.row(ek).stored = nil
 	return wrapError("deleting a row", b.deleteKey(ek))
+}
+
+// TakeRows removes the rows of a span as this batch leaves them, and calls fn with the key of each,
+// in order. The key is valid only during the call, which must not write rows.
+func (b *Batch) TakeRows(s kv.Span, fn func(k kv.Key) error) error {
+	var own []kv.Key
+	for _, r := range b.rows.at { // in any order: they are sorted below
+		if k, err := splitRowKey(r.ek); err == nil && r.stored != nil && s.Contains(k) {
+			own = append(own, k)
+		}
+	}
+	slices.SortFunc(own, func(a, b kv.Key) int { return bytes.Compare(a, b) })
+	var ek []byte
+	take := func(k kv.Key) error {
+		ek = appendRowKey(ek[:0], k)
+		if err := b.deleteKey(ek); err != nil {
+			return wrapError("deleting a row", err)
+		}
+		return fn(k)
+	}
+	takeOwn := func(before kv.Key) (err error) {
+		for ; err == nil && len(own) > 0 && (before == nil || bytes.Compare(own[0], before) < 0); own = own[1:] {
+			err = take(own[0])
+		}
+		return err
+	}
+	r, err := b.e.NewReader()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := r.Rows(s, func(k kv.Key, _ []byte) error {
+		ek = appendRowKey(ek[:0], k)
+		if _, known := b.rows.get(ek, k); known {
+			return nil
+		}
+		if err := takeOwn(k); err != nil {
+			return err
+		}
+		return take(k)
+	}); err != nil {
+		return err
+	}
+	b.rows.dropSpan(s, splitRowKey)
+	return takeOwn(nil)
 }
 
 // Row is a copy of a row as this batch leaves it: what it has written counts, then the newest committed state; false if there is none.

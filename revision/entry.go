@@ -19,7 +19,8 @@ type entry struct {
 	changes   []change
 	versions  []command.Version
 	rows      []command.Row
-	admitted  int // bytes
+	attached  kv.Key // the prefix of the rows that name the keys to delete, in place of changes
+	admitted  int    // bytes
 
 	ticket  *lead.Ticket // nil: nobody asked
 	answer  *kv.RevisedAnswer
@@ -48,10 +49,18 @@ func (c *change) bytesWritten() int {
 }
 
 // EncodedLen implements lead.Proposal.
-func (e *entry) EncodedLen() int { return command.ReviseLen(e.versions, e.rows) }
+func (e *entry) EncodedLen() int {
+	if e.attached != nil {
+		return len(e.Append(nil))
+	}
+	return command.ReviseLen(e.versions, e.rows)
+}
 
 // Append implements lead.Proposal.
 func (e *entry) Append(dst []byte) []byte {
+	if e.attached != nil {
+		return command.AppendRevoke(dst, e.revision, e.attached, e.rows)
+	}
 	return command.AppendRevise(dst, e.revision, e.gc, e.versions, e.rows)
 }
 
@@ -72,7 +81,7 @@ func (e *entry) Committed() (waits bool) {
 	if e.ticket != nil && l.requests.Has(e.ticket) {
 		l.requests.Answer(e.ticket, e.response(), nil)
 	}
-	return len(l.reads.waiting) > 0
+	return len(l.reads.waiting) > 0 || e.attached != nil
 }
 
 // response is the answer. Until it is decided, a write waits for the engine: for its own reads, and for those of the writes before it.
@@ -90,6 +99,9 @@ func (e *entry) response() *kv.Response {
 func (e *entry) Applied() {
 	if e.revision != 0 {
 		e.leader.history.applied = e.revision
+	}
+	if e.attached != nil { // older changes may show keys that it has deleted
+		e.leader.history.trim(e.revision)
 	}
 	e.leader.sequencer.admitted -= e.admitted
 }

@@ -156,7 +156,7 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, *kv.Error) {
 func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err *kv.Error) {
 	x := kv.KeyValue{Key: q.Key, Value: q.Value, Lease: q.Lease, CreateRevision: e.revision, ModRevision: e.revision, Version: 1}
 	before := e.one(q.Key)
-	switch denied := e.leases.refuses(e.scope, q.Lease, false); {
+	switch denied := e.leases.refusesKey(e.scope, q.Lease, q.Key); {
 	case denied != nil:
 		return r, denied
 	case before == nil && (q.KeepValue || q.KeepLease):

@@ -2,12 +2,15 @@ package revision
 
 import (
 	"encoding/binary"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/lead"
+	"github.com/kvd-db/kvd/partition/view"
 )
 
 // leaseRequest is a request about leases that waits until what it has decided, or may reveal, is committed.
@@ -29,11 +32,11 @@ func (s *leases) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, q *
 	case len(q.Renew) > 0:
 		s.renew(id, q.Renew)
 	case q.Look != nil:
-		s.say(id, []kv.LeaseState{s.state(q.Look.ID, q.Look.Keys)}, nil)
+		s.look(id, q.Look)
 	case q.List:
 		list := make([]kv.LeaseState, 0, s.byID.Len())
 		s.byID.Ascend(func(x *lease) bool {
-			list = append(list, s.state(x.id, false))
+			list = append(list, s.state(x))
 			return true
 		})
 		s.say(id, list, nil)
@@ -69,19 +72,66 @@ func (s *leases) wait(id RequestID, proposed bool) *leaseRequest {
 	return w
 }
 
-func (s *leases) state(id kv.LeaseID, keys bool) kv.LeaseState {
-	x := s.get(id)
+func (s *leases) state(x *lease) kv.LeaseState {
+	return kv.LeaseState{ID: x.id, TTL: x.ttl, Left: max(x.end-s.time, 0)}
+}
+
+// look reports a lease. Many keys are read from the engine, off the event loop.
+func (s *leases) look(id RequestID, q *kv.LeaseLook) {
+	l, x := s.leader, s.get(q.ID)
 	if x == nil {
-		return kv.LeaseState{ID: id}
+		s.say(id, []kv.LeaseState{{ID: q.ID}}, nil)
+		return
 	}
-	st := kv.LeaseState{ID: id, TTL: x.ttl, Left: max(x.end-s.time, 0)}
-	if keys {
-		for k := range x.keys {
-			st.Keys = append(st.Keys, kv.Key(k))
+	state := s.state(x)
+	if q.Keys && x.size > s.listedMax() {
+		l.reads.await(id, l.history.proposed, &leaseKeysLook{keyspace: l.desc.Keyspace, state: state})
+		return
+	}
+	if q.Keys {
+		for _, k := range slices.Sorted(maps.Keys(x.keys)) {
+			state.Keys = append(state.Keys, kv.Key(k))
 		}
-		slices.SortFunc(st.Keys, func(a, b kv.Key) int { return slices.Compare(a, b) })
 	}
-	return st
+	s.say(id, []kv.LeaseState{state}, nil)
+}
+
+// leaseKeysLook adds its keys to the state of a lease, unless the lease has ended meanwhile.
+type leaseKeysLook struct {
+	keyspace kv.KeyspaceID
+	state    kv.LeaseState
+}
+
+// Length implements view.Look.
+func (x *leaseKeysLook) Length() view.Length { return view.Scan }
+
+// ExecuteAtHand implements view.Look.
+func (x *leaseKeysLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) {
+	return nil, false
+}
+
+// Execute implements view.Look.
+func (x *leaseKeysLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
+	newest, err := newestShown(r, x.keyspace)
+	if err != nil {
+		return view.Failed(err)
+	}
+	state, prefix := x.state, attachedPrefix(x.keyspace, x.state.ID)
+	_, alive, err := r.Row(leaseRow(x.keyspace, state.ID))
+	if err != nil {
+		return view.Failed(err)
+	}
+	if !alive {
+		state = kv.LeaseState{ID: state.ID}
+	}
+	if err := r.Rows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(row kv.Key, _ []byte) error {
+		state.Keys = append(state.Keys, kv.MakeKey(x.keyspace, row[len(prefix):]))
+		return nil
+	}); err != nil {
+		return view.Failed(err)
+	}
+	a := &kv.RevisedAnswer{Revision: newest, Leases: []kv.LeaseState{state}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
 }
 
 func grantedTTL(q *kv.LeaseGrant) time.Duration { return min(max(q.TTL, leaseTTLMin), leaseTTLMax) }
@@ -101,7 +151,7 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 	}
 	s.add(x)
 	w := s.wait(id, true)
-	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: []kv.LeaseState{s.state(x.id, false)}}
+	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: []kv.LeaseState{s.state(x)}}
 	row := command.Row{Key: leaseRow(s.leader.desc.Keyspace, x.id), Value: binary.AppendUvarint(nil, uint64(x.ttl.Milliseconds()))}
 	s.leader.sequencer.propose(&entry{leader: s.leader, id: write, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
 }
@@ -111,6 +161,10 @@ func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 	x := s.get(lease)
 	if x == nil {
 		s.say(id, nil, noLease(lease))
+		return
+	}
+	if q, most := &s.leader.sequencer, s.leader.partition.opts.CommitBytesMax; q.admitted > 0 && q.admitted+x.size > most {
+		s.leader.partition.sink.Reply(id, nil, s.leader.overloaded("bytes of transactions that are not applied", most))
 		return
 	}
 	w := s.wait(id, true)

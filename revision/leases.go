@@ -3,7 +3,6 @@ package revision
 import (
 	"cmp"
 	"container/heap"
-	"slices"
 	"time"
 
 	"github.com/google/btree"
@@ -24,6 +23,9 @@ type leases struct {
 	ends   leaseEnds
 	time   time.Duration // that this node has listened in this term
 	ticked kv.Instant
+
+	listed   int         // bytes of the keys that ended leases have listed since the last tick
+	unlisted kv.Revision // the newest revision whose deletions are not in the history (rule R14a)
 }
 
 // lease is one lease, as decided.
@@ -34,6 +36,7 @@ type lease struct {
 	due  time.Duration // when it is looked at next; not after end
 	at   int           // its place in leaseEnds
 	keys map[string]struct{}
+	size int // the sum of attachedBytes of its keys
 
 	imported bool // its ID does not name an owner
 }
@@ -51,15 +54,28 @@ const (
 	leasesEndedMax = 200
 	// leasesDueMax bounds those that are looked at in one tick. Most were renewed, and are due once in their TTL.
 	leasesDueMax = 10_000
+	// leaseBytesMax bounds the keys of a lease, because every replica deletes them in one batch.
+	leaseBytesMax = 128 << 20
 )
 
-func (s *leases) begin(found *restored) {
+// attachedBytes is what a key of this length counts towards the size of its lease.
+func attachedBytes(keyBytes int) int { return 32 + keyBytes - kv.KeyspacePrefixBytes }
+
+// indexLeases prepares the leases of a new term. It runs off the event loop.
+func (found *restored) indexLeases() {
+	s := &found.indexed
 	s.byID = btree.NewG(32, func(a, b *lease) bool { return a.id < b.id })
-	s.ends = nil
-	s.ticked = s.leader.partition.sink.Now()
 	for _, x := range found.leases {
+		for k := range x.keys { // the order does not matter
+			x.size += attachedBytes(len(k))
+		}
 		s.add(x)
 	}
+}
+
+func (s *leases) begin(found *restored) {
+	found.indexed.leader, found.indexed.ticked = s.leader, s.leader.partition.sink.Now()
+	*s = found.indexed
 }
 
 func (s *leases) len() int {
@@ -106,6 +122,19 @@ func (s *leases) refuses(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.E
 	return nil
 }
 
+// refusesKey checks a put under a lease. s is nil while a response is rebuilt.
+func (s *leases) refusesKey(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key) *kv.Error {
+	if err := s.refuses(scope, id, false); err != nil || s == nil || id == 0 {
+		return err
+	}
+	if x := s.get(id); x != nil && x.size >= leaseBytesMax {
+		if _, attached := x.keys[string(key)]; !attached {
+			return kv.LimitError("bytes of the keys of one lease", leaseBytesMax, int64(x.size+attachedBytes(len(key))), "grant another lease for further keys")
+		}
+	}
+	return nil
+}
+
 // listen brings the time up to now: leases get their time from now on, not from the newest tick on.
 func (s *leases) listen() {
 	now := s.leader.partition.sink.Now()
@@ -116,56 +145,23 @@ func (s *leases) listen() {
 // tick lets time pass, and ends what was not renewed.
 func (s *leases) tick() {
 	s.listen()
+	s.listed = 0
 	ended := 0
 	for range leasesDueMax {
 		if len(s.ends) == 0 || s.ends[0].due > s.time || ended == leasesEndedMax {
 			return
 		}
-		if x := s.ends[0]; x.end > s.time {
+		switch x := s.ends[0]; {
+		case x.end > s.time:
 			x.due = x.end
 			heap.Fix(&s.ends, 0)
-		} else {
+		case s.tooManyToList(x) && (s.listed > 0 || s.hidesChanges()): // a later tick has room
+			return
+		default:
 			s.revoke(x, &entry{leader: s.leader})
 			ended++
 		}
 	}
-}
-
-// revoke ends a lease: its keys are deleted, at one revision, or at several in a row if they are too many for one entry.
-func (s *leases) revoke(x *lease, e *entry) {
-	keys := make([]string, 0, len(x.keys))
-	for k := range x.keys {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	for keys = s.deleteSome(x, e, keys); len(keys) > 0; keys = s.deleteSome(x, e, keys) {
-		s.leader.sequencer.propose(&entry{leader: s.leader, revision: e.revision, changes: e.changes})
-		e.revision, e.changes = 0, nil
-	}
-	e.rows = append(e.rows, command.Row{Key: leaseRow(s.leader.desc.Keyspace, x.id)})
-	s.leader.sequencer.propose(e)
-	s.byID.Delete(x)
-	heap.Remove(&s.ends, x.at)
-}
-
-// deleteSome has an entry delete keys of a lease that ends, and returns those for which it has no room.
-func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
-	if len(keys) > 0 {
-		e.revision = s.leader.history.proposed + 1
-	}
-	bytes := 0
-	for i, k := range keys {
-		key := kv.Key(k)
-		c := change{
-			KeyValue: kv.KeyValue{Key: key, ModRevision: e.revision}, deleted: true,
-			previous: previous{value: &kv.KeyValue{Key: key, Lease: x.id}},
-		}
-		if bytes += c.bytesWritten(); bytes > entryBytesMax {
-			return keys[i:]
-		}
-		e.changes = append(e.changes, c)
-	}
-	return nil
 }
 
 // changed moves a key from the lease that it had to the one that it gets. It adds the rows that say so.
@@ -179,6 +175,7 @@ func (s *leases) changed(rows []command.Row, c *change) []command.Row {
 	}
 	if x := s.get(before); x != nil {
 		delete(x.keys, string(c.Key))
+		x.size -= attachedBytes(len(c.Key))
 		rows = append(rows, command.Row{Key: leaseKeyRow(before, c.Key)})
 	}
 	if x := s.get(c.Lease); x != nil {
@@ -186,6 +183,7 @@ func (s *leases) changed(rows []command.Row, c *change) []command.Row {
 			x.keys = map[string]struct{}{}
 		}
 		x.keys[string(c.Key)] = struct{}{}
+		x.size += attachedBytes(len(c.Key))
 		rows = append(rows, command.Row{Key: leaseKeyRow(c.Lease, c.Key), Value: []byte{}})
 	}
 	return rows

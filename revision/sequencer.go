@@ -70,7 +70,13 @@ func (s *sequencer) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, 
 	s.admitted += size
 	l.requests.Add(&x.ticket, id, x)
 	s.queue.Push(x)
-	l.partition.sink.Read(&view.Task{Request: id, Partition: l.partition.id, Term: l.term, Look: newGather(t, l.feed.previous), Owner: x})
+	s.readAhead(x)
+}
+
+// readAhead asks the engine for all that a transaction needs to know.
+func (s *sequencer) readAhead(x *transaction) {
+	l := s.leader
+	l.partition.sink.Read(&view.Task{Request: x.ticket.ID, Partition: l.partition.id, Term: l.term, Look: newGather(x.t, l.feed.previous), Owner: x})
 }
 
 // writes reports whether a transaction may write, in one branch or the other.
@@ -98,7 +104,7 @@ func (x *transaction) read(r *view.Result) {
 
 // run decides what is next, as far as the engine has answered, and says what is settled.
 func (s *sequencer) run() {
-	for s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() {
+	for s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() && !s.outdated() {
 		x, _ := s.queue.Pop()
 		if x.state == ready {
 			s.decide(x)

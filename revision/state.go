@@ -21,6 +21,7 @@ type restored struct {
 	newest, compacted kv.Revision
 	gaps              kv.RevisionGaps
 	leases            []*lease // by id
+	indexed           leases
 	endpoints         []kv.Endpoint
 	importing         bool
 	importID          uint64
@@ -91,6 +92,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err != nil {
 		return view.Failed(err)
 	}
+	found.indexLeases()
 	return &view.Result{Found: found}
 }
 

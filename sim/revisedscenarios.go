@@ -166,6 +166,8 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.PauseExpires, Scenarios: []string{"revised-still"}, Seeds: 5},
 		{Mutant: invariant.LeaseKept, Scenarios: []string{"revised-lessees"}, Seeds: 5},
 		{Mutant: invariant.OldLeaseDeletes, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.UnlistedOverlooked, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.UnlistedStillRead, Scenarios: quick, Seeds: 10},
 		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},

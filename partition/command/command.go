@@ -36,6 +36,7 @@ const Format = 1
 //	import     = 15, revision of the keyspace from now on (8; 0 = more is to come), GC threshold (8),
 //	             number of versions (uvarint), per version: revision (uvarint), version; rows as in revise
 //	seal       = 16
+//	revoke     = 17, revision (8), prefix of the rows that name the keys to delete; rows as in revise
 //	attempt    = id (16), term (8), asOf (8), age (16), partition of the anchor (uvarint), anchor key
 //	lock       = 1, version                          exclusive, with what is written
 //	           | 2, key, end                         shared; no end: the key alone
@@ -64,6 +65,7 @@ const (
 	KindRevise  Kind = 14
 	KindImport  Kind = 15
 	KindSeal    Kind = 16 // since version 9
+	KindRevoke  Kind = 17 // since version 9
 )
 
 // Version is one version that a command makes.
@@ -95,7 +97,10 @@ type Command struct {
 	Generation kv.Generation
 
 	Revision kv.Revision // revise: of its versions; 0: it uses none. Import: of the keyspace from now on; 0: more is to come
-	Rows     []Row       // revise, import
+	Rows     []Row       // revise, import, revoke
+	// Attached is, in a revoke, the prefix of the rows that name the keys to delete: the rest of such
+	// a row's key is a user key. The rows are removed too.
+	Attached kv.Key
 }
 
 // Sizes in bytes.
@@ -177,6 +182,8 @@ func Append(dst []byte, c *Command) []byte {
 		dst = appendDescriptor(dst, c.Descriptor)
 	case KindRevise:
 		dst = AppendRevise(dst, c.Revision, c.Timestamp, c.Versions, c.Rows)
+	case KindRevoke:
+		dst = AppendRevoke(dst, c.Revision, c.Attached, c.Rows)
 	case KindImport:
 		dst = AppendImport(dst, c.Revision, c.Timestamp, c.Versions, c.Rows)
 	default:
@@ -265,6 +272,9 @@ func decode(b []byte, c *Command) *kv.Error {
 		c.Descriptor = d.descriptor()
 	case KindRevise:
 		d.revise(c)
+	case KindRevoke:
+		c.Revision, c.Attached = kv.Revision(d.timestamp()), d.bytes()
+		d.rows(c)
 	case KindImport:
 		d.imported(c)
 	default:

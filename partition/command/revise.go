@@ -79,6 +79,12 @@ func AppendRevise(dst []byte, revision kv.Revision, gc kv.Timestamp, versions []
 	return appendRows(dst, rows)
 }
 
+// AppendRevoke encodes the end of a lease whose keys the replicas look up: see Command.Attached.
+func AppendRevoke(dst []byte, revision kv.Revision, attached kv.Key, rows []Row) []byte {
+	dst = binary.BigEndian.AppendUint64(append(dst, byte(KindRevoke)), uint64(revision))
+	return appendRows(AppendBytes(dst, attached), rows)
+}
+
 func appendRows(dst []byte, rows []Row) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(rows)))
 	for i := range rows {

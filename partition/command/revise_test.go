@@ -23,6 +23,16 @@ func TestReviseBytes(t *testing.T) {
 	}
 }
 
+func TestRevokeBytes(t *testing.T) {
+	want := Command{Kind: KindRevoke, Revision: 7, Attached: kv.Key("k1"), Rows: []Row{{Key: kv.Key("l1")}}}
+	b := Append(nil, &want)
+	var c Command
+	if err := decode(b, &c); string(b) != "\x11\x00\x00\x00\x00\x00\x00\x00\x07\x02k1\x01\x02l1\x00" || err != nil || !reflect.DeepEqual(c, want) {
+		t.Errorf("%q comes back as %+v, %v", b, c, err)
+	}
+	wantCorrupt(t, 0, AppendRevoke(nil, 0, want.Attached, nil))
+}
+
 // TestHeadAndValueAreOne: who reads a command does not see in how many parts its leader had a value.
 func TestHeadAndValueAreOne(t *testing.T) {
 	for _, head := range []string{"", "h", "a longer head"} {

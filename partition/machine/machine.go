@@ -115,7 +115,7 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 		m.descriptor(c, res)
 	case command.KindImport:
 		return kv.AsError(m.imported(c, b, res))
-	case command.KindRevise:
+	case command.KindRevise, command.KindRevoke:
 		return kv.AsError(m.revise(c, b, res))
 	default:
 		return kv.AsError(m.transaction(c, b, res))

@@ -91,7 +91,7 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 
 func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	ts := kv.Timestamp(c.Revision)
-	jumps := len(c.Versions) == 0 && c.Revision > m.revisions.newest // rule R31
+	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest // rule R31
 	if c.Revision != m.revisions.newest+1 && !jumps || ts <= m.state.GC {
 		return kv.Errorf(kv.Corruption, "revision %d came after revision %d, with the GC threshold %d: replace this replica", c.Revision, m.revisions.newest, m.state.GC)
 	}
@@ -100,8 +100,26 @@ func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 			return err
 		}
 	}
+	if c.Kind == command.KindRevoke {
+		if err := m.deleteAttached(c.Attached, ts, b); err != nil {
+			return err
+		}
+	}
 	m.revisions.newest, m.revisions.changed = c.Revision, true
 	return nil
+}
+
+// deleteAttached deletes the keys that the rows below a prefix name, in key order, and those rows.
+func (m *Machine) deleteAttached(prefix kv.Key, ts kv.Timestamp, b *mvcc.Batch) error {
+	if err := m.checkKey(prefix); err != nil {
+		return err
+	}
+	v, position := command.Version{Key: kv.MakeKey(m.state.Descriptor.Keyspace, nil), Tombstone: true}, -1
+	return b.TakeRows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(row kv.Key) error {
+		v.Key = append(v.Key[:kv.KeyspacePrefixBytes], row[len(prefix):]...)
+		position++
+		return m.revisedVersion(&v, ts, position, b)
+	})
 }
 
 func (m *Machine) revisedVersion(v *command.Version, ts kv.Timestamp, position int, b *mvcc.Batch) error {
