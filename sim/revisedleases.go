@@ -51,6 +51,27 @@ func lessee(c *client, then func()) {
 	}
 }
 
+// revoker puts several keys under a new lease, and revokes it or lets it expire.
+func revoker(c *client, then func()) {
+	w, x := c.w, c.space()
+	if c.lease == 0 {
+		c.grant(x, then)
+		return
+	}
+	id, first, puts := c.lease, c.someKey(), &kv.Transaction{}
+	c.lease = 0
+	for i := range 3 {
+		puts.Then = append(puts.Then, kv.Operation{Put: &kv.RevisionPut{Key: x.name(first + i), Value: w.value(), Lease: id}})
+	}
+	c.revise(x, &kv.Revised{Transaction: puts}, asking{}, func(*revised.Op) {
+		if w.rng.IntN(8) == 0 {
+			then()
+			return
+		}
+		c.revise(x, &kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}}, asking{}, func(*revised.Op) { then() })
+	})
+}
+
 func (c *client) grant(x *revisedSpace, then func()) {
 	w := c.w
 	g := &kv.LeaseGrant{TTL: time.Duration(w.between(leaseMin/s, leaseMax/s) * s)}

@@ -17,7 +17,7 @@ func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
 		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(),
+		revisedRestore(), revisedJump(), revisedRevoked(),
 	}
 }
 
@@ -107,6 +107,15 @@ func revisedLessees() *Scenario {
 	return c
 }
 
+// revisedRevoked ends leases whose keys the leader does not list (rule R14a), beside readers and writers.
+func revisedRevoked() *Scenario {
+	c := revisedQuick()
+	c.Name, c.About = "revised-revoked", "leases with several keys end all the time, while applying and reading take long"
+	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 12, 10*ms
+	c.Load.Mix = []Share{{"revoker", 2}, {"lookups", 4}, {"revise", 2}, {"lessee", 1}, {"watch", 1}}
+	return c
+}
+
 // revisedStill is a cluster that stands still as a whole, for longer than leases last: nobody could renew them meanwhile.
 func revisedStill() *Scenario {
 	c := revisedAlone("revised-still", "all machines stand still at once, for longer than leases last")
@@ -166,8 +175,8 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.PauseExpires, Scenarios: []string{"revised-still"}, Seeds: 5},
 		{Mutant: invariant.LeaseKept, Scenarios: []string{"revised-lessees"}, Seeds: 5},
 		{Mutant: invariant.OldLeaseDeletes, Scenarios: quick, Seeds: 5},
-		{Mutant: invariant.UnlistedOverlooked, Scenarios: quick, Seeds: 10},
-		{Mutant: invariant.UnlistedStillRead, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.UnlistedOverlooked, Scenarios: []string{"revised-revoked"}, Seeds: 5},
+		{Mutant: invariant.UnlistedStillRead, Scenarios: []string{"revised-revoked"}, Seeds: 5},
 		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},

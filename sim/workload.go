@@ -74,6 +74,7 @@ var workloads = map[string]workload{
 	"watch":   watch,
 	"feed":    feed,
 	"lessee":  lessee,
+	"revoker": revoker,
 	"compact": compact,
 
 	"expiring": expiring,
