@@ -119,7 +119,7 @@ ROUNDS ?= 3
 bench-placement: ## what the rebuild, the move and the split of a partition of 256 MiB cost 5,000 puts a second; ROUNDS of a minute each
 	$(GO) test -run '^$$' -bench Placement -benchtime 1x -count $(ROUNDS) ./test/elastic
 
-bench-etcd: build ## kvd beside etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points door", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS="-baseline BINARY"
+bench-etcd: build ## kvd beside etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points door", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
 
 # Tests that come from outside. Their modules are their own, and large: none is part of `make test`. With KVD_TEST_STORE=etcd they run on real etcd.

@@ -72,12 +72,17 @@ func ChildrenOf(parent int) []int {
 }
 
 // ResidentBytes is how much memory a process holds.
-func ResidentBytes(pid int) (uint64, error) {
+func ResidentBytes(pid int) (uint64, error) { return statusBytes(pid, "VmRSS") }
+
+// PeakResidentBytes is the most memory that a process has held since it started.
+func PeakResidentBytes(pid int) (uint64, error) { return statusBytes(pid, "VmHWM") }
+
+func statusBytes(pid int, field string) (uint64, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
 	}
-	return parseKiB(string(status), "VmRSS")
+	return parseKiB(string(status), field)
 }
 
 // sumFields adds up fields that are numbers.

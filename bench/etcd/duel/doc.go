@@ -54,6 +54,8 @@
 //
 //	situation ─► faultRun (a new cluster, a load for each client) ─► observation ─► checks ─► table
 //
+// -bounds measures the memory of kvd's nodes under heavy loads, and what deleted data costs.
+//
 // -baseline BINARY compares two builds of kvd on the points, and -snapshot-cost two kinds of
 // snapshots of its client. Both alternate short turns and compare within each pair of them.
 // docs/benchmarks.md has the methods.

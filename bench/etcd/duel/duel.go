@@ -48,10 +48,14 @@ type modes struct {
 	snapshotCost bool
 
 	badDay   bool
-	rows     []string // situations of a bad day; none: all
+	rows     []string // of -bad-day or -bounds; none: all
 	clients  []string
 	stops    int // kills, and freezes, of the leader
 	parallel bool
+
+	bounds bool
+	limits []int64 // values of --memory-limit, in bytes
+	crowds []int   // factors for the number of clients of each load
 }
 
 // paired reports whether kvd is compared with itself, in alternating turns.

@@ -15,6 +15,7 @@ import (
 
 func TestMain(m *testing.M) {
 	lab.Main()
+	pressureMain()
 	os.Exit(m.Run())
 }
 

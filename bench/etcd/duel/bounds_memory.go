@@ -1,0 +1,319 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	pressureSeconds = 4
+	// pressureStretch is how many times as long a load runs if none of its operations has ended.
+	pressureStretch = 3
+	// smallEvery is the interval of each of the four kinds of small requests.
+	smallEvery = 10 * time.Millisecond
+	// smallGrace is how long the last small requests may take beside the load before they fail.
+	smallGrace = 3 * time.Second
+	smallKey   = "small"
+)
+
+// pressureBench restarts one cluster on a copy of the same data for each measurement, so that the
+// peak memory of a process belongs to one load.
+type pressureBench struct {
+	*boundsCluster
+	settings settings
+	args     [][]string // of each process, without a memory limit
+}
+
+// measurePressures measures rows at each limit and crowd. Its error is one that stops all of them.
+func (b *boundsRun) measurePressures(ctx context.Context, s settings, rows []string) error {
+	// Small files make the data quick to copy.
+	const filling, measuring = "--log-segment-bytes=4MiB", "--reserve-bytes=1MiB"
+	s.kvdFlags = strings.Join([]string{filling, measuring, s.kvdFlags}, " ")
+	c, err := startBounds(ctx, s, "kvd")
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	m := &pressureBench{boundsCluster: c, settings: s}
+	if err := m.fill(ctx, rows); err != nil {
+		return err
+	}
+	c.stop()
+	for _, p := range c.processes().processes {
+		m.args = append(m.args, slices.DeleteFunc(p.args, func(arg string) bool { return arg == filling }))
+		if err := os.Rename(filepath.Join(s.dir, p.name), filepath.Join(s.dir, p.name+".filled")); err != nil {
+			return err
+		}
+	}
+	for _, limit := range s.limits {
+		alone, err := m.measure(ctx, limit, pressureOrder{})
+		if err = cmp.Or(err, alone.ended); err != nil {
+			return fmt.Errorf("small requests alone: %w", err)
+		}
+		for _, crowd := range s.crowds {
+			for _, row := range rows {
+				order := pressureOrder{Loads: []string{row}, Crowd: crowd, Scale: s.scale}
+				if row == rowAll {
+					order.Loads = pressureNames()
+				}
+				beside, err := m.measure(ctx, limit, order)
+				b.record(ctx, pressureResult(fmt.Sprintf("%s x%d at %s", row, crowd, kv.FormatBytes(limit)), limit, alone, beside), err)
+			}
+		}
+	}
+	return nil
+}
+
+// fill writes the data that the rows read.
+func (m *pressureBench) fill(ctx context.Context, rows []string) error {
+	needs := func(loads ...string) bool {
+		return slices.ContainsFunc(rows, func(row string) bool { return row == rowAll || slices.Contains(loads, row) })
+	}
+	value := make([]byte, scaled(largeValueBytes, m.settings.scale))
+	rand.Read(value)
+	if _, err := m.kvd().client.Put(ctx, []byte(largeKey), value); err != nil {
+		return err
+	}
+	if needs("listings", "watches") {
+		if err := m.door.fill(ctx, 0, scaled(listedObjects, m.settings.scale), objectBytes); err != nil {
+			return err
+		}
+	}
+	if !needs("observers") {
+		return nil
+	}
+	var leaders []clientv3.Op
+	for i := range scaled(observedPerCrowd, m.settings.scale) * slices.Max(m.settings.crowds) {
+		leaders = append(leaders, clientv3.OpPut(electionName(i)+"/1", "leader"))
+	}
+	return m.door.apply(ctx, leaders)
+}
+
+// restart starts the nodes on a copy of the filled data.
+func (m *pressureBench) restart(ctx context.Context, limit int64) error {
+	for i, p := range m.processes().processes {
+		dir := filepath.Join(m.dir, p.name)
+		if err := cmp.Or(os.RemoveAll(dir), copyData(dir+".filled", dir)); err != nil {
+			return err
+		}
+		p.args = append(slices.Clone(m.args[i]), "--memory-limit", kv.FormatBytes(limit))
+	}
+	writeBack()
+	return m.kvd().connect(ctx)
+}
+
+// copyData copies a data directory. It links the engine's tables and blob files, which never change.
+func copyData(from, to string) error {
+	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		target := to + strings.TrimPrefix(path, from)
+		switch ext := filepath.Ext(path); {
+		case err != nil:
+			return err
+		case e.IsDir():
+			return os.Mkdir(target, 0o700)
+		case ext == ".sst" || ext == ".blob":
+			return os.Link(path, target)
+		}
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(target, data, 0o600)
+	})
+}
+
+// pressureFigures are what one measurement saw.
+type pressureFigures struct {
+	peaks      []int64   // resident bytes of the leader, the loaded follower and the other follower
+	puts, gets []float64 // latencies in ms, ascending; +Inf for a request that failed
+	tallies    map[string]*tally
+	took       time.Duration
+	ended      error // a process was killed or crashed
+}
+
+// measure sends small requests beside the loads of an order, which may have none.
+func (m *pressureBench) measure(ctx context.Context, limit int64, order pressureOrder) (f pressureFigures, err error) {
+	defer m.kill()
+	if err := m.restart(ctx, limit); err != nil {
+		return f, err
+	}
+	follower, err := m.follower(ctx)
+	if err != nil {
+		return f, err
+	}
+	order.Target, order.Door = m.kvd().members[follower].Address, m.doors()[follower]
+	door, err := openEtcd([]string{order.Door}, nil)
+	if err != nil {
+		return f, err
+	}
+	defer door.Close()
+	small := smallRequests(m.kvd(), door)
+	for _, send := range small {
+		if err := retry(ctx, "a first small request", func(ctx context.Context) error { return send(ctx, 0) }); err != nil {
+			return f, err
+		}
+	}
+
+	processes := m.processes().processes
+	g := newGuard(ctx)
+	g.watch(killFactor*limit, processes...)
+	load, err := startGenerator(m.dir, order)
+	if err != nil {
+		return f, errors.Join(err, g.stop())
+	}
+	defer load.child.Kill()
+	g.watch(memoryShare(2), load.process)
+	began, least := time.Now(), time.Duration(m.settings.seconds*float64(time.Second))
+	latencies := sendSteadily(g.ctx, func() bool {
+		f.took = time.Since(began)
+		return f.took < least || f.took < pressureStretch*least && load.stalled()
+	}, small...)
+	f.tallies, f.ended = load.tallies(), g.stop()
+	for _, i := range []int{follower + nodes - 1, follower, follower + 1} {
+		f.peaks = append(f.peaks, g.peaks[processes[i%nodes].name])
+	}
+	f.puts = slices.Sorted(slices.Values(slices.Concat(latencies[:2]...)))
+	f.gets = slices.Sorted(slices.Values(slices.Concat(latencies[2:]...)))
+	return f, nil
+}
+
+// requestFunc sends the nth request of a series.
+type requestFunc func(ctx context.Context, n int) error
+
+// smallRequests returns a put by each client library, then a get by each.
+func smallRequests(s *kvdSide, door *clientv3.Client) []requestFunc {
+	native, value := s.target(spaceHash1), make([]byte, 100)
+	return []requestFunc{
+		func(ctx context.Context, _ int) error { return native.Put(ctx, []byte(smallKey), value) },
+		func(ctx context.Context, _ int) error {
+			_, err := door.Put(ctx, smallKey, string(value))
+			return err
+		},
+		func(ctx context.Context, _ int) error {
+			_, err := native.Get(ctx, []byte(smallKey))
+			return err
+		},
+		func(ctx context.Context, n int) error {
+			// A follower passes a listing to the leader in another way than a get of one key.
+			_, err := door.Get(ctx, smallKey, []clientv3.OpOption{clientv3.WithPrefix()}[:n%2]...)
+			return err
+		},
+	}
+}
+
+// sendSteadily begins one request of each series every smallEvery, however many are in flight. It
+// returns the latencies of each series in ms, +Inf for a failure.
+func sendSteadily(ctx context.Context, more func() bool, series ...requestFunc) [][]float64 {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	latencies := make([][]float64, len(series))
+	var mu sync.Mutex
+	var inFlight sync.WaitGroup
+	tick := time.NewTicker(smallEvery)
+	defer tick.Stop()
+	for n := 0; ctx.Err() == nil && more(); n++ {
+		began := time.Now()
+		for i, send := range series {
+			inFlight.Go(func() {
+				took := math.Inf(1)
+				if send(ctx, n) == nil {
+					took = time.Since(began).Seconds() * 1e3
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				latencies[i] = append(latencies[i], took)
+			})
+		}
+		<-tick.C
+	}
+	defer time.AfterFunc(smallGrace, cancel).Stop()
+	inFlight.Wait()
+	return latencies
+}
+
+// generator is a running load generator: see pressureMain.
+type generator struct {
+	*process
+	mu     sync.Mutex
+	newest map[string]*tally
+}
+
+func startGenerator(dir string, order pressureOrder) (*generator, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	text, err := json.Marshal(order)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self)
+	cmd.Env, cmd.SysProcAttr = append(os.Environ(), pressureVariable+"="+string(text)), attributes(nil)
+	g := &generator{process: &process{name: "the load generator", logPath: filepath.Join(dir, "generator.log")}}
+	// The generator is never ready in the sense of package child, which therefore passes on each line.
+	g.child, err = child.Start(cmd, child.Options{Log: g.logPath, Serves: func(line string) bool {
+		var tallies map[string]*tally
+		if json.Unmarshal([]byte(line), &tallies) == nil {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.newest = tallies
+		}
+		return false
+	}})
+	return g, err
+}
+
+func (g *generator) tallies() map[string]*tally {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.newest
+}
+
+// stalled reports whether some load has had no operation completed or refused for good.
+func (g *generator) stalled() bool {
+	tallies := g.tallies()
+	for _, t := range tallies {
+		if t.Completed+t.Refused == 0 {
+			return true
+		}
+	}
+	return tallies == nil
+}
+
+func pressureResult(row string, limit int64, alone, beside pressureFigures) boundsResult {
+	r := boundsResult{row: row, tallies: beside.tallies}
+	if beside.peaks == nil {
+		return r
+	}
+	r.ratios = append(r.ratios, boundsRatio{
+		target: targetMemory, value: float64(slices.Max(beside.peaks)) / float64(limit),
+		detail: fmt.Sprintf("%d, %d, %d MiB in %.0f s", beside.peaks[0]>>20, beside.peaks[1]>>20, beside.peaks[2]>>20, beside.took.Seconds()),
+	})
+	if beside.ended != nil {
+		r.notes = append(r.notes, oneLine(beside.ended.Error()))
+		return r
+	}
+	p99 := func(t boundsTarget, alone, beside []float64) boundsRatio {
+		return compareLatencies(t, quantile(beside, 0.99), quantile(alone, 0.99))
+	}
+	r.ratios = append(r.ratios, p99(targetPuts, alone.puts, beside.puts), p99(targetGets, alone.gets, beside.gets))
+	return r
+}

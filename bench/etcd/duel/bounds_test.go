@@ -1,0 +1,92 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/bench/machine"
+	"github.com/kvd-db/kvd/client"
+)
+
+func TestBoundsFlags(t *testing.T) {
+	s, err := parse([]string{"-bounds", "-limits", "256MiB,2GiB", "-crowds", "3", "-rows", "get"})
+	if err != nil || !slices.Equal(s.limits, []int64{256 << 20, 2 << 30}) || !slices.Equal(s.crowds, []int{3}) || !s.measures("get") || s.measures(rowAll) {
+		t.Errorf("%+v, %v", s, err)
+	}
+	for _, bad := range []string{"-limits 0", "-limits much", "-crowds 1,", "-bad-day", "-tls", "-sides etcd", "-delay 1ms"} {
+		if _, err := parse(strings.Fields("-bounds " + bad)); err == nil {
+			t.Errorf("-bounds %s is accepted", bad)
+		}
+	}
+}
+
+func TestGuardKillsAboveTheLimit(t *testing.T) {
+	c := startCluster(t, "echo ready to serve >&2; exec sleep 600")
+	defer c.stop()
+	if _, err := machine.PeakResidentBytes(c.processes[0].pid()); err != nil {
+		t.Skip("no /proc here")
+	}
+	p := c.processes[0]
+	g := newGuard(t.Context())
+	g.watch(math.MaxInt64, p)
+	if err := g.stop(); err != nil || !p.child.Running() {
+		t.Errorf("below the limit: %v, running %t", err, p.child.Running())
+	}
+	g = newGuard(t.Context())
+	g.watch(1, p)
+	<-g.ctx.Done()
+	if err := g.stop(); !strings.Contains(err.Error(), "was killed") || p.child.Running() || g.peaks[p.name] == 0 {
+		t.Errorf("above the limit: %v, running %t, peaks %v", err, p.child.Running(), g.peaks)
+	}
+}
+
+func TestRetryable(t *testing.T) {
+	for err, want := range map[error]bool{
+		fmt.Errorf("commit: %w", client.ErrUnavailable):    true,
+		rpctypes.ErrGRPCRequestTooManyRequests:             true,
+		rpctypes.ErrGRPCNoLeader:                           true,
+		client.ErrLimit:                                    false,
+		status.Error(codes.ResourceExhausted, "too large"): false,
+		errors.New("a wrong result"):                       false,
+	} {
+		if retryable(err) != want {
+			t.Errorf("%v: retryable is %t", err, !want)
+		}
+	}
+}
+
+func TestBoundsTables(t *testing.T) {
+	alone := pressureFigures{puts: []float64{2}, gets: []float64{1}}
+	round := func(peak int64, put float64, done tally, ended error) boundsResult {
+		return pressureResult("r", 100<<20, alone, pressureFigures{
+			peaks: []int64{1 << 20, peak << 20, 2 << 20}, puts: []float64{put}, gets: []float64{math.Inf(1)},
+			tallies: map[string]*tally{"get": &done}, ended: ended,
+		})
+	}
+	got := boundsTables([]boundsResult{
+		round(90, 4, tally{Begun: 3, Completed: 2}, nil),
+		round(120, 8, tally{Begun: 5, Retryable: 4, Errors: map[string]int{"busy": 4}}, nil),
+		round(100, 5, tally{Begun: 1, Refused: 1}, nil),
+		round(110, 1, tally{Begun: 1}, errors.New("kvd1 has ended")),
+	})
+	for _, want := range []string{
+		"| r | peak memory against the limit | 1.20 | 0.900 - 1.20 | <= 1.25 | <= 1.10 | floor reached |",
+		"| r | p99 of small puts against alone | 2.50 | 2 - 4 | <= 10 | <= 3 | goal reached in 3 of 4 rounds; the others FAILED |",
+		"| r | p99 of small gets against alone | +Inf | +Inf - +Inf | <= 10 | <= 3 | BELOW THE FLOOR",
+		"| r | get | 10 | 2 | 4 | 1 | NONE in 2 of 4 rounds |",
+		"| r | 4 | get: busy |",
+		"| r | 1 | kvd1 has ended |",
+	} {
+		if strings.Count(got, want) != 1 {
+			t.Errorf("want once: %s\ngot:\n%s", want, got)
+		}
+	}
+}
