@@ -100,8 +100,8 @@ func (e *entry) Applied() {
 	if e.revision != 0 {
 		e.leader.history.applied = e.revision
 	}
-	if e.attached != nil { // older changes may show keys that it has deleted
-		e.leader.history.trim(e.revision)
+	if e.attached != nil {
+		e.leader.leases.applied(e.revision)
 	}
 	e.leader.sequencer.admitted -= e.admitted
 }

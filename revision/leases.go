@@ -24,8 +24,10 @@ type leases struct {
 	time   time.Duration // that this node has listened in this term
 	ticked kv.Instant
 
-	listed   int         // bytes of the keys that ended leases have listed since the last tick
-	unlisted kv.Revision // the newest revision whose deletions are not in the history (rule R14a)
+	listed int // bytes of the keys that ended leases have listed since the last tick
+	// The deletions of an unlisted revision are never in the history (rule R14a).
+	unapplied []*lease    // the leases that end at such revisions, in order, until those are applied
+	unlisted  kv.Revision // the newest such revision that is applied
 }
 
 // lease is one lease, as decided.
@@ -155,7 +157,7 @@ func (s *leases) tick() {
 		case x.end > s.time:
 			x.due = x.end
 			heap.Fix(&s.ends, 0)
-		case s.tooManyToList(x) && (s.listed > 0 || s.hidesChanges()): // a later tick has room
+		case s.tooManyToList(x) && (s.listed > 0 || len(s.unapplied) > 0): // a later tick has room
 			return
 		default:
 			s.revoke(x, &entry{leader: s.leader})

@@ -31,7 +31,7 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 		l.prove(id, nil, err)
 		return
 	}
-	known := at <= h.committed && !l.leases.hidesChanges()
+	known := at <= h.committed && !l.leases.hides(q.Keys)
 	if len(q.End) == 0 && known {
 		if r := h.newest(q.Key, at); r != nil { // committed, and perhaps not applied
 			c := newSelection(q)

@@ -41,15 +41,12 @@ func (s *leases) endsUnlisted(x *lease) bool {
 	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax && ok && v.Version() >= kv.VersionRevoke
 }
 
-// hidesChanges reports whether some deletions are neither in the history nor in the engine.
-func (s *leases) hidesChanges() bool { return s.leader.history.applied < s.unlisted }
-
 // revoke ends a lease and deletes its keys.
 func (s *leases) revoke(x *lease, e *entry) {
 	l := s.leader
 	if s.endsUnlisted(x) {
 		e.revision, e.attached, e.admitted = l.history.proposed+1, attachedPrefix(l.desc.Keyspace, x.id), x.size
-		s.unlisted = e.revision
+		s.unapplied = append(s.unapplied, x)
 		l.sequencer.admitted += x.size
 	} else {
 		s.list(x, e)
@@ -91,20 +88,47 @@ func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 	return nil
 }
 
-// outdated reports whether the next transaction may have read keys that an unlisted revision deletes.
-// It then has to wait until the engine shows that revision, and is read again with all others like it.
-func (s *sequencer) outdated() bool {
-	leases := &s.leader.leases
-	if (*s.queue.At(0)).since >= leases.unlisted {
-		return false
-	}
-	if !leases.hidesChanges() {
-		for i := range s.queue.Len() {
-			if x := *s.queue.At(i); x.state == ready && x.since < leases.unlisted {
-				x.state, x.since, x.gather = reading, leases.unlisted, nil
-				s.readAhead(x)
-			}
+// applied follows the oldest unlisted revision into the engine.
+func (s *leases) applied(revision kv.Revision) {
+	s.unlisted, s.unapplied = revision, slices.Delete(s.unapplied, 0, 1)
+	s.leader.history.trim(revision) // older changes may show keys that it has deleted
+}
+
+// hides reports whether keys may have a deletion that is neither in the history nor in the engine.
+func (s *leases) hides(k kv.Keys) bool {
+	for _, x := range s.unapplied {
+		if _, attached := x.keys[string(k.Key)]; attached || len(k.End) != 0 {
+			return true
 		}
 	}
-	return (*s.queue.At(0)).state != forgotten
+	return false
+}
+
+// hidesFrom is hides for all keys that a transaction names.
+func (s *leases) hidesFrom(t *kv.Transaction) bool {
+	hidden := func(o kv.Operation) bool {
+		return o.Range != nil && s.hides(o.Range.Keys) || o.Put != nil && s.hides(kv.Keys{Key: o.Put.Key}) ||
+			o.Delete != nil && s.hides(o.Delete.Keys) || o.Transaction != nil && s.hidesFrom(o.Transaction)
+	}
+	return slices.ContainsFunc(t.Compares, func(c kv.Compare) bool { return s.hides(c.Keys) }) ||
+		slices.ContainsFunc(t.Then, hidden) || slices.ContainsFunc(t.Else, hidden)
+}
+
+// outdated reports whether the next transaction may have read keys that an unlisted revision deletes.
+// Once the engine shows that revision, all transactions that were read before are read again.
+func (s *sequencer) outdated() bool {
+	leases, next := &s.leader.leases, *s.queue.At(0)
+	if next.state != ready {
+		return false
+	}
+	if next.since >= leases.unlisted {
+		return len(leases.unapplied) > 0 && leases.hidesFrom(next.t)
+	}
+	for i := range s.queue.Len() {
+		if x := *s.queue.At(i); x.state == ready && x.since < leases.unlisted {
+			x.state, x.since, x.gather = reading, leases.unlisted, nil
+			s.readAhead(x)
+		}
+	}
+	return true
 }

@@ -61,7 +61,7 @@ func TestUnlistedRevocationsEqualListedOnes(t *testing.T) {
 			}
 			ask(grantOf(id, time.Hour))
 			for range 3 {
-				q := then(kv.Operation{Range: &kv.Range{Keys: prefix("")}})
+				q := then(kv.Operation{Range: &kv.Range{Keys: randomSpan(rng)}})
 				for _, k := range randomKeys(rng)[:2] {
 					q.Transaction.Then = append(q.Transaction.Then, kv.Operation{Put: &kv.RevisionPut{Key: key(k), Value: []byte(k), Lease: kv.LeaseID(rng.IntN(3)), Previous: true}})
 				}
@@ -105,13 +105,18 @@ func TestLargeLeaseEndsInOneSmallEntry(t *testing.T) {
 	}
 }
 
-func TestReadWaitsForUnlistedRevocation(t *testing.T) {
+func TestOnlyItsOwnKeysWaitForUnlistedRevocation(t *testing.T) {
 	w := newUpgradedWorld(t, Options{RecentBytesMax: 16})
 	w.ok(grantOf(1, time.Hour))
 	w.attach(1, 1)
 	w.ask(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}})
+	other := w.ask(then(put("other", "1")))
+	w.read(0)
 	w.take()
 	w.commit()
+	if w.answers[other].answer == nil {
+		t.Error("a put of another key waits until the revocation is applied")
+	}
 	if rows := w.ok(&kv.Revised{Range: &kv.Range{Keys: one("1/000000")}}).Result.Rows; len(rows) != 0 {
 		t.Errorf("after the revocation was committed: %s", text(rows))
 	}
