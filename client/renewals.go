@@ -217,9 +217,13 @@ func (s *shared) renewLeases() {
 			return
 		case len(r.ids) == 0:
 			s.leases.sleep(r.wait)
-		case s.renew(r):
-			failures = 0
 		default:
+			err := s.renew(r)
+			if err == nil {
+				failures = 0
+				continue
+			}
+			s.router.ReportRetry("renewing leases", err)
 			s.leases.sleep(s.router.Jitter(failures))
 			failures++
 		}
@@ -236,13 +240,13 @@ func (s *leases) sleep(d time.Duration) {
 	}
 }
 
-// renew sends one renewal, and reports whether it was answered.
-func (s *shared) renew(r renewal) bool {
+// renew sends one renewal.
+func (s *shared) renew(r renewal) *kv.Error {
 	ctx, cancel := context.WithTimeout(context.Background(), r.attempt)
 	defer cancel()
 	ks, err := s.leaseKeyspace(ctx)
 	if err != nil {
-		return false
+		return err
 	}
 	sent := time.Now()
 	a, err := s.reviseOnce(ctx, 0, ks, &kv.Revised{Lease: &kv.LeaseRequest{Renew: r.ids}})
@@ -250,10 +254,10 @@ func (s *shared) renew(r renewal) bool {
 		if err.Kind == kv.NotFound { // the keyspace was dropped
 			_ = s.router.Refresh(ctx, kv.KeyspaceLeases) // the next attempt finds out
 		}
-		return false
+		return err
 	}
 	s.leases.answered(a.Leases, sent)
-	return true
+	return nil
 }
 
 // answered takes in what became of leases by a request that was sent at a time.

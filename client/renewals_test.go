@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,7 +18,9 @@ import (
 // counter is a cluster in this process that has leases and nothing else: time is synctest's.
 type counter struct {
 	mu       sync.Mutex
-	dead     bool          // it does not answer
+	dead     bool      // it does not answer
+	refusal  *kv.Error // of every request
+	log      strings.Builder
 	slow     time.Duration // so long an answer takes
 	last     kv.LeaseID
 	ended    map[kv.LeaseID]bool
@@ -41,6 +44,11 @@ func (c *counter) Submit(batch []*kv.Submission) {
 	defer c.mu.Unlock()
 	for _, s := range batch {
 		if c.dead {
+			continue
+		}
+		if err := c.refusal; err != nil {
+			c.renewals = append(c.renewals, nil)
+			time.AfterFunc(0, func() { s.Caller.Answer(nil, err) })
 			continue
 		}
 		a := &kv.RevisedAnswer{}
@@ -72,7 +80,7 @@ func (c *counter) do(f func()) {
 func inCounter(t *testing.T, test func(t *testing.T, n *counter, c *Client)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &counter{ended: map[kv.LeaseID]bool{}}
-		r := router.New(router.Config{Local: n, Log: slog.New(slog.DiscardHandler)})
+		r := router.New(router.Config{Local: n, Log: slog.New(slog.NewTextHandler(&n.log, nil))})
 		c := &Client{shared: &shared{router: r, leases: newLeases()}}
 		defer c.Close()
 		test(t, n, c)
@@ -230,4 +238,21 @@ func TestKeepAliveOfAnOwnLease(t *testing.T) {
 			t.Errorf("it was revoked (%v), and somebody holds it", err)
 		}
 	})
+}
+
+// Refused renewals are retried with backoff while the lease lasts. A permanent cause is logged once.
+func TestRefusedRenewals(t *testing.T) {
+	for kind, lines := range map[kv.Kind]int{kv.Denied: 1, kv.Unavailable: 0} {
+		inCounter(t, func(t *testing.T, n *counter, c *Client) {
+			l := grantOne(t, c)
+			n.do(func() { n.refusal = kv.Errorf(kind, "no grant") })
+			<-l.Context().Done()
+			synctest.Wait()
+			n.do(func() {
+				if got := strings.Count(n.log.String(), "no grant"); got != lines || len(n.renewals) < 5 || len(n.renewals) > 100 {
+					t.Errorf("%s: %d renewals, and the log has %q", kind, len(n.renewals), n.log.String())
+				}
+			})
+		})
+	}
 }

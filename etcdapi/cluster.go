@@ -15,6 +15,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
+// retryReporter is a Store that logs the permanent errors of background tasks.
+type retryReporter interface {
+	ReportRetry(task string, err *kv.Error)
+}
+
 // announce tells the keyspace where this node serves it, so that every node can name all of them.
 func (s *Server) announce(ctx context.Context) {
 	const again = time.Second
@@ -23,7 +28,11 @@ func (s *Server) announce(ctx context.Context) {
 	}
 	q := &kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: s.options.Member, URL: s.options.URL}}}
 	for {
-		if _, err := s.options.Store.Ask(ctx, q); err == nil || !sleep(ctx, again) {
+		_, err := s.options.Store.Ask(ctx, q)
+		if r, ok := s.options.Store.(retryReporter); ok {
+			r.ReportRetry("adding this node to etcd's member list", err)
+		}
+		if err == nil || !sleep(ctx, again) {
 			return
 		}
 	}

@@ -67,6 +67,7 @@ func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 	errs := make([]*kv.Error, len(all))
 	for i, call := range calls {
 		_, errs[i] = call.Finish(ctx)
+		c.options.Router.ReportRetry("removing expired keys", errs[i])
 		call.Release()
 	}
 	return errs
@@ -102,6 +103,7 @@ func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, 
 		if err.Kind == kv.NotFound { // the keyspace was dropped; there may be another one by now
 			_ = c.options.Router.Refresh(c.ctx, kv.KeyspaceLeases)
 		}
+		c.options.Router.ReportRetry("finding leases that have ended", err)
 		return nil, err
 	}
 	return a.Revised, nil

@@ -111,11 +111,13 @@ func (s *Sweeper) led(index kv.Keyspace) (all []*shard) {
 
 // index is the index as the core has it now; without ID if there is none, or nobody can say.
 func (s *Sweeper) index(ctx context.Context) kv.Keyspace {
-	if s.options.Router.Refresh(ctx, kv.KeyspaceExpiry) != nil {
-		return kv.Keyspace{}
+	var index kv.Keyspace
+	err := s.options.Router.Refresh(ctx, kv.KeyspaceExpiry)
+	if err == nil {
+		index, err = s.options.Router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
 	}
-	index, err := s.options.Router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
 	if err != nil {
+		s.options.Router.ReportRetry("finding the index of expiring keys", err)
 		return kv.Keyspace{}
 	}
 	return index

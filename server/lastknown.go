@@ -52,12 +52,13 @@ func (s *Server) trackCluster() *tracker {
 func (s *Server) fetchCluster(ctx context.Context) (*kv.Status, *kv.Topology) {
 	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 	defer cancel()
+	var topology *kv.AdminResponse
 	status, err := s.admin(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if err != nil {
-		return nil, nil
+	if err == nil {
+		topology, err = s.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	}
-	topology, err := s.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if err != nil {
+		s.router.ReportRetry("recording the cluster's state for outages", kv.AsError(err))
 		return nil, nil
 	}
 	return status.Status, topology.Topology

@@ -57,6 +57,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
 		}
 		pause = policyEvery
 		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // the first release has no users
+			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
 			pause = policyRetry
 		}
 	}

@@ -140,6 +140,7 @@ func (r *Router) renewHold(at kv.Timestamp) {
 	ctx, cancel := context.WithTimeout(r.stop, holdAskMax)
 	defer cancel()
 	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &kv.Hold{Timestamp: at}})
+	r.ReportRetry("keeping open snapshots from garbage collection", err)
 	x := &r.holds
 	x.mu.Lock()
 	defer x.mu.Unlock()

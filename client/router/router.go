@@ -121,6 +121,7 @@ type Router struct {
 	oraclePause oraclePause
 	links       map[linkKey]*link
 	refreshes   map[string]*refresh
+	reported    map[string]time.Time // by task: when ReportRetry last logged
 	closed      bool
 }
 
@@ -135,6 +136,7 @@ func New(c Config) *Router {
 		c.Certs = certs.DialerOf(c.TLS)
 	}
 	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}, refreshes: map[string]*refresh{}}
+	r.reported = map[string]time.Time{}
 	if r.log == nil {
 		r.log = slog.Default()
 	}

@@ -230,6 +230,9 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 		case kv.DiskFull:
 			full := *last
 			full.Late, why = true, &full
+		default:
+			late := *why
+			late.Message, why = why.Message+"; the newest answer was: "+last.Message, &late
 		}
 	}
 	return c.end(why)

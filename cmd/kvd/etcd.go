@@ -340,6 +340,9 @@ type etcdStore struct {
 	missing  chan struct{} // has room for one: something was not found
 }
 
+// ReportRetry logs the permanent errors of the background tasks of etcdapi.
+func (s etcdStore) ReportRetry(task string, err *kv.Error) { s.router.ReportRetry(task, err) }
+
 // Ask implements etcdapi.Store.
 func (s etcdStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	a, err := s.router.Revised(ctx, s.keyspace, q)

@@ -82,7 +82,7 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	marks := kv.Keys{Key: index.FullKey(start), End: index.FullKey(end)}
 	for f.upTo != 0 {
 		a, err := c.Revised(index, &kv.Revised{Changes: &kv.Changes{Keys: marks, After: f.upTo}})
-		if err != nil && err.Kind == kv.TooOld { // what was missed is compacted
+		if err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Limit) { // these changes will never come
 			f.upTo = 0
 			break
 		}

@@ -1,0 +1,54 @@
+package session_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// refuseFor answers every copy of a request with an error, until its waits add up to a duration.
+func refuseFor(t *testing.T, c *session.Retrier, a session.Action, d time.Duration, err *kv.Error) {
+	t.Helper()
+	for c.Stats().Backoff < d {
+		switch a.Kind {
+		case session.Send:
+			a = c.Refused(err)
+		case session.Wait:
+			a = c.Woke()
+		case session.Refresh:
+			a = c.Refreshed(nil)
+		default:
+			t.Fatalf("it gave up: %v", a.Err)
+		}
+		if c.Stats().Sends > 100 {
+			t.Fatalf("100 copies within %v", c.Stats().Backoff)
+		}
+	}
+}
+
+func TestOverloadedNodeIsAskedWithBackoff(t *testing.T) {
+	for _, q := range []kv.Request{
+		{Read: &kv.Read{Keys: []kv.Key{key}}},
+		{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}},
+		{Revised: compaction},
+	} {
+		var c session.Retrier
+		refuseFor(t, &c, c.Begin(revisedSession(), session.Op{Key: key, Request: q}), 10*time.Second, kv.Errorf(kv.Unavailable, "out of memory"))
+		if err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err; err.Kind != kv.Unavailable || !strings.Contains(err.Message, "out of memory") {
+			t.Errorf("%+v: %v", q, err)
+		}
+	}
+}
+
+func TestTimeoutNamesTheErrorThatWasRetried(t *testing.T) {
+	var c session.Retrier
+	s := revisedSession()
+	s.Writer = session.NewWriter(4, 0, 1)
+	refuseFor(t, &c, sendRevised(t, &c, s, compaction, 0), time.Second, kv.Errorf(kv.Internal, "input/output error"))
+	if err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err; err.Kind != kv.Ambiguous || !strings.Contains(err.Message, "input/output error") {
+		t.Error(err)
+	}
+}
