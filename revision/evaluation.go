@@ -159,10 +159,10 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err *kv.Error) {
 	switch denied := e.leases.refusesKey(e.scope, q.Lease, q.Key); {
 	case denied != nil:
 		return r, denied
-	case before == nil && (q.KeepValue || q.KeepLease):
-		return r, kv.Errorf(kv.NotFound, "the key %q is absent, so it has no value or lease to keep", []byte(q.Key[kv.KeyspacePrefixBytes:]))
 	case !q.KeepLease && q.Lease != 0 && e.leases != nil && !e.leases.has(q.Lease):
 		return r, noLease(q.Lease)
+	case before == nil && (q.KeepValue || q.KeepLease):
+		return r, kv.Errorf(kv.NotFound, "the key %q is absent, so it has no value or lease to keep", []byte(q.Key[kv.KeyspacePrefixBytes:]))
 	case before != nil:
 		x.CreateRevision, x.Version = before.CreateRevision, before.Version+1
 	}

@@ -52,7 +52,9 @@ func TestPutKeeps(t *testing.T) {
 		_, err := u.Put(u.ctx, c.key, c.value, c.option)
 		u.fails(c.want, err)
 	}
-	_, err := u.Put(u.ctx, "a", "1", clientv3.WithLease(lease), clientv3.WithIgnoreLease())
+	_, err := u.Put(u.ctx, "absent", "", clientv3.WithLease(lease+1), clientv3.WithIgnoreValue())
+	u.fails(rpctypes.ErrLeaseNotFound, err) // the lease is checked before the key
+	_, err = u.Put(u.ctx, "a", "1", clientv3.WithLease(lease), clientv3.WithIgnoreLease())
 	u.fails(rpctypes.ErrLeaseProvided, err)
 	u.at(5, u.get("a").Header.Revision) // what failed has used no revision
 }
