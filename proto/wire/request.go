@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -192,6 +193,12 @@ func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Writ
 		b = appendSpan(b, s)
 	}
 	b = binary.AppendUvarint(b, uint64(len(writes)))
+	// Growing with each write would allocate a large commit several times over.
+	size := 0
+	for i := range writes {
+		size += len(writes[i].Key) + len(writes[i].Value) + 2*binary.MaxVarintLen32
+	}
+	b = slices.Grow(b, size)
 	for i := range writes {
 		b = appendWrite(b, &writes[i])
 	}
