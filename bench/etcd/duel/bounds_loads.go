@@ -26,6 +26,7 @@ import (
 	"github.com/kvd-db/kvd/bench"
 	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -168,8 +169,9 @@ func (d *pressureDriver) repeat(op func(completed func()) error) error {
 
 // retryable reports whether an error of either client invites the same request again.
 func retryable(err error) bool {
-	return errors.Is(err, client.ErrUnavailable) || kv.KindOf(err) == kv.Timeout || status.Code(err) == codes.Unavailable ||
-		errors.Is(rpctypes.Error(err), rpctypes.ErrTooManyRequests)
+	// A commit that ran out of time may have an unknown outcome. That is no refusal for good.
+	return slices.Contains([]kv.Kind{kv.Unavailable, kv.NotLeader, kv.Timeout, kv.Ambiguous}, kv.KindOf(err)) ||
+		status.Code(err) == codes.Unavailable || errors.Is(rpctypes.Error(err), rpctypes.ErrTooManyRequests)
 }
 
 // repeatNative repeats an operation on a new client of kvd.
@@ -188,15 +190,27 @@ func (d *pressureDriver) repeatNative(ctx context.Context, op func(c *client.Cli
 	})
 }
 
+// commit goes past Tx.Put, which copies each value: with 80 clients the generator would spend the
+// whole measurement on page faults.
 func (d *pressureDriver) commit(ctx context.Context, number int) error {
 	return d.repeatNative(ctx, func(c *client.Client) error {
-		_, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error {
-			for i := range commitValues {
-				tx.Put(fmt.Appendf(nil, "bulk/%d/%d", number, i), d.value)
-			}
-			return nil
-		})
-		return err
+		router := c.Admin().Router()
+		keyspace, err := router.OrdinaryKeyspace(ctx, c.Keyspace())
+		if err != nil {
+			return err
+		}
+		call := router.NewCall()
+		defer call.Release()
+		call.Commit = kv.Commit{}
+		for i := range commitValues {
+			key := keyspace.FullKey(fmt.Appendf(nil, "bulk/%d/%d", number, i))
+			call.Commit.Writes = append(call.Commit.Writes, kv.Write{Kind: kv.WritePut, Key: key, Value: d.value})
+		}
+		call.Op = session.Op{Key: call.Commit.Writes[0].Key, Request: kv.Request{Commit: &call.Commit}}
+		if _, err := call.Do(ctx); err != nil {
+			return err
+		}
+		return nil
 	})
 }
 

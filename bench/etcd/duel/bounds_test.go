@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/bench/machine"
-	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
 )
 
 func TestBoundsFlags(t *testing.T) {
@@ -50,10 +50,10 @@ func TestGuardKillsAboveTheLimit(t *testing.T) {
 
 func TestRetryable(t *testing.T) {
 	for err, want := range map[error]bool{
-		fmt.Errorf("commit: %w", client.ErrUnavailable):    true,
+		fmt.Errorf("commit: %w", kv.Errorf(kv.Unavailable, "busy")):    true,
 		rpctypes.ErrGRPCRequestTooManyRequests:             true,
 		rpctypes.ErrGRPCNoLeader:                           true,
-		client.ErrLimit:                                    false,
+		kv.LimitError("bytes", 1, 2, "send less"):                                    false,
 		status.Error(codes.ResourceExhausted, "too large"): false,
 		errors.New("a wrong result"):                       false,
 	} {
