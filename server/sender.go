@@ -32,7 +32,9 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 		case <-s.wake:
 			quiet = false
 			runtime.Gosched() // whoever is ready to answer goes first: see router
-			buf, err = s.flush(buf)
+			if buf, err = s.flush(buf); err == nil {
+				buf, err = s.sendPart(buf)
+			}
 		case <-tick.C:
 			now, rights := time.Now(), s.caller.Load().Rights()
 			if unknown := rights.Known(); unknown == nil {
@@ -65,7 +67,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		return buf, nil
 	}
 	var err error
-	reserved, rights := 0, s.caller.Load().Rights()
+	sent, reserved, rights := 0, 0, s.caller.Load().Rights()
 	buf = wire.AppendHead(buf[:0], 0)
 	for i := range s.sender.replies {
 		r := &s.sender.replies[i]
@@ -78,14 +80,16 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		if r.permit != nil {
 			r.response, r.err = rights.Review(*r.permit, r.response, r.err)
 		}
-		buf = appendReply(buf, r)
-		reserved += r.reserved
+		var whole bool
+		if buf, whole = s.appendReply(buf, r); whole {
+			sent, reserved = sent+1, reserved+r.reserved
+		}
 	}
 	if err == nil {
 		err = s.sendBatch(buf)
 	}
 	s.mu.Lock()
-	s.inFlight.active -= len(s.sender.replies)
+	s.inFlight.active -= sent
 	s.inFlight.reserved -= reserved
 	s.mu.Unlock()
 	clear(s.sender.replies)
@@ -96,21 +100,16 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 	return buf, err
 }
 
-// appendReply adds the frame of a reply. One that is too long for any message becomes an error.
-func appendReply(b []byte, r *reply) []byte {
+// appendReply adds the frame of a reply. It reports false if the reply is sent in parts instead.
+func (s *stream) appendReply(b []byte, r *reply) (_ []byte, whole bool) {
+	if r.err == nil && wire.ResponseBytes(r.response) > wholeBytesMax {
+		return s.appendLong(b, r)
+	}
 	if r.err != nil {
-		return wire.AppendError(b, r.id, r.err)
+		return wire.AppendError(b, r.id, r.err), true
 	}
-	start := len(b)
-	b = wire.AppendResponse(b, r.id, r.response)
-	if n := len(b) - start; n > replyBytesMax {
-		return wire.AppendError(b[:start], r.id, kv.LimitError("bytes of one answer", replyBytesMax, int64(n), "ask for less at once"))
-	}
-	return b
+	return wire.AppendResponse(b, r.id, r.response), true
 }
-
-// replyBytesMax leaves room for the batch that the reply is put into.
-const replyBytesMax = wire.MessageBytesMax - 2*wire.BatchBytes
 
 // sendBatch sends one message. What the backend has observed is asked for now, when all
 // replies in it are ready: it is at least as new as any of them.

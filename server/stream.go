@@ -56,9 +56,11 @@ type stream struct {
 type inFlight struct {
 	waiting  map[uint64]*streamRequest // those whose answer the client waits for
 	ready    []reply
+	long     []*longReply // being sent in parts, in the order of their turns
 	active   int // requests that the backend has, and replies not yet sent
 	reserved int // bytes of all these
 	ended    bool
+	parts    bool // the client accepts responses in parts
 }
 
 // receiver is what only the receiving goroutine touches.
@@ -196,7 +198,12 @@ func (s *stream) take(f wire.Frame) {
 			s.receiver.locality = l
 			return
 		}
+		if f.AcceptsParts() {
+			s.acceptParts()
+			return
+		}
 		s.submit() // it may be in the same batch
+		s.cancelLong(f.ID)
 		if o := s.forget(f.ID); o != nil {
 			s.backend.Cancel(&o.Submission)
 		}

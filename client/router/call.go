@@ -414,6 +414,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (session.A
 		if err = wire.DecodeResponse(d.body, &c.reply); err == nil {
 			return c.answered(&c.reply.Response), nil
 		}
+		err = kv.Errorf(kv.Internal, "the request was executed, but its response cannot be decoded: %s", err.Message)
 	case errored:
 		err = wire.DecodeError(d.body)
 	case lost:

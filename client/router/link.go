@@ -33,6 +33,8 @@ type link struct {
 
 	dialTimeout time.Duration // of the next connection; it belongs to run
 
+	assembling map[uint64]*wire.Assembly // long responses that have begun to arrive; it belongs to run
+
 	heard    atomic.Int64                   // when anything came last, in Unix nanoseconds
 	mismatch atomic.Pointer[certs.Mismatch] // that the newest handshake of conn has met
 }

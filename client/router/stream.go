@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -109,7 +110,11 @@ func notConnected(address string, err error) *kv.Error {
 
 // send sends batches until the stream's context ends.
 func (l *link) send(ctx context.Context, stream stream) {
-	if where := l.router.config.Locality; where != "" && stream.Send(wire.AppendLocality(wire.AppendHead(nil, 0), where)) != nil {
+	first := wire.AppendHead(nil, 0)
+	if where := l.router.config.Locality; where != "" {
+		first = wire.AppendLocality(first, where)
+	}
+	if stream.Send(wire.AppendAcceptParts(first)) != nil {
 		return // the receiver hears why
 	}
 	var sent *batch
@@ -141,6 +146,8 @@ func (l *link) send(ctx context.Context, stream stream) {
 // receive hands over replies until the stream ends, and returns why it did.
 func (l *link) receive(stream stream) *kv.Error {
 	var taken []taken
+	l.assembling = map[uint64]*wire.Assembly{}
+	defer clear(l.assembling)
 	for {
 		m, err := stream.Recv()
 		if err != nil {
@@ -148,14 +155,20 @@ func (l *link) receive(stream stream) *kv.Error {
 		}
 		b, bad := wire.OpenBatch(m)
 		if bad != nil {
-			return bad
+			return l.unintelligible(bad)
 		}
 		if b.Heard != 0 {
 			l.router.observe(b.Heard)
 		}
 		taken, bad = l.takePending(&b, taken[:0])
 		for i := range taken {
-			taken[i].call.delivered <- taken[i].delivery
+			t := &taken[i]
+			if t.part.Left > 0 {
+				bad = cmp.Or(l.assemble(t), bad)
+			}
+			if t.call != nil {
+				t.call.delivered <- t.delivery
+			}
 		}
 		clear(taken)
 		if bad != nil {
@@ -164,10 +177,18 @@ func (l *link) receive(stream stream) *kv.Error {
 	}
 }
 
-// taken is one reply and the call that waits for it.
+// unintelligible is why a stream ends whose batch cannot be decoded. It is not Invalid, which would
+// tell the requests in flight that they had no effect.
+func (l *link) unintelligible(bad *kv.Error) *kv.Error {
+	return kv.Errorf(kv.Unavailable, "%s sent a batch that cannot be decoded: %s", l.address, bad.Message)
+}
+
+// taken is one reply, or a part of one, and the call that waits for it.
 type taken struct {
-	call     *ClientCall
+	call     *ClientCall // nil: more parts follow
 	delivery delivery
+	id       uint64
+	part     wire.Part // zero: the reply came whole
 }
 
 // takePending finds the calls of all replies of a batch under one lock. An error is why the stream ends.
@@ -177,10 +198,14 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.watch.received, l.watch.missing = now, false
+	l.dropAbandonedParts()
 	for {
 		f, ok := b.Next()
+		if !ok && b.Err() != nil {
+			return to, l.unintelligible(b.Err())
+		}
 		if !ok {
-			return to, b.Err()
+			return to, nil
 		}
 		if f.ID == 0 && f.Type == wire.FrameError {
 			return to, l.farewell(wire.DecodeError(f.Body))
@@ -188,6 +213,14 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 		c := l.pending[f.ID]
 		if c == nil {
 			continue // nobody waits any more
+		}
+		if f.Type == wire.FramePart {
+			t, bad := l.takePart(c, f, now)
+			if bad != nil {
+				return to, l.unintelligible(bad)
+			}
+			to = append(to, t)
+			continue
 		}
 		delete(l.pending, f.ID)
 		l.trip.answered(now)

@@ -79,7 +79,7 @@ func (s *sentOnly) Send(batch []byte) error {
 	return nil
 }
 
-// TestStreamsBeginWithTheLocality: if the client has one.
+// TestStreamsBeginWithTheLocality: if the client has one, in the batch that accepts parts.
 func TestStreamsBeginWithTheLocality(t *testing.T) {
 	over, cut := context.WithCancel(t.Context())
 	cut()
@@ -96,7 +96,7 @@ func TestStreamsBeginWithTheLocality(t *testing.T) {
 			}
 			said += f.Locality()
 		}
-		if said != locality || locality == "" && len(s.batches) > 0 {
+		if said != locality || len(s.batches) != 1 {
 			t.Errorf("a client in %q says %q in %d batches", locality, said, len(s.batches))
 		}
 	}

@@ -249,8 +249,8 @@ func (c *Retrier) end(e *kv.Error) Action {
 	if c.reads() || !c.name.unsure && !c.name.inFlight {
 		return c.fail(e)
 	}
-	if (e.Kind == kv.Invalid || e.Kind == kv.Limit) && !c.querying() {
-		return c.fail(e) // every node refuses every copy
+	if e.Kind == kv.Invalid && !c.querying() {
+		return c.fail(e) // every node refuses every copy, whereas a limit may depend on the node
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
 	if q := c.req.Commit; q != nil {

@@ -42,6 +42,7 @@ const (
 	FrameError    FrameType = 4 // node to client
 	FrameTogether FrameType = 5 // client to node: a request; its answer may wait for that of the next one in the batch
 	FrameToken    FrameType = 6 // client to node, before all others: who the client is
+	FramePart     FrameType = 7 // node to client: some bytes of the body of a long response
 )
 
 // Frame is one frame of a batch, still encoded. Body aliases the batch.

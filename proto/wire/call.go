@@ -98,7 +98,7 @@ func DecodeCall(b []byte) (*kv.Request, *kv.Error) {
 // wire, Response.Heard does not travel in it.
 func AppendAnswer(b []byte, a *kv.Response, err *kv.Error) []byte {
 	if err == nil {
-		return appendResponse(append(b, answerResponse), a)
+		return appendResponse(append(b, answerResponse), a, nil)
 	}
 	return appendError(append(b, answerError), err)
 }

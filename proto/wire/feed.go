@@ -43,7 +43,7 @@ func (op *Op) decodeFeed(r *reader) {
 	op.Request.Scan = q
 }
 
-func appendFeedChanges(b []byte, all []kv.Changed) []byte {
+func appendFeedChanges(b []byte, all []kv.Changed, long *LongResponse) []byte {
 	b = binary.AppendUvarint(b, uint64(len(all)))
 	for i := range all {
 		c := &all[i]
@@ -51,13 +51,13 @@ func appendFeedChanges(b []byte, all []kv.Changed) []byte {
 		b = appendTimestamp(b, c.Version)
 		b = kv.AppendBytes(b, c.Key)
 		if !c.Deleted {
-			b = kv.AppendBytes(b, c.Value)
+			b = long.appendValue(b, c.Value)
 		}
 		if !c.ID.IsZero() {
 			b = append(b, c.ID[:]...)
 		}
 		if c.Previous != nil {
-			b = kv.AppendBytes(appendTimestamp(b, c.Previous.Version), c.Previous.Value)
+			b = long.appendValue(appendTimestamp(b, c.Previous.Version), c.Previous.Value)
 		}
 	}
 	return b

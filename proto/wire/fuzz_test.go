@@ -97,6 +97,10 @@ func fuzzFrame(t *testing.T, f Frame) {
 			!reflect.DeepEqual(first.Response.Revised, second.Response.Revised) {
 			t.Fatalf("%v: %+v became %+v", err, first.Response, second.Response)
 		}
+	case FramePart:
+		if p, err := DecodePart(f.Body); err == nil && (len(p.Bytes) == 0 || p.Left < len(p.Bytes) || p.Left > ResponseBytesMax) {
+			t.Fatalf("%+v", p)
+		}
 	case FrameError:
 		if e := DecodeError(f.Body); e.Kind == 0 || e.Kind > kv.KindMax {
 			t.Fatalf("%+v", e)

@@ -32,17 +32,17 @@ const (
 // AppendResponse adds a response frame. Heard does not travel in it but in the batch's head.
 func AppendResponse(b []byte, id uint64, a *kv.Response) []byte {
 	start := len(b)
-	return endFrame(appendResponse(beginFrame(b, FrameResponse, id), a), start)
+	return endFrame(appendResponse(beginFrame(b, FrameResponse, id), a, nil), start)
 }
 
-func appendResponse(b []byte, a *kv.Response) []byte {
+func appendResponse(b []byte, a *kv.Response, long *LongResponse) []byte {
 	b = append(b, flag(len(a.Rows) > 0, hasRows)|flag(len(a.Found) > 0, hasFound)|flag(a.Count != 0, hasCount)|
 		flag(len(a.Resume) > 0, hasResume)|flag(len(a.Sums) > 0, hasSums)|flag(a.Outcome != 0, hasOutcome)|
 		flag(a.Timing != nil, hasTiming)|flag(a.Since != 0, hasSince))
 	b = appendTimestamp(b, a.Timestamp)
 	b = binary.AppendUvarint(b, uint64(a.Term))
 	if len(a.Rows) > 0 {
-		b = appendRows(b, a.Rows)
+		b = appendRows(b, a.Rows, long)
 	}
 	if len(a.Found) > 0 {
 		b = appendBits(b, a.Found)
@@ -68,21 +68,21 @@ func appendResponse(b []byte, a *kv.Response) []byte {
 	if a.Since != 0 {
 		b = appendTimestamp(b, a.Since)
 	}
-	return appendMore(b, a)
+	return appendMore(b, a, long)
 }
 
 // appendMore lays out what the flags of a response have no room for, if there is any of it.
-func appendMore(b []byte, a *kv.Response) []byte {
+func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	more := flag(a.Revised != nil, moreRevised) | flag(len(a.Changes) > 0, moreChanges)
 	if more == 0 {
 		return b
 	}
 	b = append(b, more)
 	if a.Revised != nil {
-		b = appendRevisedAnswer(b, a.Revised)
+		b = appendRevisedAnswer(b, a.Revised, long)
 	}
 	if len(a.Changes) > 0 {
-		b = appendFeedChanges(b, a.Changes)
+		b = appendFeedChanges(b, a.Changes, long)
 	}
 	return b
 }
@@ -100,12 +100,12 @@ func decodeMore(r *reader, a *kv.Response) {
 	}
 }
 
-func appendRows(b []byte, rows []kv.Row) []byte {
+func appendRows(b []byte, rows []kv.Row, long *LongResponse) []byte {
 	b = binary.AppendUvarint(b, uint64(len(rows)))
 	for i := range rows {
 		b = appendTimestamp(b, rows[i].Version)
 		b = kv.AppendBytes(b, rows[i].Key)
-		b = kv.AppendBytes(b, rows[i].Value)
+		b = long.appendValue(b, rows[i].Value)
 	}
 	return b
 }

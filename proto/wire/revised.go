@@ -130,7 +130,7 @@ func appendWriteID(b []byte, id kv.WriteID) []byte {
 
 func appendImport(b []byte, q *kv.Import) []byte {
 	b = append(binary.AppendUvarint(b, q.ID), flag(q.First, importFirst)|flag(len(q.Gaps) > 0, flagGaps))
-	b = appendLeases(appendAllChanges(b, q.Changes), q.Leases)
+	b = appendLeases(appendAllChanges(b, q.Changes, nil), q.Leases)
 	return appendGaps(binary.AppendUvarint(binary.AppendUvarint(b, uint64(q.Newest)), uint64(q.Compacted)), q.Gaps)
 }
 

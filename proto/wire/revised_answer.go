@@ -43,20 +43,20 @@ const (
 	endpointBytesMin   = 2
 )
 
-func appendRevisedAnswer(b []byte, a *kv.RevisedAnswer) []byte {
+func appendRevisedAnswer(b []byte, a *kv.RevisedAnswer, long *LongResponse) []byte {
 	result := len(a.Result.Rows) > 0 || a.Result.Count != 0 || a.Result.More || len(a.Result.Resume) > 0 || a.Result.Transaction != nil
 	b = append(b, flag(result, answerResult)|flag(len(a.Results) > 0, answerResults)|flag(len(a.Changes) > 0, answerChanges)|
 		flag(len(a.Leases) > 0, answerLeases)|flag(a.Digest != 0, answerDigest)|flag(a.State != nil, answerState)|flag(a.Succeeded, answerSucceeded))
 	b = binary.AppendUvarint(b, uint64(a.Revision))
 	b = binary.AppendUvarint(b, uint64(a.Compacted))
 	if result {
-		b = appendResult(b, &a.Result)
+		b = appendResult(b, &a.Result, long)
 	}
 	if len(a.Results) > 0 {
-		b = appendResults(b, a.Results)
+		b = appendResults(b, a.Results, long)
 	}
 	if len(a.Changes) > 0 {
-		b = appendAllChanges(b, a.Changes)
+		b = appendAllChanges(b, a.Changes, long)
 	}
 	if len(a.Leases) > 0 {
 		b = appendLeases(b, a.Leases)
@@ -70,21 +70,23 @@ func appendRevisedAnswer(b []byte, a *kv.RevisedAnswer) []byte {
 	return b
 }
 
-func appendResults(b []byte, all []kv.Result) []byte {
+func appendResults(b []byte, all []kv.Result, long *LongResponse) []byte {
 	b = binary.AppendUvarint(b, uint64(len(all)))
 	for i := range all {
-		b = appendResult(b, &all[i])
+		b = appendResult(b, &all[i], long)
 	}
 	return b
 }
 
-func appendResult(b []byte, a *kv.Result) []byte {
+func appendResult(b []byte, a *kv.Result, long *LongResponse) []byte {
 	b = append(b, flag(len(a.Rows) > 0, resultRows)|flag(a.Count != 0, resultCount)|flag(len(a.Resume) > 0, resultResume)|
 		flag(a.Transaction != nil, resultTransaction)|flag(a.More, resultMore))
 	if len(a.Rows) > 0 {
-		b = Reserve(binary.AppendUvarint(b, uint64(len(a.Rows))), keyValuesBytes(a.Rows))
+		if b = binary.AppendUvarint(b, uint64(len(a.Rows))); long == nil {
+			b = Reserve(b, keyValuesBytes(a.Rows))
+		}
 		for i := range a.Rows {
-			b = appendKeyValue(b, &a.Rows[i])
+			b = appendKeyValue(b, &a.Rows[i], long)
 		}
 	}
 	if a.Count != 0 {
@@ -94,7 +96,7 @@ func appendResult(b []byte, a *kv.Result) []byte {
 		b = kv.AppendBytes(b, a.Resume)
 	}
 	if a.Transaction != nil {
-		b = appendResults(append(b, flag(a.Transaction.Succeeded, 1)), a.Transaction.Results)
+		b = appendResults(append(b, flag(a.Transaction.Succeeded, 1)), a.Transaction.Results, long)
 	}
 	return b
 }
@@ -107,31 +109,31 @@ func keyValuesBytes(all []kv.KeyValue) (n int) {
 	return n
 }
 
-func appendKeyValue(b []byte, a *kv.KeyValue) []byte {
-	b = kv.AppendBytes(kv.AppendBytes(b, a.Key), a.Value)
+func appendKeyValue(b []byte, a *kv.KeyValue, long *LongResponse) []byte {
+	b = long.appendValue(kv.AppendBytes(b, a.Key), a.Value)
 	b = binary.AppendUvarint(b, uint64(a.CreateRevision))
 	b = binary.AppendUvarint(b, uint64(a.ModRevision))
 	b = binary.AppendUvarint(b, uint64(a.Version))
 	return binary.AppendUvarint(b, uint64(a.Lease))
 }
 
-func appendChange(b []byte, a *kv.Change) []byte {
+func appendChange(b []byte, a *kv.Change, long *LongResponse) []byte {
 	b = append(b, flag(a.Deleted, changeDeleted)|flag(a.Previous != nil, changePrevious))
 	if a.Deleted {
 		b = binary.AppendUvarint(kv.AppendBytes(b, a.Key), uint64(a.ModRevision))
 	} else {
-		b = appendKeyValue(b, &a.KeyValue)
+		b = appendKeyValue(b, &a.KeyValue, long)
 	}
 	if a.Previous != nil {
-		b = appendKeyValue(b, a.Previous)
+		b = appendKeyValue(b, a.Previous, long)
 	}
 	return b
 }
 
-func appendAllChanges(b []byte, all []kv.Change) []byte {
+func appendAllChanges(b []byte, all []kv.Change, long *LongResponse) []byte {
 	b = binary.AppendUvarint(b, uint64(len(all)))
 	for i := range all {
-		b = appendChange(b, &all[i])
+		b = appendChange(b, &all[i], long)
 	}
 	return b
 }

@@ -1,0 +1,56 @@
+package router
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+// takePart accepts a part of the response to a pending call. The call stays pending until the last
+// part, and does not count as lost while parts arrive. It runs under mu.
+func (l *link) takePart(c *ClientCall, f wire.Frame, now time.Time) (taken, *kv.Error) {
+	p, bad := wire.DecodePart(f.Body)
+	if bad != nil {
+		return taken{}, bad
+	}
+	l.trip.answered(now)
+	if p.Last() {
+		delete(l.pending, f.ID)
+		return taken{call: c, id: f.ID, part: p}, nil
+	}
+	if until := now.Add(toleranceMax); until.After(c.at.until) {
+		c.at.until = until
+	}
+	return taken{id: f.ID, part: p}, nil
+}
+
+// assemble adds a part to its response and sets the delivery. An error ends the stream. It runs
+// outside of mu, because the first part allocates the whole response.
+func (l *link) assemble(t *taken) *kv.Error {
+	a := l.assembling[t.id]
+	if a == nil {
+		a = wire.NewAssembly(t.part.Left)
+		l.assembling[t.id] = a
+	}
+	body, bad := a.Add(t.part)
+	if bad != nil {
+		t.delivery = delivery{how: lost, err: l.unintelligible(bad)}
+		return t.delivery.err
+	}
+	if t.part.Last() {
+		delete(l.assembling, t.id)
+		t.delivery = delivery{how: responded, body: body}
+	}
+	return nil
+}
+
+// dropAbandonedParts frees the responses of calls that were given up. It runs under mu for every
+// batch, and heartbeats come every second.
+func (l *link) dropAbandonedParts() {
+	for id := range l.assembling {
+		if l.pending[id] == nil {
+			delete(l.assembling, id)
+		}
+	}
+}

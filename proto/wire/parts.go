@@ -1,0 +1,199 @@
+package wire
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ResponseBytesMax is the longest body of a response in parts. gRPC has the same limit.
+const ResponseBytesMax = math.MaxInt32
+
+// acceptsParts is not UTF-8, so earlier releases do not take it for a locality.
+const acceptsParts = "\xff\x01"
+
+// AppendAcceptParts adds the frame with which a client allows responses in parts. Like that of
+// AppendLocality, it is a cancel for no request.
+func AppendAcceptParts(b []byte) []byte {
+	return endFrame(append(beginFrame(b, FrameCancel, 0), acceptsParts...), len(b))
+}
+
+// AcceptsParts reports whether a frame is that of AppendAcceptParts.
+func (f *Frame) AcceptsParts() bool {
+	return f.Type == FrameCancel && f.ID == 0 && string(f.Body) == acceptsParts
+}
+
+// ResponseBytes estimates the encoded length of a response from its lists, without encoding it.
+// The result is too low by no more than the fields outside of lists.
+func ResponseBytes(a *kv.Response) int {
+	var n sizes
+	n.response(a)
+	return n.copied + n.aliased
+}
+
+// sizes are upper bounds for the two kinds of bytes in a LongResponse.
+type sizes struct{ copied, aliased int }
+
+// aroundItem bounds the lengths and numbers that accompany one key.
+const aroundItem = 6 * binary.MaxVarintLen64
+
+func (n *sizes) add(key, value []byte) {
+	n.copied += aroundItem + len(key)
+	if len(value) < aliasBytesMin {
+		n.copied += len(value)
+	} else {
+		n.aliased += len(value)
+	}
+}
+
+func (n *sizes) response(a *kv.Response) {
+	n.copied += len(a.Found)/8 + len(a.Sums)*binary.MaxVarintLen64
+	for i := range a.Rows {
+		n.add(a.Rows[i].Key, a.Rows[i].Value)
+	}
+	for i := range a.Changes {
+		c := &a.Changes[i]
+		if n.add(c.Key, c.Value); c.Previous != nil {
+			n.add(nil, c.Previous.Value)
+		}
+	}
+	if a.Revised != nil {
+		n.revised(a.Revised)
+	}
+}
+
+func (n *sizes) revised(a *kv.RevisedAnswer) {
+	n.result(&a.Result)
+	for i := range a.Results {
+		n.result(&a.Results[i])
+	}
+	for i := range a.Changes {
+		c := &a.Changes[i]
+		if n.add(c.Key, c.Value); c.Previous != nil {
+			n.add(c.Previous.Key, c.Previous.Value)
+		}
+	}
+	for i := range a.Leases {
+		n.add(nil, nil)
+		for _, k := range a.Leases[i].Keys {
+			n.copied += binary.MaxVarintLen16 + len(k)
+		}
+	}
+}
+
+func (n *sizes) result(r *kv.Result) {
+	n.add(r.Resume, nil)
+	for i := range r.Rows {
+		n.add(r.Rows[i].Key, r.Rows[i].Value)
+	}
+	if t := r.Transaction; t != nil {
+		for i := range t.Results {
+			n.result(&t.Results[i])
+		}
+	}
+}
+
+// aliasBytesMin is the shortest value that a LongResponse refers to instead of copying it.
+const aliasBytesMin = 256
+
+// LongResponse is the encoded body of a response that is sent in parts. It refers to the long
+// values of the response, which must not change until it is sent.
+type LongResponse struct {
+	pieces [][]byte
+	cut    int // how much of the encoder's buffer is in pieces
+	left   int // bytes in pieces
+}
+
+// NewLongResponse encodes a response.
+func NewLongResponse(a *kv.Response) *LongResponse {
+	var n sizes
+	n.response(a)
+	l := &LongResponse{}
+	b := appendResponse(make([]byte, 0, n.copied+kv.KeyBytesMax), a, l)
+	l.add(b[l.cut:])
+	return l
+}
+
+func (l *LongResponse) add(piece []byte) {
+	l.pieces, l.left = append(l.pieces, piece), l.left+len(piece)
+}
+
+// appendValue is kv.AppendBytes, except that a long value becomes a piece of l, if l is not nil.
+func (l *LongResponse) appendValue(b, value []byte) []byte {
+	if l == nil || len(value) < aliasBytesMin {
+		return kv.AppendBytes(b, value)
+	}
+	b = binary.AppendUvarint(b, uint64(len(value)))
+	l.add(b[l.cut:])
+	l.add(value)
+	l.cut = len(b)
+	return b
+}
+
+// Left is the number of bytes that are not sent yet.
+func (l *LongResponse) Left() int { return l.left }
+
+// AppendPart adds a frame with the next n bytes, or with the rest if that is shorter.
+func (l *LongResponse) AppendPart(b []byte, id uint64, n int) []byte {
+	start := len(b)
+	b = binary.AppendUvarint(beginFrame(b, FramePart, id), uint64(l.left))
+	return endFrame(l.take(b, min(n, l.left)), start)
+}
+
+// AppendWhole adds an ordinary response frame, for a client that does not accept parts.
+func (l *LongResponse) AppendWhole(b []byte, id uint64) []byte {
+	start := len(b)
+	return endFrame(l.take(Reserve(beginFrame(b, FrameResponse, id), l.left), l.left), start)
+}
+
+func (l *LongResponse) take(b []byte, n int) []byte {
+	for l.left -= n; n > 0; {
+		p := l.pieces[0]
+		if len(p) > n {
+			l.pieces[0] = p[n:]
+			return kv.AppendInSteps(b, p[:n])
+		}
+		b, n = kv.AppendInSteps(b, p), n-len(p)
+		l.pieces[0], l.pieces = nil, l.pieces[1:]
+	}
+	return b
+}
+
+// Part is a decoded part frame.
+type Part struct {
+	// Left counts Bytes and the bytes of all later parts. In the first part it is the whole length.
+	Left  int
+	Bytes []byte
+}
+
+// DecodePart reads the body of a part frame.
+func DecodePart(body []byte) (Part, *kv.Error) {
+	r := newReader(body)
+	left, rest := r.Uvarint(), r.Rest()
+	if r.Failed() || len(rest) == 0 || left < uint64(len(rest)) || left > ResponseBytesMax {
+		return Part{}, invalid("a part of %d bytes says that %d bytes of its response are left", len(rest), left)
+	}
+	return Part{Left: int(left), Bytes: rest}, nil
+}
+
+// Last reports whether the part ends its response.
+func (p Part) Last() bool { return p.Left == len(p.Bytes) }
+
+// Assembly collects the parts of one response.
+type Assembly struct{ body []byte }
+
+// NewAssembly allocates the whole body at once, so that each byte is copied only once. Unlike the
+// decoders it trusts the length, which is the Left of the first part: only nodes send parts.
+func NewAssembly(length int) *Assembly { return &Assembly{body: make([]byte, 0, length)} }
+
+// Add takes the next part. After the last one it returns the body, for DecodeResponse.
+func (a *Assembly) Add(p Part) ([]byte, *kv.Error) {
+	if missing := cap(a.body) - len(a.body); p.Left != missing {
+		return nil, invalid("a part says that %d bytes of its response are left, but %d are missing", p.Left, missing)
+	}
+	if a.body = kv.AppendInSteps(a.body, p.Bytes); !p.Last() {
+		return nil, nil
+	}
+	return a.body, nil
+}

@@ -1,0 +1,105 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+const (
+	// wholeBytesMax is the longest response that is sent in one frame. It leaves room for a page.
+	wholeBytesMax = 2 * kv.ScanPageBytesMax
+	// partBytes is the length of a part, and so the most that another reply waits behind.
+	partBytes = 512 << 10
+	// replyBytesMax is the limit for a client that does not accept parts. It leaves room for the
+	// other replies in the batch.
+	replyBytesMax = wire.MessageBytesMax - 2*wire.BatchBytes
+)
+
+// longReply is a response that is being sent in parts. It counts as in flight until its last part.
+type longReply struct {
+	id       uint64
+	reserved int
+	body     *wire.LongResponse
+	canceled bool // guarded by the stream's mu
+}
+
+func (s *stream) acceptParts() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inFlight.parts = true
+}
+
+// appendLong is appendReply for a response that may be longer than wholeBytesMax.
+func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
+	body := wire.NewLongResponse(r.response)
+	s.mu.Lock()
+	parts, limit := s.inFlight.parts, replyBytesMax
+	if parts {
+		limit = wire.ResponseBytesMax
+	}
+	fits := body.Left() <= limit
+	if parts && fits {
+		s.inFlight.long = append(s.inFlight.long, &longReply{id: r.id, reserved: r.reserved, body: body})
+	}
+	s.mu.Unlock()
+	switch {
+	case !fits:
+		return wire.AppendError(b, r.id, tooLong(r.permit.Request, limit, body.Left())), true
+	case !parts:
+		return body.AppendWhole(b, r.id), true
+	}
+	s.wakeSender()
+	return b, false
+}
+
+// tooLong replaces a response that cannot be sent. The request was executed, so a write must not
+// get Limit, which says that it had no effect.
+func tooLong(q *kv.Request, limit, length int) *kv.Error {
+	readOnly := q.Revised != nil && q.Revised.Transaction != nil && q.Revised.Transaction.WriteBytes() == 0
+	if readOnly || !access.Writes(q) {
+		return kv.LimitError("bytes of one answer", int64(limit), int64(length), "ask for less at once")
+	}
+	return kv.Errorf(kv.Ambiguous, "the request was executed, but its response has %d bytes and this client takes %d: read what it changed before you repeat it", length, limit)
+}
+
+// sendPart sends one part of the long reply whose turn it is. Taking turns lets every client call
+// see progress, and the sender handles all other replies between two parts.
+func (s *stream) sendPart(buf []byte) (_ []byte, err error) {
+	s.mu.Lock()
+	if len(s.inFlight.long) == 0 {
+		s.mu.Unlock()
+		return buf, nil
+	}
+	r := s.inFlight.long[0]
+	canceled := r.canceled
+	s.mu.Unlock()
+	if !canceled {
+		buf = r.body.AppendPart(wire.AppendHead(buf[:0], 0), r.id, partBytes)
+		err = s.sendBatch(buf)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inFlight.long = slices.Delete(s.inFlight.long, 0, 1)
+	if canceled || r.body.Left() == 0 {
+		s.inFlight.active--
+		s.inFlight.reserved -= r.reserved
+	} else {
+		s.inFlight.long = append(s.inFlight.long, r)
+	}
+	if len(s.inFlight.long) > 0 {
+		s.wakeSender()
+	}
+	return buf, err
+}
+
+// cancelLong stops the parts of a reply, if it has any.
+func (s *stream) cancelLong(id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.inFlight.long {
+		r.canceled = r.canceled || r.id == id
+	}
+}
