@@ -78,7 +78,7 @@ func (m *Machine) nodeView(n kv.NodeInfo) placement.Node {
 	return placement.Node{
 		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID]}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
 		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns),
-		Full: ns.full(), Resting: ns.resting(), Disk: ns.disk(), Load: m.workOf(n.ID, ns),
+		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: m.workOf(n.ID, ns),
 	}
 }
 

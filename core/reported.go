@@ -91,3 +91,12 @@ func (ns *nodeState) known() bool {
 
 // disk is the same for all loops.
 func (ns *nodeState) disk() kv.DiskSpace { return ns.loops[0].load.Disk }
+
+// usableDisk has nothing free once the node is down to its headroom, so that replicas leave it.
+func (ns *nodeState) usableDisk() kv.DiskSpace {
+	d := ns.disk()
+	if slices.ContainsFunc(ns.findings.Problems, func(p kv.Problem) bool { return p.Sort == kv.ProblemSpace }) {
+		d.Free = 0
+	}
+	return d
+}

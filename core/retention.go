@@ -71,6 +71,10 @@ type Retain struct {
 	// Revision is that of the state in which keyspaces had these Retentions.
 	Revision   kv.Revision
 	Retentions []KeyspaceRetention // of those that have one of their own, by id
+
+	// The fields below are set since kv.VersionUpkeep.
+	CoreVoters []kv.NodeID
+	Expiry     kv.KeyspaceID // of kv.KeyspaceExpiry; 0: there is none
 }
 
 // KeyspaceRetention is the retention of one keyspace.
@@ -87,5 +91,17 @@ func (m *Machine) retain(loop int) Retain {
 		}
 		return true
 	})
+	d, ok := m.state.partition(kv.SystemPartition)
+	if !ok || m.state.version < kv.VersionUpkeep {
+		return k
+	}
+	for _, r := range d.Replicas {
+		if r.Role == kv.RoleVoter {
+			k.CoreVoters = append(k.CoreVoters, r.Node)
+		}
+	}
+	if index, ok := m.Keyspace(kv.KeyspaceExpiry); ok && index.Own() {
+		k.Expiry = index.ID
+	}
 	return k
 }

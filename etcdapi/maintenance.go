@@ -42,7 +42,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 // Alarm implements pb.MaintenanceServer. NOSPACE ends by itself once there is room, so disarming it does nothing.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
-		return nil, refused("raise alarms", "NOSPACE follows the keyspace's quota")
+		return nil, refused("raise alarms", "NOSPACE follows the keyspace's quota and disks")
 	}
 	a, _, err := s.server.state(ctx)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb
 	}
 	response := &pb.AlarmResponse{Header: s.server.header(a)}
 	if r.Action == pb.AlarmRequest_GET && r.Alarm != pb.AlarmType_CORRUPT {
-		response.Alarms = s.server.alarms()
+		response.Alarms = s.server.alarms(ctx)
 	}
 	return response, nil
 }

@@ -15,6 +15,8 @@ type Storage interface {
 	Bytes(ctx context.Context) (stored, onDisk int64, ok bool)
 	// Quota returns the keyspace's quota; ok is false if it has none.
 	Quota() (q kv.Quota, ok bool)
+	// OutOfSpace reports whether the disks of the keyspace's replicas take no new data.
+	OutOfSpace(ctx context.Context) bool
 	// Defragment returns the space of deleted versions to the filesystem.
 	Defragment(ctx context.Context) *kv.Error
 }
@@ -32,15 +34,15 @@ func (s *Server) addUsage(ctx context.Context, r *pb.StatusResponse) {
 	if q, ok := storage.Quota(); ok {
 		r.DbSizeQuota = q.BytesMax
 	}
-	for _, a := range s.alarms() {
+	for _, a := range s.alarms(ctx) {
 		r.Errors = append(r.Errors, a.String())
 	}
 }
 
-// alarms has NOSPACE while the quota is used up.
-func (s *Server) alarms() []*pb.AlarmMember {
-	if s.options.Storage != nil {
-		if q, ok := s.options.Storage.Quota(); ok && q.Full() {
+// alarms has NOSPACE while the quota is used up or the disks are full.
+func (s *Server) alarms(ctx context.Context) []*pb.AlarmMember {
+	if storage := s.options.Storage; storage != nil {
+		if q, ok := storage.Quota(); ok && q.Full() || storage.OutOfSpace(ctx) {
 			return []*pb.AlarmMember{{MemberID: uint64(s.options.Member), Alarm: pb.AlarmType_NOSPACE}}
 		}
 	}

@@ -175,6 +175,7 @@ func (h *Host) Start(ctx context.Context) error {
 	h.stop = stop
 	h.group.Go(func() { returnMemory(beside) })
 	h.group.Go(func() { h.reclaimSpace(beside, r) })
+	h.group.Go(func() { h.watchRoom(beside, r) })
 	h.group.Go(func() { h.findMissingPeers(beside, r) })
 	h.group.Go(func() { h.registerAddress(beside, r) })
 	h.group.Go(func() { h.watchReadiness(beside, r) })

@@ -104,6 +104,7 @@ type Storage struct {
 	LogKeepBytes    int64 // log that may stand before the engine is flushed for it
 	LogSegmentBytes int64
 	ReserveBytes    int64 // file that is given up when the disk is full
+	HeadroomBytes   int64 // of the disk, which new data must leave free; or Off
 }
 
 // Timing are the clocks of a cluster; tests shorten them.
@@ -288,6 +289,9 @@ func (o *Options) validateLimits() error {
 	}
 	if n := o.Limits.SnapshotBytesPerSecond; n < Off {
 		return kv.Errorf(kv.Invalid, "snapshot-bytes-per-second is %d: it is a positive number, 0 for the default, or off", n)
+	}
+	if n := o.Storage.HeadroomBytes; n < Off {
+		return kv.Errorf(kv.Invalid, "headroom-bytes is %d: it is a positive number, 0 for the default, or off", n)
 	}
 	if n := o.Timing.Core.PartitionBytes; n > 0 && n < PartitionBytesMin {
 		return kv.Errorf(kv.Invalid, "partition-size is %d bytes: it is %dKiB or more, like 512MiB, or off", n, PartitionBytesMin>>10)

@@ -37,7 +37,7 @@ func (h *Host) watchProblems(ctx context.Context, r *running) {
 			return
 		case <-tick.C:
 		}
-		found := h.problems()
+		found := append(r.use.Load().problems(), h.problems()...)
 		if had || len(found) > 0 {
 			r.loops[0].do(func(n *node.Node, now kv.Instant) { n.Problems(now, found) })
 		}

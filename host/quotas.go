@@ -63,21 +63,11 @@ type growth struct {
 // admit counts a request in, or says why it is refused.
 func (q *quotas) admit(r *kv.Request) *kv.Error {
 	all := make([]growth, 0, 4)
-	switch {
-	case r.Commit != nil:
-		all = q.addWrites(all, r.Commit.Writes)
-		for i := range r.Commit.Parts {
-			all = q.addWrites(all, r.Commit.Parts[i].Writes)
+	r.EachWrite(func(key kv.Key, bytes int, grows bool) {
+		if key != nil {
+			all = q.add(all, key.Keyspace(), bytes, grows)
 		}
-	case r.Prepare != nil:
-		all = q.addWrites(all, r.Prepare.Writes)
-	case r.Revised != nil && r.Revised.Transaction != nil:
-		all = q.addTransaction(all, r.Revised.Transaction)
-	case r.Revised != nil && r.Revised.Import != nil:
-		for _, c := range r.Revised.Import.Changes {
-			all = q.add(all, c.Key, c.Value, true)
-		}
-	}
+	})
 	for _, g := range all {
 		if err := g.check(); err != nil {
 			return err
@@ -91,36 +81,8 @@ func (q *quotas) admit(r *kv.Request) *kv.Error {
 	return nil
 }
 
-func (q *quotas) addWrites(all []growth, writes []kv.Write) []growth {
-	for i := range writes {
-		all = q.add(all, writes[i].Key, writes[i].Value, writes[i].Kind != kv.WriteDelete)
-	}
-	return all
-}
-
-// addTransaction leaves deletions out: here they write only for keys that exist.
-func (q *quotas) addTransaction(all []growth, t *kv.Transaction) []growth {
-	for _, branch := range [...][]kv.Operation{t.Then, t.Else} {
-		for _, o := range branch {
-			if o.Put != nil {
-				all = q.add(all, o.Put.Key, o.Put.Value, !startsCompaction(o.Put))
-			} else if o.Transaction != nil {
-				all = q.addTransaction(all, o.Transaction)
-			}
-		}
-	}
-	return all
-}
-
-// startsCompaction recognizes the put that precedes each compaction by Kubernetes' API server. It is
-// admitted like a deletion, because refusing it would keep a full keyspace full for ever.
-func startsCompaction(p *kv.RevisionPut) bool {
-	const key, valueBytesMax = "compact_rev_key", 20 // a revision in decimal digits
-	return len(p.Value) <= valueBytesMax && len(p.Key) > kv.KeyspacePrefixBytes && string(p.Key[kv.KeyspacePrefixBytes:]) == key
-}
-
-func (q *quotas) add(all []growth, key kv.Key, value []byte, put bool) []growth {
-	k := q.byID[key.Keyspace()]
+func (q *quotas) add(all []growth, keyspace kv.KeyspaceID, bytes int, put bool) []growth {
+	k := q.byID[keyspace]
 	if k == nil {
 		return all
 	}
@@ -128,7 +90,7 @@ func (q *quotas) add(all []growth, key kv.Key, value []byte, put bool) []growth 
 	if i < 0 {
 		i, all = len(all), append(all, growth{quota: k})
 	}
-	all[i].bytes += int64(len(key) + len(value))
+	all[i].bytes += int64(bytes)
 	all[i].puts = all[i].puts || put
 	return all
 }

@@ -35,6 +35,7 @@ type running struct {
 	info      atomic.Pointer[kv.NodeInfo] // of the registry
 	votesFrom kv.Instant                  // after a restart it votes for nobody until then (rule L6)
 	ended     chan struct{}               // closed when no loop turns any more
+	use       atomic.Pointer[diskUse]     // nil: not known
 	sizing    chan struct{}               // of one: held while the engine is asked for a size
 
 	backlogBytesMax int64 // may wait for the disks: as much as the writes of all requests may have

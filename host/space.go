@@ -44,23 +44,28 @@ func (h *Host) ReplicaBytes(ctx context.Context, p kv.PartitionID) (stored, onDi
 		span   kv.Span
 		stored int64
 	}
-	found := make(chan size, 1)
-	r.loops.of(p).do(func(n *node.Node, _ kv.Instant) {
+	s := askLoop(ctx, r, p, func(n *node.Node) *size {
 		if span, stored, ok := n.StoredBytes(p); ok {
-			found <- size{span, stored}
+			return &size{span, stored}
 		}
-		close(found)
+		return nil
 	})
-	var s size
-	select {
-	case s, ok = <-found:
-	case <-r.ended:
-	case <-ctx.Done():
-	}
-	if !ok {
+	if s == nil {
 		return 0, 0, false
 	}
 	return s.stored, r.fileBytes(ctx, s.span), true
+}
+
+// askLoop runs ask on the loop of a partition. It returns the zero value if ctx or the node ends first.
+func askLoop[T any](ctx context.Context, r *running, p kv.PartitionID, ask func(*node.Node) T) (result T) {
+	found := make(chan T, 1)
+	r.loops.of(p).do(func(n *node.Node, _ kv.Instant) { found <- ask(n) })
+	select {
+	case result = <-found:
+	case <-r.ended:
+	case <-ctx.Done():
+	}
+	return result
 }
 
 // sizeTimeout keeps a status request from waiting for a disk that hangs.

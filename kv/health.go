@@ -18,13 +18,14 @@ const (
 	ProblemCertificates    = "certificates"
 	ProblemClusterTime     = "cluster time"
 	ProblemUnresolved      = "unresolved transactions"
+	ProblemSpace           = "disk space"
 )
 
 // ProblemSorts lists all sorts of problems that this program reports.
 func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
-		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved,
+		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
 	}
 }
 

@@ -56,6 +56,10 @@ const VersionSeals = 9
 // so that the log need not list them.
 const VersionRevoke = 9
 
+// VersionUpkeep is the first version in which revisioned keyspaces can be compacted automatically,
+// entries of the expiry index count against quotas, and all nodes learn the core's voters.
+const VersionUpkeep = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

@@ -23,6 +23,7 @@ type health struct {
 	stuck   chan error               // room for one: the store closes, and its list of tables waits for space
 	stalls  atomic.Int64
 	flushes atomic.Int64
+	written writtenBytes
 
 	mu       sync.Mutex
 	ended    error               // of the flush that has ended last
@@ -73,7 +74,8 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 			}
 			h.report(kv.Errorf(kv.Corruption, "the file %s of the store is damaged (%v): what is damaged is never served; replace the replicas on this store", i.Path, i.Details))
 		},
-		FlushEnd: func(i pebble.FlushInfo) { h.flushEnded(i.Err) },
+		FlushBegin: func(pebble.FlushInfo) { h.written.flushing.Store(h.written.committed.Load()) },
+		FlushEnd:   func(i pebble.FlushInfo) { h.flushEnded(i.Err) },
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
 			h.stalls.Add(1)
 			log.Infof("writes wait: %s", i.Reason)
@@ -106,6 +108,9 @@ const emptyFlush = "pebble: empty table"
 
 // flushEnded notes the end of a flush. One that has failed is reported as a background error too.
 func (h *health) flushEnded(err error) {
+	if err == nil || err.Error() == emptyFlush {
+		h.written.flushed.Store(h.written.flushing.Load())
+	}
 	h.mu.Lock()
 	h.ended = err
 	h.mu.Unlock()

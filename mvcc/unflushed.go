@@ -29,6 +29,7 @@ func (u *unflushed) reset() {
 // committed adds a batch that is in, and flushes if it is time. A full disk concerns the next batch.
 func (e *Engine) committed(bytes, deletes int) error {
 	e.reclaiming.committed.Add(int64(bytes))
+	e.health.written.committed.Add(int64(bytes))
 	u := &e.unflushed
 	size, gone := u.bytes.Add(int64(bytes)), u.deletes.Add(int64(deletes))
 	if !e.opts.Deterministic {
@@ -45,4 +46,18 @@ func (e *Engine) committed(bytes, deletes int) error {
 		return err
 	}
 	return nil
+}
+
+// writtenBytes counts all bytes since the store was opened.
+type writtenBytes struct {
+	committed atomic.Int64
+	flushing  atomic.Int64 // committed when the newest flush began
+	flushed   atomic.Int64 // committed when the newest flush that succeeded began
+}
+
+// UnflushedBytes estimates the committed bytes that have no space on the disk yet. It may be short by
+// one memtable. It never blocks.
+func (e *Engine) UnflushedBytes() int64 {
+	flushed := e.health.written.flushed.Load()
+	return e.health.written.committed.Load() - flushed
 }

@@ -14,7 +14,7 @@ func (n *Node) assemble() {
 	leads, follows := &n.reads.leader, &n.reads.follower
 	out, in := &n.remote.outbound, &n.remote.inbound
 
-	n.health = health{loop: l}
+	n.health = health{loop: l, space: space{loop: l, retention: &n.maintenance.garbage.retention, rooms: map[kv.NodeID]room{}, least: unlimitedRoom}}
 	*replica = coreReplica{loop: l, locator: locator, health: &n.health, reads: leads}
 	*locator = coreLocator{loop: l, draws: &n.draws}
 	*reports = coreReports{loop: l, unborn: &n.lifecycle.creations.unborn, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}

@@ -34,6 +34,7 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 // drops it for a node that does not know it.
 func (e env) SendHealth(to kv.NodeID, h replication.Health) {
 	if e.n.loop.id.Speaks >= kv.VersionHealth {
+		e.n.health.space.report(&h)
 		e.n.loop.send(to, Message{Health: &h})
 	}
 }

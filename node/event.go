@@ -81,6 +81,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.loop.groups.HeartbeatAck(from, *m.Ack)
 	case m.Health != nil:
 		n.loop.groups.PeerHealth(from, *m.Health)
+		n.health.space.reported(from, m.Health)
 	case m.ClockQuery != nil:
 		n.core.replica.machine.ClockQuery(n.loop.now, from, *m.ClockQuery)
 	case m.ClockReply != nil:

@@ -55,6 +55,9 @@ type retention struct {
 	ceiling  kv.Timestamp // of the GC threshold; 0 = the core has said nothing yet
 	revision kv.Revision
 	own      map[kv.KeyspaceID]time.Duration // of keyspaces that have one of their own
+
+	expiry     kv.KeyspaceID // of the expiry index; 0: there is none
+	coreVoters []kv.NodeID
 }
 
 // update takes over what the core says. Every ceiling is a promise for ever, so the highest one holds, whoever
@@ -64,6 +67,7 @@ func (x *retention) update(r *core.Retain) {
 	if r.Revision < x.revision {
 		return
 	}
+	x.expiry, x.coreVoters = r.Expiry, r.CoreVoters
 	x.revision, x.own = r.Revision, make(map[kv.KeyspaceID]time.Duration, len(r.Retentions))
 	for _, k := range r.Retentions {
 		x.own[k.Keyspace] = k.Retention

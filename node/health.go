@@ -11,6 +11,7 @@ import (
 // health is what stands in this node's way.
 type health struct {
 	loop       *loop
+	space      space
 	logFull    bool
 	engineFull bool
 	slow       bool // the log takes no writes
@@ -30,20 +31,27 @@ func (h *health) fault(p kv.PartitionID, err error) {
 // reportedDelayMax bounds the delays in a health report, so that sums of them cannot overflow.
 const reportedDelayMax = time.Hour
 
-// appendHealth encodes a health report: one byte of flags, then four delays in microseconds.
+// appendHealth encodes a health report: one byte of flags, four delays in microseconds, and
+// the room if it is known.
 func appendHealth(b []byte, h *replication.Health) []byte {
-	b = append(b, flag(h.Blocked)|flag(h.Resting)<<1)
+	b = append(b, flag(h.Blocked)|flag(h.Resting)<<1|flag(h.RoomKnown)<<2)
 	for _, d := range [...]time.Duration{h.Disk.Median, h.Disk.Pending, h.Disk.Recent, h.Disk.Worst} {
 		b = words(b, uint64(min(d, reportedDelayMax)/time.Microsecond))
+	}
+	if h.RoomKnown {
+		b = words(b, uint64(h.Room))
 	}
 	return b
 }
 
 func decodeHealth(d *kv.Decoder) *replication.Health {
 	flags := d.Byte()
-	h := &replication.Health{Blocked: flags&1 != 0, Resting: flags&2 != 0}
+	h := &replication.Health{Blocked: flags&1 != 0, Resting: flags&2 != 0, RoomKnown: flags&4 != 0}
 	for _, field := range [...]*time.Duration{&h.Disk.Median, &h.Disk.Pending, &h.Disk.Recent, &h.Disk.Worst} {
 		*field = time.Duration(d.Uvarint(uint64(reportedDelayMax/time.Microsecond))) * time.Microsecond
+	}
+	if h.RoomKnown {
+		h.Room = int64(d.Uvarint(unlimitedRoom))
 	}
 	return h
 }

@@ -46,6 +46,9 @@ func (m *Message) Since() kv.Version {
 	if m.Health != nil {
 		return kv.VersionHealth
 	}
+	if m.Retain != nil && hasUpkeep(m.Retain) {
+		return kv.VersionUpkeep
+	}
 	if m.Findings != nil {
 		return kv.VersionFindings
 	}

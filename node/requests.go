@@ -47,6 +47,10 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 }
 
 func (q *requests) serve(r *replica, id RequestID, req *kv.Request) {
+	if err := q.health.space.admit(r.group, req); err != nil {
+		q.reply(id, nil, err)
+		return
+	}
 	q.loop.activate(r)
 	r.usedAt = q.loop.now
 	r.demand.request(req)

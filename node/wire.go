@@ -44,6 +44,7 @@ const (
 	wireClockQuery     byte = 25
 	wireClockReply     byte = 26
 	wireTransactions   byte = 27
+	wireUpkeep         byte = 28 // a Retain with more fields
 )
 
 // What the first byte of an encoded order says.
@@ -107,6 +108,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return appendClosed(append(b, wireClosed), m.Closed)
 	case m.ClosedGap != nil:
 		return words(append(b, wireClosedGap), uint64(m.ClosedGap.Loop), m.ClosedGap.Epoch)
+	case m.Retain != nil && hasUpkeep(m.Retain):
+		return appendUpkeep(appendRetain(append(b, wireUpkeep), m.Retain), m.Retain)
 	case m.Retain != nil:
 		return appendRetain(append(b, wireRetain), m.Retain)
 	case m.Ability != nil:
@@ -263,6 +266,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Closed = decodeClosed(d)
 	case wireClosedGap:
 		m.ClosedGap = &ClosedGap{Loop: loopNumber(d), Epoch: word(d)}
+	case wireUpkeep:
+		m.Retain = decodeUpkeep(d, decodeRetain(d))
 	case wireRetain:
 		m.Retain = decodeRetain(d)
 	case wireAbility:
@@ -475,20 +480,4 @@ func decodeClosed(d *kv.Decoder) *Closed {
 		c.Removed = append(c.Removed, kv.PartitionID(word(d)))
 	}
 	return c
-}
-
-func appendRetain(b []byte, r *core.Retain) []byte {
-	b = words(b, uint64(r.Loop), uint64(r.Ceiling), uint64(r.Revision), uint64(len(r.Retentions)))
-	for _, k := range r.Retentions {
-		b = kv.AppendRetention(words(b, uint64(k.Keyspace)), k.Retention)
-	}
-	return b
-}
-
-func decodeRetain(d *kv.Decoder) *core.Retain {
-	r := &core.Retain{Loop: loopNumber(d), Ceiling: kv.Timestamp(word(d)), Revision: kv.Revision(word(d))}
-	for range d.Count(core.KeyspacesMax, 2) {
-		r.Retentions = append(r.Retentions, core.KeyspaceRetention{Keyspace: kv.KeyspaceID(d.Uvarint(1<<32 - 1)), Retention: d.Retention()})
-	}
-	return r
 }

@@ -55,6 +55,8 @@ func samples() []Message {
 		{Closed: &Closed{Loops: 1, Epoch: 3<<32 | 1, Seq: 5}},
 		{ClosedGap: &ClosedGap{Loop: 63, Epoch: 3<<32 | 1}},
 		{Retain: &core.Retain{Loop: 63, Ceiling: 1 << 60, Revision: 9, Retentions: []core.KeyspaceRetention{{Keyspace: 2, Retention: time.Hour}, {Keyspace: 1 << 31, Retention: kv.RetentionMax}}}},
+		{Retain: &core.Retain{Revision: 9, CoreVoters: []kv.NodeID{1, 5}, Expiry: 3}},
+		{Health: &replication.Health{Room: 1 << 40, RoomKnown: true}},
 		{Digest: &Digest{Partition: 7, Check: 1, Index: 10, Replica: 1, Sum: kv.ReplicaDigest{Hash: 1 << 63, Keys: 2, Versions: 3}}},
 		{Findings: &core.Findings{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "a"}}, Notices: []core.Notice{{Kind: core.NoticeFrozen, Text: "b"}}}},
 		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Stored: 9, History: 1 << 40}}}},

@@ -22,6 +22,9 @@ type Health struct {
 	// Resting is set while the node should not be given leaderships: it is slower than most of its
 	// peers, it had to hand over lately, or its heartbeats are irregular (L85).
 	Resting bool
+	// Room is how many bytes of new data the node's disks can take, if RoomKnown. The Set ignores it.
+	Room      int64
+	RoomKnown bool
 }
 
 // HealthEnv is an Env that carries health reports. With any other Env the Set sends none.

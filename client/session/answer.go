@@ -52,7 +52,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 	case kv.WrongPartition:
 		return c.wrongPartition(e)
 	case kv.Unavailable, kv.DiskFull: // a node with a full disk gives its leaderships away
-		if e.What == kv.QuotaLimit { // a quota is the same at every node, but an earlier copy may have passed it
+		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit { // the same at every node, but an earlier copy may have passed it
 			return c.end(e)
 		}
 		c.s.Map.ForgetLeader(c.req.Partition, c.node)

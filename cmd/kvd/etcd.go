@@ -328,6 +328,11 @@ func (r etcdReplica) Quota() (kv.Quota, bool) {
 	return kv.Quota{}, false
 }
 
+// OutOfSpace implements etcdapi.Storage.
+func (r etcdReplica) OutOfSpace(ctx context.Context) bool {
+	return r.node.host.OutOfSpace(ctx, r.partition)
+}
+
 // Defragment implements etcdapi.Storage.
 func (r etcdReplica) Defragment(ctx context.Context) *kv.Error {
 	return r.node.host.Defragment(ctx, r.keyspace)

@@ -65,6 +65,7 @@ var settings = []setting{
 	size("log-keep-bytes", host.LogKeepBytesDefault, "log that may stand before the engine is flushed for it", func(c *config, n int64) { c.host.Storage.LogKeepBytes = n }),
 	size("log-segment-bytes", 64<<20, "size of a segment of the log", func(c *config, n int64) { c.host.Storage.LogSegmentBytes = n }),
 	size("reserve-bytes", host.ReserveBytesDefault, "file that is given up when the disk is full", func(c *config, n int64) { c.host.Storage.ReserveBytes = n }),
+	sizeOrOff("headroom-bytes", 0, "free space on the disk below which writes that add data are refused; 0: by the sizes of the disk, log segments and memtables; off: none", func(c *config, n int64) { c.host.Storage.HeadroomBytes = n }),
 	duration("support-duration", "", "how long nodes promise each other support: a constant of the cluster, set at its first start", func(c *config, d time.Duration) { c.host.Timing.Support = d }),
 	duration("drain-timeout", "10s", "how long a stop waits for leaderships to move away, and then again for calls in flight", func(c *config, d time.Duration) { c.host.Timing.Drain = d }),
 	duration("slow-request", "100ms", "from how long on a request is logged, and kept for kvcli slow", func(c *config, d time.Duration) { c.host.Timing.SlowRequest = d }),

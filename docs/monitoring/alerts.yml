@@ -70,6 +70,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A keyspace of {{ $labels.job }} has reached its quota, and takes only deletions. See kvcli status."}
+      - alert: KvdDiskFull
+        expr: max by (job, namespace) (kvd_problems{sort="disk space"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "A disk of {{ $labels.job }} has no room for new data. See kvcli status."}
       - alert: KvdUnhealthy
         expr: max by (job, namespace) (kvd_problems{sort=~"nodes|damaged replicas|repairs|troubles"}) > 0
         for: 30m

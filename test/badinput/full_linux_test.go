@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -85,7 +86,7 @@ func TestFullDisk(t *testing.T) {
 
 func fullDisk(t *testing.T, engineMayFill bool, flags ...string) {
 	const small, large, most = 24, 400, 1000
-	c := cluster.New(t, 1, flags...)
+	c := cluster.New(t, 1, append(flags, "--headroom-bytes", "off")...) // as if another program took it
 	n := c.Nodes[0]
 	grow := smallDisk(t, n, small)
 	c.Restart(t)
@@ -254,4 +255,54 @@ func TestOneFullDisk(t *testing.T) {
 	c.WaitHealthy(t)
 	c.Check(t)
 	readFlood(t, one, taken)
+}
+
+// TestAllDisksFill: new data is refused while everything else works, and a drop makes room.
+func TestAllDisksFill(t *testing.T) {
+	const small, most = 96, 1000
+	ctx, c := t.Context(), cluster.New(t, 3)
+	for _, n := range c.Nodes {
+		smallDisk(t, n, small)
+	}
+	c.Restart(t)
+	c.WaitHealthy(t)
+	c.MustCLI(t, "keyspace", "create", "logs")
+	c.MustCLI(t, "put", "k", "v")
+	one := c.Client(t)
+	lease, err := one.GrantLease(ctx, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := one.Put(ctx, []byte("leased"), nil, client.WithLease(lease)); err != nil {
+		t.Fatal(err)
+	}
+	logs, taken := one.In("logs"), 0
+	c.Eventually(t, "a refusal that lasts", func() error { // the log gives space back after each flush
+		count, err := flood(t, logs, taken, most)
+		if taken += count; !errors.Is(err, client.ErrDiskFull) || !strings.Contains(err.Error(), "free some space") {
+			return fmt.Errorf("after %d values: %v", taken, err)
+		}
+		if r := c.CLI(t, "status"); !strings.Contains(r.String(), "headroom") {
+			return errors.New(r.String())
+		}
+		return nil
+	})
+	readFlood(t, logs, taken)
+	c.MustCLI(t, "del", "k")
+	if err := lease.Revoke(ctx); err != nil {
+		t.Fatal(err)
+	}
+	c.Eventually(t, "the key of the lease expires", func() error {
+		if _, err := one.Get(ctx, []byte("leased")); !errors.Is(err, client.ErrNotFound) {
+			return fmt.Errorf("it is still there: %v", err)
+		}
+		return nil
+	})
+	c.MustCLI(t, "keyspace", "drop", "logs", "--yes")
+	again := 0
+	c.Eventually(t, "room for half as much again", func() error {
+		count, err := flood(t, one, again, taken/2-again)
+		again += count
+		return err
+	})
 }

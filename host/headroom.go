@@ -1,0 +1,95 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/wal"
+)
+
+// roomEvery is how often free space is measured: as often as a heartbeat can pass it on.
+const roomEvery = 100 * time.Millisecond
+
+// headroom returns the bytes of a disk that new data must leave free. They are for the next segments
+// of the log, for flushes, and for compactions, which write their output before they delete their input.
+func (s *Storage) headroom(diskBytes int64) int64 {
+	if s.HeadroomBytes != 0 {
+		return s.HeadroomBytes
+	}
+	segment := s.LogSegmentBytes
+	setDefault(&segment, wal.SegmentBytesDefault)
+	return min(2*segment+2*s.MemTableBytes+min(diskBytes/100, 1<<30), diskBytes/4)
+}
+
+// diskUse is one measurement of the disk that has the least room.
+type diskUse struct {
+	headroom int64
+	room     int64 // free beyond the headroom, once all that the node has accepted is written
+}
+
+// measureRoom returns nil if the room is not known. The log and the engine may be on different disks.
+func (h *Host) measureRoom(r *running) (least *diskUse) {
+	pending := r.engine.UnflushedBytes() + r.applier.work.load() + 2*r.disk.work.load()
+	for _, dir := range [...]string{logDirName, stateDirName} {
+		free, total, known := diskRoom(h.dir.file(dir))
+		if !known || total == 0 { // some network filesystems report no size
+			continue
+		}
+		u := &diskUse{headroom: h.options.Storage.headroom(total)}
+		if u.room = max(free-pending-u.headroom, 0); r.disk.health.full.Load() {
+			u.room = 0 // what is free was the reserve
+		}
+		if least == nil || u.room < least.room {
+			least = u
+		}
+	}
+	return least
+}
+
+// watchRoom tells the loops how much room the disks have (rule S14), until ctx ends.
+func (h *Host) watchRoom(ctx context.Context, r *running) {
+	if h.options.Storage.HeadroomBytes == Off {
+		return
+	}
+	for told := int64(-1); ; {
+		u := h.measureRoom(r)
+		r.use.Store(u)
+		// Waking the loops is most of what an idle node costs, so small changes are not passed on.
+		if u != nil && (told < 0 || max(u.room-told, told-u.room) > told/64) {
+			told = u.room
+			r.loops.every(func(n *node.Node, now kv.Instant) { n.Room(now, u.room) })
+		}
+		if !sleep(ctx, roomEvery) {
+			return
+		}
+	}
+}
+
+// problems reports a disk without room, and warns before that.
+func (u *diskUse) problems() []kv.Problem {
+	const remedy = "free some space there, add nodes, drop a keyspace, or delete keys"
+	switch {
+	case u == nil:
+	case u.room == 0:
+		return []kv.Problem{{Sort: kv.ProblemSpace, Text: fmt.Sprintf(
+			"its disk is full but for a headroom of %d MiB, and partitions with a majority on such disks take no new data: %s", u.headroom>>20, remedy)}}
+	case u.room < u.headroom/2:
+		return []kv.Problem{{Sort: kv.ProblemNodes, Text: fmt.Sprintf("its disk is nearly full, with room for %d MiB of new data: %s", u.room>>20, remedy)}}
+	}
+	return nil
+}
+
+// OutOfSpace reports whether a partition takes no new data because of its disks. A node without a
+// replica of it does not know, and reports false.
+func (h *Host) OutOfSpace(ctx context.Context, p kv.PartitionID) bool {
+	r := h.running.Load()
+	if r == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+	defer cancel()
+	return askLoop(ctx, r, p, func(n *node.Node) bool { return n.OutOfSpace(p) })
+}

@@ -1,0 +1,59 @@
+package kv
+
+// SpaceLimit is Error.What of the DiskFull for a write that the disks of its partition have no room
+// for. Another leader would refuse it as well.
+const SpaceLimit = "free bytes on the disks"
+
+// leaseBytes is about what a lease takes in the store.
+const leaseBytes = 32
+
+// EachWrite calls fn with the size of each write that the request may make. grows is false for the
+// writes that stay possible when space has run out. The grant of a lease has a nil key. Deletions in
+// a revisioned keyspace are left out, because they write only for keys that exist.
+func (r *Request) EachWrite(fn func(key Key, bytes int, grows bool)) {
+	switch q := r.Revised; {
+	case r.Commit != nil:
+		eachWrite(r.Commit.Writes, fn)
+		for i := range r.Commit.Parts {
+			eachWrite(r.Commit.Parts[i].Writes, fn)
+		}
+	case r.Prepare != nil:
+		eachWrite(r.Prepare.Writes, fn)
+	case q == nil:
+	case q.Transaction != nil:
+		q.Transaction.eachPut(fn)
+	case q.Import != nil:
+		for i := range q.Import.Changes {
+			c := &q.Import.Changes[i]
+			fn(c.Key, len(c.Key)+len(c.Value), true)
+		}
+	case q.Lease != nil && q.Lease.Grant != nil:
+		fn(nil, leaseBytes, true)
+	}
+}
+
+func eachWrite(writes []Write, fn func(Key, int, bool)) {
+	for i := range writes {
+		w := &writes[i]
+		fn(w.Key, len(w.Key)+len(w.Value), w.Kind != WriteDelete)
+	}
+}
+
+func (t *Transaction) eachPut(fn func(Key, int, bool)) {
+	for _, branch := range [...][]Operation{t.Then, t.Else} {
+		for _, o := range branch {
+			if p := o.Put; p != nil {
+				fn(p.Key, len(p.Key)+len(p.Value), !p.startsCompaction())
+			} else if o.Transaction != nil {
+				o.Transaction.eachPut(fn)
+			}
+		}
+	}
+}
+
+// startsCompaction recognizes the put that precedes each compaction by Kubernetes' API server. It is
+// admitted like a deletion, because refusing it would keep a full keyspace full for ever.
+func (p *RevisionPut) startsCompaction() bool {
+	const key, valueBytesMax = "compact_rev_key", 20 // a revision in decimal digits
+	return len(p.Value) <= valueBytesMax && len(p.Key) > KeyspacePrefixBytes && string(p.Key[KeyspacePrefixBytes:]) == key
+}

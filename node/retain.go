@@ -1,0 +1,46 @@
+package node
+
+import (
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+)
+
+func appendRetain(b []byte, r *core.Retain) []byte {
+	b = words(b, uint64(r.Loop), uint64(r.Ceiling), uint64(r.Revision), uint64(len(r.Retentions)))
+	for _, k := range r.Retentions {
+		b = kv.AppendRetention(words(b, uint64(k.Keyspace)), k.Retention)
+	}
+	return b
+}
+
+func decodeRetain(d *kv.Decoder) *core.Retain {
+	r := &core.Retain{Loop: loopNumber(d), Ceiling: kv.Timestamp(word(d)), Revision: kv.Revision(word(d))}
+	for range d.Count(core.KeyspacesMax, 2) {
+		r.Retentions = append(r.Retentions, core.KeyspaceRetention{Keyspace: keyspaceID(d), Retention: d.Retention()})
+	}
+	return r
+}
+
+func keyspaceID(d *kv.Decoder) kv.KeyspaceID { return kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
+
+// hasUpkeep reports whether the fields of kv.VersionUpkeep are set. The core always has a voter.
+func hasUpkeep(r *core.Retain) bool { return len(r.CoreVoters) > 0 }
+
+func appendUpkeep(b []byte, r *core.Retain) []byte {
+	b = words(b, uint64(len(r.CoreVoters)))
+	for _, n := range r.CoreVoters {
+		b = words(b, uint64(n))
+	}
+	return words(b, uint64(r.Expiry))
+}
+
+func decodeUpkeep(d *kv.Decoder, r *core.Retain) *core.Retain {
+	for range d.Count(reportEntriesMax, 1) {
+		r.CoreVoters = append(r.CoreVoters, kv.NodeID(word(d)))
+	}
+	if !hasUpkeep(r) {
+		d.Fail("the core has no voter")
+	}
+	r.Expiry = keyspaceID(d)
+	return r
+}
