@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -47,6 +48,8 @@ type Options struct {
 	Version func() kv.Version
 	// Storage reports sizes and defragments; nil: Status counts the live keys only.
 	Storage Storage
+	// Memory is the budget of the node; nil: nothing is charged.
+	Memory *memory.Budget
 }
 
 // Server serves one keyspace.

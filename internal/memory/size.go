@@ -1,0 +1,59 @@
+package memory
+
+import "github.com/kvd-db/kvd/kv"
+
+// BodyCopies is how many copies of a write exist at once on its way to the engine: the request, the
+// log entry, the log's write buffer or the message to a follower, and the engine's batch.
+const BodyCopies = 4
+
+// RowBytes is the memory of one row beside its key and value: its structs, decoded and as a
+// protocol buffer.
+const RowBytes = 256
+
+// RowCost is the charge for a row of a response, which exists once as read and once encoded.
+func RowCost(bytes int) int64 { return 2*int64(bytes) + RowBytes }
+
+// ResponseCost is the charge for a response until it has been sent.
+func ResponseCost(r *kv.Response) (n int64) {
+	if r == nil {
+		return 0
+	}
+	for i := range r.Rows {
+		n += RowCost(len(r.Rows[i].Key) + len(r.Rows[i].Value))
+	}
+	for i := range r.Changes {
+		n += RowCost(len(r.Changes[i].Key) + len(r.Changes[i].Value))
+	}
+	a := r.Revised
+	if a == nil {
+		return n
+	}
+	for i := range a.Changes {
+		c := &a.Changes[i]
+		if n += RowCost(len(c.Key) + len(c.Value)); c.Previous != nil {
+			n += RowCost(len(c.Previous.Key) + len(c.Previous.Value))
+		}
+	}
+	for i := range a.Leases {
+		for _, k := range a.Leases[i].Keys {
+			n += RowCost(len(k))
+		}
+	}
+	return n + rowsCost(a.Result.Rows) + resultsCost(a.Results)
+}
+
+func rowsCost(rows []kv.KeyValue) (n int64) {
+	for i := range rows {
+		n += RowCost(len(rows[i].Key) + len(rows[i].Value))
+	}
+	return n
+}
+
+func resultsCost(results []kv.Result) (n int64) {
+	for i := range results {
+		if n += rowsCost(results[i].Rows); results[i].Transaction != nil {
+			n += resultsCost(results[i].Transaction.Results)
+		}
+	}
+	return n
+}
