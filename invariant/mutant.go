@@ -203,6 +203,8 @@ const (
 	CompactionEatsDelete Mutant = "CompactionEatsDelete" // a deletion at the revision of a compaction goes with the rest
 	RingGap              Mutant = "RingGap"              // a change between what is read from the engine and what is in memory is in neither
 	MarkAhead            Mutant = "MarkAhead"            // changes are called complete up to one that they lack
+	OmittedSpanShort     Mutant = "OmittedSpanShort"     // the span of an omitted revision lacks its last key
+	PieceSkipsKeys       Mutant = "PieceSkipsKeys"       // a piece that previous values shorten keeps its old cursor
 	PreviousEarly        Mutant = "PreviousEarly"        // what was there before a change is read before the engine shows it
 	RenewUnproven        Mutant = "RenewUnproven"        // a lease is renewed by somebody who may lead no more
 	PauseExpires         Mutant = "PauseExpires"         // time in which the leader stood still counts for leases

@@ -148,7 +148,8 @@ type RevisionDelete struct {
 // Compact lets all versions go that were overwritten before a revision: reads below it are refused from then on.
 type Compact struct{ Revision Revision }
 
-// Changes asks for what has changed after a revision, in order. Nothing is left out, and what belongs to one revision is never parted.
+// Changes asks for what has changed after a revision, in order. Nothing is left out, and what belongs to one revision is never parted,
+// except as Bounded and Piece say.
 type Changes struct {
 	Keys
 	After    Revision
@@ -160,7 +161,18 @@ type Changes struct {
 	// Before, if set, ends the changes before the first revision that was decided when this timestamp was known to be drawn. So all
 	// that was acknowledged before the draw is among them. Nothing is waited for; at the end the answer's Revision is After.
 	Before Timestamp
+	// Bounded keeps the response within Bytes, unless it is a single change. Previous values count,
+	// and ChangeOverheadBytes for each change. If the next revision is too large for that, the
+	// response only names it: see RevisedAnswer.Omitted. It needs VersionPieces.
+	Bounded bool
+	// Piece asks for revision After+1 alone, in the order of keys, as far as it fits a Bounded
+	// response. Result.Resume is the key at which the next piece starts. The response's Revision is
+	// After if the node does not have that revision yet. It never waits, and needs VersionPieces.
+	Piece bool
 }
+
+// ChangeOverheadBytes is about the memory that a change takes besides its keys and values.
+const ChangeOverheadBytes = 256
 
 // LeaseRequest is about leases. Exactly one part is set.
 type LeaseRequest struct {
@@ -236,6 +248,7 @@ type Change struct {
 	KeyValue           // of a deletion only Key and ModRevision
 	Deleted  bool      // else it was put
 	Previous *KeyValue // what was there, if that was asked for; nil: nothing, or it is compacted
+	Position int       // in a Piece: its place in the order in which the transaction made its changes
 }
 
 // RevisedAnswer answers a Revised.
@@ -251,6 +264,10 @@ type RevisedAnswer struct {
 	Leases    []LeaseState // for each lease that was asked for
 	Digest    uint64
 	State     *KeyspaceState
+
+	// Omitted, for Bounded Changes, says that the changes of Revision are left out and must be read
+	// in pieces. It contains all their keys. There are no earlier changes, and Changes is empty.
+	Omitted *Span
 }
 
 // Result is what one operation came to.

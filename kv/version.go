@@ -60,6 +60,9 @@ const VersionRevoke = 9
 // entries of the expiry index count against quotas, and all nodes learn the core's voters.
 const VersionUpkeep = 9
 
+// VersionPieces is the first version in which a large revision can be read in pieces.
+const VersionPieces = 9
+
 // Newer is the error for data or messages that only a newer program knows. They are not damaged: nothing
 // is to be replaced, and a node that finds them in its own data ends.
 func Newer(format string, args ...any) *Error {

@@ -23,13 +23,34 @@ type Changed struct {
 //
 // It goes over the span once, and passes over blocks that hold nothing in between. It holds about twice as many bytes as it returns.
 func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
-	if s.IsEmpty() || after >= upTo {
+	c := oldest{r: r, after: after, bytes: bytes}
+	return c.read(s, upTo)
+}
+
+// BoundedChangesAfter is ChangesAfter with a strict bound, which counts kv.ChangeOverheadBytes for
+// each version and which only a single version may exceed. If it returns no version and complete
+// is below upTo, the versions of the timestamp after complete do not fit: see ChangesAt.
+func (r *Reader) BoundedChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
+	c := oldest{r: r, after: after, bytes: bytes, overhead: kv.ChangeOverheadBytes, strict: true}
+	return c.read(s, upTo)
+}
+
+// ChangesAt returns the versions of one timestamp in a span, by key, within the bound of
+// BoundedChangesAfter. resume is the first key that did not fit; nil: there is none.
+func (r *Reader) ChangesAt(s kv.Span, at kv.Timestamp, bytes int) (changes []Changed, resume kv.Key, err error) {
+	c := oldest{r: r, after: at - 1, bytes: bytes, overhead: kv.ChangeOverheadBytes, piece: true}
+	changes, _, err = c.read(s, at)
+	return changes, c.resume, err
+}
+
+func (c *oldest) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, complete kv.Timestamp, err error) {
+	if s.IsEmpty() || c.after >= upTo {
 		return nil, upTo, nil
 	}
-	if bytes <= 0 {
-		bytes = kv.ScanPageBytesMax
+	if c.bytes <= 0 {
+		c.bytes = kv.ScanPageBytesMax
 	}
-	c := oldest{r: r, after: after, upTo: min(upTo, MaxTimestamp-1), bytes: bytes}
+	c.upTo = min(upTo, MaxTimestamp-1)
 	c.lo, c.hi = spanBounds(kindData, s)
 	if err := c.find(); err != nil {
 		return nil, 0, err
@@ -46,7 +67,9 @@ func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (c
 	for i := range c.found {
 		changes[i] = c.found[i].Changed
 	}
-	slices.SortFunc(changes, compareChanges)
+	if !c.piece {
+		slices.SortFunc(changes, compareChanges)
+	}
 	return changes, upTo, nil
 }
 
@@ -66,6 +89,11 @@ type oldest struct {
 	upTo    kv.Timestamp // what is newer is not asked for, or was dropped
 	bytes   int
 	dropped bool
+
+	overhead int    // bytes that each version counts besides its key and value
+	strict   bool   // even the oldest timestamp is dropped if its versions do not fit
+	piece    bool   // there is one timestamp, and the search ends at the first key that does not fit
+	resume   kv.Key // that key
 
 	found  []found
 	sizes  []sizeAt // drop sorts these: versions are too large for that
@@ -94,7 +122,7 @@ func (c *oldest) find() error {
 		return err
 	}
 	defer func() { _ = c.it.Close() }() // its error is looked at below
-	for c.it.Valid() {
+	for c.it.Valid() && c.upTo > c.after && c.resume == nil {
 		k, ts, err := splitDataKey(c.it.Key())
 		if err != nil {
 			return err
@@ -170,11 +198,15 @@ func (c *oldest) take(k kv.Key, ts kv.Timestamp) error {
 			x.Value = both[len(k):]
 		}
 	}
-	x.Timestamp = ts
+	x.Timestamp, x.size = ts, x.size+c.overhead
+	if c.piece && c.size > 0 && c.size+x.size > c.bytes {
+		c.resume = x.Key
+		return nil
+	}
 	c.found = append(c.found, x)
 	if c.size += x.size; c.size > max(c.kept, c.bytes)+c.bytes {
 		c.drop()
-		if c.upTo-c.after <= (c.passes-c.after)/2 { // many blocks more may be passed over
+		if c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // many blocks more may be passed over
 			return c.open(appendDataKey(nil, x.Key, ts-1))
 		}
 	}
@@ -195,7 +227,7 @@ func (c *oldest) drop() {
 		for ; next < len(c.sizes) && c.sizes[next].ts == c.sizes[i].ts; next++ {
 			sum += c.sizes[next].size
 		}
-		if i > 0 && sum > c.bytes {
+		if sum > c.bytes && (i > 0 || c.strict && next > 1) {
 			c.dropped, c.upTo = true, c.sizes[i].ts-1
 			c.found = slices.DeleteFunc(c.found, func(x found) bool { return x.Timestamp > c.upTo })
 			break
@@ -219,7 +251,7 @@ func (c *oldest) fetch() error {
 		if !ok || v.Timestamp != x.Timestamp {
 			return kv.Errorf(kv.Corruption, "the version of the key %x at %d is gone while it is read: replace this replica", x.Key, x.Timestamp)
 		}
-		x.Version, x.size, x.later = v, len(x.Key)+len(v.Value), false
+		x.Version, x.size, x.later = v, len(x.Key)+len(v.Value)+c.overhead, false
 	}
 	return nil
 }

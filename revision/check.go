@@ -18,6 +18,8 @@ func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 		return check(q.Receipt.Write, keyspace)
 	case q.Range != nil:
 		return checkKeys(q.Range.Keys, keyspace)
+	case q.Changes != nil && q.Changes.Before != 0 && (q.Changes.Bounded || q.Changes.Piece):
+		return kv.Errorf(kv.Invalid, "changes before a timestamp come in whole revisions: ask for neither a bound nor a piece")
 	case q.Changes != nil:
 		return checkKeys(q.Changes.Keys, keyspace)
 	case q.Transaction != nil:

@@ -4,16 +4,15 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/lead"
-	"github.com/kvd-db/kvd/partition/view"
 	"github.com/kvd-db/kvd/txn"
 )
 
 // feed tells what changes. The newest committed revisions are in memory while somebody asks for them; older ones are read from the engine.
 // All that is told is committed, so it needs no lease.
 //
-// Invariant: ring has all revisions in (from, committed], each whole.
+// Invariant: ring has all revisions in (from, committed], each whole or, if it has very many
+// changes, as the span of their keys.
 type feed struct {
 	leader  *leader
 	ring    txn.FIFO[revised]
@@ -28,9 +27,14 @@ type feed struct {
 // revised is one revision with what it has changed.
 type revised struct {
 	revision kv.Revision
-	changes  []change
+	changes  []change // nil: they are too many to search for each request, and the engine has them
+	span     kv.Span  // contains their keys, if changes is nil
 	bytes    int
 }
+
+// ringBytesPerChange limits the changes that the ring keeps of one revision, to 4,096 by default.
+// The event loop searches them for every request.
+const ringBytesPerChange = 8 << 10
 
 // quietAfter is how long the newest changes are kept though nobody asks.
 const quietAfter = kv.Instant(30 * time.Second)
@@ -58,7 +62,11 @@ func (f *feed) add(r kv.Revision, changes []change) {
 		return
 	}
 	x := revised{revision: r, changes: changes}
-	for i := range changes {
+	if len(changes) > max(f.leader.partition.opts.RecentBytesMax/ringBytesPerChange, 2) {
+		x.changes, x.span = nil, spanOf(len(changes), func(i int) kv.Key { return changes[i].Key })
+		x.bytes = len(x.span.Start) + len(x.span.End)
+	}
+	for i := range x.changes {
 		x.bytes += bytesOf(&changes[i])
 	}
 	f.ring.Push(x)
@@ -89,20 +97,20 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 		f.leader.prove(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
-	if q.After < f.from || q.Before != 0 { // all committed gaps lie before the ring
+	if q.After < f.from || q.Before != 0 || q.Piece { // all committed gaps lie before the ring
 		if err := checkFollower(h.gaps.Between(0, h.committed), q.After); err != nil {
 			f.leader.prove(id, nil, err)
 			return
 		}
-		f.leader.reads.await(id, h.committed, &changesLook{q: q, upTo: h.committed, compacted: h.compacted}) // what is applied may end before After
+		f.fromEngine(id, q)
 		return
 	}
-	if p := f.page(q, q.After); len(p.changes) > 0 {
-		f.tell(id, p)
+	if p := f.page(q, q.After); !p.empty() {
+		f.tell(id, q, p)
 		return
 	}
 	if q.Wait <= 0 {
-		f.say(id, nil, max(h.committed, q.After))
+		f.say(id, page{upTo: max(h.committed, q.After)})
 		return
 	}
 	p := &poll{in: f, q: q, seen: max(h.committed, q.After), until: f.asked.Add(q.Wait)}
@@ -110,25 +118,19 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 	f.waiting = append(f.waiting, p)
 }
 
-// say answers with changes that are complete up to a revision.
-func (f *feed) say(id RequestID, changes []kv.Change, upTo kv.Revision) {
-	a := &kv.RevisedAnswer{Revision: upTo, Compacted: f.leader.history.compacted, Changes: changes}
-	f.leader.partition.sink.Reply(id, f.leader.response(a), nil)
+// fromEngine responds once all that is committed is applied: the engine may not show After yet.
+func (f *feed) fromEngine(id RequestID, q *kv.Changes) {
+	h := &f.leader.history
+	f.leader.reads.await(id, h.committed, &changesLook{q: q, upTo: h.committed, compacted: h.compacted})
 }
 
-// page is what somebody is told.
-type page struct {
-	changes []kv.Change
-	upTo    kv.Revision // complete
-	unknown bool        // the engine must say what was there before
+func (f *feed) say(id RequestID, p page) {
+	f.leader.partition.sink.Reply(id, f.leader.response(p.answer(f.leader.history.compacted)), nil)
 }
 
 // page is what is in memory behind a revision, if any of it is asked for.
 func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
-	left := q.Bytes
-	if left <= 0 || left > kv.ScanPageBytesMax {
-		left = kv.ScanPageBytesMax
-	}
+	left := pageBytes(q)
 	p, span := page{upTo: f.leader.history.committed}, q.Span()
 	for i := max(0, int(seen-f.from)); i < f.ring.Len(); i++ {
 		r := f.ring.At(i)
@@ -138,24 +140,39 @@ func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
 			if !span.Contains(c.Key) {
 				continue
 			}
-			left -= bytesOf(c)
-			p.changes = append(p.changes, told(c, q.Previous))
+			x := told(c, q.Previous)
+			left -= changeBytes(q, &x)
+			p.changes = append(p.changes, x)
 			p.unknown = p.unknown || q.Previous && !c.previous.known && c.previous.value != nil
 		}
-		if left < 0 && before > 0 {
+		absent := r.changes == nil && r.span.Overlaps(span)
+		switch {
+		case before > 0 && (left < 0 || absent):
 			p.changes, p.upTo = p.changes[:before], r.revision-1
-			break
+			return p
+		case absent:
+			omitted := r.span.Clamp(span)
+			return page{upTo: r.revision, omitted: &omitted}
+		case left < 0 && q.Bounded && len(p.changes) > 1:
+			return omit(p.changes)
 		}
 	}
 	return p
 }
 
-func (f *feed) tell(id RequestID, p page) {
+// tell responds with a page that is not empty, after the engine has supplied what it lacks.
+func (f *feed) tell(id RequestID, q *kv.Changes, p page) {
 	if p.unknown {
-		f.leader.reads.await(id, p.upTo, &previousLook{changes: p.changes, upTo: p.upTo, compacted: f.leader.history.compacted})
+		f.leader.reads.await(id, p.upTo, &previousLook{q: q, page: p, compacted: f.leader.history.compacted})
 		return
 	}
-	f.say(id, p.changes, p.upTo)
+	if p.omitted != nil && !q.Bounded {
+		whole := *q
+		whole.After = p.upTo - 1
+		f.fromEngine(id, &whole)
+		return
+	}
+	f.say(id, p)
 }
 
 func told(c *change, previous bool) kv.Change {
@@ -188,16 +205,16 @@ func (f *feed) waits(p *poll) bool {
 		return true
 	case p.seen < f.from: // memory has moved on: what they miss is read from the engine when they ask again
 		f.leader.requests.Remove(&p.ticket)
-		f.say(p.ticket.ID, nil, p.seen)
+		f.say(p.ticket.ID, page{upTo: p.seen})
 		return false
 	}
 	found := f.page(p.q, p.seen)
-	if len(found.changes) == 0 {
+	if found.empty() {
 		p.seen = committed
 		return true
 	}
 	f.leader.requests.Remove(&p.ticket)
-	f.tell(p.ticket.ID, found)
+	f.tell(p.ticket.ID, p.q, found)
 	return false
 }
 
@@ -208,7 +225,7 @@ func (f *feed) tick() {
 		if !p.gone && now >= p.until {
 			p.gone = true
 			f.leader.requests.Remove(&p.ticket)
-			f.say(p.ticket.ID, nil, p.seen)
+			f.say(p.ticket.ID, page{upTo: p.seen})
 		}
 	}
 	if f.asked != 0 && len(f.waiting) == 0 && now-f.asked > quietAfter {
@@ -225,94 +242,10 @@ func (p *poll) Canceled(*lead.Ticket) { p.gone = true }
 // Expired implements lead.Work.
 func (p *poll) Expired(t *lead.Ticket) {
 	p.gone = true
-	p.in.say(t.ID, nil, p.seen)
+	p.in.say(t.ID, page{upTo: p.seen})
 }
 
 // Deposed implements lead.Work.
 func (p *poll) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	return p.in.leader.partition.notLeader(leader, term)
 }
-
-// changesLook reads changes from the engine.
-type changesLook struct {
-	q               *kv.Changes
-	upTo, compacted kv.Revision
-}
-
-// Length implements view.Look.
-func (x *changesLook) Length() view.Length { return view.Scan }
-
-// Execute implements view.Look.
-func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	if err := checkShown(r, t.Partition, x.q.After+1); err != nil {
-		return view.Failed(err)
-	}
-	size := x.q.Bytes
-	if size <= 0 || size > kv.ScanPageBytesMax {
-		size = kv.ScanPageBytesMax
-	}
-	found, complete, err := r.ChangesAfter(x.q.Span(), kv.Timestamp(x.q.After), kv.Timestamp(x.upTo), size)
-	if err != nil {
-		return view.Failed(err)
-	}
-	found, complete = decidedBefore(x.q.Before, found, complete)
-	changes := make([]kv.Change, len(found))
-	for i := range found {
-		if changes[i], err = changeOf(&found[i]); err != nil {
-			return view.Failed(err)
-		}
-	}
-	p := previousLook{changes: changes, upTo: kv.Revision(complete), compacted: x.compacted}
-	if !x.q.Previous {
-		return p.answer(t)
-	}
-	return p.Execute(t, r)
-}
-
-// ExecuteAtHand implements view.Look.
-func (x *changesLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
-
-func changeOf(c *mvcc.Changed) (kv.Change, error) {
-	if c.Tombstone {
-		return kv.Change{KeyValue: kv.KeyValue{Key: c.Key, ModRevision: kv.Revision(c.Timestamp)}, Deleted: true}, nil
-	}
-	x, err := keyValue(c.Key, c.Timestamp, c.Value)
-	return kv.Change{KeyValue: x}, err
-}
-
-// previousLook adds to changes what was there before them.
-type previousLook struct {
-	changes         []kv.Change
-	upTo, compacted kv.Revision
-}
-
-// Length implements view.Look.
-func (x *previousLook) Length() view.Length { return view.Long }
-
-// Execute implements view.Look.
-func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	gc, _ := r.GCThreshold(t.Partition)
-	for i := range x.changes {
-		c := &x.changes[i]
-		before := kv.Timestamp(c.ModRevision - 1)
-		if c.Previous = nil; before < gc {
-			continue // compacted
-		}
-		v, ok, err := r.Get(c.Key, before)
-		if err == nil && ok {
-			c.Previous, err = ofVersion(c.Key, &v)
-		}
-		if err != nil {
-			return view.Failed(err)
-		}
-	}
-	return x.answer(t)
-}
-
-func (x *previousLook) answer(t *view.Task) *view.Result {
-	a := &kv.RevisedAnswer{Revision: x.upTo, Compacted: x.compacted, Changes: x.changes}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
-}
-
-// ExecuteAtHand implements view.Look.
-func (x *previousLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

@@ -170,6 +170,8 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.CompactionEatsDelete, Scenarios: []string{"revised-quick", "revised-forgetful"}, Seeds: 15},
 		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.PieceSkipsKeys, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.PreviousEarly, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.RenewUnproven, Scenarios: []string{"revised-cut"}, Seeds: 10},
 		{Mutant: invariant.PauseExpires, Scenarios: []string{"revised-still"}, Seeds: 5},

@@ -12,6 +12,7 @@ type watcher struct {
 	in    *revisedSpace
 	keys  kv.Keys
 	after kv.Revision
+	piece *kv.Keys // the rest of revision after+1, which was omitted
 }
 
 // watch follows some keys by long polls. It stops now and then, and goes on from its revision, at any node.
@@ -29,14 +30,35 @@ func watch(c *client, then func()) {
 	if w.rng.IntN(4) == 0 {
 		q.Bytes = 1 + w.rng.IntN(200)
 	}
+	q.Bounded = w.machines[0].program.store.Version() >= kv.VersionPieces && w.rng.IntN(2) == 0
+	if rest := c.watches.piece; rest != nil {
+		q.Keys, q.Piece, q.Bounded, q.Wait, wait = *rest, true, false, 0, 0
+	}
+	if q.Bounded || q.Piece { // room for one to three changes, give or take their previous values
+		q.Bytes = (1+w.rng.IntN(3))*(kv.ChangeOverheadBytes+15) + w.rng.IntN(30)
+	}
 	c.revise(x, &kv.Revised{Changes: q}, asking{node: c.somewhere(), wait: wait}, func(o *revised.Op) {
 		if o.Answer != nil {
-			c.watches.after = o.Answer.Revision
+			c.watches.advance(w, q, o.Answer)
 		} else if o.Refused == kv.TooOld {
 			c.watches = nil
 		}
 		then()
 	})
+}
+
+// advance moves a watcher past a response.
+func (x *watcher) advance(w *World, q *kv.Changes, a *kv.RevisedAnswer) {
+	switch {
+	case a.Omitted != nil:
+		x.after, x.piece = a.Revision-1, &kv.Keys{Key: a.Omitted.Start, End: a.Omitted.End}
+		w.hist.counts["revisions omitted"]++
+	case a.Result.Resume != nil:
+		x.piece = &kv.Keys{Key: a.Result.Resume, End: q.End}
+		w.hist.counts["revisions cut into pieces"]++
+	case !q.Piece || a.Revision > q.After:
+		x.after, x.piece = a.Revision, nil
+	}
 }
 
 // beginning is where a watcher begins: now, some time ago, or with the oldest change that is not compacted.

@@ -37,6 +37,9 @@ func RevisedID(observed kv.Timestamp, position int) (id kv.TxID) {
 // ObservedOf is the timestamp in a RevisedID.
 func ObservedOf(id kv.TxID) kv.Timestamp { return kv.Timestamp(binary.BigEndian.Uint64(id[:])) }
 
+// PositionOf is the position in a RevisedID.
+func PositionOf(id kv.TxID) int { return int(binary.BigEndian.Uint64(id[8:])) }
+
 func (v *Version) len() int {
 	if v.Tombstone {
 		return 1 + BytesLen(v.Key)

@@ -44,6 +44,12 @@ const (
 // changesBefore is a flag of a question for changes, beside flagPrevious: a timestamp comes last.
 const changesBefore = 2
 
+// Further flags of a request for changes. Nothing follows.
+const (
+	changesBounded = 4
+	changesPiece   = 8
+)
+
 // The flags of a range.
 const (
 	rangeKeysOnly   = 1
@@ -213,7 +219,8 @@ func appendRevisionPut(b []byte, q *kv.RevisionPut) []byte {
 }
 
 func appendChanges(b []byte, q *kv.Changes) []byte {
-	b = appendKeys(append(b, flag(q.Previous, flagPrevious)|flag(q.Before != 0, changesBefore)), q.Keys)
+	b = append(b, flag(q.Previous, flagPrevious)|flag(q.Before != 0, changesBefore)|flag(q.Bounded, changesBounded)|flag(q.Piece, changesPiece))
+	b = appendKeys(b, q.Keys)
 	b = binary.AppendUvarint(b, uint64(q.After))
 	b = binary.AppendUvarint(b, uint64(max(q.Bytes, 0)))
 	b = appendDuration(b, q.Wait)
@@ -304,8 +311,9 @@ func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 	case revisedCompact:
 		return &kv.Revised{Compact: &kv.Compact{Revision: r.revision()}, Local: local}
 	case revisedChanges:
-		flags := r.flags(flagPrevious | changesBefore)
+		flags := r.flags(flagPrevious | changesBefore | changesBounded | changesPiece)
 		q := &kv.Changes{Previous: flags&flagPrevious != 0, Keys: r.keys(), After: r.revision(), Bytes: r.pageBytes(), Wait: r.duration()}
+		q.Bounded, q.Piece = flags&changesBounded != 0, flags&changesPiece != 0
 		if flags&changesBefore != 0 {
 			q.Before = r.timestamp()
 		}

@@ -15,7 +15,8 @@ const (
 	answerDigest    = 16
 	answerState     = 32
 	answerSucceeded = 64 // nothing follows
-	answerFlagsAll  = answerResult | answerResults | answerChanges | answerLeases | answerDigest | answerState | answerSucceeded
+	answerOmitted   = 128
+	answerFlagsAll  = answerOmitted | answerResult | answerResults | answerChanges | answerLeases | answerDigest | answerState | answerSucceeded
 )
 
 // The flags of a result: which fields follow, in this order.
@@ -32,7 +33,8 @@ const (
 const (
 	changeDeleted  = 1
 	changePrevious = 2 // what was there follows
-	changeFlagsAll = changeDeleted | changePrevious
+	changePosition = 4 // it comes last
+	changeFlagsAll = changeDeleted | changePrevious | changePosition
 )
 
 // The least that these take, in bytes.
@@ -46,7 +48,8 @@ const (
 func appendRevisedAnswer(b []byte, a *kv.RevisedAnswer, long *LongResponse) []byte {
 	result := len(a.Result.Rows) > 0 || a.Result.Count != 0 || a.Result.More || len(a.Result.Resume) > 0 || a.Result.Transaction != nil
 	b = append(b, flag(result, answerResult)|flag(len(a.Results) > 0, answerResults)|flag(len(a.Changes) > 0, answerChanges)|
-		flag(len(a.Leases) > 0, answerLeases)|flag(a.Digest != 0, answerDigest)|flag(a.State != nil, answerState)|flag(a.Succeeded, answerSucceeded))
+		flag(len(a.Leases) > 0, answerLeases)|flag(a.Digest != 0, answerDigest)|flag(a.State != nil, answerState)|flag(a.Succeeded, answerSucceeded)|
+		flag(a.Omitted != nil, answerOmitted))
 	b = binary.AppendUvarint(b, uint64(a.Revision))
 	b = binary.AppendUvarint(b, uint64(a.Compacted))
 	if result {
@@ -66,6 +69,9 @@ func appendRevisedAnswer(b []byte, a *kv.RevisedAnswer, long *LongResponse) []by
 	}
 	if a.State != nil {
 		b = appendState(b, a.State)
+	}
+	if a.Omitted != nil {
+		b = appendSpan(b, *a.Omitted)
 	}
 	return b
 }
@@ -118,7 +124,7 @@ func appendKeyValue(b []byte, a *kv.KeyValue, long *LongResponse) []byte {
 }
 
 func appendChange(b []byte, a *kv.Change, long *LongResponse) []byte {
-	b = append(b, flag(a.Deleted, changeDeleted)|flag(a.Previous != nil, changePrevious))
+	b = append(b, flag(a.Deleted, changeDeleted)|flag(a.Previous != nil, changePrevious)|flag(a.Position != 0, changePosition))
 	if a.Deleted {
 		b = binary.AppendUvarint(kv.AppendBytes(b, a.Key), uint64(a.ModRevision))
 	} else {
@@ -126,6 +132,9 @@ func appendChange(b []byte, a *kv.Change, long *LongResponse) []byte {
 	}
 	if a.Previous != nil {
 		b = appendKeyValue(b, a.Previous, long)
+	}
+	if a.Position != 0 {
+		b = binary.AppendUvarint(b, uint64(a.Position))
 	}
 	return b
 }
@@ -195,6 +204,10 @@ func decodeRevisedAnswer(r *reader) *kv.RevisedAnswer {
 	}
 	if has&answerState != 0 {
 		a.State = r.state()
+	}
+	if has&answerOmitted != 0 {
+		omitted := r.span()
+		a.Omitted = &omitted
 	}
 	return a
 }
@@ -308,6 +321,9 @@ func (r *reader) change() (a kv.Change) {
 	if flags&changePrevious != 0 {
 		previous := r.keyValue()
 		a.Previous = &previous
+	}
+	if flags&changePosition != 0 {
+		a.Position = int(r.int63())
 	}
 	return a
 }

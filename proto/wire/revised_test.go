@@ -84,6 +84,7 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 		q.Changes = &kv.Changes{
 			Keys: randomKeys(rng), After: randomRevision(rng), Previous: rng.IntN(2) == 0,
 			Bytes: rng.IntN(kv.ScanPageBytesMax), Wait: time.Duration(rng.Int64()), Before: kv.Timestamp(randomRevision(rng)),
+			Bounded: rng.IntN(2) == 0, Piece: rng.IntN(2) == 0,
 		}
 	case 4:
 		q.Lease = randomLeaseRequest(rng)
@@ -170,6 +171,12 @@ func randomRevisedAnswer(rng *rand.Rand) *kv.RevisedAnswer {
 		a.Results = list(rng, 3, func() kv.Result { return randomResult(rng, 2) })
 	case 2:
 		a.Changes = randomChanges(rng)
+		for i := range a.Changes {
+			a.Changes[i].Position = rng.IntN(3) * rng.IntN(1<<20)
+		}
+		if len(a.Changes) == 0 {
+			a.Omitted = &kv.Span{Start: kv.Key("from"), End: kv.Key("to")}
+		}
 	case 3:
 		a.Leases = randomLeases(rng)
 	case 4:

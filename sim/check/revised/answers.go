@@ -56,12 +56,12 @@ func (j *judge) changes(o *Op) {
 		j.found("watchers see everything", fmt.Sprintf("it was at %d already", q.After), o)
 		return
 	}
-	span := q.Span()
-	for _, c := range j.h.Log[j.at[min(q.After, j.m.newest)]:j.at[max(o.Answer.Revision, min(q.After, j.m.newest))]] {
-		if !span.Contains(c.Key) {
-			continue
-		}
-		if len(got) == 0 || !sameChange(c, got[0]) {
+	if x := oversized(q, o.Answer); x != "" {
+		j.found("watchers get bounded responses", x, o)
+		return
+	}
+	for _, c := range j.expectedChanges(q, o.Answer) {
+		if len(got) == 0 || !sameChange(c, got[0]) || c.Position != got[0].Position {
 			text := "nothing more"
 			if len(got) > 0 {
 				text = change(&got[0])
@@ -78,6 +78,46 @@ func (j *judge) changes(o *Op) {
 	if len(got) > 0 {
 		j.found("watchers see everything", fmt.Sprintf("it got %s as well, up to revision %d", changed(got), o.Answer.Revision), o)
 	}
+}
+
+// expectedChanges are those of the log that a response must have, in its order.
+func (j *judge) expectedChanges(q *kv.Changes, a *kv.RevisedAnswer) (want []kv.Change) {
+	span, after := q.Span(), min(q.After, j.m.newest)
+	if a.Result.Resume != nil {
+		span.End = a.Result.Resume
+	}
+	for i, c := range j.h.Log[j.at[after]:j.at[max(a.Revision, after)]] {
+		if q.Piece {
+			c.Position = i
+		}
+		omitted := a.Omitted != nil && c.ModRevision == a.Revision && a.Omitted.Contains(c.Key)
+		if span.Contains(c.Key) && !omitted {
+			want = append(want, c)
+		}
+	}
+	if q.Piece {
+		slices.SortFunc(want, func(a, b kv.Change) int { return slices.Compare(a.Key, b.Key) })
+	}
+	return want
+}
+
+// oversized judges a response by the bounds that its request has set.
+func oversized(q *kv.Changes, a *kv.RevisedAnswer) string {
+	size := 0
+	for _, c := range a.Changes {
+		if size += kv.ChangeOverheadBytes + len(c.Key) + len(c.Value); c.Previous != nil {
+			size += len(c.Previous.Value)
+		}
+	}
+	switch {
+	case a.Omitted != nil && !q.Bounded:
+		return "a revision is omitted, though the request was for whole ones"
+	case a.Result.Resume != nil && (!q.Piece || len(a.Changes) == 0):
+		return "it has a cursor, and is no piece or an empty one"
+	case (q.Bounded || q.Piece) && q.Bytes > 0 && size > q.Bytes && len(a.Changes) > 1:
+		return fmt.Sprintf("%d changes have %d bytes, and the bound is %d", len(a.Changes), size, q.Bytes)
+	}
+	return ""
 }
 
 // previous judges what a change says of the state before it.

@@ -1,0 +1,183 @@
+package revision
+
+import (
+	"bytes"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/command"
+	"github.com/kvd-db/kvd/partition/view"
+)
+
+// page is one response to a request for changes.
+type page struct {
+	changes []kv.Change
+	upTo    kv.Revision // complete, but for omitted and resume
+	omitted *kv.Span    // contains the keys of revision upTo, whose changes are left out
+	resume  kv.Key      // of a piece: where the next one starts
+	unknown bool        // the engine must supply the previous values
+}
+
+func (p *page) empty() bool { return len(p.changes) == 0 && p.omitted == nil }
+
+func (p *page) answer(compacted kv.Revision) *kv.RevisedAnswer {
+	return &kv.RevisedAnswer{Revision: p.upTo, Compacted: compacted, Changes: p.changes, Omitted: p.omitted, Result: kv.Result{Resume: p.resume}}
+}
+
+// omit is the page that stands for the changes of one revision (rule R35).
+func omit(changes []kv.Change) page {
+	span := spanOf(len(changes), func(i int) kv.Key { return changes[i].Key })
+	return page{upTo: changes[0].ModRevision, omitted: &span}
+}
+
+// spanOf is the smallest span that contains n keys. It does not alias them.
+func spanOf(n int, key func(int) kv.Key) kv.Span {
+	first, last := key(0), key(0)
+	for i := 1; i < n; i++ {
+		if k := key(i); bytes.Compare(k, last) > 0 {
+			last = k
+		} else if bytes.Compare(k, first) < 0 {
+			first = k
+		}
+	}
+	return kv.Span{Start: bytes.Clone(first), End: last.Next()}
+}
+
+func pageBytes(q *kv.Changes) int {
+	if q.Bytes <= 0 || q.Bytes > kv.ScanPageBytesMax {
+		return kv.ScanPageBytesMax
+	}
+	return q.Bytes
+}
+
+// changeBytes is what a change counts against pageBytes.
+func changeBytes(q *kv.Changes, c *kv.Change) int {
+	n := len(c.Key) + len(c.Value)
+	if c.Previous != nil {
+		n += len(c.Key) + len(c.Previous.Value)
+	}
+	if q.Bounded || q.Piece {
+		n += kv.ChangeOverheadBytes
+	}
+	return n
+}
+
+// changesLook reads changes from the engine.
+type changesLook struct {
+	q               *kv.Changes
+	upTo, compacted kv.Revision
+}
+
+// Length implements view.Look.
+func (x *changesLook) Length() view.Length { return view.Scan }
+
+// Execute implements view.Look.
+func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
+	if err := checkShown(r, t.Partition, x.q.After+1); err != nil {
+		return view.Failed(err)
+	}
+	found, p, err := x.find(r)
+	if err != nil {
+		return view.Failed(err)
+	}
+	p.changes = make([]kv.Change, len(found))
+	for i := range found {
+		if p.changes[i], err = changeOf(&found[i]); err != nil {
+			return view.Failed(err)
+		}
+		if x.q.Piece {
+			p.changes[i].Position = command.PositionOf(found[i].ID)
+		}
+	}
+	if x.q.Previous {
+		return (&previousLook{q: x.q, page: p, compacted: x.compacted}).Execute(t, r)
+	}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
+}
+
+// find returns the versions of a page, and the page without them.
+func (x *changesLook) find(r *mvcc.Reader) ([]mvcc.Changed, page, error) {
+	q, span := x.q, x.q.Span()
+	after, upTo := kv.Timestamp(q.After), kv.Timestamp(x.upTo)
+	switch {
+	case q.Piece && upTo <= after:
+		return nil, page{upTo: q.After}, nil
+	case q.Piece:
+		found, resume, err := r.ChangesAt(span, after+1, pageBytes(q))
+		return found, page{upTo: q.After + 1, resume: resume}, err
+	case q.Bounded:
+		found, complete, err := r.BoundedChangesAfter(span, after, upTo, pageBytes(q))
+		if len(found) == 0 && complete < upTo {
+			return nil, page{upTo: kv.Revision(complete) + 1, omitted: &span}, err
+		}
+		return found, page{upTo: kv.Revision(complete)}, err
+	}
+	found, complete, err := r.ChangesAfter(span, after, upTo, pageBytes(q))
+	found, complete = decidedBefore(q.Before, found, complete)
+	return found, page{upTo: kv.Revision(complete)}, err
+}
+
+// ExecuteAtHand implements view.Look.
+func (x *changesLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+
+func changeOf(c *mvcc.Changed) (kv.Change, error) {
+	if c.Tombstone {
+		return kv.Change{KeyValue: kv.KeyValue{Key: c.Key, ModRevision: kv.Revision(c.Timestamp)}, Deleted: true}, nil
+	}
+	x, err := keyValue(c.Key, c.Timestamp, c.Value)
+	return kv.Change{KeyValue: x}, err
+}
+
+// previousLook adds the previous values to a page, and shortens it if they do not fit.
+type previousLook struct {
+	q         *kv.Changes
+	page      page
+	compacted kv.Revision
+}
+
+// Length implements view.Look.
+func (x *previousLook) Length() view.Length { return view.Long }
+
+// Execute implements view.Look.
+func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
+	gc, _ := r.GCThreshold(t.Partition)
+	p, left := x.page, pageBytes(x.q)
+	first := 0 // the first change of the revision at hand
+	for i := 0; i < len(p.changes); i++ {
+		c := &p.changes[i]
+		if c.ModRevision != p.changes[first].ModRevision {
+			first = i
+		}
+		if err := readPrevious(r, c, gc); err != nil {
+			return view.Failed(err)
+		}
+		switch left -= changeBytes(x.q, c); {
+		case left >= 0 || i == 0:
+		case x.q.Piece:
+			p.changes, p.resume = p.changes[:i], c.Key
+		case first > 0:
+			p.changes, p.upTo = p.changes[:first], c.ModRevision-1
+		case x.q.Bounded:
+			for i < len(p.changes) && p.changes[i].ModRevision == c.ModRevision {
+				i++
+			}
+			p = omit(p.changes[:i])
+		}
+	}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
+}
+
+func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
+	before := kv.Timestamp(c.ModRevision - 1)
+	if c.Previous = nil; before < gc {
+		return nil // compacted
+	}
+	v, ok, err := r.Get(c.Key, before)
+	if err == nil && ok {
+		c.Previous, err = ofVersion(c.Key, &v)
+	}
+	return err
+}
+
+// ExecuteAtHand implements view.Look.
+func (x *previousLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
