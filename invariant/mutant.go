@@ -212,6 +212,9 @@ const (
 	OldLeaseDeletes      Mutant = "OldLeaseDeletes"      // a key goes with a lease that it had once
 	UnlistedOverlooked   Mutant = "UnlistedOverlooked"   // a transaction is decided on keys that an ended lease has deleted
 	UnlistedStillRead    Mutant = "UnlistedStillRead"    // a read does not wait until the keys of an ended lease are deleted
+	LargeUnapplied       Mutant = "LargeUnapplied"       // a large write is evaluated before the revisions ahead of it are applied
+	LargeOverlooked      Mutant = "LargeOverlooked"      // requests do not wait for the changes of a large write
+	LargeKeepsLeases     Mutant = "LargeKeepsLeases"     // the leader's leases keep the keys that a large write has deleted
 	ImportsMix           Mutant = "ImportsMix"           // a page is taken whoever imports
 	ImportForgotten      Mutant = "ImportForgotten"      // a new leader does not know that an import is under way
 	LatePageShown        Mutant = "LatePageShown"        // a late copy of a page brings old versions into the version cache

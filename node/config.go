@@ -45,6 +45,8 @@ type Config struct {
 	Partition   partition.Options
 	// RecentBytesMax bounds the newest changes of a revisioned keyspace that are in memory for those who follow it; 0 = revision.RecentBytesMaxDefault.
 	RecentBytesMax int
+	// RangeKeysMax is revision.Options.RangeKeysMax.
+	RangeKeysMax int
 	// ReceiptWindow is how long the outcome of a write to a revisioned keyspace is kept; 0 = kv.ReceiptWindow.
 	ReceiptWindow time.Duration
 	Flow          replication.Flow

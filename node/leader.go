@@ -90,6 +90,7 @@ func (x *creations) deciderOf(d *kv.Descriptor) decider {
 		r := revision.New(p, revision.Options{
 			RequestsMax: opts.RequestsMax, CommitBytesMax: opts.CommitBytesMax, WaitMax: opts.WaitMax, Node: opts.Node,
 			RecentBytesMax: x.loop.cfg.RecentBytesMax, TimeAll: opts.TimeAll, ReceiptWindow: x.loop.cfg.ReceiptWindow,
+			RangeKeysMax: x.loop.cfg.RangeKeysMax,
 		}, revisionSink{x.sink})
 		return decider{leader: r, server: r}
 	}

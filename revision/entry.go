@@ -19,8 +19,9 @@ type entry struct {
 	changes   []change
 	versions  []command.Version
 	rows      []command.Row
-	attached  kv.Key // the prefix of the rows that name the keys to delete, in place of changes
-	admitted  int    // bytes
+	attached  kv.Key      // the prefix of the rows that name the keys to delete, in place of changes
+	large     *largeWrite // has the changes encoded, in place of changes
+	admitted  int         // bytes
 
 	ticket  *lead.Ticket // nil: nobody asked
 	answer  *kv.RevisedAnswer
@@ -53,6 +54,9 @@ func (e *entry) EncodedLen() int {
 	if e.attached != nil {
 		return len(e.Append(nil))
 	}
+	if e.large != nil {
+		return e.large.encoded.Len(e.rows)
+	}
 	return command.ReviseLen(e.versions, e.rows)
 }
 
@@ -61,11 +65,18 @@ func (e *entry) Append(dst []byte) []byte {
 	if e.attached != nil {
 		return command.AppendRevoke(dst, e.revision, e.attached, e.rows)
 	}
+	if e.large != nil {
+		return e.large.encoded.Append(dst, e.revision, e.rows)
+	}
 	return command.AppendRevise(dst, e.revision, e.gc, e.versions, e.rows)
 }
 
 // Taken implements lead.Proposal.
-func (e *entry) Taken() { e.versions, e.rows = nil, nil }
+func (e *entry) Taken() {
+	if e.versions, e.rows = nil, nil; e.large != nil {
+		e.large.encoded = nil
+	}
+}
 
 // Committed implements lead.Proposal.
 func (e *entry) Committed() (waits bool) {
@@ -81,7 +92,7 @@ func (e *entry) Committed() (waits bool) {
 	if e.ticket != nil && l.requests.Has(e.ticket) {
 		l.requests.Answer(e.ticket, e.response(), nil)
 	}
-	return len(l.reads.waiting) > 0 || e.attached != nil
+	return len(l.reads.waiting) > 0 || e.attached != nil || l.sequencer.large != nil
 }
 
 // response is the answer. Until it is decided, a write waits for the engine: for its own reads, and for those of the writes before it.
@@ -102,6 +113,10 @@ func (e *entry) Applied() {
 	}
 	if e.attached != nil {
 		e.leader.leases.applied(e.revision)
+	}
+	if e.large != nil {
+		e.large.phase = largeApplied
+		e.leader.leases.appliedUnlisted(e.revision)
 	}
 	e.leader.sequencer.admitted -= e.admitted
 }

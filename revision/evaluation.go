@@ -8,20 +8,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// evaluation decides one transaction: on what the engine had, on newer changes that are on their way there, and on what the transaction itself
-// has done so far. It has no effect before its end.
+// evaluation decides one transaction. On the event loop it works on what a gather has read and on
+// the newer changes in the history; off the loop it reads the engine directly. Either way it sees
+// what the transaction itself has done so far, and it has no effect before its end.
 type evaluation struct {
+	direct   *direct // nil: it works on gathered
 	gathered *gather
 	next     int      // want of the next comparison or operation
-	history  *history // nil: the engine had everything
+	history  *history // nil if direct
 	readable readable
-	leases   *leases // nil: nothing is written, or a response is rebuilt
+	leases   *leases // nil if direct
 	scope    *kv.LeaseScope
 	revision kv.Revision
 	oldest   kv.Revision // the oldest revision that it has read
 	changes  []change
 	byKey    map[string]int // position in changes, once there are many
 	bytes    int            // that the changes have in the log
+	returned int            // bytes of the rows in the response
 }
 
 // manyChanges is from when on changes are found by a map.
@@ -29,9 +32,13 @@ const manyChanges = 16
 
 // transaction evaluates comparisons on the state before the outermost transaction, and does one branch.
 func (e *evaluation) transaction(t *kv.Transaction) (kv.TransactionResult, *kv.Error) {
-	c := e.compare(t)
+	c, err := e.compare(t)
+	if err != nil {
+		return kv.TransactionResult{}, kv.AsError(err)
+	}
 	e.next = 0
-	return e.branches(t, c)
+	r, err := e.branches(t, c)
+	return r, kv.AsError(err)
 }
 
 // choice is which branch a transaction takes, and the same for those within it.
@@ -41,10 +48,14 @@ type choice struct {
 }
 
 // compare makes all choices, before anything is done.
-func (e *evaluation) compare(t *kv.Transaction) choice {
-	c := choice{succeeded: true}
+func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
+	c.succeeded = true
 	for i := range t.Compares {
-		c.succeeded = e.holds(&t.Compares[i]) && c.succeeded
+		if c.succeeded {
+			if c.succeeded, err = e.holds(&t.Compares[i]); err != nil {
+				return c, err
+			}
+		}
 		e.next++
 	}
 	before, after, branch := 0, wantsOf(t.Else), t.Then
@@ -54,21 +65,31 @@ func (e *evaluation) compare(t *kv.Transaction) choice {
 	e.next += before
 	for i := range branch {
 		if w := branch[i].Transaction; w != nil {
-			c.within = append(c.within, e.compare(w))
+			within, err := e.compare(w)
+			if err != nil {
+				return c, err
+			}
+			c.within = append(c.within, within)
 		} else {
 			e.next++
 		}
 	}
 	e.next += after
-	return c
+	return c, nil
 }
 
-func (e *evaluation) holds(c *kv.Compare) bool {
-	rows := e.rows(c.Keys, 0)
-	if len(rows) == 0 {
-		return c.Target != kv.CompareValue && compares(c, &kv.KeyValue{})
+func (e *evaluation) holds(c *kv.Compare) (bool, error) {
+	holds := c.Target != kv.CompareValue && compares(c, &kv.KeyValue{}) // if there is no key
+	err := e.each(c.Keys, 0, c.Target != kv.CompareValue, func(x kv.KeyValue) error {
+		if holds = compares(c, &x); !holds {
+			return errEnough
+		}
+		return nil
+	})
+	if err == errEnough {
+		err = nil
 	}
-	return !slices.ContainsFunc(rows, func(x kv.KeyValue) bool { return !compares(c, &x) })
+	return holds, err
 }
 
 func compares(c *kv.Compare, x *kv.KeyValue) bool {
@@ -97,7 +118,7 @@ func compares(c *kv.Compare, x *kv.KeyValue) bool {
 }
 
 // branches does what was chosen.
-func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResult, err *kv.Error) {
+func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResult, err error) {
 	e.next += len(t.Compares)
 	r.Succeeded = c.succeeded
 	after, branch := wantsOf(t.Else), t.Then
@@ -127,7 +148,7 @@ func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResu
 	return r, nil
 }
 
-func (e *evaluation) operation(o *kv.Operation) (kv.Result, *kv.Error) {
+func (e *evaluation) operation(o *kv.Operation) (kv.Result, error) {
 	switch {
 	case o.Range != nil:
 		return e.read(o.Range)
@@ -139,31 +160,60 @@ func (e *evaluation) operation(o *kv.Operation) (kv.Result, *kv.Error) {
 	return kv.Result{}, kv.Errorf(kv.Invalid, "an operation of a transaction without a part")
 }
 
-func (e *evaluation) read(q *kv.Range) (kv.Result, *kv.Error) {
+func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
 	if err := e.readable.check(q.Revision); err != nil {
 		return kv.Result{}, err
 	}
 	if q.Revision != 0 {
 		e.oldest = min(e.oldest, q.Revision)
 	}
-	s := newSelection(q)
-	for _, x := range e.rows(q.Keys, q.Revision) {
-		s.add(x)
+	if e.countsApart(q) {
+		return e.readCounted(q)
 	}
-	return s.result(), nil
+	s := newSelection(q)
+	err := e.each(q.Keys, q.Revision, needsNoValues(q), func(x kv.KeyValue) error {
+		s.add(x)
+		return checkResponse(e.returned + s.bytes)
+	})
+	r := s.result()
+	e.returned += s.bytes
+	return r, err
 }
 
-func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err *kv.Error) {
+// keep adds a row to the response.
+func (e *evaluation) keep(r *kv.Result, x kv.KeyValue) error {
+	r.Rows = append(r.Rows, x)
+	e.returned += rowBytes(&x)
+	return checkResponse(e.returned)
+}
+
+// refusesPut checks the lease of a put.
+func (s *leases) refusesPut(scope *kv.LeaseScope, q *kv.RevisionPut) *kv.Error {
+	err := s.refusesKey(scope, q.Lease, q.Key)
+	if err == nil && !q.KeepLease && q.Lease != 0 && !s.has(q.Lease) {
+		return noLease(q.Lease)
+	}
+	return err
+}
+
+func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
+	if e.direct == nil {
+		if err := e.leases.refusesPut(e.scope, q); err != nil {
+			return r, err
+		}
+	} else if out := e.direct.out; out != nil && q.Lease != 0 {
+		out.leased = append(out.leased, q)
+	}
+	before, err := e.one(q.Key)
 	x := kv.KeyValue{Key: q.Key, Value: q.Value, Lease: q.Lease, CreateRevision: e.revision, ModRevision: e.revision, Version: 1}
-	before := e.one(q.Key)
-	switch denied := e.leases.refusesKey(e.scope, q.Lease, q.Key); {
-	case denied != nil:
-		return r, denied
-	case !q.KeepLease && q.Lease != 0 && e.leases != nil && !e.leases.has(q.Lease):
-		return r, noLease(q.Lease)
+	switch {
+	case err != nil:
+		return r, err
 	case before == nil && (q.KeepValue || q.KeepLease):
 		return r, kv.Errorf(kv.NotFound, "the key %q is absent, so it has no value or lease to keep", []byte(q.Key[kv.KeyspacePrefixBytes:]))
-	case before != nil:
+	case before == nil:
+		err = e.checkErased(q.Key)
+	default:
 		x.CreateRevision, x.Version = before.CreateRevision, before.Version+1
 	}
 	if q.KeepValue {
@@ -173,35 +223,61 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err *kv.Error) {
 		x.Lease = before.Lease
 	}
 	if q.Previous && before != nil {
-		r.Rows = []kv.KeyValue{*before}
+		err = e.keep(&r, *before)
 	}
-	known := before == nil || !e.gathered.lacksValue(e.next, before)
+	if err != nil {
+		return r, err
+	}
+	known := before == nil || e.direct != nil || !e.gathered.lacksValue(e.next, before)
 	return r, e.change(change{KeyValue: x, previous: previous{known: known, value: before}})
 }
 
-func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err *kv.Error) {
-	values := !e.gathered.wants[e.next].heads
-	for _, x := range e.rows(q.Keys, 0) {
-		if q.Previous {
-			r.Rows = append(r.Rows, x)
+func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
+	values := e.direct == nil && !e.gathered.wants[e.next].heads
+	erases := e.direct != nil && len(q.End) != 0
+	err = e.each(q.Keys, 0, !q.Previous, func(x kv.KeyValue) error {
+		if r.Count++; q.Previous {
+			if err := e.keep(&r, x); err != nil {
+				return err
+			}
 		}
 		c := change{KeyValue: kv.KeyValue{Key: x.Key, ModRevision: e.revision}, deleted: true}
 		c.previous = previous{known: values, value: &x}
-		if err := e.change(c); err != nil {
-			return r, err
+		if erases {
+			return e.write(&c)
 		}
-		r.Count++
+		return e.change(c)
+	})
+	if erases && r.Count > 0 {
+		e.direct.erased = append(e.direct.erased, q.Span())
 	}
-	return r, nil
+	return r, err
 }
 
-// change adds a change. A key changes once in a revision.
-func (e *evaluation) change(c change) *kv.Error {
-	if e.changed(c.Key) != nil {
-		return kv.Errorf(kv.Invalid, "the key %q is written twice in one transaction", []byte(c.Key[kv.KeyspacePrefixBytes:]))
+// write accounts for a change in the log entry. A key changes once in a revision.
+func (e *evaluation) write(c *change) error {
+	switch {
+	case e.changed(c.Key) != nil:
+		return writtenTwice(c.Key)
+	case e.direct == nil:
+		e.bytes += c.bytesWritten()
+	case e.direct.out != nil:
+		e.bytes = e.direct.out.add(c)
 	}
-	if e.bytes += c.bytesWritten(); e.bytes > entryBytesMax {
-		return kv.LimitError("bytes that one transaction writes", entryBytesMax, int64(e.bytes), "write in several transactions")
+	if e.bytes > entryBytesMax {
+		return kv.LimitError("bytes that one transaction writes", entryBytesMax, int64(e.bytes), "write or delete in several transactions")
+	}
+	return nil
+}
+
+func writtenTwice(k kv.Key) *kv.Error {
+	return kv.Errorf(kv.Invalid, "the key %q is written twice in one transaction", []byte(k[kv.KeyspacePrefixBytes:]))
+}
+
+// change writes a change and remembers it for the later operations.
+func (e *evaluation) change(c change) error {
+	if err := e.write(&c); err != nil {
+		return err
 	}
 	e.changes = append(e.changes, c)
 	switch {
@@ -233,15 +309,41 @@ func (e *evaluation) changed(k kv.Key) *change {
 }
 
 // one is what a single key is now; nil: absent.
-func (e *evaluation) one(k kv.Key) *kv.KeyValue {
-	rows := e.rows(kv.Keys{Key: k}, 0)
-	if len(rows) == 0 {
-		return nil
+func (e *evaluation) one(k kv.Key) (*kv.KeyValue, error) {
+	if e.direct != nil {
+		return e.oneDirect(k, 0)
 	}
-	return &rows[0]
+	if e.gathered.skipped(e.next) {
+		return nil, errNotGathered
+	}
+	if rows := e.rows(kv.Keys{Key: k}, 0); len(rows) > 0 {
+		return &rows[0], nil
+	}
+	return nil, nil
 }
 
-// rows are the keys that are there for the want at hand, as of a revision, 0: now.
+// each calls fn, in order, for the keys of the comparison or operation at hand as of a revision, 0:
+// now. With heads their values may be cut off.
+func (e *evaluation) each(k kv.Keys, at kv.Revision, heads bool, fn func(kv.KeyValue) error) error {
+	switch {
+	case e.direct != nil:
+		return e.eachDirect(k, at, heads, fn)
+	case e.gathered.skipped(e.next):
+		return errNotGathered
+	}
+	return visit(e.rows(k, at), fn)
+}
+
+func visit(rows []kv.KeyValue, fn func(kv.KeyValue) error) error {
+	for _, x := range rows {
+		if err := fn(x); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rows are the gathered keys of the want at hand, as of a revision, 0: now.
 func (e *evaluation) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 	rows := e.gathered.rows(e.next)
 	if len(k.End) != 0 {
@@ -252,10 +354,8 @@ func (e *evaluation) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 			return present(c)
 		}
 	}
-	if e.history != nil {
-		if r := e.history.newest(k.Key, at); r != nil {
-			return present(&r.change)
-		}
+	if r := e.history.newest(k.Key, at); r != nil {
+		return present(&r.change)
 	}
 	return rows
 }
@@ -267,9 +367,8 @@ func present(c *change) []kv.KeyValue {
 	return []kv.KeyValue{c.KeyValue}
 }
 
-// merged puts newer changes in the place of what the engine had in a span.
-func (e *evaluation) merged(rows []kv.KeyValue, s kv.Span, at kv.Revision) []kv.KeyValue {
-	var newer []*change // by key, each key once
+// newer returns the changes in a span that the engine does not show, by key and each key once.
+func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	if e.history != nil {
 		e.history.in(s, at, func(r *recent) { newer = append(newer, &r.change) })
 	}
@@ -285,6 +384,12 @@ func (e *evaluation) merged(rows []kv.KeyValue, s kv.Span, at kv.Revision) []kv.
 			}
 		}
 	}
+	return newer
+}
+
+// merged puts newer changes in the place of what the engine had in a span.
+func (e *evaluation) merged(rows []kv.KeyValue, s kv.Span, at kv.Revision) []kv.KeyValue {
+	newer := e.newer(s, at)
 	if len(newer) == 0 {
 		return rows
 	}

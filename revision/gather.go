@@ -9,29 +9,30 @@ import (
 )
 
 // gather asks the engine for all that a transaction may need to know, whichever branch it takes: one want for each comparison and
-// operation, in the order of the request (plan). An evaluation uses them in the same order.
+// operation, in the order of the request (plan). An evaluation uses them in the same order. Wants that exceed its room are
+// skipped, which matters only if the evaluation reaches one of them.
 type gather struct {
-	wants []want
-	found [][]kv.KeyValue // for each want: the keys that are there, in order
-	small [3]want         // room for most
-	at    kv.Revision     // of wants that name none; 0: whatever is newest
-	whole bool            // what is overwritten is wanted with its value
-	room  room
+	wants     []want
+	found     [][]kv.KeyValue // for each want: the keys that are there, in order
+	small     [3]want         // room for most
+	whole     bool            // what is overwritten is wanted with its value
+	rangeKeys int             // how many keys of ranges it may hold
 }
 
 // want is what one comparison or operation needs.
 type want struct {
 	kv.Keys
-	at    kv.Revision // 0: that of the gather
-	heads bool        // values are not needed
-	cut   bool        // of a single key: its value is not there
-	same  int         // 1 + the earlier want that has asked for the same; 0: none has
+	at      kv.Revision // 0: whatever is newest
+	heads   bool        // values are not needed
+	cut     bool        // of a single key: its value is not there
+	skipped bool        // its rows are not there
+	same    int         // 1 + the earlier want that has asked for the same; 0: none has
 }
 
 // newGather is for a transaction. With whole it has the values of the keys that are overwritten, also where nobody but those who watch
 // wants to know them.
-func newGather(t *kv.Transaction, whole bool) *gather {
-	g := &gather{whole: whole, room: room{keys: kv.CommitKeysMax, bytes: kv.CommitBytesMax, single: singleBytesMax}}
+func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
+	g := &gather{whole: whole, rangeKeys: rangeKeys}
 	g.wants = g.small[:0]
 	g.plan(t)
 	return g
@@ -47,7 +48,7 @@ func (g *gather) plan(t *kv.Transaction) {
 		for i := range branch {
 			switch o := &branch[i]; {
 			case o.Range != nil:
-				g.add(want{Keys: o.Range.Keys, at: o.Range.Revision, heads: o.Range.KeysOnly && o.Range.Sort != kv.SortValue || o.Range.CountOnly})
+				g.add(want{Keys: o.Range.Keys, at: o.Range.Revision, heads: needsNoValues(o.Range)})
 			case o.Put != nil:
 				g.add(want{Keys: kv.Keys{Key: o.Put.Key}, heads: !g.whole && !o.Put.Previous && !o.Put.KeepValue})
 			case o.Delete != nil:
@@ -59,6 +60,9 @@ func (g *gather) plan(t *kv.Transaction) {
 		}
 	}
 }
+
+// lengthOf is how long the engine may take for a transaction.
+func lengthOf(t *kv.Transaction) view.Length { return newGather(t, false, 0).Length() }
 
 // wantsOf is how many wants the operations have.
 func wantsOf(branch []kv.Operation) (n int) {
@@ -92,28 +96,27 @@ func (g *gather) add(w want) {
 	g.wants = append(g.wants, w)
 }
 
-// rows is what the engine had for a want.
-func (g *gather) rows(i int) []kv.KeyValue {
+// first is the want that was read for want i.
+func (g *gather) first(i int) int {
 	if same := g.wants[i].same; same != 0 {
-		i = same - 1
+		return same - 1
 	}
-	return g.found[i]
+	return i
 }
+
+// rows is what the engine had for a want.
+func (g *gather) rows(i int) []kv.KeyValue { return g.found[g.first(i)] }
 
 // lacksValue reports whether x is what the engine had for a want, without its value.
 func (g *gather) lacksValue(i int, x *kv.KeyValue) bool {
-	if same := g.wants[i].same; same != 0 {
-		i = same - 1
-	}
+	i = g.first(i)
 	return g.wants[i].cut && x == &g.found[i][0]
 }
 
-func (g *gather) revision(w *want) kv.Revision {
-	if w.at != 0 {
-		return w.at
-	}
-	return g.at
-}
+// errNotGathered ends an evaluation that needs a skipped want. Clients never see it.
+var errNotGathered = kv.Errorf(kv.Internal, "a transaction needs rows that were not read: report this")
+
+func (g *gather) skipped(i int) bool { return g.wants[g.first(i)].skipped }
 
 // Length implements view.Look.
 func (g *gather) Length() view.Length {
@@ -135,28 +138,26 @@ func (g *gather) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 
 func (g *gather) read(r *mvcc.Reader) error {
 	g.found = make([][]kv.KeyValue, len(g.wants))
-	room := g.room // it may be read again
+	left := room{keys: g.rangeKeys, bytes: gatherBytesMax}
 	for i := range g.wants {
 		w := &g.wants[i]
-		if w.same != 0 {
+		if w.skipped = left.bytes < 0; w.skipped || w.same != 0 {
 			continue
 		}
 		if len(w.End) != 0 {
-			if err := g.scan(r, i, &room); err != nil {
+			if err := g.scan(r, i, &left); err != nil {
 				return err
 			}
 			continue
 		}
-		v, ok, err := r.Get(w.Key, newestOf(g.revision(w)))
+		v, ok, err := r.Get(w.Key, newestOf(w.at))
 		if err == nil && ok {
 			err = g.take(i, &v)
 		}
 		if err != nil {
 			return err
 		}
-		if room.single -= len(v.Value); room.single < 0 {
-			return kv.LimitError("bytes of the single keys in one transaction", int64(g.room.single), int64(g.room.single-room.single), "ask for fewer keys, in several transactions")
-		}
+		left.bytes -= len(v.Value)
 	}
 	return nil
 }
@@ -173,33 +174,29 @@ func (g *gather) take(i int, v *mvcc.Version) error {
 	return err
 }
 
-// room is how much one transaction may hold of what it finds.
-type room struct {
-	keys, bytes int // of ranges
-	single      int // bytes of single keys
-}
+// room is how much more a gather may hold.
+type room struct{ keys, bytes int }
 
-// singleBytesMax lets etcd's longest transactions find its longest values.
-const singleBytesMax = 256 << 20
+// gatherBytesMax bounds the memory that a transaction holds while it waits for its turn.
+const gatherBytesMax = 16 << 20
 
 func (g *gather) scan(r *mvcc.Reader, i int, left *room) error {
-	w := &g.wants[i]
-	args := mvcc.ScanArgs{Span: w.Span(), Timestamp: newestOf(g.revision(w))}
-	if w.heads {
-		args.ValueBytes = headBytesMax
-	}
-	return pages(r, args, func(x kv.KeyValue) error {
+	w, before := &g.wants[i], left.bytes
+	args := scanOf(w.Span(), newestOf(w.at), w.heads)
+	args.Keys = max(left.keys, 0) + 1
+	err := pages(r, args, func(x kv.KeyValue) error {
 		left.keys--
-		left.bytes -= len(x.Key) + len(x.Value)
-		if left.keys < 0 {
-			return kv.LimitError("keys of the ranges in one transaction", kv.CommitKeysMax, kv.CommitKeysMax+1, "use smaller ranges, in several transactions")
-		}
-		if left.bytes < 0 {
-			return kv.LimitError("bytes of the ranges in one transaction", kv.CommitBytesMax, int64(kv.CommitBytesMax-left.bytes), "use smaller ranges, in several transactions")
+		if left.bytes -= len(x.Key) + len(x.Value); left.keys < 0 || left.bytes < 0 {
+			return errEnough
 		}
 		g.found[i] = append(g.found[i], x)
 		return nil
 	})
+	if err == errEnough { // the keys stay used up, which bounds the work of later ranges
+		w.skipped, g.found[i], left.bytes = true, nil, before
+		return nil
+	}
+	return err
 }
 
 // pages calls fn for all keys of a span as of a revision, in order.
@@ -244,7 +241,7 @@ func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool)
 		if w.heads {
 			get = n.Beginning
 		}
-		v, ok := get(w.Key, newestOf(g.revision(w)))
+		v, ok := get(w.Key, newestOf(w.at))
 		if !ok {
 			return nil, false
 		}

@@ -29,7 +29,8 @@ type leader struct {
 	endpoints []kv.Endpoint // by node
 }
 
-// parked is a request that came before the leader knew what the term begins with.
+// parked is a request that came before the leader knew what the term begins with, or that waits for
+// the end of a large write.
 type parked struct {
 	leader  *leader
 	ticket  lead.Ticket
@@ -57,6 +58,17 @@ func (l *leader) read(r *view.Result) {
 	l.receipts.begin(found.writers)
 	l.endpoints = found.endpoints
 	l.imports.underWay, l.imports.id, l.imports.ends = found.importing, found.importID, false
+	l.unpark()
+}
+
+// park keeps a request for unpark.
+func (l *leader) park(id RequestID, q *kv.Revised) {
+	w := &parked{leader: l, request: q}
+	l.requests.Add(&w.ticket, id, w)
+}
+
+// unpark admits the parked requests.
+func (l *leader) unpark() {
 	for _, t := range slices.Collect(l.requests.All()) { // admitting some adds others
 		if w, ok := t.Work.(*parked); ok {
 			l.requests.Remove(t)

@@ -148,6 +148,9 @@ func (s *leases) listen() {
 func (s *leases) tick() {
 	s.listen()
 	s.listed = 0
+	if s.leader.sequencer.large != nil { // rule R5a
+		return
+	}
 	ended := 0
 	for range leasesDueMax {
 		if len(s.ends) == 0 || s.ends[0].due > s.time || ended == leasesEndedMax {

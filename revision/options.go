@@ -14,6 +14,9 @@ type Options struct {
 	CommitBytesMax int
 	// RecentBytesMax bounds the newest changes that are kept in memory for those who ask for them.
 	RecentBytesMax int
+	// RangeKeysMax bounds the keys of ranges that the event loop handles for one transaction. One that
+	// needs more is evaluated off the loop, while other writes wait.
+	RangeKeysMax int
 	// WaitMax is how long a request may wait for anything here.
 	WaitMax time.Duration
 	// ReceiptWindow is how long receipts, and the versions needed to rebuild responses, are kept.
@@ -29,6 +32,7 @@ const (
 	RequestsMaxDefault    = 50_000
 	CommitBytesMaxDefault = 256 << 20
 	RecentBytesMaxDefault = 32 << 20
+	RangeKeysMaxDefault   = 4096
 	WaitMaxDefault        = 2 * kv.RequestTimeoutDefault
 )
 
@@ -36,6 +40,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.RequestsMax, RequestsMaxDefault)
 	setDefault(&o.CommitBytesMax, CommitBytesMaxDefault)
 	setDefault(&o.RecentBytesMax, RecentBytesMaxDefault)
+	setDefault(&o.RangeKeysMax, RangeKeysMaxDefault)
 	setDefault(&o.WaitMax, WaitMaxDefault)
 	setDefault(&o.ReceiptWindow, kv.ReceiptWindow)
 }

@@ -89,9 +89,8 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 		p.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is that of a revisioned keyspace: use etcd's API, or a keyspace of another scheme", p.id))
 	case l.requests.Len() >= p.opts.RequestsMax:
 		p.sink.Reply(id, nil, l.overloaded("requests without answer", p.opts.RequestsMax))
-	case l.restoring:
-		w := &parked{leader: l, request: req.Revised}
-		l.requests.Add(&w.ticket, id, w)
+	case l.restoring, l.sequencer.large.holdsBack(req.Revised):
+		l.park(id, req.Revised)
 	default:
 		l.admit(id, req.Revised)
 		l.run()

@@ -13,9 +13,6 @@ type rangeLook struct {
 	newest kv.Revision // for the answer
 }
 
-// sortBytesMax bounds what a range holds in memory that is not in the order of its keys.
-const sortBytesMax = 256 << 20
-
 // pageKeysMax is how many keys a page may have that does not give way to others: programs that list everything page by page, as
 // Kubernetes does, wait for each.
 const pageKeysMax = 1000
@@ -136,7 +133,7 @@ func (x *rangeLook) single(v *mvcc.Version, ok bool) (kv.Result, error) {
 
 // page is one page in the order of keys.
 func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error) {
-	args := x.args(span)
+	args := scanOf(span, kv.Timestamp(x.at), x.q.KeysOnly)
 	args.Reverse, args.Bytes = x.q.Descending, x.q.Bytes
 	if n := x.q.Limit; n > 0 && n < kv.ScanPageKeysMax {
 		args.Keys = int(n)
@@ -168,9 +165,10 @@ func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error
 	return res, err
 }
 
-func (x *rangeLook) args(span kv.Span) mvcc.ScanArgs {
-	a := mvcc.ScanArgs{Span: span, Timestamp: kv.Timestamp(x.at)}
-	if x.q.KeysOnly {
+// scanOf reads a span. With heads the values are cut off.
+func scanOf(span kv.Span, at kv.Timestamp, heads bool) mvcc.ScanArgs {
+	a := mvcc.ScanArgs{Span: span, Timestamp: at}
+	if heads {
 		a.ValueBytes = headBytesMax
 	}
 	return a
@@ -193,15 +191,10 @@ func (x *rangeLook) count(r *mvcc.Reader, span kv.Span, res *kv.Result) error {
 
 // sorted is everything that is wanted, in another order than that of keys, or with filters.
 func (x *rangeLook) sorted(r *mvcc.Reader, span kv.Span) (kv.Result, error) {
-	s, args := newSelection(x.q), x.args(span)
-	if x.q.Sort == kv.SortValue {
-		args.ValueBytes = 0
-	}
-	err := pages(r, args, func(v kv.KeyValue) error {
-		if s.add(v); s.bytes > sortBytesMax {
-			return kv.LimitError("bytes of a range that is sorted or filtered", sortBytesMax, int64(s.bytes), "read it in the order of its keys, or in parts")
-		}
-		return nil
+	s := newSelection(x.q)
+	err := pages(r, scanOf(span, kv.Timestamp(x.at), needsNoValues(x.q)), func(v kv.KeyValue) error {
+		s.add(v)
+		return checkResponse(s.bytes)
 	})
 	return s.result(), err
 }

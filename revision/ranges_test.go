@@ -94,22 +94,6 @@ func TestRevisionsOnTheirWayAreWaitedFor(t *testing.T) {
 	}
 }
 
-// TestSingleKeysTakeRoom: a transaction that names very many long values does not fill the memory.
-func TestSingleKeysTakeRoom(t *testing.T) {
-	w := newWorld(t, Options{})
-	w.ok(then(put("a", "12345"), put("b", "12345")))
-	q := then(kv.Operation{Range: &kv.Range{Keys: one("a")}}, kv.Operation{Range: &kv.Range{Keys: one("b")}})
-	r, err := w.engine.NewReader()
-	w.must(err)
-	defer r.Close()
-	g := newGather(q.Transaction, false)
-	for single, want := range map[int]kv.Kind{singleBytesMax: 0, 12: kv.Limit} {
-		if g.room.single = single; kv.KindOf(g.read(r)) != want {
-			t.Errorf("with room for %d bytes: %v", single, g.read(r))
-		}
-	}
-}
-
 // TestHighestLimit: a limit that is never reached has nothing sorted before the end.
 func TestHighestLimit(t *testing.T) {
 	s := newSelection(&kv.Range{Limit: math.MaxInt64, Sort: kv.SortValue})

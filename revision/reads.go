@@ -52,14 +52,14 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 
 // admitTransaction reads only, and so it is no entry of the log.
 func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
-	g, readable := newGather(t, false), s.leader.history.readable()
-	g.at = s.leader.history.committed
+	g, h := newGather(t, false, 0), &s.leader.history
+	look := &transactionLook{t: t, length: g.Length(), at: h.committed, readable: h.readable()}
 	for i := range g.wants {
-		if at := g.wants[i].at; readable.check(at) == nil { // else it is refused if its branch is taken
-			g.at = max(g.at, at)
+		if at := g.wants[i].at; look.readable.check(at) == nil { // else it is refused if its branch is taken
+			look.at = max(look.at, at)
 		}
 	}
-	s.await(id, g.at, &transactionLook{t: t, gather: g, readable: readable})
+	s.await(id, look.at, look)
 }
 
 // state is the revision at which a question is answered; 0 asks for the newest one that is committed. One that was given away but is not
@@ -134,12 +134,13 @@ func (r *read) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error
 // transactionLook evaluates a transaction that writes nothing.
 type transactionLook struct {
 	t        *kv.Transaction
-	gather   *gather
+	length   view.Length
+	at       kv.Revision
 	readable readable // when it came
 }
 
 // Length implements view.Look.
-func (x *transactionLook) Length() view.Length { return x.gather.Length() }
+func (x *transactionLook) Length() view.Length { return x.length }
 
 // Execute implements view.Look.
 func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
@@ -147,16 +148,13 @@ func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err != nil {
 		return view.Failed(err)
 	}
-	x.gather.at = max(x.gather.at, oldest) // a compaction has overtaken it: the engine shows newer revisions by now
-	if err := x.gather.read(r); err != nil {
-		return view.Failed(err)
-	}
-	e := evaluation{gathered: x.gather, readable: readable{oldest: max(x.readable.oldest, oldest), newest: x.gather.at, gaps: x.readable.gaps}}
+	at := max(x.at, oldest) // a compaction has overtaken it: the engine shows newer revisions by now
+	e := evaluation{direct: &direct{reader: r, at: at}, readable: readable{oldest: max(x.readable.oldest, oldest), newest: at, gaps: x.readable.gaps}}
 	done, err := e.transaction(x.t)
 	if err != nil {
 		return view.Failed(err)
 	}
-	a := &kv.RevisedAnswer{Revision: x.gather.at, Succeeded: done.Succeeded, Results: done.Results}
+	a := &kv.RevisedAnswer{Revision: at, Succeeded: done.Succeeded, Results: done.Results}
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
 }
 

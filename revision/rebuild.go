@@ -1,8 +1,6 @@
 package revision
 
 import (
-	"math"
-
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/view"
@@ -21,7 +19,7 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 		t, _ := decodeOutline(r.outline) // it was checked when it was restored
 		a.Succeeded, a.Results = t.Succeeded, t.Results
 	case w.Transaction != nil: // once its revision is applied, the receipt is committed as well
-		l.reads.await(id, r.revision, newRebuild(w.Transaction, r.revision))
+		l.reads.await(id, r.revision, &rebuild{t: w.Transaction, revision: r.revision})
 		return
 	case w.Compact != nil:
 		a.Compacted = l.history.gaps.Skip(w.Compact.Revision)
@@ -37,22 +35,10 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 type rebuild struct {
 	t        *kv.Transaction
 	revision kv.Revision
-	gather   *gather
-}
-
-func newRebuild(t *kv.Transaction, revision kv.Revision) *rebuild {
-	g := newGather(t, false)
-	g.at = revision - 1
-	for i := range g.wants { // a branch that was not taken may name a later revision
-		g.wants[i].at = min(g.wants[i].at, g.at)
-	}
-	// The original passed the limits without counting unapplied changes. These are bounded too.
-	g.room = room{keys: math.MaxInt, bytes: math.MaxInt, single: math.MaxInt}
-	return &rebuild{t: t, revision: revision, gather: g}
 }
 
 // Length implements view.Look.
-func (x *rebuild) Length() view.Length { return x.gather.Length() }
+func (x *rebuild) Length() view.Length { return lengthOf(x.t) }
 
 // Execute implements view.Look.
 func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
@@ -64,11 +50,11 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if stored.newest < stored.oldest {
 		return view.Failed(outcomeGone("the state before it was compacted"))
 	}
-	if err := x.gather.read(r); err != nil {
+	e := evaluation{direct: &direct{reader: r, at: stored.newest}, readable: stored, revision: x.revision}
+	done, err := e.transaction(x.t)
+	if err != nil && (err.Kind == kv.Corruption || err.Kind == kv.Internal || err.Kind == kv.Unavailable) { // of this node: the query is retried
 		return view.Failed(err)
 	}
-	e := evaluation{gathered: x.gather, readable: stored, revision: x.revision}
-	done, err := e.transaction(x.t)
 	if err != nil {
 		return view.Failed(outcomeGone("its response cannot be rebuilt (" + err.Message + ")"))
 	}

@@ -37,7 +37,7 @@ type replicaLook struct {
 func (x *replicaLook) Length() view.Length {
 	switch {
 	case x.q.Transaction != nil:
-		return newGather(x.q.Transaction, false).Length()
+		return lengthOf(x.q.Transaction)
 	case x.q.State != nil:
 		return view.Short
 	}
@@ -66,9 +66,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	}
 	switch q := x.q; {
 	case q.Transaction != nil:
-		g := newGather(q.Transaction, false)
-		g.at = a.Revision
-		return (&transactionLook{t: q.Transaction, gather: g, readable: shown}).Execute(t, r)
+		return (&transactionLook{t: q.Transaction, at: a.Revision, readable: shown}).Execute(t, r)
 	case q.State != nil:
 		return x.state(t, r, a, shown.gaps)
 	case q.Lease != nil:

@@ -90,7 +90,13 @@ func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 
 // applied follows the oldest unlisted revision into the engine.
 func (s *leases) applied(revision kv.Revision) {
-	s.unlisted, s.unapplied = revision, slices.Delete(s.unapplied, 0, 1)
+	s.unapplied = slices.Delete(s.unapplied, 0, 1)
+	s.appliedUnlisted(revision)
+}
+
+// appliedUnlisted is also called for the revision of a large write.
+func (s *leases) appliedUnlisted(revision kv.Revision) {
+	s.unlisted = revision
 	s.leader.history.trim(revision) // older changes may show keys that it has deleted
 }
 
@@ -101,7 +107,7 @@ func (s *leases) hides(k kv.Keys) bool {
 			return true
 		}
 	}
-	return false
+	return s.leader.sequencer.large.hides(k)
 }
 
 // hidesFrom is hides for all keys that a transaction names.
@@ -122,7 +128,7 @@ func (s *sequencer) outdated() bool {
 		return false
 	}
 	if next.since >= leases.unlisted {
-		return len(leases.unapplied) > 0 && leases.hidesFrom(next.t)
+		return (len(leases.unapplied) > 0 || s.large != nil) && leases.hidesFrom(next.t)
 	}
 	for i := range s.queue.Len() {
 		if x := *s.queue.At(i); x.state == ready && x.since < leases.unlisted {

@@ -17,6 +17,22 @@ type selection struct {
 	bytes int   // of rows
 }
 
+// responseBytesMax bounds the rows of a response that has no pages: that of a transaction, or of a
+// sorted or filtered range. It is checked before any effect, and is well below what a link carries.
+const responseBytesMax = 1 << 30
+
+// rowBytes is the memory of a row, which exceeds its length in any message.
+func rowBytes(x *kv.KeyValue) int { return 80 + len(x.Key) + len(x.Value) }
+
+func checkResponse(bytes int) error {
+	if bytes > responseBytesMax {
+		return kv.LimitError("bytes of one response", responseBytesMax, int64(bytes), "use a limit, or read ranges in key order outside of a transaction")
+	}
+	return nil
+}
+
+func needsNoValues(q *kv.Range) bool { return q.KeysOnly && q.Sort != kv.SortValue || q.CountOnly }
+
 func newSelection(q *kv.Range) *selection { return &selection{q: q} }
 
 // plain reports whether the keys are wanted in their own order, without filters.
@@ -31,7 +47,7 @@ func (s *selection) add(x kv.KeyValue) {
 	}
 	s.fit++
 	s.rows = append(s.rows, x)
-	s.bytes += len(x.Key) + len(x.Value)
+	s.bytes += rowBytes(&x)
 	if n := s.q.Limit; n > 0 && int64(len(s.rows)-1)/2 >= n {
 		s.cut() // what comes later may go before what is here, so a few more are kept than asked for
 	}
@@ -49,7 +65,7 @@ func (s *selection) cut() {
 	}
 	if n := s.q.Limit; n > 0 && int64(len(s.rows)) > n {
 		for i := range s.rows[n:] {
-			s.bytes -= len(s.rows[int(n)+i].Key) + len(s.rows[int(n)+i].Value)
+			s.bytes -= rowBytes(&s.rows[int(n)+i])
 		}
 		clear(s.rows[n:])
 		s.rows = s.rows[:n]

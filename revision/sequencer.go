@@ -13,7 +13,8 @@ import (
 type sequencer struct {
 	leader   *leader
 	queue    txn.FIFO[*transaction]
-	admitted int // bytes that the transactions ask to write which are not applied yet
+	large    *largeWrite // the one that has left the queue and has not ended, or nil
+	admitted int         // bytes that the transactions ask to write which are not applied yet
 
 	decided uint64               // commands
 	settled uint64               // of them, those that are committed
@@ -76,7 +77,7 @@ func (s *sequencer) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, 
 // readAhead asks the engine for all that a transaction needs to know.
 func (s *sequencer) readAhead(x *transaction) {
 	l := s.leader
-	l.partition.sink.Read(&view.Task{Request: x.ticket.ID, Partition: l.partition.id, Term: l.term, Look: newGather(x.t, l.feed.previous), Owner: x})
+	l.partition.sink.Read(&view.Task{Request: x.ticket.ID, Partition: l.partition.id, Term: l.term, Look: newGather(x.t, l.feed.previous, l.partition.opts.RangeKeysMax), Owner: x})
 }
 
 // writes reports whether a transaction may write, in one branch or the other.
@@ -104,11 +105,18 @@ func (x *transaction) read(r *view.Result) {
 
 // run decides what is next, as far as the engine has answered, and says what is settled.
 func (s *sequencer) run() {
-	for s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() && !s.outdated() {
-		x, _ := s.queue.Pop()
-		if x.state == ready {
-			s.decide(x)
+	for open := s.advanceLarge(); open && s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() && !s.outdated(); {
+		x := *s.queue.At(0)
+		if x.state != ready || s.decide(x) {
+			s.queue.Pop()
+			continue
 		}
+		if s.large != nil { // one at a time
+			break
+		}
+		s.queue.Pop()
+		x.gather, s.large = nil, &largeWrite{of: x}
+		open = s.advanceLarge()
 	}
 	upTo := s.leader.history.applied
 	if s.queue.Len() > 0 {
@@ -124,30 +132,54 @@ func (s *sequencer) run() {
 	}
 }
 
-func (s *sequencer) decide(x *transaction) {
-	l, h := s.leader, &s.leader.history
+// decide reports false, and does nothing, if the transaction needs more rows than were gathered.
+func (s *sequencer) decide(x *transaction) bool {
+	if s.refuse(x) {
+		return true
+	}
+	h := &s.leader.history
+	e := evaluation{gathered: x.gather, history: h, readable: s.readable(), oldest: h.proposed, leases: &s.leader.leases, scope: x.scope, revision: h.proposed + 1}
+	done, err := e.transaction(x.t)
+	if err == errNotGathered {
+		return false
+	}
+	s.conclude(x, &entry{oldest: e.oldest, changes: e.changes}, done, err, len(e.changes) > 0)
+	return true
+}
+
+// refuse answers a transaction that the engine has failed, or whose ID may not be executed.
+func (s *sequencer) refuse(x *transaction) bool {
 	if x.err == nil {
-		x.err = l.receipts.refuses(x.id)
+		x.err = s.leader.receipts.refuses(x.id)
 	}
 	if x.err != nil {
 		s.admitted -= x.size
-		l.requests.Answer(&x.ticket, nil, x.err)
-		return
+		s.leader.requests.Answer(&x.ticket, nil, x.err)
 	}
+	return x.err != nil
+}
+
+// readable is what a transaction that is decided now may read.
+func (s *sequencer) readable() readable {
+	h := &s.leader.history
 	// The answer waits for a proposed compaction, whose GC threshold no pin can hold back any more.
-	shown := readable{oldest: h.compacting, newest: h.proposed, gaps: h.gaps}
-	e := evaluation{gathered: x.gather, history: h, readable: shown, oldest: h.proposed, leases: &l.leases, scope: x.scope, revision: h.proposed + 1}
-	done, err := e.transaction(x.t)
-	a := &kv.RevisedAnswer{Revision: h.proposed, Succeeded: done.Succeeded, Results: done.Results}
-	if err != nil || len(e.changes) == 0 {
+	return readable{oldest: h.compacting, newest: h.proposed, gaps: h.gaps}
+}
+
+// conclude answers an evaluated transaction, or completes and proposes its entry and reports true.
+func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult, err *kv.Error, changed bool) bool {
+	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Succeeded: done.Succeeded, Results: done.Results}
+	if err != nil || !changed {
 		x.state = unchanged
 		s.admitted -= x.size
 		s.sayOnceSettled(&x.ticket, a, err)
-		return
+		return false
 	}
-	a.Revision = e.revision
+	a.Revision++
 	x.state = proposed
-	s.propose(&entry{leader: l, id: x.id, oldest: e.oldest, revision: e.revision, changes: e.changes, ticket: &x.ticket, answer: a, admitted: x.size})
+	e.leader, e.id, e.revision, e.ticket, e.answer, e.admitted = s.leader, x.id, a.Revision, &x.ticket, a, x.size
+	s.propose(e)
+	return true
 }
 
 // sayOnceSettled answers a request that has changed nothing, once all is committed that its answer may reveal.

@@ -17,7 +17,7 @@ func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
 		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRevoked(),
+		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(),
 	}
 }
 
@@ -116,6 +116,18 @@ func revisedRevoked() *Scenario {
 	return c
 }
 
+// revisedLarge makes many transactions large writes (rule R5a), beside ordinary ones and leases.
+func revisedLarge() *Scenario {
+	c := revisedRevoked()
+	c.Name, c.About = "revised-large", "transactions over more than two keys are evaluated off the event loop, while applying and reading take long"
+	c.Load.Mix = []Share{{"revise", 5}, {"lookups", 3}, {"objects", 1}, {"revoker", 1}, {"lessee", 2}, {"watch", 1}, {"compact", 1}}
+	c.Node = func(n *node.Config) {
+		forgetsSoon(n)
+		n.RangeKeysMax = 2
+	}
+	return c
+}
+
 // revisedStill is a cluster that stands still as a whole, for longer than leases last: nobody could renew them meanwhile.
 func revisedStill() *Scenario {
 	c := revisedAlone("revised-still", "all machines stand still at once, for longer than leases last")
@@ -179,6 +191,9 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.OldLeaseDeletes, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.UnlistedOverlooked, Scenarios: []string{"revised-revoked"}, Seeds: 5},
 		{Mutant: invariant.UnlistedStillRead, Scenarios: []string{"revised-revoked"}, Seeds: 5},
+		{Mutant: invariant.LargeUnapplied, Scenarios: []string{"revised-large"}, Seeds: 5},
+		{Mutant: invariant.LargeOverlooked, Scenarios: []string{"revised-large"}, Seeds: 5},
+		{Mutant: invariant.LargeKeepsLeases, Scenarios: []string{"revised-large"}, Seeds: 10},
 		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
 		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},

@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -64,10 +65,7 @@ func ReviseLen(versions []Version, rows []Row) int {
 		n += versions[i].len()
 	}
 	for i := range rows {
-		n += BytesLen(rows[i].Key) + 1
-		if rows[i].Value != nil {
-			n += BytesLen(rows[i].Value)
-		}
+		n += rows[i].len()
 	}
 	return n
 }
@@ -75,11 +73,14 @@ func ReviseLen(versions []Version, rows []Row) int {
 // AppendRevise encodes a revise: what a transaction of a revisioned keyspace has changed. revision is 0 if it uses none; then it has no
 // versions. gc is the new GC threshold, or 0.
 func AppendRevise(dst []byte, revision kv.Revision, gc kv.Timestamp, versions []Version, rows []Row) []byte {
-	dst = binary.BigEndian.AppendUint64(append(dst, byte(KindRevise)), uint64(revision))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(gc))
-	dst = binary.AppendUvarint(dst, uint64(len(versions)))
+	dst = binary.AppendUvarint(appendReviseHead(dst, revision, gc), uint64(len(versions)))
 	dst = appendVersions(dst, versions)
 	return appendRows(dst, rows)
+}
+
+func appendReviseHead(dst []byte, revision kv.Revision, gc kv.Timestamp) []byte {
+	dst = binary.BigEndian.AppendUint64(append(dst, byte(KindRevise)), uint64(revision))
+	return binary.BigEndian.AppendUint64(dst, uint64(gc))
 }
 
 // AppendRevoke encodes the end of a lease whose keys the replicas look up: see Command.Attached.
@@ -91,20 +92,31 @@ func AppendRevoke(dst []byte, revision kv.Revision, attached kv.Key, rows []Row)
 func appendRows(dst []byte, rows []Row) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(rows)))
 	for i := range rows {
-		dst = AppendBytes(dst, rows[i].Key)
-		if rows[i].Value == nil {
-			dst = append(dst, rowRemoved)
-		} else {
-			dst = AppendBytes(append(dst, rowSet), rows[i].Value)
-		}
+		dst = rows[i].append(dst)
 	}
 	return dst
+}
+
+func (r *Row) len() int {
+	if r.Value == nil {
+		return BytesLen(r.Key) + 1
+	}
+	return BytesLen(r.Key) + 1 + BytesLen(r.Value)
+}
+
+func (r *Row) append(dst []byte) []byte {
+	if dst = AppendBytes(dst, r.Key); r.Value == nil {
+		return append(dst, rowRemoved)
+	}
+	return AppendBytes(append(dst, rowSet), r.Value)
 }
 
 func (d *decoder) revise(c *Command) {
 	c.Revision = kv.Revision(d.Uint64())
 	c.Timestamp = kv.Timestamp(d.Uint64())
-	for range d.Count(2) {
+	n := d.Count(2)
+	c.Versions = slices.Grow(c.Versions, n)
+	for range n {
 		c.Versions = append(c.Versions, d.version())
 	}
 	if c.Revision == 0 && len(c.Versions) > 0 {
@@ -114,7 +126,9 @@ func (d *decoder) revise(c *Command) {
 }
 
 func (d *decoder) rows(c *Command) {
-	for range d.Count(2) {
+	n := d.Count(2)
+	c.Rows = slices.Grow(c.Rows, n)
+	for range n {
 		c.Rows = append(c.Rows, d.row())
 	}
 }

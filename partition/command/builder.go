@@ -1,0 +1,75 @@
+package command
+
+import (
+	"encoding/binary"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ReviseBuilder encodes the versions and rows of a large revise one by one, so that its author need
+// not keep them.
+type ReviseBuilder struct{ versions, rows encodedList }
+
+// encodedList keeps its items in chunks, because growing one buffer would copy it several times.
+type encodedList struct {
+	full  [][]byte
+	last  []byte
+	count int
+	bytes int // in full
+}
+
+const chunkBytes = 256 << 10
+
+// added counts the item that was just appended to last.
+func (l *encodedList) added() {
+	if l.count++; len(l.last) >= chunkBytes {
+		l.full, l.bytes = append(l.full, l.last), l.bytes+len(l.last)
+		l.last = make([]byte, 0, chunkBytes+kv.KeyBytesMax)
+	}
+}
+
+func (l *encodedList) len(more int) int {
+	return UvarintLen(uint64(l.count+more)) + l.bytes + len(l.last)
+}
+
+// append leaves it to the caller to append more items.
+func (l *encodedList) append(dst []byte, more int) []byte {
+	dst = binary.AppendUvarint(dst, uint64(l.count+more))
+	for _, chunk := range l.full {
+		dst = kv.AppendInSteps(dst, chunk)
+	}
+	return append(dst, l.last...)
+}
+
+// AddVersion adds the next version.
+func (b *ReviseBuilder) AddVersion(v Version) {
+	b.versions.last = v.append(b.versions.last)
+	b.versions.added()
+}
+
+// AddRow adds the next row.
+func (b *ReviseBuilder) AddRow(r Row) {
+	b.rows.last = r.append(b.rows.last)
+	b.rows.added()
+}
+
+// Versions is the number of versions so far.
+func (b *ReviseBuilder) Versions() int { return b.versions.count }
+
+// Len is the length of what Append appends.
+func (b *ReviseBuilder) Len(more []Row) int {
+	n := 1 + 8 + 8 + b.versions.len(0) + b.rows.len(len(more))
+	for i := range more {
+		n += more[i].len()
+	}
+	return n
+}
+
+// Append is AppendRevise for the versions and rows so far, followed by more rows.
+func (b *ReviseBuilder) Append(dst []byte, revision kv.Revision, more []Row) []byte {
+	dst = b.rows.append(b.versions.append(appendReviseHead(dst, revision, 0), 0), len(more))
+	for i := range more {
+		dst = more[i].append(dst)
+	}
+	return dst
+}
