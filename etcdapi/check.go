@@ -74,6 +74,26 @@ func checkTxn(r *pb.TxnRequest, opsMax int) error {
 	return nil
 }
 
+// checkDepth refuses a transaction whose operations are nested too deeply. etcd has no such limit.
+func checkDepth(r *pb.TxnRequest) error {
+	if d := depth(r); d > kv.TransactionDepthMax {
+		return status(kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(d), "nest them less"))
+	}
+	return nil
+}
+
+func depth(r *pb.TxnRequest) int {
+	inner := 0
+	for _, branch := range [...][]*pb.RequestOp{r.Success, r.Failure} {
+		for _, op := range branch {
+			if t := op.GetRequestTxn(); t != nil {
+				inner = max(inner, depth(t))
+			}
+		}
+	}
+	return inner + 1
+}
+
 func checkOperation(op *pb.RequestOp, opsMax int) error {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:

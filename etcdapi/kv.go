@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,6 +33,12 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		}
 		return nil
 	})
+	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		answer = nil // frees the pages that were read
+		if head, err = s.whole(ctx, r); err == nil {
+			answer, more = newRangeAnswer(&head.Revised.Results[0]), head.Revised.Results[0].More
+		}
+	}
 	if grpcstatus.Code(err) == codes.PermissionDenied && string(r.Key) == "health" {
 		return nil, rpctypes.ErrGRPCPermissionDenied // etcdctl endpoint health takes just this text for a sign of life
 	}
@@ -153,6 +160,9 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		return nil, err
 	}
 	if err := checkSize(r); err != nil {
+		return nil, err
+	}
+	if err := checkDepth(r); err != nil {
 		return nil, err
 	}
 	t, err := s.server.space.transaction(r)

@@ -216,6 +216,8 @@ type draft struct {
 }
 
 func (m *model) transact(t *kv.Transaction, a *kv.RevisedAnswer) *kv.Error {
+	defer func(rows int) { m.pageRows = rows }(m.pageRows)
+	m.pageRows = 0 // the ranges of a transaction have no pages
 	before := m.states[m.newest()]
 	d := &draft{model: m, before: before, state: maps.Clone(before)}
 	var err *kv.Error

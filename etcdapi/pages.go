@@ -59,6 +59,23 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 	}
 }
 
+// whole reads a range whose pages were overtaken by a compaction. Starting again could fail for ever,
+// so it asks for a transaction, which is read from one engine snapshot. It has one result.
+func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response, error) {
+	var keys kv.Range
+	s.server.space.fillRange(&keys, r)
+	q := &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Range: &keys}}}}
+	ask := s.server.options.Store.Ask
+	if r.Serializable {
+		ask = s.server.replicaFirst
+	}
+	a, err := s.server.noted(ask(ctx, q))
+	if err == nil && len(a.Revised.Results) != 1 {
+		return nil, status(errNoPart)
+	}
+	return a, err
+}
+
 // nearPageMin is from how many keys on it pays to ask for the rows and for their count apart.
 const nearPageMin = 100
 
