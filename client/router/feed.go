@@ -161,11 +161,56 @@ func (f *Feed) catchUp(places []*session.FeedPlace, upTo kv.Timestamp) *kv.Error
 // finish brings a call to its end.
 func (f *Feed) finish(p *session.FeedPlace, c *ClientCall) feedAnswer {
 	defer c.Release()
+	asked := *c.Op.Request.Scan
 	a, err := c.Finish(f.ctx)
-	if err != nil {
-		return feedAnswer{place: p, err: err}
+	switch {
+	case err == nil:
+		return feedAnswer{place: p, sent: c.Sent().Scan, answer: *a}
+	case err.Kind == kv.Limit && asked.Feed.Previous:
+		return f.askApart(p, asked)
 	}
-	return feedAnswer{place: p, sent: c.Sent().Scan, answer: *a}
+	return feedAnswer{place: p, err: err}
+}
+
+// askApart asks for a transaction whose previous values fit into no response: first for its
+// changes alone, and then for those values in ordinary reads.
+func (f *Feed) askApart(p *session.FeedPlace, q kv.Scan) feedAnswer {
+	q.Feed, q.Bytes = &kv.Feed{After: q.Feed.After}, 1 // one transaction
+	c := f.router.NewCall()
+	c.Op = session.Op{Key: q.Span.Start, Request: kv.Request{Scan: &q}}
+	c.Start(f.ctx)
+	a := f.finish(p, c)
+	if a.err == nil {
+		a.err = f.readPrevious(a.answer.Changes)
+	}
+	return a
+}
+
+// readPrevious adds the previous values to changes, in reads of about a page.
+func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
+	const keysMax = 256
+	for n := 1; len(changes) > 0; {
+		at := changes[0].Version
+		var keys []kv.Key
+		for i := 0; i < min(n, len(changes)) && changes[i].Version == at; i++ {
+			keys = append(keys, changes[i].Key)
+		}
+		found, _, err := f.router.ReadMany(f.ctx, keys, From{At: at - 1})
+		if err != nil && (err.Kind != kv.Limit || len(keys) == 1) {
+			return err
+		}
+		size := 0
+		for i := range found {
+			if size += len(found[i].Row.Value); found[i].Ok {
+				changes[i].Previous = &found[i].Row
+			}
+		}
+		changes, n = changes[len(found):], min(2*len(keys), keysMax)
+		if err != nil || size > kv.ScanPageBytesMax/2 {
+			n = max(len(keys)/2, 1)
+		}
+	}
+	return nil
 }
 
 // take takes an answer in. What is wrong for the moment only is tried again.

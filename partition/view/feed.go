@@ -41,7 +41,7 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 		resp.Changes[i] = kv.Changed{Row: kv.Row{Key: c.Key, Value: c.Value, Version: c.Timestamp}, Deleted: c.Tombstone, ID: c.ID}
 	}
 	if f.Previous {
-		if err := addPrevious(r, resp.Changes); err != nil {
+		if err := addPrevious(r, resp, limit(t.Scan.Bytes, kv.ScanPageBytesMax)); err != nil {
 			return Failed(err)
 		}
 	}
@@ -109,10 +109,14 @@ func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complet
 }
 
 // addPrevious reads what was there before each change. It is retained: the change came after the feed's timestamp.
-func addPrevious(r *mvcc.Reader, changes []kv.Changed) error {
-	left := kv.CommitBytesMax
-	for i := range changes {
-		c := &changes[i]
+// The page ends before the transaction with which these values exceed pageBytes, unless that is the first.
+func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
+	size, first := 0, 0 // first is where the transaction at hand begins
+	for i := range resp.Changes {
+		c := &resp.Changes[i]
+		if c.Version != resp.Changes[first].Version {
+			first = i
+		}
 		v, ok, err := r.Get(c.Key, c.Version-1)
 		if err != nil {
 			return err
@@ -120,8 +124,12 @@ func addPrevious(r *mvcc.Reader, changes []kv.Changed) error {
 		if !ok || v.Tombstone {
 			continue
 		}
-		if left -= len(v.Value); left < 0 {
-			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(kv.CommitBytesMax-left), "watch without previous values")
+		if size += len(v.Value); size > pageBytes && first > 0 {
+			resp.Changes, resp.Timestamp = resp.Changes[:first], c.Version-1
+			return nil
+		}
+		if size > kv.CommitBytesMax { // the client reads them itself
+			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(size), "watch without previous values, or with a newer client")
 		}
 		c.Previous = &kv.Row{Key: c.Key, Value: v.Value, Version: v.Timestamp}
 	}
