@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -139,29 +138,11 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 	if err != nil {
 		return nil, s.guard.Refused(err)
 	}
-	var a *kv.Response
-	if q.Changes != nil && q.Changes.Wait > 0 {
-		a, err = s.wait(ctx, c, q)
-	} else {
-		a, err = s.Store.Ask(ctx, q)
-	}
+	a, err := s.Store.Ask(ctx, q)
 	if err != nil && err.Kind == kv.Denied && q.Scope != nil {
 		return nil, s.guard.Refused(err)
 	}
 	return c.Rights().Review(p, a, err)
-}
-
-// wait asks for changes, and waits no longer than the caller may read them.
-func (s guardedStore) wait(ctx context.Context, c *userCall, q *kv.Revised) (*kv.Response, *kv.Error) {
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	watching.Go(func() {
-		_ = c.Await(ctx, func(r *access.Rights) *kv.Error { return r.Keys(kv.VerbRead, q.Changes.Keys) }) // Review tells why
-		cancel()
-	})
-	return s.Store.Ask(ctx, q)
 }
 
 // mayRenew checks one renewal of a stream. Whether a user may renew a lease that it does not own is for

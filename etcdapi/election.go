@@ -31,6 +31,11 @@ func (s *electionService) Campaign(ctx context.Context, r *recipespb.CampaignReq
 	if err := checkName(r.Name); err != nil {
 		return nil, err
 	}
+	charge, refused := s.server.hub.memory.resident(waiterBytes + len(r.Name) + len(r.Value))
+	if refused != nil {
+		return nil, errNoMemory
+	}
+	defer charge.Release()
 	q := s.server.queue(r.Name)
 	p, err := q.enter(ctx, r.Lease, r.Value)
 	if err != nil {
@@ -125,31 +130,51 @@ func (s *electionService) Observe(r *recipespb.LeaderRequest, stream recipespb.E
 	if err := checkName(r.Name); err != nil {
 		return err
 	}
-	ctx, q := stream.Context(), s.server.queue(r.Name)
+	charge, refused := s.server.hub.memory.resident(waiterBytes + len(r.Name))
+	if refused != nil {
+		return errNoMemory
+	}
+	defer charge.Release()
+	ctx, q, out := stream.Context(), s.server.queue(r.Name), &outlet{grpc: stream}
 	for {
 		a, x, err := q.first(ctx)
-		if err != nil {
-			return err
+		switch {
+		case err != nil:
+		case x == nil:
+			err = s.server.awaitEvent(ctx, &watcher{keys: q.all(), next: a.Revised.Revision + 1, noDelete: true})
+		default:
+			err = s.observeLeader(out, a, x)
 		}
-		if x == nil {
-			err = s.server.awaitChange(ctx, q.all(), a.Revised.Revision, func(c *kv.Change) (bool, error) { return !c.Deleted, nil })
-			if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) {
-				return err
-			}
-			continue
-		}
-		if err := stream.Send(s.leader(a, x)); err != nil {
-			return err
-		}
-		err = s.server.awaitChange(ctx, kv.Keys{Key: x.Key}, a.Revised.Revision, func(c *kv.Change) (bool, error) {
-			if c.Deleted {
-				return true, nil
-			}
-			at := kv.Response{Term: a.Term, Revised: &kv.RevisedAnswer{Revision: c.ModRevision}}
-			return false, stream.Send(s.leader(&at, &c.KeyValue))
-		})
 		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) { // then it looks again
 			return err
 		}
+	}
+}
+
+// observeLeader sends a leader, and each value that it proclaims, until its key is deleted.
+func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyValue) error {
+	ctx, keys, after := out.grpc.Context(), kv.Keys{Key: bytes.Clone(x.Key)}, a.Revised.Revision
+	if err := out.sendMessage(s.server.hub.memory, s.leader(a, x)); err != nil {
+		return err
+	}
+	for {
+		if err := s.server.awaitEvent(ctx, &watcher{keys: keys, next: after + 1}); err != nil {
+			return err
+		}
+		a, err := s.server.askForQueue(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bytes: queuePageBytes}})
+		if err != nil {
+			return err
+		}
+		for i := range a.Revised.Changes {
+			c := &a.Revised.Changes[i]
+			if c.Deleted {
+				return nil
+			}
+			at := kv.Response{Term: a.Term, Revised: &kv.RevisedAnswer{Revision: c.ModRevision}}
+			if err := out.sendMessage(s.server.hub.memory, s.leader(&at, &c.KeyValue)); err != nil {
+				return err
+			}
+		}
+		after = a.Revised.Revision
 	}
 }

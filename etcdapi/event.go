@@ -14,12 +14,23 @@ type event struct {
 	deleted  bool
 	message  []byte // an mvccpb.Event
 	bare     int    // bytes of it without what was there before
+	position int    // within its revision, if that was read in pieces
+	// omitted is set in place of all else but revision, if the event stands for a large revision
+	// with changes somewhere in this span. Only the hub has such events.
+	omitted *kv.Span
 }
 
 // size is about what an event takes in memory.
-func (e *event) size() int { return len(e.message) + eventBytes }
+func (e *event) size() int { return len(e.message) + len(e.key) + eventBytes }
 
 const eventBytes = 128
+
+func sizeOfEvents(events []*event) (n int) {
+	for _, e := range events {
+		n += e.size()
+	}
+	return n
+}
 
 // body is an event as the watcher gets it.
 func (n *notice) body(e *event) []byte {
@@ -54,7 +65,7 @@ func newEvent(c *kv.Change) *event {
 	} else {
 		b = appendRow(b, fieldEventKV, &c.KeyValue)
 	}
-	e := &event{revision: c.ModRevision, deleted: c.Deleted, bare: len(b)}
+	e := &event{revision: c.ModRevision, deleted: c.Deleted, bare: len(b), position: c.Position}
 	if c.Previous != nil {
 		b = appendRow(b, fieldEventPrevKV, c.Previous)
 	}
@@ -123,7 +134,9 @@ type notice struct {
 	events                []*event
 	previous              bool        // events have what was there before,
 	oldest                kv.Revision // unless it is older than this, and so compacted
-	whole                 bool        // it goes out as one message, however large
+	watcher               *watcher    // whose events they are
+	own                   bool        // nobody else has the slice events
+	behind                bool        // it is no message: the watcher has missed what follows
 }
 
 func (n *notice) headerBytes() int {
@@ -169,6 +182,25 @@ func number(b bool) uint64 {
 	return 0
 }
 
+// byRevisions is the notice in messages of about bytesMax, each with whole revisions.
+func (n *notice) byRevisions(bytesMax int) (out []*notice) {
+	first, start, size := 0, 0, 0 // of the message, of the revision at hand, and of the message
+	for i := 0; i < len(n.events); i++ {
+		e := n.events[i]
+		if e.revision != n.events[start].revision {
+			start = i
+		}
+		if size += sizeOfBytes(fieldEvents, len(n.body(e))); size > bytesMax && start > first {
+			part := *n
+			part.events, part.revision = n.events[first:start], e.revision-1
+			out, first, size, i = append(out, &part), start, 0, start-1
+		}
+	}
+	rest := *n
+	rest.events = n.events[first:]
+	return append(out, &rest)
+}
+
 // parts are the notice in pieces of at most so many bytes, if it is larger and has several events.
 func (n *notice) parts(bytesMax int) []*notice {
 	if n.EncodedLen() < bytesMax || len(n.events) < 2 {
@@ -188,6 +220,6 @@ func (n *notice) parts(bytesMax int) []*notice {
 		part.events, events = events[:i], events[i:]
 		out = append(out, &part)
 	}
-	out[len(out)-1].fragment = false
+	out[len(out)-1].fragment = n.fragment
 	return out
 }

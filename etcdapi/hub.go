@@ -2,7 +2,7 @@ package etcdapi
 
 import (
 	"context"
-	"sort"
+	"errors"
 	"sync"
 	"time"
 
@@ -14,17 +14,21 @@ import (
 //	Store ─► poll ─► spread ─► index ─► queues of streams ─► gRPC
 //	                   └─► recent: who is a little behind reads that, and who is further behind asks the store
 //
-// It polls while there are streams.
+// It polls while there are streams or waiting calls. A large revision does not pass through it: the
+// store names the span of its keys, and the watchers of that span fall behind (rule R35).
 //
 // Invariants:
 //   - A live watcher has in its stream's queue, or was sent, all that concerns it up to told, in order and once.
-//   - recent has all events of the revisions after from, up to told.
+//   - recent has all events of the revisions after from, up to told, or one that says where they are omitted.
 //   - It never waits for a stream: one whose queue is full has its watchers fall behind.
 type hub struct {
 	server *Server
 	group  *sync.WaitGroup
 	stop   context.Context
 	health pollHealth
+	memory *watchMemory
+
+	queueReads chan struct{} // one element for each read of askForQueue in flight
 
 	mu      sync.Mutex
 	streams map[*watchStream]struct{}
@@ -34,9 +38,11 @@ type hub struct {
 	live    index
 	asking  map[*watchStream]kv.Revision // who is to hear that this revision has come, see askProgress
 
-	recent []*event
-	from   kv.Revision
-	bytes  int // of recent
+	waiters   map[*watcher]struct{} // calls that wait for an event; they are in live too
+	previous  int                   // watchers, live or not, that want previous values
+	interrupt func()                // cancels the poll in flight, if it lacks previous values
+
+	recent recent
 
 	recentBytesMax, queueBytesMax int
 }
@@ -52,15 +58,16 @@ const (
 	// client: beyond that its watchers fall behind.
 	recentBytesDefault = 32 << 20
 	queueBytesDefault  = 4 << 20
-	// joinEventsMax bounds the events that one watcher looks through at a time: all others wait meanwhile.
-	joinEventsMax = 10_000
 )
 
 func newHub(s *Server, stop context.Context) *hub {
-	return &hub{
+	h := &hub{
 		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, asking: map[*watchStream]kv.Revision{},
+		waiters: map[*watcher]struct{}{}, memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
 		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
 	}
+	h.group.Go(func() { h.memory.evictStalled(stop) })
+	return h
 }
 
 // open takes in a stream.
@@ -68,6 +75,11 @@ func (h *hub) open(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.streams[s] = struct{}{}
+	h.start()
+}
+
+// start begins to poll, under mu.
+func (h *hub) start() {
 	if !h.polling && h.stop.Err() == nil {
 		h.polling, h.ready = true, make(chan struct{})
 		h.group.Go(h.poll)
@@ -81,33 +93,77 @@ func (h *hub) close(s *watchStream) {
 	delete(h.streams, s)
 	delete(h.asking, s)
 	for _, w := range s.watchers {
-		w.gone = true
-		h.live.remove(w)
+		h.remove(w)
 	}
 }
 
-// poll asks the store until there are no streams.
+// remove ends a watcher of a stream, under mu.
+func (h *hub) remove(w *watcher) {
+	if w.gone {
+		return
+	}
+	w.gone = true
+	w.charge.Release()
+	h.live.remove(w)
+	if w.previous {
+		h.previous--
+	}
+}
+
+// poll asks the store until nobody listens.
 func (h *hub) poll() {
 	h.health.polled(nil)
 	for started := false; h.wanted(); {
 		ctx, cancel := context.WithTimeout(h.stop, pollWait+pollPatience)
 		var err *kv.Error
 		if started {
-			err = h.follow(ctx)
+			err = h.follow(ctx, cancel)
 		} else {
 			err = h.begin(ctx)
 		}
+		interrupted := errors.Is(ctx.Err(), context.Canceled)
 		cancel()
 		h.health.polled(err)
 		switch {
 		case err == nil:
 			started = true
-		case err.Kind == kv.TooOld: // what was to come next is compacted
+		case interrupted:
+		case started && err.Kind == kv.TooOld: // what was to come next is compacted
 			h.fallBehind()
 			started = false
+		case permanent(err):
+			if started {
+				h.fallBehind() // each watcher finds out whether the error concerns it
+			} else {
+				h.fail(err)
+			}
+			started = false
+			fallthrough
 		default:
 			sleep(h.stop, pollRetry)
 		}
+	}
+}
+
+// permanent reports whether the same read would fail again. A keyspace that is not found is being
+// dropped, and its server is closed then.
+func permanent(err *kv.Error) bool {
+	switch err.Kind {
+	case kv.Limit, kv.Invalid, kv.Internal, kv.Corruption, kv.TooNew:
+		return true
+	}
+	return false
+}
+
+// fail ends all streams, because the hub cannot begin.
+func (h *hub) fail(err *kv.Error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for s := range h.streams {
+		s.end(status(err))
+	}
+	for w := range h.waiters {
+		h.wake(w)
 	}
 }
 
@@ -115,10 +171,11 @@ func (h *hub) poll() {
 func (h *hub) wanted() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.streams) > 0 && h.stop.Err() == nil {
+	if len(h.streams)+len(h.waiters) > 0 && h.stop.Err() == nil {
 		return true
 	}
-	h.polling, h.recent, h.bytes = false, nil, 0
+	h.polling = false
+	h.recent.restart(h.told)
 	h.health.stopped()
 	return false
 }
@@ -132,15 +189,27 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 	h.server.newest.note(a)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.told, h.from = a.Revised.Revision, a.Revised.Revision
+	h.told = a.Revised.Revision
+	h.recent.restart(h.told)
+	for w := range h.waiters {
+		if w.next <= h.told {
+			h.wake(w)
+		}
+	}
 	close(h.ready)
 	return nil
 }
 
 // follow asks for what comes next, and spreads it.
-func (h *hub) follow(ctx context.Context) *kv.Error {
+func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
-	a, err := h.server.leaderFirst(ctx, &kv.Revised{Changes: &kv.Changes{Keys: all, After: h.told, Previous: true, Wait: pollWait}})
+	q := &kv.Changes{Keys: all, After: h.told, Wait: pollWait, Bounded: h.server.hasPieces()}
+	h.mu.Lock()
+	if q.Previous, h.interrupt = h.previous > 0, nil; !q.Previous {
+		h.interrupt = interrupt
+	}
+	h.mu.Unlock()
+	a, err := h.server.leaderFirst(ctx, &kv.Revised{Changes: q})
 	if err != nil {
 		return err
 	}
@@ -157,8 +226,27 @@ func (h *hub) follow(ctx context.Context) *kv.Error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.spread(events, a.Revised.Revision)
+	h.told = max(h.told, a.Revised.Revision)
+	if omitted := a.Revised.Omitted; omitted != nil {
+		events = []*event{{revision: h.told, omitted: omitted}}
+		h.passOver(*omitted)
+	} else {
+		h.spread(events, q.Previous)
+	}
+	if h.recent.add(events, q.Previous, h.recentBytesMax, h.memory) {
+		for s := range h.streams {
+			s.rewind(h.recent.from)
+		}
+	}
+	for s := range h.asking {
+		h.tellProgress(s)
+	}
 	return nil
+}
+
+// hasPieces reports whether every node can send a revision in pieces.
+func (s *Server) hasPieces() bool {
+	return s.options.Version != nil && s.options.Version() >= kv.VersionPieces
 }
 
 // errSkipped makes the hub start again behind a gap in the revisions. Its watchers then ask the store
@@ -174,15 +262,16 @@ func skips(after kv.Revision, a *kv.RevisedAnswer) bool {
 		}
 		after = r
 	}
+	if a.Omitted != nil {
+		after++
+	}
 	return a.Revision > after
 }
 
-// spread gives events to those who watch their keys. They are all that there was up to a revision.
-func (h *hub) spread(events []*event, upTo kv.Revision) {
-	h.told = max(h.told, upTo)
+// spread gives events to those who watch their keys. They are all that there was up to told.
+func (h *hub) spread(events []*event, previous bool) {
 	var touched []*group
 	for _, e := range events {
-		h.bytes += e.size()
 		h.live.each(e.key, func(g *group) {
 			if len(g.events) == 0 {
 				touched = append(touched, g)
@@ -190,50 +279,58 @@ func (h *hub) spread(events []*event, upTo kv.Revision) {
 			g.events = append(g.events, e)
 		})
 	}
-	h.recent = append(h.recent, events...)
-	h.forget()
 	for _, g := range touched {
 		found := g.events
 		g.events = nil
 		for w := range g.watchers {
-			if !w.stream.deliver(w, found, h.told) {
-				h.live.remove(w)
+			chosen := w.choose(found)
+			if len(chosen) > 0 && (w.stream == nil || w.previous && !previous || !w.stream.deliver(w, chosen, h.told)) {
+				h.leaveBehind(w, chosen[0].revision)
 			}
 		}
 	}
-	for s := range h.asking {
-		h.tellProgress(s)
-	}
 }
 
-// forget drops the oldest of the recent events if there are too many. A revision goes whole.
-func (h *hub) forget() {
-	n := 0
-	for n < len(h.recent) && (h.bytes > h.recentBytesMax || h.recent[n].revision == h.from) {
-		h.bytes -= h.recent[n].size()
-		h.from = h.recent[n].revision
-		n++
-	}
-	if n > 0 {
-		clear(h.recent[:n])
-		h.recent = h.recent[n:]
-	}
+// passOver leaves the watchers of a span behind at revision told, whose changes are omitted.
+func (h *hub) passOver(span kv.Span) {
+	h.eachLive(func(w *watcher) {
+		if w.next <= h.told && w.keys.Span().Overlaps(span) {
+			h.leaveBehind(w, h.told)
+		}
+	})
 }
 
 // fallBehind makes all watchers read for themselves, since events were missed.
 func (h *hub) fallBehind() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ready, h.recent, h.bytes = make(chan struct{}), nil, 0
+	h.ready = make(chan struct{})
+	h.recent.restart(h.told)
+	h.eachLive(func(w *watcher) { h.leaveBehind(w, max(w.next, h.told+1)) })
+}
+
+func (h *hub) eachLive(f func(*watcher)) {
 	for s := range h.streams {
 		for _, w := range s.watchers {
 			if w.group != nil {
-				h.live.remove(w)
-				w.next = max(w.next, h.told+1)
-				s.readFor(w)
+				f(w)
 			}
 		}
 	}
+	for w := range h.waiters {
+		f(w)
+	}
+}
+
+// leaveBehind makes a live watcher read for itself, from a revision on.
+func (h *hub) leaveBehind(w *watcher, next kv.Revision) {
+	if w.stream == nil {
+		h.wake(w)
+		return
+	}
+	h.live.remove(w)
+	w.next = next
+	w.stream.push(&notice{watcher: w, behind: true})
 }
 
 // counts says how many there are.
@@ -243,7 +340,7 @@ func (h *hub) counts() (streams, watchers, behind int) {
 	for s := range h.streams {
 		watchers += len(s.watchers)
 	}
-	return len(h.streams), watchers, watchers - h.live.count
+	return len(h.streams), watchers, watchers + len(h.waiters) - h.live.count
 }
 
 // now is the newest revision that this node knows of: what has it, its clients may have seen.
@@ -266,12 +363,17 @@ func (h *hub) admit(ctx context.Context, w *watcher) bool {
 			if w.start == 0 {
 				w.next = h.now() + 1
 			}
+			if w.previous {
+				if h.previous++; h.interrupt != nil {
+					h.interrupt()
+				}
+			}
 			w.stream.created(w, h.now())
 			if w.next > h.told {
 				h.live.add(w)
 			} else {
 				w.past = true
-				w.stream.readFor(w)
+				w.stream.push(&notice{watcher: w, behind: true})
 			}
 			return true
 		default:
@@ -289,8 +391,7 @@ func (h *hub) admit(ctx context.Context, w *watcher) bool {
 func (h *hub) leave(w *watcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w.gone = true
-	h.live.remove(w)
+	h.remove(w)
 	w.stream.canceled(w, h.now())
 }
 
@@ -299,36 +400,39 @@ func (h *hub) drop(w *watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	was := !w.gone
-	w.gone = true
+	h.remove(w)
 	return was
 }
 
-// catchUp brings a watcher further that is behind, by what is in memory: these events are the next ones, up to a revision. Once it has all, it
-// is live. It is false if memory does not reach back far enough.
-func (h *hub) catchUp(w *watcher) (events []*event, upTo kv.Revision, ok bool) {
+// isReady reports whether told is known, under mu.
+func (h *hub) isReady() bool {
+	select {
+	case <-h.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// catchUp brings a watcher further that is behind, by what is in memory: these events are the next
+// ones, up to a revision, and the claim covers them. Once it has all, it is live. It is false if
+// memory lacks what comes next.
+func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if w.gone {
 		return nil, h.told, true
 	}
-	select {
-	case <-h.ready:
-	default:
+	if !h.isReady() || uint64(w.next) < h.server.newest.compacted.Load() {
 		return nil, 0, false
 	}
-	if w.next <= h.from || uint64(w.next) < h.server.newest.compacted.Load() {
+	if events, upTo, ok = h.recent.read(w, h.told, c.bytes); !ok {
 		return nil, 0, false
 	}
-	span, upTo := w.keys.Span(), h.told
-	first := sort.Search(len(h.recent), func(i int) bool { return h.recent[i].revision >= w.next })
-	for i, e := range h.recent[first:] {
-		if i >= joinEventsMax && e.revision != h.recent[first+i-1].revision {
-			upTo = e.revision - 1
-			break
-		}
-		if span.Contains(e.key) && w.wants(e) {
-			events = append(events, e)
-		}
+	if size := sizeOfEvents(events); c.cover(size) != nil {
+		w.needs = size
+		w.stream.readFor(w)
+		return nil, 0, true
 	}
 	w.next = max(w.next, upTo+1)
 	w.quiet = w.quiet && len(events) == 0
@@ -341,12 +445,14 @@ func (h *hub) catchUp(w *watcher) (events []*event, upTo kv.Revision, ok bool) {
 	return events, upTo, true
 }
 
-// advance notes that the client has heard of all up to a revision, which the store had to be asked for.
-func (h *hub) advance(w *watcher, upTo kv.Revision, quiet bool) {
+// advance notes that the client will hear of all up to a revision, which the store had to be asked
+// for. It is false if the watcher has ended.
+func (h *hub) advance(w *watcher, upTo kv.Revision, quiet bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	w.next = upTo + 1
 	w.quiet = w.quiet && quiet
+	return !w.gone
 }
 
 // askProgress has a stream told how far all its watchers are, once they are as far as this node's clients may have seen.

@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"time"
@@ -78,7 +77,8 @@ func (q queue) first(ctx context.Context) (*kv.Response, *kv.KeyValue, error) {
 }
 
 func (q queue) one(ctx context.Context, r *kv.Range) (*kv.Response, *kv.KeyValue, error) {
-	a, err := q.server.askForQueue(ctx, &kv.Revised{Range: r}, 0)
+	r.Bytes = queuePageBytes
+	a, err := q.server.askForQueue(ctx, &kv.Revised{Range: r})
 	if err != nil || len(a.Revised.Result.Rows) == 0 {
 		return a, nil, err
 	}
@@ -111,9 +111,9 @@ func (q queue) awaitTurn(ctx context.Context, p *place) error {
 			return err
 		}
 		err = q.server.untilDrain(ctx, func(ctx context.Context) error {
-			return q.server.awaitChange(ctx, kv.Keys{Key: before.Key}, a.Revised.Revision, func(c *kv.Change) (bool, error) { return c.Deleted, nil })
+			return q.server.awaitEvent(ctx, &watcher{keys: kv.Keys{Key: before.Key}, next: a.Revised.Revision + 1, noPuts: true})
 		})
-		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) { // after a compaction it looks again
+		if err != nil {
 			return err
 		}
 	}
@@ -142,33 +142,25 @@ func (q queue) held(ctx context.Context, p *place) (*kv.Response, *kv.KeyValue, 
 	return a, mine, err
 }
 
-// awaitChange hears of changes after a revision until one is enough.
-func (s *Server) awaitChange(ctx context.Context, k kv.Keys, after kv.Revision, enough func(*kv.Change) (bool, error)) error {
-	const (
-		wait  = time.Minute
-		bytes = 64 << 10 // the leader keeps room for so many while each of those waits
-	)
-	for {
-		a, err := s.askForQueue(ctx, &kv.Revised{Changes: &kv.Changes{Keys: k, After: after, Wait: wait, Bytes: bytes}}, wait)
-		if err != nil {
-			return err
-		}
-		for i := range a.Revised.Changes {
-			if ok, err := enough(&a.Revised.Changes[i]); ok || err != nil {
-				return err
-			}
-		}
-		after = a.Revised.Revision
-	}
-}
+// A leader reserves a page for each read in flight. These bound the part of the link to it that
+// calls of Lock and Election take when thousands of them wake at once.
+const (
+	queueReadsMax  = 256
+	queuePageBytes = 64 << 10
+)
 
-// askForQueue sends a read that may itself wait for a while. Without a deadline it outlasts an
-// outage for as long as a write does, so that Lock and Campaign do not fail between their writes.
-func (s *Server) askForQueue(ctx context.Context, q *kv.Revised, wait time.Duration) (*kv.Response, error) {
+// askForQueue sends a read. Without a deadline it outlasts an outage for as long as a write does,
+// so that Lock and Campaign do not fail between their writes.
+func (s *Server) askForQueue(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, wait+kv.ReceiptWindow)
+		ctx, cancel = context.WithTimeout(ctx, kv.ReceiptWindow)
 		defer cancel()
+	}
+	select {
+	case s.hub.queueReads <- struct{}{}:
+		defer func() { <-s.hub.queueReads }()
+	case <-ctx.Done(): // the store reports that
 	}
 	return s.ask(ctx, q)
 }

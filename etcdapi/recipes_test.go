@@ -85,40 +85,6 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// waits is a store that tells how much a question asks for which waits for changes of one key.
-type waits struct {
-	*model
-	bytes chan int
-}
-
-func (w *waits) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
-	if q.Changes != nil && q.Changes.Wait > 0 && len(q.Changes.End) == 0 {
-		w.bytes <- q.Changes.Bytes
-	}
-	return w.model.Ask(ctx, q)
-}
-
-// TestLocksWaitForLittle: thousands may wait through one node, and the leader has room for the answers of 512 MiB.
-func TestLocksWaitForLittle(t *testing.T) {
-	m := &waits{newModel(), make(chan int, 10)}
-	m.leases[10], m.leases[11] = time.Minute, time.Minute
-	_, c := serve(t, m)
-	if _, err := lock(t, t.Context(), c, 10); err != nil {
-		t.Fatal(err)
-	}
-	ctx, giveUp := context.WithCancel(t.Context())
-	gone := make(chan error)
-	go func() {
-		_, err := lock(t, ctx, c, 11)
-		gone <- err
-	}()
-	if n := <-m.bytes; n <= 0 || n > 64<<10 {
-		t.Errorf("who waits for a lock asks for %d bytes (0: a whole page)", n)
-	}
-	giveUp()
-	<-gone
-}
-
 func TestElection(t *testing.T) {
 	m := newModel()
 	m.leases[10], m.leases[11] = time.Minute, time.Minute

@@ -22,9 +22,15 @@ type watchService struct {
 
 // Watch implements pb.WatchServer. This goroutine sends; another one receives, and ends with the stream.
 func (s *watchService) Watch(g pb.Watch_WatchServer) error {
+	charge, err := s.server.hub.memory.resident(streamBytes)
+	if err != nil {
+		return errNoMemory
+	}
+	defer charge.Release()
 	w := newWatchStream(s.server, g)
 	s.server.hub.open(w)
 	defer s.server.hub.close(w)
+	defer w.fetcher.Wait()
 	defer w.end(rpctypes.ErrGRPCWatchCanceled)
 	s.server.group.Go(w.receive)
 	if w.user != nil {
@@ -48,7 +54,8 @@ const (
 // receive does what the client asks for until it goes.
 func (s *watchStream) receive() {
 	for s.hasRoom() {
-		r, err := s.grpc.Recv()
+		r := &pb.WatchRequest{}
+		err := s.grpc.RecvMsg(r)
 		if errors.Is(err, io.EOF) {
 			return // it still listens
 		}
@@ -99,12 +106,20 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 		s.refuse(reason)
 		return
 	}
-	s.server.hub.admit(s.grpc.Context(), &watcher{
-		id: id, stream: s, keys: keys, start: kv.Revision(r.StartRevision),
+	charge, err := s.server.hub.memory.resident(watcherBytes + len(keys.Key) + len(keys.End))
+	if err != nil {
+		s.refuse(errNoMemory.Error())
+		return
+	}
+	admitted := s.server.hub.admit(s.ctx, &watcher{
+		id: id, stream: s, charge: charge, keys: keys, start: kv.Revision(r.StartRevision),
 		previous: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify, quiet: true,
 		noPuts:   slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
 	})
+	if !admitted {
+		charge.Release()
+	}
 }
 
 // progressEvery is how long until those watchers are told how far they are that have heard nothing. Not all streams that began

@@ -5,13 +5,14 @@ import (
 	"cmp"
 	"math/rand/v2"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // watcher is one watch of one stream.
 //
 // It is live while the hub knows it: then it gets what it watches as soon as the hub has it. Else it is behind, and the stream reads
-// for it what it has missed.
+// for it what it has missed. A watcher without a stream is a call that waits for its first event.
 type watcher struct {
 	id       int64
 	stream   *watchStream
@@ -23,9 +24,14 @@ type watcher struct {
 	noPuts   bool
 	noDelete bool
 
-	past bool // it begins with what may be compacted. It belongs to the stream's sender
+	woken  chan struct{}  // of a call that waits
+	charge *memory.Charge // for the watcher itself
 
-	// Guarded by the hub's mu. While it is behind, next belongs to the stream's sender.
+	// These belong to the stream's fetcher.
+	past  bool // it begins with what may be compacted
+	needs int  // bytes of its next message, for which there was no memory; 0: not known
+
+	// Guarded by the hub's mu. While it is behind, next belongs to the stream's fetcher.
 	next  kv.Revision // the first one that the client has not heard of
 	group *group      // nil: it is behind
 	gone  bool

@@ -14,23 +14,33 @@ import (
 
 // watchStream is one client's stream of watches.
 //
-// Invariant: what is in the queue goes out in order. What is read for a watcher that is behind goes out at once, since
-// nothing in the queue concerns it then.
+// The sender sends the queue, in order. The fetcher reads and sends for watchers that are behind, so
+// that they do not delay the live ones.
+//
+// Invariant: a watcher reaches the fetcher through the queue, behind all its earlier notices. The
+// fetcher holds sending when it makes the watcher live again, so later notices follow its message.
 type watchStream struct {
 	server *Server
-	grpc   pb.Watch_WatchServer
+	outlet
+	ctx    context.Context // done when the stream ends
+	cancel context.CancelFunc
 	user   *userCall // nil: nothing is checked
 
 	watchers map[int64]*watcher // written by receive, under the hub's mu
 	nextID   int64              // receive's
 
-	mu     sync.Mutex
-	change sync.Cond // room in the queue, or the end
-	wake   chan struct{}
-	queue  []*notice
-	bytes  int // of the events in it
-	behind []*watcher
-	err    error // why the stream ends
+	sending sync.Mutex // held for a message, or for all fragments of one; taken before the hub's mu
+	fetcher sync.WaitGroup
+	page    int // the fetcher's: bytes of its next read
+
+	mu       sync.Mutex
+	change   sync.Cond // room in the queue, or the end
+	wake     chan struct{}
+	queue    []*notice
+	bytes    int // of the events in it
+	behind   []*watcher
+	fetching bool
+	err      error // why the stream ends
 }
 
 // Bounds of a stream. A client that has so many notices to read cannot ask for more before it does.
@@ -38,11 +48,13 @@ const (
 	queueNoticesMax = 4096
 	// noticeBytes is what a notice takes besides its events.
 	noticeBytes = 256
-	pageBytes   = 1 << 20
+	// noticeEventsBytesMax keeps messages well below the 4 MiB that gRPC's clients accept by default.
+	noticeEventsBytesMax = 2 << 20
 )
 
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
-	w := &watchStream{server: s, grpc: g, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1)}
+	w := &watchStream{server: s, outlet: outlet{grpc: g}, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1), page: pageBytesMin}
+	w.ctx, w.cancel = context.WithCancel(g.Context())
 	w.change.L, w.user = &w.mu, userCallOf(g.Context())
 	return w
 }
@@ -54,6 +66,7 @@ func (s *watchStream) end(err error) {
 	if s.err == nil {
 		s.err = err
 	}
+	s.cancel()
 	s.change.Broadcast()
 	s.rouse()
 }
@@ -112,74 +125,99 @@ func (s *watchStream) canceled(w *watcher, at kv.Revision) {
 
 func (s *watchStream) progressed(id int64, at kv.Revision) { s.push(s.notice(id, at)) }
 
-// deliver queues what a watcher wants of some events. False: there is no room, so it is behind.
-func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool {
-	events = w.choose(events)
-	if len(events) == 0 {
-		return true
+// events is the notice of a watcher's events, which are complete up to a revision.
+func (s *watchStream) events(w *watcher, events []*event, upTo kv.Revision) *notice {
+	n := s.notice(w.id, upTo)
+	n.watcher, n.events, n.previous = w, events, w.previous
+	return n
+}
+
+// queuedBytes is what a notice counts against the hub's queueBytesMax.
+func (n *notice) queuedBytes() int {
+	if len(n.events) == 0 {
+		return 0
 	}
 	size := noticeBytes
-	for _, e := range events {
+	for _, e := range n.events {
 		size += len(e.message)
 	}
+	return size
+}
+
+// deliver queues events for a live watcher. False: there is no room.
+func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool {
+	n := s.events(w, events, at)
+	size := n.queuedBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bytes > 0 && s.bytes+size > s.server.hub.queueBytesMax {
-		w.next = events[0].revision
-		s.behind = append(s.behind, w)
 		return false
 	}
 	w.quiet = false
-	n := s.notice(w.id, at)
-	n.events, n.previous, n.whole = events, w.previous, !w.fragment
 	s.queue = append(s.queue, n)
 	s.bytes += size
 	s.rouse()
 	return true
 }
 
-// readFor has send read for a watcher that is behind.
-func (s *watchStream) readFor(w *watcher) {
+// rewind replaces all queued events by the positions of their watchers, if any is of a revision up
+// to dropped: the queue alone would keep those in memory. It runs under the hub's mu.
+func (s *watchStream) rewind(dropped kv.Revision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.behind = append(s.behind, w)
+	if s.bytes <= unchargedBytes || !slices.ContainsFunc(s.queue, func(n *notice) bool { return len(n.events) > 0 && n.events[0].revision <= dropped }) {
+		return
+	}
+	s.rewindAll()
+}
+
+// rewindAll runs under the hub's mu and the stream's.
+func (s *watchStream) rewindAll() {
+	h := s.server.hub
+	var kept []*notice
+	for _, n := range s.queue {
+		switch w := n.watcher; {
+		case n.created || n.canceled || n.behind:
+			kept = append(kept, n)
+		case w == nil && n.id == allWatchers: // progress that is no longer true
+			h.asking[s] = max(h.asking[s], n.revision)
+		case w == nil || w.gone:
+		case w.group != nil:
+			h.live.remove(w)
+			w.next = n.events[0].revision
+			kept = append(kept, &notice{watcher: w, behind: true})
+		default:
+			w.next = min(w.next, n.events[0].revision)
+		}
+	}
+	s.queue, s.bytes = kept, 0
+	s.change.Broadcast()
 	s.rouse()
 }
 
-// take is all that is to be sent, and one watcher that is behind.
-func (s *watchStream) take() (all []*notice, w *watcher, err error) {
+// take is the next notice; nil: there is none.
+func (s *watchStream) take() (n *notice, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, s.queue, s.bytes = s.queue, nil, 0
-	s.change.Broadcast()
-	if len(s.behind) > 0 {
-		w, s.behind = s.behind[0], s.behind[1:]
+	if len(s.queue) > 0 {
+		n, s.queue[0] = s.queue[0], nil
+		s.queue, s.bytes = s.queue[1:], s.bytes-n.queuedBytes()
+		s.change.Signal()
 	}
-	return all, w, s.err
+	return n, s.err
 }
 
-// send sends what there is until the stream ends.
+// send sends the queue until the stream ends.
 func (s *watchStream) send() error {
 	ctx := s.grpc.Context()
 	quiet := time.NewTimer(s.server.progressEvery())
 	defer quiet.Stop()
 	for ctx.Err() == nil {
-		all, w, err := s.take()
+		sent, err := s.sendNext()
 		if err != nil {
 			return err
 		}
-		for _, n := range all {
-			if err := s.say(n); err != nil {
-				return err
-			}
-		}
-		if w != nil {
-			if err := s.catchUp(ctx, w); err != nil {
-				return err
-			}
-			continue
-		}
-		if len(all) > 0 {
+		if sent {
 			continue
 		}
 		select {
@@ -193,103 +231,55 @@ func (s *watchStream) send() error {
 	return rpctypes.ErrGRPCWatchCanceled
 }
 
-// say sends one notice, or several if the client has agreed to that.
+// sendNext sends one notice of the queue; false: it is empty. If the node has no memory for the
+// notice, the stream is rewound, and its fetcher waits for memory.
+func (s *watchStream) sendNext() (bool, error) {
+	s.sending.Lock()
+	defer s.sending.Unlock()
+	n, err := s.take()
+	if n == nil || err != nil {
+		return false, err
+	}
+	if n.behind {
+		s.readFor(n.watcher)
+		return true, nil
+	}
+	if size := n.EncodedLen(); size > unchargedBytes {
+		h := s.server.hub
+		c, err := h.memory.tryClaim(&s.outlet, size)
+		if err != nil {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.queue = slices.Insert(s.queue, 0, n)
+			s.rewindAll()
+			return true, nil
+		}
+		defer c.release()
+	}
+	return true, s.say(n)
+}
+
+// say sends a notice, under sending. A message ends between two revisions, unless the client has
+// agreed to fragments.
 func (s *watchStream) say(n *notice) error {
 	if err := s.mayHear(n.events); err != nil {
 		return err
 	}
-	if n.whole {
-		return s.grpc.SendMsg(n)
+	if len(n.events) < 2 || n.EncodedLen() < min(noticeEventsBytesMax, messageBytesMax) {
+		return s.sendNotice(n)
 	}
-	for _, part := range n.parts(messageBytesMax) {
-		if err := s.grpc.SendMsg(part); err != nil {
+	var parts []*notice
+	if n.watcher.fragment {
+		parts = n.parts(messageBytesMax)
+	} else {
+		parts = n.byRevisions(noticeEventsBytesMax)
+	}
+	for _, part := range parts {
+		if err := s.sendNotice(part); err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// catchUp tells a watcher that is behind what comes next for it.
-func (s *watchStream) catchUp(ctx context.Context, w *watcher) error {
-	h := s.server.hub
-	if w.past {
-		if err := s.learnCompacted(ctx, w); err != nil {
-			return s.missed(ctx, w, err)
-		}
-	}
-	events, upTo, ok := h.catchUp(w)
-	if !ok {
-		var err *kv.Error
-		if events, upTo, err = s.read(ctx, w); err != nil {
-			return s.missed(ctx, w, err)
-		}
-		h.advance(w, upTo, len(events) == 0)
-		s.readFor(w)
-	}
-	if len(events) == 0 {
-		return nil
-	}
-	n := s.notice(w.id, upTo)
-	n.events, n.previous, n.whole = events, w.previous, !w.fragment
-	n.oldest = kv.Revision(s.server.newest.compacted.Load())
-	return s.say(n)
-}
-
-// learnCompacted finds out up to where the keyspace is compacted, for a watcher that begins in the past, and all others that wait: memory may
-// still have what was compacted through another node.
-func (s *watchStream) learnCompacted(ctx context.Context, w *watcher) *kv.Error {
-	s.mu.Lock()
-	others := slices.Clone(s.behind)
-	s.mu.Unlock()
-	a, err := s.server.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
-	if err != nil {
-		return err
-	}
-	s.server.newest.note(a)
-	w.past = false
-	for _, o := range others {
-		o.past = false
-	}
-	return nil
-}
-
-// errNothingNew makes a reader of changes pause: a replica without a leader responds at once.
-var errNothingNew = kv.Errorf(kv.Unavailable, "this node has no newer revision yet")
-
-// read asks the store for the next page of a watcher.
-func (s *watchStream) read(ctx context.Context, w *watcher) (events []*event, upTo kv.Revision, err *kv.Error) {
-	q := &kv.Revised{Changes: &kv.Changes{Keys: w.keys, After: w.next - 1, Previous: w.previous, Bytes: pageBytes}}
-	a, err := s.server.leaderFirst(ctx, q)
-	if err != nil {
-		return nil, 0, err
-	}
-	if a.Revised.Revision < w.next {
-		return nil, 0, errNothingNew
-	}
-	s.server.newest.note(a)
-	for i := range a.Revised.Changes {
-		if e := newEvent(&a.Revised.Changes[i]); w.wants(e) {
-			events = append(events, e)
-		}
-	}
-	return events, a.Revised.Revision, nil
-}
-
-// missed does what follows when the next page of a watcher cannot be read: it ends if that is compacted.
-func (s *watchStream) missed(ctx context.Context, w *watcher, err *kv.Error) error {
-	if err.Kind == kv.Denied {
-		return status(err)
-	}
-	if err.Kind == kv.TooOld {
-		if s.server.hub.drop(w) {
-			n := s.notice(w.id, kv.Revision(s.server.newest.revision.Load()))
-			n.canceled, n.compacted = true, kv.Revision(err.Oldest)
-			return s.say(n)
-		}
-		return nil
-	}
-	const again = 100 * time.Millisecond
-	s.readFor(w)
-	sleep(ctx, again)
 	return nil
 }

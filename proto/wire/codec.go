@@ -44,6 +44,9 @@ var _ encoding.CodecV2 = grpcCodec{}
 func (grpcCodec) Name() string { return "proto" }
 
 func (grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
+	if encoded, ok := v.(mem.BufferSlice); ok {
+		return encoded, nil
+	}
 	if pieces, ok := v.(Pieces); ok {
 		out := make(mem.BufferSlice, len(pieces))
 		for i, p := range pieces {

@@ -1,0 +1,131 @@
+package etcdapi
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+// outlet sends the messages of a stream, one at a time. gRPC queues a message of any size without
+// blocking, so the outlet waits until a large one has left: until then its memory must stay charged.
+type outlet struct {
+	grpc  grpc.ServerStream
+	busy  atomic.Bool   // a message waits for the client
+	steps atomic.Uint64 // messages and chunks that have left
+}
+
+// unchargedBytes is the largest message that the fixed charge of a stream covers.
+const unchargedBytes = 16 << 10
+
+// sendNotice sends one message. The caller has claimed the memory of a large one.
+func (o *outlet) sendNotice(n *notice) error {
+	if n.EncodedLen() <= unchargedBytes {
+		return o.transmit(n, nil)
+	}
+	head, m := *n, newChunked(o)
+	head.events = nil
+	m.write(head.AppendTo(nil))
+	var tag []byte
+	for i, e := range n.events {
+		body := n.body(e)
+		tag = protowire.AppendVarint(protowire.AppendTag(tag[:0], fieldEvents, protowire.BytesType), uint64(len(body)))
+		m.write(tag)
+		if m.write(body); n.own {
+			n.events[i] = nil // so that a large revision is not in memory twice
+		}
+	}
+	return o.transmit(m.buffers(), m.gone)
+}
+
+// sendMessage sends one message, and charges a large one.
+func (o *outlet) sendMessage(memory *watchMemory, message proto.Message) error {
+	size := proto.Size(message)
+	if size <= unchargedBytes {
+		return o.transmit(message, nil)
+	}
+	c, refused := memory.tryClaim(o, 2*size) // the response of the store, and its copy
+	if refused != nil {
+		return errNoMemory
+	}
+	defer c.release()
+	b, err := proto.Marshal(message)
+	if err != nil {
+		return err
+	}
+	m := newChunked(o)
+	m.write(b)
+	return o.transmit(m.buffers(), m.gone)
+}
+
+// transmit sends a message, and waits for gone unless that is nil.
+func (o *outlet) transmit(message any, gone <-chan struct{}) error {
+	o.busy.Store(true)
+	defer o.busy.Store(false)
+	defer o.steps.Add(1)
+	if err := o.grpc.SendMsg(message); err != nil || gone == nil {
+		return err
+	}
+	select {
+	case <-gone:
+		return nil
+	case <-o.grpc.Context().Done():
+		return rpctypes.ErrGRPCWatchCanceled
+	}
+}
+
+// chunked is an encoded message. It is the pool of its own chunks, so it sees the transport free them.
+type chunked struct {
+	outlet *outlet
+	chunks []*[]byte
+	left   atomic.Int64
+	gone   chan struct{} // closed when all chunks are freed
+}
+
+const chunkBytes = 32 << 10
+
+var freeChunks = sync.Pool{New: func() any { return new(make([]byte, 0, chunkBytes)) }}
+
+func newChunked(o *outlet) *chunked { return &chunked{outlet: o, gone: make(chan struct{})} }
+
+func (m *chunked) write(b []byte) {
+	for len(b) > 0 {
+		if len(m.chunks) == 0 || len(*m.chunks[len(m.chunks)-1]) == chunkBytes {
+			m.chunks = append(m.chunks, m.Get(0))
+		}
+		last := m.chunks[len(m.chunks)-1]
+		n := min(len(b), chunkBytes-len(*last))
+		*last, b = append(*last, b[:n]...), b[n:]
+	}
+}
+
+// buffers hands the chunks over.
+func (m *chunked) buffers() mem.BufferSlice {
+	all := make(mem.BufferSlice, len(m.chunks))
+	for i, c := range m.chunks {
+		all[i] = mem.NewBuffer(c, m)
+	}
+	m.chunks = nil
+	return all
+}
+
+// Get implements mem.BufferPool, for lengths up to chunkBytes.
+func (m *chunked) Get(length int) *[]byte {
+	m.left.Add(1)
+	b := freeChunks.Get().(*[]byte)
+	*b = (*b)[:length]
+	return b
+}
+
+// Put implements mem.BufferPool.
+func (m *chunked) Put(b *[]byte) {
+	freeChunks.Put(b)
+	m.outlet.steps.Add(1)
+	if m.left.Add(-1) == 0 {
+		close(m.gone)
+	}
+}
