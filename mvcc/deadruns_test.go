@@ -166,3 +166,23 @@ func TestQueueHeadStaysShort(t *testing.T) {
 		must(t, e.Abandon())
 	}
 }
+
+func TestDeadRunsAreBounded(t *testing.T) {
+	const keyBytes = 1000
+	key := func(i int) kv.Key { return fmt.Appendf(nil, "%0*d", keyBytes, i) }
+	d := &deadRuns{keysMin: deadRunKeysMin}
+	d.insert(deadRun{span: kv.Span{Start: key(0), End: key(1)}, newest: 1, keys: 1 << 20})
+	for i := 1; i < 2*deadRunsBytesMax/keyBytes; i++ {
+		d.insert(deadRun{span: kv.Span{Start: key(2 * i), End: key(2*i + 1)}, newest: 1, keys: deadRunKeysMin})
+	}
+	held := 0
+	for i := range d.runs {
+		held += d.runs[i].size()
+	}
+	if held != d.bytes || held > deadRunsBytesMax || held < deadRunsBytesMax*9/10 {
+		t.Errorf("the runs have %d bytes, and %d are counted", held, d.bytes)
+	}
+	if d.runs[0].keys != 1<<20 {
+		t.Error("the longest run has made room for shorter ones")
+	}
+}

@@ -101,8 +101,8 @@ const (
 	blobDepthMax = 64
 	// Blob files are rewritten while more than blobGarbageRatio of all their bytes is garbage. Young
 	// ones are left alone, since more of their values may be about to go.
-	blobRewriteAge   = 5 * time.Minute
-	blobGarbageRatio = 0.3
+	blobRewriteAge   = time.Minute
+	blobGarbageRatio = 0.2
 )
 
 // pebbleFormat is of Pebble's own files, named so that a newer Pebble does not raise it: a store could not go

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -110,7 +112,7 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 			size, err := e.diskBytes(f.lo, f.hi)
 			if err == nil && uint64(f.bytes)*reclaimShare >= size {
 				e.reclaiming.forget(f)
-				err = wrapError("reclaiming space", e.db.Compact(ctx, f.lo, f.hi, true))
+				err = wrapError("reclaiming space", e.compactInSteps(ctx, f.lo, f.hi))
 			}
 			if err != nil {
 				return err
@@ -134,8 +136,34 @@ func (e *Engine) Defragment(ctx context.Context, s kv.Span) error {
 	}
 	lo, hi := spanBounds(kindData, s)
 	return e.compacting(ctx, func(ctx context.Context) error {
-		return wrapError("defragmenting", e.db.Compact(ctx, lo, hi, true))
+		return wrapError("defragmenting", e.compactInSteps(ctx, lo, hi))
 	})
+}
+
+// compactInSteps compacts one table of the last level at a time. A compaction deletes its input only
+// at its end, so one of a whole span could need more space than a nearly full disk has.
+func (e *Engine) compactInSteps(ctx context.Context, lo, hi []byte) error {
+	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(lo, hi))
+	if err != nil {
+		return err
+	}
+	for _, t := range levels[len(levels)-1] {
+		// Pebble includes the end of the range, so a step ends at a table's last key.
+		if end := t.Largest.UserKey; compareKeys(lo, end) < 0 && compareKeys(end, hi) < 0 {
+			end = slices.Clone(end[:splitKey(end)])
+			if compareKeys(lo, end) >= 0 {
+				continue
+			}
+			if err := e.db.Compact(ctx, lo, end, true); err != nil {
+				return err
+			}
+			lo = append(end, sentinel)
+		}
+	}
+	if compareKeys(lo, hi) >= 0 {
+		return nil
+	}
+	return e.db.Compact(ctx, lo, hi, true)
 }
 
 // compacting runs manual compactions, one caller at a time. Their context ends when the store closes.
