@@ -129,3 +129,19 @@ func (a *Admin) Quotas(ctx context.Context) ([]kv.Quota, error) {
 	}
 	return p.Policy.Quotas, nil
 }
+
+// SetAutoCompaction has a revisioned keyspace compact itself, and says how much history it keeps.
+// The zero value turns that off. It takes effect within some seconds.
+func (a *Admin) SetAutoCompaction(ctx context.Context, keyspace string, keep kv.AutoCompaction) error {
+	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: keyspace, Keep: keep}}})
+	return err
+}
+
+// AutoCompactions lists the keyspaces that compact themselves.
+func (a *Admin) AutoCompactions(ctx context.Context) ([]kv.KeyspaceCompaction, error) {
+	p, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: math.MaxUint64}})
+	if err != nil {
+		return nil, err
+	}
+	return p.Policy.Compactions, nil
+}

@@ -38,6 +38,7 @@ const (
 	kindEndSealing     kind = 22
 	kindSaveLost       kind = 23
 	kindDismissLost    kind = 24
+	kindSetCompaction  kind = 25
 )
 
 // command is one change of the applied state.
@@ -121,6 +122,8 @@ func newCommand(k kind) command {
 		return &changeUser{}
 	case kindSetQuota:
 		return &setQuota{}
+	case kindSetCompaction:
+		return &setCompaction{}
 	case kindRecordTime:
 		return &recordTime{}
 	case kindSealKeyspace:

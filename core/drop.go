@@ -46,6 +46,7 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	s.putKeyspace(k)
 	s.dropGrants(k.ID)
 	s.putQuota(k.ID, 0)
+	s.putCompaction(k.ID, kv.AutoCompaction{})
 	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
 }
 

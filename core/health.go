@@ -71,7 +71,7 @@ func (m *Machine) historyStatus(sizes map[kv.KeyspaceID]size, problems *problemL
 		k, _ := m.state.keyspace(id)
 		least, remedy := int64(historyOrdinaryBytesMin), "shorten its retention with kvcli keyspace set --retention, and look for a snapshot that stays open (held in kvcli status)"
 		if k.Scheme == kv.SchemeRevisioned {
-			least, remedy = historyRevisionedBytesMin, "compact it, for example with etcdctl compact"
+			least, remedy = historyRevisionedBytesMin, "compact it, for example with etcdctl compact, or have it compact itself with kvcli keyspace set --auto-compact"
 		}
 		if s := sizes[id]; s.history >= least && s.history/historyFactor >= s.bytes {
 			problems.add(kv.ProblemHistory, fmt.Sprintf("keyspace %q keeps %d MiB of old versions for %d MiB of live data: %s", k.Name, s.history>>20, s.bytes>>20, remedy))

@@ -15,29 +15,30 @@ import (
 
 // The system keys. Ids are decimal with leading zeros, so that keys order like numbers.
 const (
-	keyCluster      = "cluster"
-	keyIDs          = "meta/ids"
-	keyRevision     = "meta/revision"
-	keyVersion      = "meta/version" // of the cluster; absent: kv.VersionOldest
-	keyVotersMin    = "meta/replicas"
-	keyDrops        = "meta/drops"
-	keyBound        = "oracle/bound"
-	prefixKeyspace  = "keyspace/"
-	prefixNode      = "node/"
-	prefixPartition = "partition/"
-	prefixReplaced  = "replaced/"
-	prefixSplit     = "split/"
-	prefixNewborn   = "newborn/"
-	prefixEvent     = "event/"
-	prefixDuty      = "duty/"
-	prefixQuota     = "quota/"
-	prefixLost      = "lost/"
-	prefixUser      = "user/" // and a name
-	idDigits        = 20
+	keyCluster       = "cluster"
+	keyIDs           = "meta/ids"
+	keyRevision      = "meta/revision"
+	keyVersion       = "meta/version" // of the cluster; absent: kv.VersionOldest
+	keyVotersMin     = "meta/replicas"
+	keyDrops         = "meta/drops"
+	keyBound         = "oracle/bound"
+	prefixKeyspace   = "keyspace/"
+	prefixNode       = "node/"
+	prefixPartition  = "partition/"
+	prefixReplaced   = "replaced/"
+	prefixSplit      = "split/"
+	prefixNewborn    = "newborn/"
+	prefixEvent      = "event/"
+	prefixDuty       = "duty/"
+	prefixQuota      = "quota/"
+	prefixCompaction = "compaction/"
+	prefixLost       = "lost/"
+	prefixUser       = "user/" // and a name
+	idDigits         = 20
 )
 
 // prefixes are those of the keys that end in an id.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixLost}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixLost}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -197,6 +198,8 @@ func (s *state) loadNote(prefix string, id uint64, d *kv.Decoder) {
 		s.duties[kv.NodeID(id)] = decodeDuty(d)
 	case prefixQuota:
 		s.quotas[kv.KeyspaceID(id)] = int64(d.Uvarint(math.MaxInt64))
+	case prefixCompaction:
+		s.compactions[kv.KeyspaceID(id)] = d.AutoCompaction()
 	case prefixLost:
 		w := d.LostWrite()
 		w.Seq = id

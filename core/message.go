@@ -166,6 +166,21 @@ type Report struct {
 	DiskFull bool // the disk of its log or of its engine is full: it cannot lead
 	DiskSlow bool // the disk of its log has been slow or stalled for seconds
 	Resting  bool // it should not be given leaderships for now (rule L85)
+	// Charges has an item for each of the Leaders that is a partition of the expiry index, once that is
+	// measured. It is sent since kv.VersionUpkeep.
+	Charges []Charges
+}
+
+// Charges are the entries in one partition of the expiry index, by the keyspaces of their keys.
+type Charges struct {
+	Partition kv.PartitionID
+	Keyspaces []Charge
+}
+
+// Charge counts against the quota of a keyspace.
+type Charge struct {
+	Keyspace kv.KeyspaceID
+	Bytes    int64
 }
 
 // covers reports whether a complete report speaks of a partition.

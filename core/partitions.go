@@ -79,7 +79,10 @@ type partitionState struct {
 }
 
 // size is how much a partition holds, by its leader's last measurement.
-type size struct{ keys, bytes, garbage, stored, history int64 }
+type size struct {
+	keys, bytes, garbage, stored, history int64
+	charges                               []Charge // of a partition of the expiry index
+}
 
 // pendingDescriptor is a descriptor under way to the applied state.
 type pendingDescriptor struct {

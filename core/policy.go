@@ -9,12 +9,13 @@ import (
 
 // policyRecords is the part of the applied state that nodes enforce.
 type policyRecords struct {
-	users  map[string]kv.User      // their slices are replaced, never changed in place
-	quotas map[kv.KeyspaceID]int64 // bytes
+	users       map[string]kv.User      // their slices are replaced, never changed in place
+	quotas      map[kv.KeyspaceID]int64 // bytes
+	compactions map[kv.KeyspaceID]kv.AutoCompaction
 }
 
 func newPolicyRecords() policyRecords {
-	return policyRecords{users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}}
+	return policyRecords{users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{}}
 }
 
 // policyCache has the leader's answer ready: every node asks for it once a second.
@@ -32,6 +33,8 @@ func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
 		c, err = m.planUserChange(r.User)
 	case r.Quota != nil:
 		c, err = m.planQuota(r.Quota)
+	case r.Compaction != nil:
+		c, err = m.planCompaction(r.Compaction)
 	default:
 		m.sink.Reply(id, m.policyAnswer(r.Known), nil)
 		return
@@ -40,7 +43,7 @@ func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
 		m.sink.Reply(id, nil, err)
 		return
 	}
-	m.proposeFor(m.await(&waiting{id: id, what: "the change of a user or a quota", policy: true}), c)
+	m.proposeFor(m.await(&waiting{id: id, what: "the change of a user, a quota or a compaction", policy: true}), c)
 }
 
 // policyAnswer has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).
@@ -49,7 +52,7 @@ func (m *Machine) policyAnswer(known uint64) *kv.AdminResponse {
 	if c.policy == nil {
 		c.policy = m.state.policy()
 	}
-	a := &kv.PolicyAnswer{Quotas: m.quotas()}
+	a := &kv.PolicyAnswer{Quotas: m.quotas(), Compactions: m.state.compactionList()}
 	if c.policy.Serial > known {
 		a.Policy = c.policy
 	}
@@ -81,6 +84,8 @@ func (m *Machine) policyChanged(c command) {
 		m.event(kv.Event{Kind: "user", Text: c.describe(m.state)})
 	case *setQuota:
 		m.event(kv.Event{Kind: "quota", Text: c.describe(m.state)})
+	case *setCompaction:
+		m.event(kv.Event{Kind: "compaction", Text: c.describe(m.state)})
 	case *createKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return

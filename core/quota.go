@@ -73,16 +73,36 @@ func (m *Machine) quotas() []kv.Quota {
 		return c.quotas
 	}
 	c.quotas, c.quotasUntil = nil, m.lead.now+sumEvery
+	charged := m.charged()
 	for _, id := range sortedKeys(m.state.quotas) {
-		q := kv.Quota{Keyspace: id, BytesMax: m.state.quotas[id]}
+		q := kv.Quota{Keyspace: id, BytesMax: m.state.quotas[id], Bytes: charged[id]}
 		k, _ := m.state.keyspace(id)
 		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
 			q.Bytes += m.peek(d.Partition).size.stored
+			if id.Revisioned() {
+				q.Partition = d.Partition
+			}
 			return true
 		})
 		c.quotas = append(c.quotas, q)
 	}
 	return c.quotas
+}
+
+// charged returns the bytes that each keyspace has in the expiry index.
+func (m *Machine) charged() map[kv.KeyspaceID]int64 {
+	index, ok := m.Keyspace(kv.KeyspaceExpiry)
+	if !ok || len(m.state.quotas) == 0 {
+		return nil
+	}
+	sums := map[kv.KeyspaceID]int64{}
+	m.state.partitionsOf(index, func(d *kv.Descriptor) bool {
+		for _, c := range m.peek(d.Partition).size.charges {
+			sums[c.Keyspace] += c.Bytes
+		}
+		return true
+	})
+	return sums
 }
 
 func (m *Machine) quotaStatus(problems *problemList) {

@@ -28,10 +28,12 @@ type Records struct {
 	History
 }
 
-// History is what the core remembers of past events whose effects outlast a recovery.
+// History is what the core remembers of past events whose effects outlast a recovery, and how much
+// history keyspaces keep.
 type History struct {
-	TimeSteps  []kv.TimeStep  `json:",omitempty"`
-	LostWrites []kv.LostWrite `json:",omitempty"`
+	TimeSteps   []kv.TimeStep                       `json:",omitempty"`
+	LostWrites  []kv.LostWrite                      `json:",omitempty"`
+	Compactions map[kv.KeyspaceID]kv.AutoCompaction `json:",omitempty"`
 }
 
 // Records is the applied state, nil if the cluster is not initialized.
@@ -54,6 +56,9 @@ func (m *Machine) Records() *Records {
 	r.LostWrites = append(r.LostWrites, s.drops.lost...)
 	for _, name := range sortedKeys(s.users) {
 		r.Users = append(r.Users, s.users[name])
+	}
+	if len(s.compactions) > 0 {
+		r.Compactions = maps.Clone(s.compactions)
 	}
 	if len(s.quotas) > 0 {
 		r.Quotas = maps.Clone(s.quotas)
@@ -94,6 +99,7 @@ func (r *Records) Keys() ([]Write, error) {
 	for _, k := range r.Keyspaces {
 		s.putKeyspace(keyspaceRecord{Keyspace: k, Phase: phaseReady})
 		s.putQuota(k.ID, r.Quotas[k.ID])
+		s.putCompaction(k.ID, r.Compactions[k.ID])
 	}
 	if len(r.LostWrites) > 0 {
 		s.drops.lastLost = r.LostWrites[0].Seq - 1

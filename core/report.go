@@ -25,6 +25,11 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 	ns.report(m.lead.driver.listened, r)
 	m.lead.driver.reportedBy(ns, r.Loop)
 	m.reportLeaders(from, ns, r)
+	for _, c := range r.Charges {
+		if m.peek(c.Partition).leader == from {
+			m.part(c.Partition).size.charges = c.Keyspaces
+		}
+	}
 	m.reportHeld(from, r)
 	m.reportDamaged(was, ns.damaged())
 	if r.Complete {
@@ -62,7 +67,7 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	}
 	ps.term, ps.applied = r.Term, r.Applied
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size is that of the record's span
-		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History}, m.lead.now)
+		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, m.lead.now)
 	}
 	m.setLeader(r.Partition, ps, from)
 	m.leaderHeard(r.Partition)

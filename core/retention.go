@@ -73,8 +73,10 @@ type Retain struct {
 	Retentions []KeyspaceRetention // of those that have one of their own, by id
 
 	// The fields below are set since kv.VersionUpkeep.
-	CoreVoters []kv.NodeID
-	Expiry     kv.KeyspaceID // of kv.KeyspaceExpiry; 0: there is none
+	CoreVoters  []kv.NodeID
+	Expiry      kv.KeyspaceID // of kv.KeyspaceExpiry; 0: there is none
+	Quotas      bool          // some keyspace has one, so the leaders of Expiry report Charges
+	Compactions []kv.KeyspaceCompaction
 }
 
 // KeyspaceRetention is the retention of one keyspace.
@@ -95,6 +97,7 @@ func (m *Machine) retain(loop int) Retain {
 	if !ok || m.state.version < kv.VersionUpkeep {
 		return k
 	}
+	k.Quotas, k.Compactions = len(m.state.quotas) > 0, m.state.compactionList()
 	for _, r := range d.Replicas {
 		if r.Role == kv.RoleVoter {
 			k.CoreVoters = append(k.CoreVoters, r.Node)

@@ -181,7 +181,7 @@ func (m *Machine) cutting() (n int) {
 func (m *Machine) splitApplied(p, born kv.PartitionID) {
 	now, lower, upper := m.lead.now, m.part(p), m.part(born)
 	lower.split = splitHistory{cutAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
-	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2}
+	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
 	upper.place = leaderPlace{drewAt: lower.place.drewAt, drawsFrom: now, writers: lower.place.writers} // its leader is as well placed
 	reason := "it was ordered earlier"

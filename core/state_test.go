@@ -17,7 +17,9 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(28) {
+	switch rng.IntN(29) {
+	case 28:
+		return &setCompaction{Keyspace: keyspace, Keep: kv.AutoCompaction{Revisions: rng.Int64N(3)}}
 	case 24:
 		return &sealKeyspace{dropKeyspace{Keyspace: keyspace}}
 	case 25:
@@ -183,6 +185,9 @@ func dump(s *state) map[string]string {
 	for name, u := range s.users {
 		keys[prefixUser+name] = string(appendUser(nil, u))
 	}
+	for k, keep := range s.compactions {
+		keys[idKey(prefixCompaction, k)] = string(kv.AppendAutoCompaction([]byte{valueFormat}, keep))
+	}
 	for k, bytesMax := range s.quotas {
 		keys[idKey(prefixQuota, k)] = string(appendNumber(nil, uint64(bytesMax)))
 	}
@@ -262,6 +267,7 @@ func sampleCommands() []command {
 		&recordTime{Step: 60_000, Unverified: kv.TimeRange{From: 5, To: 300}},
 		&sealKeyspace{dropKeyspace{Keyspace: 300}}, &endSealing{Keyspaces: []kv.KeyspaceID{2, 300}, Drained: true}, &dismissLost{Through: 300},
 		&saveLost{Writes: []kv.LostWrite{{ID: kv.TxID{1}, AsOf: 5, Dropped: 3, Key: kv.Key("key"), Kind: kv.WritePut, Value: []byte("v")}}},
+		&setCompaction{Keyspace: 1, Keep: kv.AutoCompaction{Age: 1 << 40, Revisions: 7}},
 	}
 }
 
@@ -297,6 +303,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x14\x12\xe0\xd4\x03\x05\xac\x02",
 		"\x15\x13\xac\x02", "\x16\x14\x02\x02\xac\x02\x01", "\x18\x15\xac\x02",
 		"\x17\x16\x01\x01" + strings.Repeat("\x00", 15) + "\x05\x03\x03key\x01\x01v",
+		"\x19\x17\x01\x80\x80\x80\x80\x80\x20\x07",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

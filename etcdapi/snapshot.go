@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvd-db/kvd/etcdfile"
+	"github.com/kvd-db/kvd/internal/hold"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -55,6 +56,9 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 // The two are never mixed: the replica may lack the leader's newest revisions.
 func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 	s := x.server
+	if v := s.options.Version; v != nil && v() >= kv.VersionUpkeep {
+		defer hold.Compaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = s.options.Store.Ask(ctx, q) })()
+	}
 	if _, hasReplica := s.options.knownLeader(ctx); !hasReplica {
 		return x.makeFrom(ctx, s.options.Store)
 	}

@@ -21,8 +21,9 @@ const (
 // quotas refuses the writes to keyspaces that are full (rule U4). The core's figures are a second or two old, so the node adds what
 // it has let in since. But for those counters it is read only.
 type quotas struct {
-	all  []kv.Quota
-	byID map[kv.KeyspaceID]*quota
+	all        []kv.Quota
+	byID       map[kv.KeyspaceID]*quota
+	revisioned map[kv.PartitionID]kv.KeyspaceID
 }
 
 type quota struct {
@@ -39,7 +40,7 @@ func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 	if len(all) == 0 {
 		return nil
 	}
-	n := &quotas{all: all, byID: make(map[kv.KeyspaceID]*quota, len(all))}
+	n := &quotas{all: all, byID: make(map[kv.KeyspaceID]*quota, len(all)), revisioned: map[kv.PartitionID]kv.KeyspaceID{}}
 	for _, figure := range all {
 		k := quota{name: p.KeyspaceName(figure.Keyspace), admitted: new(atomic.Int64)}
 		if q != nil && q.byID[figure.Keyspace] != nil {
@@ -49,6 +50,9 @@ func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 			k.counted, k.mark, k.markedAt = k.mark, k.admitted.Load(), now
 		}
 		n.byID[k.Keyspace] = &k
+		if k.Partition != 0 {
+			n.revisioned[k.Partition] = k.Keyspace
+		}
 	}
 	return n
 }
@@ -66,6 +70,8 @@ func (q *quotas) admit(r *kv.Request) *kv.Error {
 	r.EachWrite(func(key kv.Key, bytes int, grows bool) {
 		if key != nil {
 			all = q.add(all, key.Keyspace(), bytes, grows)
+		} else {
+			all = q.add(all, q.revisioned[r.Partition], bytes, grows)
 		}
 	})
 	for _, g := range all {

@@ -232,6 +232,13 @@ const (
 	DiscardedDenied      Mutant = "DiscardedDenied"      // a write whose receipt was deleted counts as not executed
 )
 
+// The mutants of automatic compaction.
+const (
+	CompactedYoung     Mutant = "CompactedYoung"     // a sample counts when it has half the age
+	CompactedWhileHeld Mutant = "CompactedWhileHeld" // a hold is ignored
+	HoldLostWithLeader Mutant = "HoldLostWithLeader" // a new leader does not honor the holds of the previous one
+)
+
 // The mutants of keys that expire.
 const (
 	ExpiredByGuess   Mutant = "ExpiredByGuess"   // a sweeper takes its own idea of the time for the oracle's

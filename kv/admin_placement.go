@@ -102,7 +102,7 @@ type EventsAnswer struct{ Events []Event }
 type Event struct {
 	Seq       uint64 // dense, from 1
 	At        Timestamp
-	Kind      string // that of an operator, or: node-joined, node-silent, node-frozen, node-restarted, node-dead, node-back, node-duty, node-removed, skew, given-up, user, quota
+	Kind      string // that of an operator, or: node-joined, node-silent, node-frozen, node-restarted, node-dead, node-back, node-duty, node-removed, skew, given-up, user, quota, compaction
 	Partition PartitionID
 	Node      NodeID
 	Text      string // what and why, in a sentence

@@ -12,10 +12,11 @@ const (
 // QuotaLimit is Error.What of the DiskFull for a keyspace that has reached its quota. Another node would refuse as well.
 const QuotaLimit = "bytes of the keyspace"
 
-// PolicyRequest asks for the policy and the quotas, after the change in User or Quota if there is one.
+// PolicyRequest asks for the policy and the quotas, after the change in User, Quota or Compaction if there is one.
 type PolicyRequest struct {
-	User  *UserChange
-	Quota *SetQuota
+	User       *UserChange
+	Quota      *SetQuota
+	Compaction *SetAutoCompaction
 	// Known is the serial of a policy that the caller has. If nothing has changed since, the answer has none.
 	Known uint64
 	// Enforce, if set, makes it a question to the asked node: that answers, with nothing, once it goes by this serial or a higher one.
@@ -59,6 +60,8 @@ type Quota struct {
 	Keyspace KeyspaceID
 	BytesMax int64
 	Bytes    int64 // of keys and values, old versions included, counted once however many replicas there are; an estimate
+	// Partition is that of a revisioned keyspace, else 0. It identifies the requests that have no key.
+	Partition PartitionID
 }
 
 // Full reports whether the keyspace takes no more writes.
@@ -66,8 +69,9 @@ func (q Quota) Full() bool { return q.Bytes >= q.BytesMax }
 
 // PolicyAnswer answers a PolicyRequest.
 type PolicyAnswer struct {
-	Policy *Policy // nil: the known one holds
-	Quotas []Quota // by keyspace
+	Policy      *Policy              // nil: the known one holds
+	Quotas      []Quota              // by keyspace
+	Compactions []KeyspaceCompaction // by keyspace
 	// Behind, after a change, are the nodes that have not confirmed it. If they run, they go by the old policy until they reach the core.
 	Behind []NodeID
 }

@@ -207,6 +207,8 @@ type StateQuery struct {
 	Pause, Resume bool
 	// Gaps asks for KeyspaceState.Gaps, which older clients cannot decode. See StateWithGaps.
 	Gaps bool
+	// Hold suspends automatic compaction for CompactionHold. It needs VersionUpkeep.
+	Hold bool
 }
 
 // PauseMax is how long a StateQuery holds transactions back at most.

@@ -81,7 +81,7 @@ func (x *lifecycle) assemble(n *Node) {
 
 func (m *maintenance) assemble(n *Node) {
 	l := &n.loop
-	m.sizes = sizes{loop: l, reports: &n.core.reports}
+	m.sizes = sizes{loop: l, reports: &n.core.reports, retention: &m.garbage.retention}
 	m.garbage = garbageCollection{loop: l, sizes: &m.sizes}
 	m.log = logTruncation{loop: l, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, health: &n.health}
 	m.checks = checks{loop: l, admin: &n.admin}

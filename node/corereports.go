@@ -109,6 +109,9 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 		r.generation = d.Generation
 	}
 	rep.Leaders = append(rep.Leaders, l)
+	if r.sizing.charged {
+		rep.Charges = append(rep.Charges, core.Charges{Partition: g.Partition(), Keyspaces: r.sizing.charges})
+	}
 }
 
 // sendAbility tells the core's leader, after each report, that this node speaks more than the cluster.

@@ -56,8 +56,11 @@ type retention struct {
 	revision kv.Revision
 	own      map[kv.KeyspaceID]time.Duration // of keyspaces that have one of their own
 
-	expiry     kv.KeyspaceID // of the expiry index; 0: there is none
-	coreVoters []kv.NodeID
+	expiry      kv.KeyspaceID // of the expiry index; 0: there is none
+	coreVoters  []kv.NodeID
+	quotas      bool // some keyspace has one
+	compactions map[kv.KeyspaceID]kv.AutoCompaction
+	upkeepAt    kv.Instant
 }
 
 // update takes over what the core says. Every ceiling is a promise for ever, so the highest one holds, whoever
@@ -67,7 +70,11 @@ func (x *retention) update(r *core.Retain) {
 	if r.Revision < x.revision {
 		return
 	}
-	x.expiry, x.coreVoters = r.Expiry, r.CoreVoters
+	x.expiry, x.coreVoters, x.quotas = r.Expiry, r.CoreVoters, r.Quotas
+	x.compactions = make(map[kv.KeyspaceID]kv.AutoCompaction, len(r.Compactions))
+	for _, c := range r.Compactions {
+		x.compactions[c.Keyspace] = c.Keep
+	}
 	x.revision, x.own = r.Revision, make(map[kv.KeyspaceID]time.Duration, len(r.Retentions))
 	for _, k := range r.Retentions {
 		x.own[k.Keyspace] = k.Retention
@@ -96,6 +103,7 @@ type CollectTask struct {
 	measure   bool
 	review    bool // of a measurement: of what the last pass has left
 	size      mvcc.Measured
+	extras    extras
 	middle    *middle // instead: where it can be split
 	err       error
 }
@@ -130,6 +138,7 @@ type collecting struct {
 // starts to collect what fell below an applied threshold.
 func (k *garbageCollection) tick() {
 	k.horizon.look(k.loop)
+	k.upkeep()
 	x := &k.retention
 	if k.loop.now < x.at {
 		return

@@ -31,7 +31,11 @@ func appendUpkeep(b []byte, r *core.Retain) []byte {
 	for _, n := range r.CoreVoters {
 		b = words(b, uint64(n))
 	}
-	return words(b, uint64(r.Expiry))
+	b = words(append(words(b, uint64(r.Expiry)), flag(r.Quotas)), uint64(len(r.Compactions)))
+	for _, c := range r.Compactions {
+		b = kv.AppendAutoCompaction(words(b, uint64(c.Keyspace)), c.Keep)
+	}
+	return b
 }
 
 func decodeUpkeep(d *kv.Decoder, r *core.Retain) *core.Retain {
@@ -41,6 +45,9 @@ func decodeUpkeep(d *kv.Decoder, r *core.Retain) *core.Retain {
 	if !hasUpkeep(r) {
 		d.Fail("the core has no voter")
 	}
-	r.Expiry = keyspaceID(d)
+	r.Expiry, r.Quotas = keyspaceID(d), d.Byte() != 0
+	for range d.Count(core.KeyspacesMax, 3) {
+		r.Compactions = append(r.Compactions, kv.KeyspaceCompaction{Keyspace: keyspaceID(d), Keep: d.AutoCompaction()})
+	}
 	return r
 }

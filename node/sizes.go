@@ -20,10 +20,11 @@ const (
 
 // sizes measures how much the replicas hold.
 type sizes struct {
-	loop    *loop
-	reports *coreReports
-	at      kv.Instant // next look
-	stale   []*replica // have changed since they were measured
+	loop      *loop
+	reports   *coreReports
+	retention *retention
+	at        kv.Instant // next look
+	stale     []*replica // have changed since they were measured
 }
 
 // sizing is when a replica is measured.
@@ -38,11 +39,19 @@ type sizing struct {
 	known     bool // measured since the process began
 	threshold kv.Timestamp
 	found     mvcc.Measured // as of threshold
+	extras
+}
+
+// extras count against quotas, although they are no versions of a keyspace.
+type extras struct {
+	leaseBytes int64
+	charged    bool // the measurement includes charges
+	charges    []core.Charge
 }
 
 // stored estimates the bytes of all versions of a replica. Every write adds one, so the estimate need not wait for a measurement.
 func (r *replica) stored() int64 {
-	return r.applied.Bytes + r.sizing.found.OldBytes + r.sizing.counting + r.sizing.written
+	return r.applied.Bytes + r.sizing.found.OldBytes + r.sizing.leaseBytes + r.sizing.counting + r.sizing.written
 }
 
 // changed notes that what is known of a replica's size is not true any more.
@@ -88,7 +97,7 @@ func (m *sizes) tick() {
 			left -= 1 + max(s.examined, int(min(r.applied.Keys, measureVersionsMax)))
 			s.stale, s.busy, s.counting, s.written = false, true, s.counting+s.written, 0
 			m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{
-				partition: r.group.Partition(), rep: r, measure: true, review: r.garbage.review != 0,
+				partition: r.group.Partition(), rep: r, measure: true, review: r.garbage.review != 0, extras: extras{charged: m.retention.charges(r)},
 				args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: cmp.Or(r.garbage.review, r.applied.gc)},
 			})
 		}
@@ -101,8 +110,15 @@ func (m *sizes) tick() {
 func (t *CollectTask) runMeasure(e *mvcc.Engine) {
 	if t.partition == kv.SystemPartition {
 		t.size, t.err = e.MeasureSystem(corePrefix)
-	} else {
-		t.size, t.err = e.Measure(t.args.Span, t.args.Threshold)
+		return
+	}
+	t.size, t.err = e.Measure(t.args.Span, t.args.Threshold)
+	switch k := t.args.Span.Start.Keyspace(); {
+	case t.err != nil:
+	case k.Revisioned():
+		t.extras.leaseBytes, t.err = measureLeases(e, k, &t.size)
+	case t.extras.charged:
+		t.extras.charges, t.err = measureCharges(e, t.args.Span)
 	}
 }
 
@@ -123,9 +139,10 @@ func (m *sizes) measured(r *replica, t *CollectTask) {
 	r.garbage.reviewed(t)
 	was := r.applied.Counters
 	r.applied.Counters = t.size.Counters
-	if was.Keys != t.size.Keys || was.Bytes != t.size.Bytes {
+	if was.Keys != t.size.Keys || was.Bytes != t.size.Bytes || s.leaseBytes != t.extras.leaseBytes || t.extras.charged {
 		m.reports.changed(r)
 	}
+	s.extras = t.extras
 }
 
 // StoredBytes returns the span of this loop's replica of a partition, and an estimate of the bytes of

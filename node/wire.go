@@ -171,7 +171,7 @@ func appendRemoteRequest(b []byte, c *RemoteRequest) []byte {
 }
 
 func appendReport(b []byte, r *core.Report) []byte {
-	b = words(append(b, flag(r.Complete)|flag(r.Draining)<<1|flag(r.DiskFull)<<2|flag(r.DiskSlow)<<3|flag(r.Resting)<<4), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
+	b = words(append(b, flag(r.Complete)|flag(r.Draining)<<1|flag(r.DiskFull)<<2|flag(r.DiskSlow)<<3|flag(r.Resting)<<4|flag(len(r.Charges) > 0)<<5), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
 	b = appendRefs(appendRefs(b, r.Held), r.Damaged)
 	b = words(b, uint64(len(r.Leaders)))
 	for _, l := range r.Leaders {
@@ -187,7 +187,7 @@ func appendReport(b []byte, r *core.Report) []byte {
 			b = words(b, uint64(l.History))
 		}
 	}
-	return b
+	return appendCharges(b, r.Charges)
 }
 
 func appendRefs(b []byte, refs []core.ReplicaRef) []byte {
@@ -417,6 +417,9 @@ func decodeReport(d *kv.Decoder) *core.Report {
 			l.History = int64(word(d))
 		}
 		r.Leaders = append(r.Leaders, l)
+	}
+	if flags&32 != 0 {
+		r.Charges = decodeCharges(d)
 	}
 	return r
 }

@@ -30,9 +30,16 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 		l.sequencer.sayOnceSettled(&w.ticket, nil, h.readable().check(at))
 		return
 	}
-	h.compacting = at
+	e := l.compaction(at)
+	e.id, e.ticket, e.answer = write, &w.ticket, a
+	l.sequencer.propose(e)
+}
+
+// compaction returns the entry of a compaction, which the caller must propose.
+func (l *leader) compaction(at kv.Revision) *entry {
+	l.history.compacting = at
 	row := command.Row{Key: rowKey(l.desc.Keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(at))}
-	l.sequencer.propose(&entry{leader: l, id: write, gc: l.raiseThreshold(), compacted: at, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
+	return &entry{leader: l, gc: l.raiseThreshold(), compacted: at, rows: []command.Row{row}}
 }
 
 // holdsBack reports whether the GC threshold has yet to follow the newest compaction.

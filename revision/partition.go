@@ -38,12 +38,13 @@ type Partition struct {
 	sink Sink
 	lead *leader // nil while the node does not lead
 	pins *pins   // a pointer, so that Partition stays comparable
+	auto *autoCompaction
 }
 
 // New makes a partition that does not lead.
 func New(id kv.PartitionID, opts Options, sink Sink) *Partition {
 	opts.setDefaults()
-	return &Partition{id: id, opts: opts, sink: sink, pins: &pins{}}
+	return &Partition{id: id, opts: opts, sink: sink, pins: &pins{}, auto: &autoCompaction{}}
 }
 
 // ID is the partition's number.

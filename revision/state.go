@@ -29,6 +29,11 @@ type restored struct {
 	writers           map[kv.NodeID]*writer
 }
 
+// LeaseRows returns the rows of a keyspace's leases and of their lists of keys, whose kinds are adjacent.
+func LeaseRows(k kv.KeyspaceID) kv.Span {
+	return kv.Span{Start: rowKey(k, rowLeaseKey), End: rowKey(k, rowLease+1)}
+}
+
 // firstRevision is that of an empty keyspace.
 const firstRevision kv.Revision = 1
 
@@ -101,6 +106,9 @@ func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
 	if q.Pause || q.Resume {
 		l.sequencer.pause(id, q.Pause)
 		return
+	}
+	if q.Hold {
+		l.partition.auto.hold(l.partition.sink.Now())
 	}
 	if e := q.Announce; e != nil {
 		i := slices.IndexFunc(l.endpoints, func(x kv.Endpoint) bool { return x.Node == e.Node })

@@ -163,6 +163,12 @@ func (svc *adminService) SetQuota(ctx context.Context, m *kvpb.SetQuotaRequest) 
 	return svc.changePolicy(ctx, &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: m.GetKeyspace(), BytesMax: m.GetBytesMax()}})
 }
 
+// SetAutoCompaction implements kvpb.AdminServer.
+func (svc *adminService) SetAutoCompaction(ctx context.Context, m *kvpb.SetAutoCompactionRequest) (*kvpb.PolicyResponse, error) {
+	keep := kv.AutoCompaction{Age: time.Duration(m.GetAgeNanos()), Revisions: m.GetRevisions()}
+	return svc.changePolicy(ctx, &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: m.GetKeyspace(), Keep: keep}})
+}
+
 // changePolicy has the core make a change, and all nodes go by it. The core's leader sees to that: it knows them all.
 func (svc *adminService) changePolicy(ctx context.Context, r *kv.PolicyRequest) (*kvpb.PolicyResponse, error) {
 	a, err := svc.server.admin(ctx, &kv.AdminRequest{Policy: r})

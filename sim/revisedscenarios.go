@@ -17,7 +17,7 @@ func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
 		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(),
+		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(),
 	}
 }
 
@@ -180,6 +180,9 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.ReadUnapplied, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.RevisionApart, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.CompactionEatsDelete, Scenarios: []string{"revised-quick", "revised-forgetful"}, Seeds: 15},
+		{Mutant: invariant.CompactedYoung, Scenarios: []string{"revised-auto"}, Seeds: 3},
+		{Mutant: invariant.CompactedWhileHeld, Scenarios: []string{"revised-auto"}, Seeds: 3},
+		{Mutant: invariant.HoldLostWithLeader, Scenarios: []string{"revised-auto"}, Seeds: 10},
 		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},

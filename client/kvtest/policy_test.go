@@ -43,6 +43,26 @@ func TestQuotaStopsWritesOfOneKeyspace(t *testing.T) {
 	succeed(t, err, put(c.In("other")), c.Admin().SetQuota(ctx, "default", 0), put(c))
 }
 
+func TestExpiryEntriesCountAgainstTheQuota(t *testing.T) {
+	c := kvtest.NewCluster(t, 3).Client()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	succeed(t, c.Admin().CreateKeyspace(ctx, "other", client.ByRange()))
+	const writes, keyBytes = 50, 1000 // each write leaves a version and an entry, and both have the key
+	for range writes {
+		_, err := c.Put(ctx, make([]byte, keyBytes), nil, client.WithTTL(time.Hour))
+		succeed(t, err)
+	}
+	succeed(t, c.Admin().SetQuota(ctx, "default", 1<<30), c.Admin().SetQuota(ctx, "other", 1<<30))
+	for ; ; time.Sleep(100 * time.Millisecond) {
+		all, err := c.Admin().Quotas(ctx)
+		succeed(t, err)
+		if used := all[0].Bytes; used >= 2*writes*keyBytes && used < 2.5*writes*keyBytes && all[1].Bytes < keyBytes {
+			return
+		}
+	}
+}
+
 func TestChangeOfAUserNamesTheNodeThatMissedIt(t *testing.T) {
 	cluster := kvtest.NewCluster(t, 3)
 	admin := cluster.Client().Admin()

@@ -238,7 +238,7 @@ func errNobody() *kv.Error { return kv.Errorf(kv.Invalid, "no address of any nod
 // repeatable reports whether a second copy of a request does no harm.
 func repeatable(q *kv.AdminRequest) bool {
 	if q.Policy != nil { // a late first copy of a grant could undo a revocation
-		return q.Policy.User == nil && q.Policy.Quota == nil
+		return q.Policy.User == nil && q.Policy.Quota == nil && q.Policy.Compaction == nil
 	}
 	return q.ChangeReplicas == nil && (q.MoveLeader == nil || q.MoveLeader.To != 0)
 }

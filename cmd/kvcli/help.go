@@ -35,7 +35,7 @@ var examples = map[string][]string{
 	"members":         {"kvcli members scheduler --follow"},
 	"keyspace create": {"kvcli keyspace create users --scheme hash --partitions 8", "kvcli keyspace create words --split-at h,p"},
 	"keyspace list":   {"kvcli keyspace list"},
-	"keyspace set":    {"kvcli keyspace set users --retention 24h", "kvcli keyspace set shop --quota 10GiB"},
+	"keyspace set":    {"kvcli keyspace set users --retention 24h", "kvcli keyspace set shop --quota 10GiB", "kvcli keyspace set etcd --auto-compact 1h"},
 	"keyspace drop":   {"kvcli keyspace drop users --yes"},
 
 	"keyspace force-drop":     {"kvcli keyspace force-drop users --yes"},

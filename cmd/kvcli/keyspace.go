@@ -120,17 +120,21 @@ func retentionText(d time.Duration) string {
 }
 
 func newKeyspaceSet(c *invocation) *cobra.Command {
-	var keep, quota string
+	var keep, quota, compact string
 	cmd := &cobra.Command{
-		Use:               "set NAME [--retention DURATION] [--quota BYTES]",
+		Use:               "set NAME [--retention DURATION] [--quota BYTES] [--auto-compact KEEP]",
 		Short:             "Change how long a keyspace keeps old values, or how large it may grow",
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") {
-				return usage("say what is to be set: --retention DURATION or --quota BYTES")
+			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") && !cmd.Flags().Changed("auto-compact") {
+				return usage("say what is to be set: --retention DURATION, --quota BYTES or --auto-compact KEEP")
 			}
 			d, err := parseRetention(keep)
+			if err != nil {
+				return err
+			}
+			history, err := parseAutoCompaction(compact)
 			if err != nil {
 				return err
 			}
@@ -148,6 +152,10 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 					err = s.SetQuota(ctx, args[0], bytesMax)
 					r = append(r, quotaFields(kv.Quota{BytesMax: bytesMax})[0])
 				}
+				if err == nil && cmd.Flags().Changed("auto-compact") {
+					err = setAutoCompaction(ctx, s, args[0], history)
+					r = append(r, autoCompactionField(history))
+				}
 				if err != nil {
 					return err
 				}
@@ -157,6 +165,7 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 	}
 	addRetention(cmd.Flags(), &keep)
 	cmd.Flags().StringVar(&quota, "quota", noQuota, "bound on the `BYTES` of keys and values, old versions included, like 10GiB; or "+noQuota)
+	cmd.Flags().StringVar(&compact, "auto-compact", noAutoCompaction, "have a revisioned keyspace compact itself, and `KEEP` the history of a duration like 1h, or a number of revisions like 10000; or "+noAutoCompaction)
 	return cmd
 }
 
@@ -250,6 +259,10 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				compactions, err := autoCompactionsByKeyspace(ctx, s)
+				if err != nil {
+					return err
+				}
 				partitions := map[kv.KeyspaceID]int{}
 				for _, p := range t.Partitions {
 					partitions[p.Descriptor.Keyspace]++
@@ -262,6 +275,9 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 					r := output.Record{{Name: "name", Value: k.Name}, {Name: "id", Value: uint32(k.ID)}, {Name: "scheme", Value: k.Scheme.String()}, {Name: "partitions", Value: partitions[k.ID]}, {Name: "retention", Value: retentionOf(k.Scheme, k.Retention)}}
 					if len(quotas) > 0 {
 						r = append(r, quotaFields(quotas[k.ID])...)
+					}
+					if len(compactions) > 0 {
+						r = append(r, autoCompactionField(compactions[k.ID]))
 					}
 					if err := l.Row(r); err != nil {
 						return err

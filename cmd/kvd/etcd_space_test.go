@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // startWithEtcdPort returns the address of a new node, and a connection to its etcd port.
@@ -99,4 +100,79 @@ func TestEtcdPortReportsHistoryAndQuota(t *testing.T) {
 	noError(t, err)
 	awaitAlarms(100*quota, 0)
 	noError(t, put("other", nil))
+}
+
+// TestLeasesCountAgainstTheQuota fills a keyspace that has no keys.
+func TestLeasesCountAgainstTheQuota(t *testing.T) {
+	ctx := t.Context()
+	address, conn := startWithEtcdPort(t)
+	admin, err := client.Open(ctx, address)
+	noError(t, err)
+	defer admin.Close()
+	leases := pb.NewLeaseClient(conn)
+	const granted, quota = 100, 1000
+	for id := range int64(granted) {
+		_, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id + 1, TTL: 3600})
+		noError(t, err)
+	}
+	noError(t, admin.Admin().SetQuota(ctx, "etcd", quota))
+	awaitGrant := func(want codes.Code) {
+		for end := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
+			l, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3600})
+			if err == nil {
+				_, err := leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: l.ID})
+				noError(t, err)
+			}
+			if status.Code(err) == want {
+				return
+			}
+			if time.Now().After(end) {
+				t.Fatalf("a grant: %v, want %v", err, want)
+			}
+		}
+	}
+	awaitGrant(codes.ResourceExhausted)
+	time.Sleep(3 * time.Second) // the estimate from the log gives way to a measurement
+	if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3600}); status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("a grant after the measurement: %v", err)
+	}
+	for id := range int64(granted) {
+		_, err := leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id + 1})
+		noError(t, err)
+	}
+	awaitGrant(codes.OK)
+}
+
+func TestKeyspaceCompactsItself(t *testing.T) {
+	const puts, kept = 20, 5
+	ctx := t.Context()
+	address, conn := startWithEtcdPort(t)
+	admin, err := client.Open(ctx, address)
+	noError(t, err)
+	defer admin.Close()
+	keep := kv.AutoCompaction{Age: time.Second, Revisions: kept}
+	if err := admin.Admin().SetAutoCompaction(ctx, "default", keep); kv.KindOf(err) != kv.Invalid {
+		t.Errorf("for a keyspace without revisions: %v", err)
+	}
+	noError(t, admin.Admin().SetAutoCompaction(ctx, "etcd", keep))
+	if all, err := admin.Admin().AutoCompactions(ctx); err != nil || len(all) != 1 || all[0].Keep != keep {
+		t.Errorf("the settings are %v, %v", all, err)
+	}
+	keys, newest := pb.NewKVClient(conn), int64(0)
+	for range puts {
+		r, err := keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		noError(t, err)
+		newest = r.Header.Revision
+	}
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		_, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: newest - kept - 1})
+		if status.Code(err) == codes.OutOfRange {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatalf("a read of an old revision: %v", err)
+		}
+	}
+	_, err = keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: newest - kept})
+	noError(t, err)
 }

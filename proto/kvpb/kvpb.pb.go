@@ -5625,6 +5625,126 @@ func (x *SetQuotaRequest) GetBytesMax() int64 {
 	return 0
 }
 
+type SetAutoCompactionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	AgeNanos      int64                  `protobuf:"varint,2,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"` // of the history that is kept
+	Revisions     int64                  `protobuf:"varint,3,opt,name=revisions,proto3" json:"revisions,omitempty"`               // that are kept; both 0: off
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetAutoCompactionRequest) Reset() {
+	*x = SetAutoCompactionRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetAutoCompactionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetAutoCompactionRequest) ProtoMessage() {}
+
+func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
+func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *SetAutoCompactionRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *SetAutoCompactionRequest) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
+}
+
+func (x *SetAutoCompactionRequest) GetRevisions() int64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return 0
+}
+
+type AutoCompaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      uint32                 `protobuf:"varint,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	AgeNanos      int64                  `protobuf:"varint,2,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	Revisions     int64                  `protobuf:"varint,3,opt,name=revisions,proto3" json:"revisions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AutoCompaction) Reset() {
+	*x = AutoCompaction{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AutoCompaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AutoCompaction) ProtoMessage() {}
+
+func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
+func (*AutoCompaction) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *AutoCompaction) GetKeyspace() uint32 {
+	if x != nil {
+		return x.Keyspace
+	}
+	return 0
+}
+
+func (x *AutoCompaction) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
+}
+
+func (x *AutoCompaction) GetRevisions() int64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return 0
+}
+
 type PolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`      // 0: the known policy holds, and users and keyspaces are left out
@@ -5632,13 +5752,14 @@ type PolicyResponse struct {
 	Keyspaces     []*Keyspace            `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // by id
 	Quotas        []*Quota               `protobuf:"bytes,4,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	Behind        []uint64               `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change: the nodes that have not confirmed it
+	Compactions   []*AutoCompaction      `protobuf:"bytes,6,rep,name=compactions,proto3" json:"compactions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5650,7 +5771,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5663,7 +5784,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -5701,6 +5822,13 @@ func (x *PolicyResponse) GetBehind() []uint64 {
 	return nil
 }
 
+func (x *PolicyResponse) GetCompactions() []*AutoCompaction {
+	if x != nil {
+		return x.Compactions
+	}
+	return nil
+}
+
 type User struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5712,7 +5840,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5724,7 +5852,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5737,7 +5865,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *User) GetName() string {
@@ -5772,7 +5900,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5784,7 +5912,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5797,7 +5925,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -5825,14 +5953,15 @@ type Quota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      uint32                 `protobuf:"varint,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	BytesMax      int64                  `protobuf:"varint,2,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // in use, old versions included
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`         // in use, old versions included
+	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // of a revisioned keyspace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5844,7 +5973,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5857,7 +5986,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -5877,6 +6006,13 @@ func (x *Quota) GetBytesMax() int64 {
 func (x *Quota) GetBytes() int64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Quota) GetPartition() uint64 {
+	if x != nil {
+		return x.Partition
 	}
 	return 0
 }
@@ -6343,13 +6479,22 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\btoken_id\x18\a \x01(\tR\atokenId\"J\n" +
 	"\x0fSetQuotaRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1b\n" +
-	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\"\xbb\x01\n" +
+	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\"q\n" +
+	"\x18SetAutoCompactionRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1b\n" +
+	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\x12\x1c\n" +
+	"\trevisions\x18\x03 \x01(\x03R\trevisions\"g\n" +
+	"\x0eAutoCompaction\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\rR\bkeyspace\x12\x1b\n" +
+	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\x12\x1c\n" +
+	"\trevisions\x18\x03 \x01(\x03R\trevisions\"\xf5\x01\n" +
 	"\x0ePolicyResponse\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\"\n" +
 	"\x05users\x18\x02 \x03(\v2\f.kvd.v1.UserR\x05users\x12.\n" +
 	"\tkeyspaces\x18\x03 \x03(\v2\x10.kvd.v1.KeyspaceR\tkeyspaces\x12%\n" +
 	"\x06quotas\x18\x04 \x03(\v2\r.kvd.v1.QuotaR\x06quotas\x12\x16\n" +
-	"\x06behind\x18\x05 \x03(\x04R\x06behind\"d\n" +
+	"\x06behind\x18\x05 \x03(\x04R\x06behind\x128\n" +
+	"\vcompactions\x18\x06 \x03(\v2\x16.kvd.v1.AutoCompactionR\vcompactions\"d\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x06grants\x18\x02 \x03(\v2\r.kvd.v1.GrantR\x06grants\x12!\n" +
@@ -6357,11 +6502,12 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05Grant\x12\x12\n" +
 	"\x04verb\x18\x01 \x01(\rR\x04verb\x12\x1a\n" +
 	"\bkeyspace\x18\x02 \x01(\rR\bkeyspace\x12\x16\n" +
-	"\x06prefix\x18\x03 \x01(\fR\x06prefix\"V\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\"t\n" +
 	"\x05Quota\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\rR\bkeyspace\x12\x1b\n" +
 	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x03R\x05bytes2\xec\x04\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1c\n" +
+	"\tpartition\x18\x04 \x01(\x04R\tpartition2\xec\x04\n" +
 	"\x02KV\x12.\n" +
 	"\x03Get\x12\x12.kvd.v1.GetRequest\x1a\x13.kvd.v1.GetResponse\x12:\n" +
 	"\aGetMany\x12\x16.kvd.v1.GetManyRequest\x1a\x17.kvd.v1.GetManyResponse\x12/\n" +
@@ -6374,7 +6520,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xcc\t\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\x9b\n" +
+	"\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -6397,7 +6544,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06Policy\x12\x15.kvd.v1.PolicyRequest\x1a\x16.kvd.v1.PolicyResponse\x12?\n" +
 	"\n" +
 	"ChangeUser\x12\x19.kvd.v1.ChangeUserRequest\x1a\x16.kvd.v1.PolicyResponse\x12;\n" +
-	"\bSetQuota\x12\x17.kvd.v1.SetQuotaRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
+	"\bSetQuota\x12\x17.kvd.v1.SetQuotaRequest\x1a\x16.kvd.v1.PolicyResponse\x12M\n" +
+	"\x11SetAutoCompaction\x12 .kvd.v1.SetAutoCompactionRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
 
 var (
 	file_proto_kvpb_kvpb_proto_rawDescOnce sync.Once
@@ -6412,93 +6560,95 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
-	(OutcomeResponse_Outcome)(0),   // 0: kvd.v1.OutcomeResponse.Outcome
-	(*OpBatch)(nil),                // 1: kvd.v1.OpBatch
-	(*ReplyBatch)(nil),             // 2: kvd.v1.ReplyBatch
-	(*Pair)(nil),                   // 3: kvd.v1.Pair
-	(*GetRequest)(nil),             // 4: kvd.v1.GetRequest
-	(*GetResponse)(nil),            // 5: kvd.v1.GetResponse
-	(*GetManyRequest)(nil),         // 6: kvd.v1.GetManyRequest
-	(*GetManyResponse)(nil),        // 7: kvd.v1.GetManyResponse
-	(*ScanRequest)(nil),            // 8: kvd.v1.ScanRequest
-	(*ScanPage)(nil),               // 9: kvd.v1.ScanPage
-	(*CommitName)(nil),             // 10: kvd.v1.CommitName
-	(*PutRequest)(nil),             // 11: kvd.v1.PutRequest
-	(*DeleteRequest)(nil),          // 12: kvd.v1.DeleteRequest
-	(*CompareAndSetRequest)(nil),   // 13: kvd.v1.CompareAndSetRequest
-	(*AddRequest)(nil),             // 14: kvd.v1.AddRequest
-	(*Expectation)(nil),            // 15: kvd.v1.Expectation
-	(*Write)(nil),                  // 16: kvd.v1.Write
-	(*KeyRange)(nil),               // 17: kvd.v1.KeyRange
-	(*CommitPart)(nil),             // 18: kvd.v1.CommitPart
-	(*CommitRequest)(nil),          // 19: kvd.v1.CommitRequest
-	(*CommitResponse)(nil),         // 20: kvd.v1.CommitResponse
-	(*NameCommitRequest)(nil),      // 21: kvd.v1.NameCommitRequest
-	(*OutcomeRequest)(nil),         // 22: kvd.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),        // 23: kvd.v1.OutcomeResponse
-	(*Error)(nil),                  // 24: kvd.v1.Error
-	(*Replica)(nil),                // 25: kvd.v1.Replica
-	(*Descriptor)(nil),             // 26: kvd.v1.Descriptor
-	(*CreateKeyspaceRequest)(nil),  // 27: kvd.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil), // 28: kvd.v1.CreateKeyspaceResponse
-	(*DropKeyspaceRequest)(nil),    // 29: kvd.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),   // 30: kvd.v1.DropKeyspaceResponse
-	(*SetKeyspaceRequest)(nil),     // 31: kvd.v1.SetKeyspaceRequest
-	(*SetKeyspaceResponse)(nil),    // 32: kvd.v1.SetKeyspaceResponse
-	(*HoldRequest)(nil),            // 33: kvd.v1.HoldRequest
-	(*HoldResponse)(nil),           // 34: kvd.v1.HoldResponse
-	(*TopologyRequest)(nil),        // 35: kvd.v1.TopologyRequest
-	(*TopologyResponse)(nil),       // 36: kvd.v1.TopologyResponse
-	(*ClusterTime)(nil),            // 37: kvd.v1.ClusterTime
-	(*TimeStep)(nil),               // 38: kvd.v1.TimeStep
-	(*TimeRange)(nil),              // 39: kvd.v1.TimeRange
-	(*Keyspace)(nil),               // 40: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),          // 41: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),        // 42: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),               // 43: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),            // 44: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),           // 45: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),          // 46: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),         // 47: kvd.v1.StatusResponse
-	(*ProblemCount)(nil),           // 48: kvd.v1.ProblemCount
-	(*Losses)(nil),                 // 49: kvd.v1.Losses
-	(*NodeReport)(nil),             // 50: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),        // 51: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),      // 52: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),     // 53: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),            // 54: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),             // 55: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),          // 56: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),      // 57: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),     // 58: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),           // 59: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),          // 60: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),          // 61: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),  // 62: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil), // 63: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),    // 64: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),   // 65: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),              // 66: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),      // 67: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),             // 68: kvd.v1.LockStatus
-	(*SplitRequest)(nil),           // 69: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),         // 70: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),        // 71: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),       // 72: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),      // 73: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),         // 74: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),          // 75: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),         // 76: kvd.v1.EventsResponse
-	(*Event)(nil),                  // 77: kvd.v1.Event
-	(*PolicyRequest)(nil),          // 78: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),      // 79: kvd.v1.ChangeUserRequest
-	(*SetQuotaRequest)(nil),        // 80: kvd.v1.SetQuotaRequest
-	(*PolicyResponse)(nil),         // 81: kvd.v1.PolicyResponse
-	(*User)(nil),                   // 82: kvd.v1.User
-	(*Grant)(nil),                  // 83: kvd.v1.Grant
-	(*Quota)(nil),                  // 84: kvd.v1.Quota
+	(OutcomeResponse_Outcome)(0),     // 0: kvd.v1.OutcomeResponse.Outcome
+	(*OpBatch)(nil),                  // 1: kvd.v1.OpBatch
+	(*ReplyBatch)(nil),               // 2: kvd.v1.ReplyBatch
+	(*Pair)(nil),                     // 3: kvd.v1.Pair
+	(*GetRequest)(nil),               // 4: kvd.v1.GetRequest
+	(*GetResponse)(nil),              // 5: kvd.v1.GetResponse
+	(*GetManyRequest)(nil),           // 6: kvd.v1.GetManyRequest
+	(*GetManyResponse)(nil),          // 7: kvd.v1.GetManyResponse
+	(*ScanRequest)(nil),              // 8: kvd.v1.ScanRequest
+	(*ScanPage)(nil),                 // 9: kvd.v1.ScanPage
+	(*CommitName)(nil),               // 10: kvd.v1.CommitName
+	(*PutRequest)(nil),               // 11: kvd.v1.PutRequest
+	(*DeleteRequest)(nil),            // 12: kvd.v1.DeleteRequest
+	(*CompareAndSetRequest)(nil),     // 13: kvd.v1.CompareAndSetRequest
+	(*AddRequest)(nil),               // 14: kvd.v1.AddRequest
+	(*Expectation)(nil),              // 15: kvd.v1.Expectation
+	(*Write)(nil),                    // 16: kvd.v1.Write
+	(*KeyRange)(nil),                 // 17: kvd.v1.KeyRange
+	(*CommitPart)(nil),               // 18: kvd.v1.CommitPart
+	(*CommitRequest)(nil),            // 19: kvd.v1.CommitRequest
+	(*CommitResponse)(nil),           // 20: kvd.v1.CommitResponse
+	(*NameCommitRequest)(nil),        // 21: kvd.v1.NameCommitRequest
+	(*OutcomeRequest)(nil),           // 22: kvd.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),          // 23: kvd.v1.OutcomeResponse
+	(*Error)(nil),                    // 24: kvd.v1.Error
+	(*Replica)(nil),                  // 25: kvd.v1.Replica
+	(*Descriptor)(nil),               // 26: kvd.v1.Descriptor
+	(*CreateKeyspaceRequest)(nil),    // 27: kvd.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 28: kvd.v1.CreateKeyspaceResponse
+	(*DropKeyspaceRequest)(nil),      // 29: kvd.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 30: kvd.v1.DropKeyspaceResponse
+	(*SetKeyspaceRequest)(nil),       // 31: kvd.v1.SetKeyspaceRequest
+	(*SetKeyspaceResponse)(nil),      // 32: kvd.v1.SetKeyspaceResponse
+	(*HoldRequest)(nil),              // 33: kvd.v1.HoldRequest
+	(*HoldResponse)(nil),             // 34: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 35: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 36: kvd.v1.TopologyResponse
+	(*ClusterTime)(nil),              // 37: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 38: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 39: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 40: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 41: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 42: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 43: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 44: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 45: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 46: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 47: kvd.v1.StatusResponse
+	(*ProblemCount)(nil),             // 48: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 49: kvd.v1.Losses
+	(*NodeReport)(nil),               // 50: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 51: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 52: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 53: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),              // 54: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 55: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 56: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 57: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 58: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 59: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 60: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 61: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 62: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 63: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 64: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 65: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 66: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 67: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 68: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 69: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 70: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 71: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),         // 72: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 73: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 74: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 75: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 76: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 77: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 78: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 79: kvd.v1.ChangeUserRequest
+	(*SetQuotaRequest)(nil),          // 80: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 81: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 82: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 83: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 84: kvd.v1.User
+	(*Grant)(nil),                    // 85: kvd.v1.Grant
+	(*Quota)(nil),                    // 86: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6547,75 +6697,78 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	68, // 43: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
 	74, // 44: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
 	77, // 45: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	82, // 46: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	84, // 46: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
 	40, // 47: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	84, // 48: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	83, // 49: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	4,  // 50: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 51: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 52: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 53: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 54: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 55: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 56: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 57: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 58: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 59: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 60: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 61: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 62: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 63: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 64: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	44, // 65: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	46, // 66: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	52, // 67: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	57, // 68: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	59, // 69: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	62, // 70: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	64, // 71: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 72: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	69, // 73: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	70, // 74: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	72, // 75: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	75, // 76: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	78, // 77: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	79, // 78: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	80, // 79: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	5,  // 80: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 81: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 82: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 83: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 84: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 85: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 86: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 87: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 88: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 89: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 90: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 91: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 92: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 93: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 94: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	45, // 95: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	47, // 96: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	53, // 97: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	58, // 98: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	60, // 99: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	63, // 100: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	65, // 101: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 102: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 103: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	71, // 104: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	73, // 105: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	76, // 106: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	81, // 107: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	81, // 108: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	81, // 109: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	80, // [80:110] is the sub-list for method output_type
-	50, // [50:80] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	86, // 48: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	82, // 49: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	85, // 50: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	4,  // 51: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 52: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 53: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 54: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 55: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 56: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 57: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 58: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 59: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 60: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 61: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 62: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 63: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 64: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 65: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	44, // 66: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	46, // 67: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	52, // 68: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	57, // 69: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	59, // 70: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	62, // 71: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	64, // 72: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 73: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	69, // 74: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	70, // 75: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	72, // 76: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	75, // 77: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	78, // 78: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	79, // 79: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	80, // 80: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	81, // 81: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	5,  // 82: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 83: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 84: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 85: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 86: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 87: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 88: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 89: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 90: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 91: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 92: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 93: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 94: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 95: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 96: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	45, // 97: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	47, // 98: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	53, // 99: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	58, // 100: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	60, // 101: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	63, // 102: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	65, // 103: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 104: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 105: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	71, // 106: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	73, // 107: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	76, // 108: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	83, // 109: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	83, // 110: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	83, // 111: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	83, // 112: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	82, // [82:113] is the sub-list for method output_type
+	51, // [51:82] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -6639,7 +6792,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   84,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -517,25 +517,26 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Admin_CreateKeyspace_FullMethodName = "/kvd.v1.Admin/CreateKeyspace"
-	Admin_DropKeyspace_FullMethodName   = "/kvd.v1.Admin/DropKeyspace"
-	Admin_SetKeyspace_FullMethodName    = "/kvd.v1.Admin/SetKeyspace"
-	Admin_Topology_FullMethodName       = "/kvd.v1.Admin/Topology"
-	Admin_Join_FullMethodName           = "/kvd.v1.Admin/Join"
-	Admin_Status_FullMethodName         = "/kvd.v1.Admin/Status"
-	Admin_NodeStatus_FullMethodName     = "/kvd.v1.Admin/NodeStatus"
-	Admin_MoveLeader_FullMethodName     = "/kvd.v1.Admin/MoveLeader"
-	Admin_Check_FullMethodName          = "/kvd.v1.Admin/Check"
-	Admin_ChangeReplicas_FullMethodName = "/kvd.v1.Admin/ChangeReplicas"
-	Admin_Transactions_FullMethodName   = "/kvd.v1.Admin/Transactions"
-	Admin_Hold_FullMethodName           = "/kvd.v1.Admin/Hold"
-	Admin_Split_FullMethodName          = "/kvd.v1.Admin/Split"
-	Admin_SetDuty_FullMethodName        = "/kvd.v1.Admin/SetDuty"
-	Admin_Operators_FullMethodName      = "/kvd.v1.Admin/Operators"
-	Admin_Events_FullMethodName         = "/kvd.v1.Admin/Events"
-	Admin_Policy_FullMethodName         = "/kvd.v1.Admin/Policy"
-	Admin_ChangeUser_FullMethodName     = "/kvd.v1.Admin/ChangeUser"
-	Admin_SetQuota_FullMethodName       = "/kvd.v1.Admin/SetQuota"
+	Admin_CreateKeyspace_FullMethodName    = "/kvd.v1.Admin/CreateKeyspace"
+	Admin_DropKeyspace_FullMethodName      = "/kvd.v1.Admin/DropKeyspace"
+	Admin_SetKeyspace_FullMethodName       = "/kvd.v1.Admin/SetKeyspace"
+	Admin_Topology_FullMethodName          = "/kvd.v1.Admin/Topology"
+	Admin_Join_FullMethodName              = "/kvd.v1.Admin/Join"
+	Admin_Status_FullMethodName            = "/kvd.v1.Admin/Status"
+	Admin_NodeStatus_FullMethodName        = "/kvd.v1.Admin/NodeStatus"
+	Admin_MoveLeader_FullMethodName        = "/kvd.v1.Admin/MoveLeader"
+	Admin_Check_FullMethodName             = "/kvd.v1.Admin/Check"
+	Admin_ChangeReplicas_FullMethodName    = "/kvd.v1.Admin/ChangeReplicas"
+	Admin_Transactions_FullMethodName      = "/kvd.v1.Admin/Transactions"
+	Admin_Hold_FullMethodName              = "/kvd.v1.Admin/Hold"
+	Admin_Split_FullMethodName             = "/kvd.v1.Admin/Split"
+	Admin_SetDuty_FullMethodName           = "/kvd.v1.Admin/SetDuty"
+	Admin_Operators_FullMethodName         = "/kvd.v1.Admin/Operators"
+	Admin_Events_FullMethodName            = "/kvd.v1.Admin/Events"
+	Admin_Policy_FullMethodName            = "/kvd.v1.Admin/Policy"
+	Admin_ChangeUser_FullMethodName        = "/kvd.v1.Admin/ChangeUser"
+	Admin_SetQuota_FullMethodName          = "/kvd.v1.Admin/SetQuota"
+	Admin_SetAutoCompaction_FullMethodName = "/kvd.v1.Admin/SetAutoCompaction"
 )
 
 // AdminClient is the client API for Admin service.
@@ -571,6 +572,8 @@ type AdminClient interface {
 	// These two answer once each node that can be reached goes by the change.
 	ChangeUser(ctx context.Context, in *ChangeUserRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
+	// Has a revisioned keyspace compact itself. It takes effect within some seconds.
+	SetAutoCompaction(ctx context.Context, in *SetAutoCompactionRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
 }
 
 type adminClient struct {
@@ -771,6 +774,16 @@ func (c *adminClient) SetQuota(ctx context.Context, in *SetQuotaRequest, opts ..
 	return out, nil
 }
 
+func (c *adminClient) SetAutoCompaction(ctx context.Context, in *SetAutoCompactionRequest, opts ...grpc.CallOption) (*PolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PolicyResponse)
+	err := c.cc.Invoke(ctx, Admin_SetAutoCompaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -804,6 +817,8 @@ type AdminServer interface {
 	// These two answer once each node that can be reached goes by the change.
 	ChangeUser(context.Context, *ChangeUserRequest) (*PolicyResponse, error)
 	SetQuota(context.Context, *SetQuotaRequest) (*PolicyResponse, error)
+	// Has a revisioned keyspace compact itself. It takes effect within some seconds.
+	SetAutoCompaction(context.Context, *SetAutoCompactionRequest) (*PolicyResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -870,6 +885,9 @@ func (UnimplementedAdminServer) ChangeUser(context.Context, *ChangeUserRequest) 
 }
 func (UnimplementedAdminServer) SetQuota(context.Context, *SetQuotaRequest) (*PolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetQuota not implemented")
+}
+func (UnimplementedAdminServer) SetAutoCompaction(context.Context, *SetAutoCompactionRequest) (*PolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetAutoCompaction not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1234,6 +1252,24 @@ func _Admin_SetQuota_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_SetAutoCompaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetAutoCompactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetAutoCompaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetAutoCompaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetAutoCompaction(ctx, req.(*SetAutoCompactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1316,6 +1352,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetQuota",
 			Handler:    _Admin_SetQuota_Handler,
+		},
+		{
+			MethodName: "SetAutoCompaction",
+			Handler:    _Admin_SetAutoCompaction_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

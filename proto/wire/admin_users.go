@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"math"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
@@ -19,6 +20,9 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 		return c.ChangeUser(ctx, UserChangeMessage(q.User), opts...)
 	case q.Quota != nil:
 		return c.SetQuota(ctx, &kvpb.SetQuotaRequest{Keyspace: q.Quota.Keyspace, BytesMax: q.Quota.BytesMax}, opts...)
+	case q.Compaction != nil:
+		x := q.Compaction
+		return c.SetAutoCompaction(ctx, &kvpb.SetAutoCompactionRequest{Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions}, opts...)
 	}
 	return c.Policy(ctx, &kvpb.PolicyRequest{Known: q.Known, Enforce: q.Enforce}, opts...)
 }
@@ -58,7 +62,10 @@ func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
 		}
 	}
 	for _, q := range a.Quotas {
-		m.Quotas = append(m.Quotas, &kvpb.Quota{Keyspace: uint32(q.Keyspace), BytesMax: q.BytesMax, Bytes: q.Bytes})
+		m.Quotas = append(m.Quotas, &kvpb.Quota{Keyspace: uint32(q.Keyspace), BytesMax: q.BytesMax, Bytes: q.Bytes, Partition: uint64(q.Partition)})
+	}
+	for _, c := range a.Compactions {
+		m.Compactions = append(m.Compactions, &kvpb.AutoCompaction{Keyspace: uint32(c.Keyspace), AgeNanos: int64(c.Keep.Age), Revisions: c.Keep.Revisions})
 	}
 	for _, n := range a.Behind {
 		m.Behind = append(m.Behind, uint64(n))
@@ -76,7 +83,11 @@ func PolicyOf(m *kvpb.PolicyResponse) *kv.PolicyAnswer {
 		}
 	}
 	for _, q := range m.GetQuotas() {
-		a.Quotas = append(a.Quotas, kv.Quota{Keyspace: kv.KeyspaceID(q.GetKeyspace()), BytesMax: q.GetBytesMax(), Bytes: q.GetBytes()})
+		a.Quotas = append(a.Quotas, kv.Quota{Keyspace: kv.KeyspaceID(q.GetKeyspace()), BytesMax: q.GetBytesMax(), Bytes: q.GetBytes(), Partition: kv.PartitionID(q.GetPartition())})
+	}
+	for _, c := range m.GetCompactions() {
+		keep := kv.AutoCompaction{Age: time.Duration(c.GetAgeNanos()), Revisions: c.GetRevisions()}
+		a.Compactions = append(a.Compactions, kv.KeyspaceCompaction{Keyspace: kv.KeyspaceID(c.GetKeyspace()), Keep: keep})
 	}
 	for _, n := range m.GetBehind() {
 		a.Behind = append(a.Behind, kv.NodeID(n))

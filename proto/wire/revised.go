@@ -32,6 +32,7 @@ const (
 	statePause    = 2
 	stateResume   = 4
 	stateGaps     = 8
+	stateHold     = 16
 )
 
 // The flags of an import, and of the state in an answer.
@@ -116,7 +117,7 @@ func appendRevised(b []byte, q *kv.Revised) []byte {
 		return binary.AppendUvarint(append(b, revisedDigest|local), uint64(q.Digest.Revision))
 	case q.State != nil:
 		b = append(b, revisedState|local, flag(q.State.Announce != nil, stateAnnounce)|flag(q.State.Pause, statePause)|
-			flag(q.State.Resume, stateResume)|flag(q.State.Gaps, stateGaps))
+			flag(q.State.Resume, stateResume)|flag(q.State.Gaps, stateGaps)|flag(q.State.Hold, stateHold))
 		if q.State.Announce != nil {
 			b = appendEndpoint(b, *q.State.Announce)
 		}
@@ -323,8 +324,8 @@ func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 	case revisedDigest:
 		return &kv.Revised{Digest: &kv.RevisionDigest{Revision: r.revision()}, Local: local}
 	case revisedState:
-		flags := r.flags(stateAnnounce | statePause | stateResume | stateGaps)
-		q := &kv.StateQuery{Pause: flags&statePause != 0, Resume: flags&stateResume != 0, Gaps: flags&stateGaps != 0}
+		flags := r.flags(stateAnnounce | statePause | stateResume | stateGaps | stateHold)
+		q := &kv.StateQuery{Pause: flags&statePause != 0, Resume: flags&stateResume != 0, Gaps: flags&stateGaps != 0, Hold: flags&stateHold != 0}
 		if flags&stateAnnounce != 0 {
 			e := r.endpoint()
 			q.Announce = &e

@@ -340,7 +340,7 @@ func TestAdminMessages(t *testing.T) {
 	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
 	same(t, UserChangeMessage, UserChangeOf, func(*kv.UserChange) {})
 	same(t, PolicyMessage, PolicyOf, func(a *kv.PolicyAnswer) {
-		a.Quotas, a.Behind = clean(a.Quotas), clean(a.Behind)
+		a.Quotas, a.Behind, a.Compactions = clean(a.Quotas), clean(a.Behind), clean(a.Compactions)
 		if p := a.Policy; p != nil {
 			p.Users, p.Keyspaces = clean(p.Users), []kv.Keyspace{{ID: 1, Name: "default"}}
 			for i, u := range p.Users {

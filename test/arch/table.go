@@ -24,6 +24,7 @@ var floors = []struct {
 	{0, "internal/job", nil, false},
 	{0, "certs", []string{"internal/durable", "kv"}, false},
 	{0, "internal/memory", []string{"kv"}, false},
+	{0, "internal/hold", []string{"kv"}, false},
 	{0, "internal/delay", []string{"kv"}, true},
 	{1, "certs/certstest", []string{"certs"}, false},
 	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
@@ -60,7 +61,7 @@ var floors = []struct {
 	{6, "console", []string{"internal/hostname", "access", "certs", "host/heat", "kv", "proto/consolepb", "proto/kvpb", "proto/wire"}, false},
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
-	{6, "etcdapi", []string{"internal/memory", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // in nobody's list: it can be taken away
+	{6, "etcdapi", []string{"internal/hold", "internal/memory", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // in nobody's list: it can be taken away
 	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},
 	{7, "bench", []string{"kv", "client", "bench/machine", "bench/ycsb", "sim/check"}, false},

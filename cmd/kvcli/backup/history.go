@@ -24,6 +24,9 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 		return nil, err
 	}
 	h := &history{Revision: cmp.Or(exact, a.Revision), Exact: exact != 0, Leases: map[kv.LeaseID]time.Duration{}}
+	if h.Keep, err = t.autoCompaction(ctx, k.ID); err != nil {
+		return nil, err
+	}
 	for _, l := range a.Leases {
 		h.Leases[l.ID] = l.TTL
 	}

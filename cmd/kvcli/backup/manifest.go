@@ -59,6 +59,7 @@ type history struct {
 	Exact  bool                         `json:"exact"`
 	Leases map[kv.LeaseID]time.Duration `json:"leases_ns,omitempty"`
 	Gaps   kv.RevisionGaps              `json:"gaps,omitempty"`
+	Keep   kv.AutoCompaction            `json:"auto_compaction,omitzero"`
 }
 
 type file struct {

@@ -68,6 +68,11 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		return Summary{}, err
 	}
 	defer r.Hold(m.Timestamp).Release()
+	for _, k := range m.Keyspaces {
+		if k.History != nil && !k.History.Keep.Off() {
+			defer t.holdCompaction(ctx, k.definition())()
+		}
+	}
 	if err = t.copyAll(ctx, m); err == nil {
 		err = t.checkMoment(m)
 	}

@@ -150,8 +150,10 @@ func (r *restorer) shape(ctx context.Context, t *target) (err error) {
 		q.SplitAt = thinned(k.Bounds)
 	}
 	if t.ID == 0 {
-		t.Keyspace, err = r.ensure(ctx, q)
-		return err
+		if t.Keyspace, err = r.ensure(ctx, q); err != nil {
+			return err
+		}
+		return r.restoreCompaction(ctx, t)
 	}
 	if r.journal.states[t.ID] != "" {
 		return nil
@@ -165,7 +167,10 @@ func (r *restorer) shape(ctx context.Context, t *target) (err error) {
 	if t.Retention == 0 && k.Retention != 0 { // one that was chosen for this keyspace stays
 		_, err = r.admin(ctx, &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: t.Name, Retention: k.Retention}})
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.restoreCompaction(ctx, t)
 }
 
 // thinned is as many bounds, evenly chosen, as a new keyspace can have. Its partitions split further as they fill.

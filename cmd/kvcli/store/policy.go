@@ -48,3 +48,20 @@ func (c *Client) Quotas(ctx context.Context) ([]kv.Quota, error) {
 	all, err := c.client.Admin().Quotas(ctx)
 	return all, translate(nil, err)
 }
+
+// Compactor is a Store that knows automatic compaction.
+type Compactor interface {
+	SetAutoCompaction(ctx context.Context, keyspace string, keep kv.AutoCompaction) error
+	AutoCompactions(ctx context.Context) ([]kv.KeyspaceCompaction, error)
+}
+
+// SetAutoCompaction implements Compactor.
+func (c *Client) SetAutoCompaction(ctx context.Context, keyspace string, keep kv.AutoCompaction) error {
+	return translate(nil, c.client.Admin().SetAutoCompaction(ctx, keyspace, keep))
+}
+
+// AutoCompactions implements Compactor.
+func (c *Client) AutoCompactions(ctx context.Context) ([]kv.KeyspaceCompaction, error) {
+	all, err := c.client.Admin().AutoCompactions(ctx)
+	return all, translate(nil, err)
+}

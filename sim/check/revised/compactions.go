@@ -16,9 +16,10 @@ func (j *judge) compactions() {
 			all = append(all, o)
 		}
 	}
+	auto := newAutomatic(j.h)
 	for _, o := range j.h.Ops {
 		least, most := compacted(all, o)
-		most = j.gaps.Skip(most)
+		most = j.gaps.Skip(max(most, auto.most(o.Return)))
 		for _, r := range o.named() {
 			j.readable(o, r, least, most)
 		}

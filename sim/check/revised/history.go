@@ -30,6 +30,8 @@ type History struct {
 	Drift float64
 	// Still are times at which the whole keyspace stood still, so that nobody could renew a lease: they do not count.
 	Still []Pause
+	// Keep is the keyspace's automatic compaction.
+	Keep kv.AutoCompaction
 }
 
 // Pause is a time at which everything stood still.

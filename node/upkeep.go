@@ -1,0 +1,115 @@
+package node
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/revision"
+)
+
+const upkeepInterval = kv.Instant(time.Second)
+
+// upkeep has the leaders here act on the settings of their keyspaces.
+func (k *garbageCollection) upkeep() {
+	x := &k.retention
+	if k.loop.now < x.upkeepAt || len(x.compactions) == 0 && !x.quotas {
+		return
+	}
+	x.upkeepAt = k.loop.now + upkeepInterval
+	for _, g := range k.loop.groups.Groups() {
+		r := k.loop.replicas[g.Partition()]
+		if !r.leading {
+			continue
+		}
+		if keep, ok := x.compactions[g.Descriptor().Keyspace]; ok {
+			if p, ok := r.server.(*revision.Partition); ok {
+				k.loop.activate(r)
+				p.AutoCompact(keep)
+			}
+		}
+		if x.charges(r) && !r.sizing.charged && !r.sizing.busy {
+			k.sizes.changed(r)
+		}
+	}
+}
+
+// charges reports whether a replica must find out which keyspaces its entries count against.
+func (x *retention) charges(r *replica) bool {
+	return x.quotas && r.leading && x.expiry != 0 && r.group.Descriptor().Keyspace == x.expiry
+}
+
+// measureCharges sums up the entries in a span of the expiry index by the keyspaces of their keys.
+// It reads them all: they are ordered by time, so a sample would miss the long-lived ones.
+func measureCharges(e *mvcc.Engine, span kv.Span) (all []core.Charge, err error) {
+	sums := map[kv.KeyspaceID]int64{}
+	for len(span.Start) > 0 {
+		if span.Start, err = chargePage(e, span, sums); err != nil {
+			return nil, err
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(sums)) {
+		all = append(all, core.Charge{Keyspace: id, Bytes: sums[id]})
+	}
+	return all, nil
+}
+
+func chargePage(e *mvcc.Engine, span kv.Span, sums map[kv.KeyspaceID]int64) (resume kv.Key, err error) {
+	r, err := e.NewReader()
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	rows, resume, _, err := r.Scan(mvcc.ScanArgs{Span: span, Timestamp: mvcc.MaxTimestamp})
+	for _, row := range rows {
+		x, err := kv.DecodeExpiry(row.Key[kv.KeyspacePrefixBytes:], row.Value, row.Version)
+		if err == nil && len(x.Key) >= kv.KeyspacePrefixBytes { // the sweeper deals with the others
+			sums[x.Key.Keyspace()] += int64(len(row.Key) + len(row.Value))
+		}
+	}
+	return resume, err
+}
+
+// measureLeases returns the bytes of a revisioned keyspace's leases, and adds their rows to m.Examined.
+func measureLeases(e *mvcc.Engine, k kv.KeyspaceID, m *mvcc.Measured) (bytes int64, err error) {
+	r, err := e.NewReader()
+	if err != nil {
+		return 0, err
+	}
+	defer r.Close()
+	err = r.Rows(revision.LeaseRows(k), func(key kv.Key, value []byte) error {
+		m.Examined++
+		bytes += int64(len(key) + len(value))
+		return nil
+	})
+	return bytes, err
+}
+
+// appendCharges appends nothing if there are none.
+func appendCharges(b []byte, all []core.Charges) []byte {
+	if len(all) > 0 {
+		b = words(b, uint64(len(all)))
+	}
+	for _, p := range all {
+		b = words(b, uint64(p.Partition), uint64(len(p.Keyspaces)))
+		for _, c := range p.Keyspaces {
+			b = words(b, uint64(c.Keyspace), uint64(c.Bytes))
+		}
+	}
+	return b
+}
+
+func decodeCharges(d *kv.Decoder) (all []core.Charges) {
+	const bytesMax = 1 << 48 // so that sums cannot overflow
+	for range d.Count(reportEntriesMax, 2) {
+		p := core.Charges{Partition: kv.PartitionID(word(d))}
+		for range d.Count(reportEntriesMax, 2) {
+			p.Keyspaces = append(p.Keyspaces, core.Charge{Keyspace: keyspaceID(d), Bytes: int64(d.Uvarint(bytesMax))})
+		}
+		all = append(all, p)
+	}
+	return all
+}

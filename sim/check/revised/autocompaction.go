@@ -1,0 +1,53 @@
+package revised
+
+import (
+	"sort"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/sim/check"
+)
+
+// automatic bounds what a keyspace may have compacted by itself (rules R35 and R36).
+type automatic struct {
+	h     *History
+	reads []*Op // of the newest revision, in the order of their calls
+	holds []*Op
+}
+
+func newAutomatic(h *History) *automatic {
+	a := &automatic{h: h}
+	for _, o := range h.Ops {
+		switch q := o.Asked; {
+		case o.Answer == nil || q.Local:
+		case q.Range != nil && q.Range.Revision == 0:
+			a.reads = append(a.reads, o)
+		case q.State != nil && q.State.Hold:
+			a.holds = append(a.holds, o)
+		}
+	}
+	return a
+}
+
+// least is the shortest true time in which a node's clock can advance by d.
+func (a *automatic) least(d time.Duration) check.Time {
+	return check.Time(float64(d) * (1 - a.h.Drift))
+}
+
+// most returns the highest revision up to which the keyspace may have compacted itself by a time.
+func (a *automatic) most(at check.Time) kv.Revision {
+	if a.h.Keep.Off() {
+		return 0
+	}
+	for _, o := range a.holds {
+		if o.Return < at && at < o.Call+a.least(kv.CompactionHold) {
+			at = o.Return
+		}
+	}
+	sampled, committed := at-a.least(a.h.Keep.Age), a.h.End
+	// A read that began later saw at least what was committed then.
+	if i := sort.Search(len(a.reads), func(i int) bool { return a.reads[i].Call > sampled }); i < len(a.reads) {
+		committed = a.reads[i].Answer.Revision
+	}
+	return committed - min(committed, kv.Revision(a.h.Keep.Revisions))
+}
