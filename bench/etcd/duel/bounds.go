@@ -71,11 +71,14 @@ type boundsRun struct {
 
 // record prints a result at once, so that an interrupted run still shows it.
 func (b *boundsRun) record(ctx context.Context, r boundsResult, err error) {
-	if ctx.Err() != nil {
-		return
-	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if ctx.Err() != nil {
+		if len(r.ratios) > 0 {
+			fmt.Fprint(b.out, "  interrupted:", r)
+		}
+		return
+	}
 	if err != nil {
 		r.notes = append(r.notes, "FAILED: "+oneLine(err.Error()))
 		b.errs = append(b.errs, fmt.Errorf("%s: %w", r.row, err))
