@@ -45,7 +45,7 @@ var shapes = []shape{
 	{name: "few", keys: 24, valueBytes: 8, steps: 2000},
 	// Pages of 1,000 keys, 1 MiB and 4 MiB; gRPC's default of 4 MiB; values in the engine's blob files.
 	{name: "pages", keys: 2500, valueBytes: 2500, steps: 300, fragile: true},
-	// 100,000 keys in a commit, a comparison and a page.
+	// 4,096 keys that a transaction reads on the event loop; 100,000 in a commit and in a page.
 	{name: "keys", keys: 105_000, valueBytes: 4, steps: 30, fragile: true},
 	// 32 MiB of recent changes, a commit of 64 MiB, a message of 71 MiB between nodes.
 	{name: "bytes", keys: 80, valueBytes: 1_000_000, steps: 20, fragile: true},
