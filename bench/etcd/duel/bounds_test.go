@@ -50,12 +50,12 @@ func TestGuardKillsAboveTheLimit(t *testing.T) {
 
 func TestRetryable(t *testing.T) {
 	for err, want := range map[error]bool{
-		fmt.Errorf("commit: %w", kv.Errorf(kv.Unavailable, "busy")):    true,
-		rpctypes.ErrGRPCRequestTooManyRequests:             true,
-		rpctypes.ErrGRPCNoLeader:                           true,
-		kv.LimitError("bytes", 1, 2, "send less"):                                    false,
-		status.Error(codes.ResourceExhausted, "too large"): false,
-		errors.New("a wrong result"):                       false,
+		fmt.Errorf("commit: %w", kv.Errorf(kv.Unavailable, "busy")): true,
+		rpctypes.ErrGRPCRequestTooManyRequests:                      true,
+		rpctypes.ErrGRPCNoLeader:                                    true,
+		kv.LimitError("bytes", 1, 2, "send less"):                   false,
+		status.Error(codes.ResourceExhausted, "too large"):          false,
+		errors.New("a wrong result"):                                false,
 	} {
 		if retryable(err) != want {
 			t.Errorf("%v: retryable is %t", err, !want)

@@ -79,10 +79,10 @@ func TestDifference(t *testing.T) {
 	}
 	const at = ".responses[0].response_put"
 	for want, change := range map[string]func(*pb.PutResponse){
-		"": func(r *pb.PutResponse) { r.Header.MemberId = 1 },
-		at + ".header.revision: kvd 3, etcd 2":                       func(r *pb.PutResponse) { r.Header.Revision++ },
-		at + ".prev_kv is present: kvd false, etcd true":             func(r *pb.PutResponse) { r.PrevKv = nil },
-		at + ".prev_kv.lease: kvd 1, etcd 0":                         func(r *pb.PutResponse) { r.PrevKv.Lease = 1 },
+		"":                                     func(r *pb.PutResponse) { r.Header.MemberId = 1 },
+		at + ".header.revision: kvd 3, etcd 2": func(r *pb.PutResponse) { r.Header.Revision++ },
+		at + ".prev_kv is present: kvd false, etcd true":            func(r *pb.PutResponse) { r.PrevKv = nil },
+		at + ".prev_kv.lease: kvd 1, etcd 0":                        func(r *pb.PutResponse) { r.PrevKv.Lease = 1 },
 		at + `.prev_kv.value: kvd "" (0 bytes), etcd "a" (1 bytes)`: func(r *pb.PutResponse) { r.PrevKv.Value = nil },
 	} {
 		if got := difference(response(change), response(func(*pb.PutResponse) {})); got != want {
