@@ -24,6 +24,12 @@ func (s *Storage) headroom(diskBytes int64) int64 {
 	return min(2*segment+2*s.MemTableBytes+min(diskBytes/100, 1<<30), diskBytes/4)
 }
 
+// compactionBytes returns the free space that the engine can count on, or 0 if that is not known.
+func (h *Host) compactionBytes() int64 {
+	_, total, _ := diskRoom(h.options.Data)
+	return max(h.options.Storage.headroom(total), 0)
+}
+
 // diskUse is one measurement of the disk that has the least room.
 type diskUse struct {
 	headroom int64

@@ -52,7 +52,7 @@ func (h *Host) startNode() (*running, error) {
 	pace := newBackground(clock.Now)
 	engine, err := mvcc.Open(mvcc.Options{
 		Dir: h.dir.file(stateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: shareOut(filesMax()).engine, Pace: pace.pace,
+		FilesMax: shareOut(filesMax()).engine, Pace: pace.pace, CompactionBytes: h.compactionBytes(),
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})

@@ -36,6 +36,9 @@ type Options struct {
 	// BlockBytes is the size of a table's blocks of data, what is read and checked at once.
 	BlockBytes int
 	FilesMax   int // tables that are kept open; 0: Pebble's default, 1000
+	// CompactionBytes is the free space that one compaction can count on. Tables are made smaller if
+	// necessary. 0: no bound.
+	CompactionBytes int64
 	// Deterministic is for the simulator: nothing that Pebble does in the background changes
 	// a result. Automatic compactions are off, and a store flushes (and after some flushes
 	// compacts) only inside Flush, or inside Commit when the memtable gets full.
@@ -83,6 +86,9 @@ const (
 	// tableBytesMin is the least that tables aim at; from Pebble's 2 MiB they double with each level. Values in blob files count, so
 	// 2 MiB of them make a table of a few KiB, and creating and syncing such files was most of a compaction's work.
 	tableBytesMin = 16 << 20
+	// tablesPerCompaction is about how many tables one compaction rewrites: Pebble lets a table overlap
+	// ten of the next level.
+	tablesPerCompaction = 16
 	// memTablesQueuedMax is how many full memtables there may be before writes wait (Engine.awaitRoom).
 	memTablesQueuedMax = 4
 	// memTablesBeyond is room for what is committed between two looks, and for a flush that is asked for then: at Pebble's own
@@ -134,6 +140,9 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 		p.Levels[i].IndexBlockSize = indexBlockBytes
 		p.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
 		p.TargetFileSizes[i] = max(tableBytesMin, int64(2<<20)<<i)
+		if o.CompactionBytes > 0 {
+			p.TargetFileSizes[i] = min(p.TargetFileSizes[i], max(o.CompactionBytes/tablesPerCompaction, 256<<10))
+		}
 	}
 	// An ingest that waits in the queue of memtables would be lost in a crash without Pebble's
 	// log; rule 50 wants it durable when it returns.

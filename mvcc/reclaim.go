@@ -175,7 +175,9 @@ func (e *Engine) compacting(ctx context.Context, compact func(context.Context) e
 	if e.closing.Err() != nil {
 		return kv.Errorf(kv.Closed, "the store is closed")
 	}
-	if err := e.Health(); err != nil { // a compaction needs space, and must not read damage again
+	// Damage must not be read again. That another compaction has lacked space is no obstacle: this one
+	// drops deleted data, and may be the only way to get some.
+	if err := e.Health(); err != nil && (kv.KindOf(err) != kv.DiskFull || e.FlushFailed() != nil) {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -86,12 +86,9 @@ func TestBusyStorePutsOffReclaiming(t *testing.T) {
 
 // TestReclaimingNeedsLittleSpace bounds the output of each compaction, which must fit beside its input.
 func TestReclaimingNeedsLittleSpace(t *testing.T) {
-	const keys, valueBytes, tableBytes = 8000, 1000, 256 << 10
+	const keys, valueBytes = 8000, 1000
 	var largest atomic.Uint64
-	e := openTest(t, Options{Dir: t.TempDir(), tune: func(p *pebble.Options) {
-		for i := range p.TargetFileSizes {
-			p.TargetFileSizes[i] = tableBytes
-		}
+	e := openTest(t, Options{Dir: t.TempDir(), CompactionBytes: 4 << 20, tune: func(p *pebble.Options) {
 		p.DisableAutomaticCompactions = true
 		p.EventListener.CompactionEnd = func(i pebble.CompactionInfo) {
 			var sum uint64
@@ -125,4 +122,11 @@ func TestReclaimingNeedsLittleSpace(t *testing.T) {
 	if n := e.FileBytes(all); n > keys*valueBytes*6/10 {
 		t.Errorf("%d bytes are still used", n)
 	}
+}
+
+func TestFailedCompactionDoesNotStopReclaiming(t *testing.T) {
+	e := openTest(t, Options{Dir: t.TempDir()})
+	defer e.Close()
+	e.health.report(kv.Errorf(kv.DiskFull, "a compaction has found no space"))
+	must(t, e.Reclaim(t.Context()))
 }
