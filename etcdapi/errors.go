@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -29,6 +30,9 @@ var statuses = map[kv.Kind]error{
 
 // status is an error as etcd's clients know it. What etcd has no word for keeps kvd's message.
 func status(err *kv.Error) error {
+	if memory.Refused(err) {
+		return grpcstatus.Error(codes.Unavailable, "etcdserver: "+err.Message)
+	}
 	if s := statuses[err.Kind]; s != nil {
 		return s
 	}

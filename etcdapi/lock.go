@@ -12,7 +12,7 @@ import (
 )
 
 // registerRecipes serves Lock and Election under etcd's names.
-func registerRecipes(g *grpc.Server, s *Server) {
+func registerRecipes(g grpc.ServiceRegistrar, s *Server) {
 	lock, election := recipespb.Lock_ServiceDesc, recipespb.Election_ServiceDesc
 	lock.ServiceName, election.ServiceName = "v3lockpb.Lock", "v3electionpb.Election"
 	g.RegisterService(&lock, &lockService{server: s})

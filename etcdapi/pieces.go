@@ -7,11 +7,12 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
 // pieceBytesMin is from which length on a value is sent from where it is: a shorter one is cheaper to copy.
-const pieceBytesMin = 1 << 10
+const pieceBytesMin = memory.SharedValueBytesMin
 
 // Numbers of the fields of a RangeResponse after its header.
 const fieldKVs, fieldMore, fieldCount = 2, 3, 4
@@ -20,7 +21,7 @@ const fieldKVs, fieldMore, fieldCount = 2, 3, 4
 // answers stay as they are.
 func inPieces(answer any) any {
 	r, _ := answer.(*pb.RangeResponse)
-	if len(r.GetKvs()) < nearPageMin {
+	if rows := r.GetKvs(); len(rows) < nearPageMin && (len(rows) < 2 || proto.Size(r) < memory.SmallBytesMax) {
 		return answer
 	}
 	b, err := proto.Marshal(&pb.RangeResponse{Header: r.Header})

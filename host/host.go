@@ -17,6 +17,7 @@ import (
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -32,6 +33,7 @@ type Host struct {
 	readiness readiness
 	net       network
 	metrics   *metrics
+	memory    *memory.Budget
 	guard     *access.Guard
 	lastKnown lastKnown
 	checks    checks
@@ -68,6 +70,9 @@ func Open(o Options) (*Host, error) {
 	}
 	o.setDefaults()
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: newAddressBook()}, stop: func() {}}
+	if n := o.Limits.MemoryBytes; n > 0 {
+		h.memory = memory.New(n)
+	}
 	h.guard = access.NewGuard(o.Network.takesPlain())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := openDirectory(o.Data, o.Timing.Support)
@@ -150,7 +155,7 @@ func (h *Host) Start(ctx context.Context) error {
 	} else if h.options.Doors != nil {
 		maps.Copy(plain, h.options.Doors(h.net.server, h))
 	}
-	h.metrics.registry.MustRegister(collector{h}, quotaCollector{&h.quotas})
+	h.metrics.registry.MustRegister(collector{h}, budgetCollector{h.memory}, quotaCollector{&h.quotas})
 	h.net.mux = h.openPort(plain)
 	h.group.Go(func() {
 		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -65,7 +66,8 @@ type stored struct {
 // readDone is a read that a reader is done with. What is at hand is read in the loop, and does not come here (loop.startReads).
 type readDone struct {
 	read    *node.Read
-	request *openRequest // nil: it was an evaluation
+	request *openRequest   // nil: it was an evaluation
+	charge  *memory.Charge // for its result
 	// back: the reader could not answer; the node has to go on with it.
 	back bool
 }
@@ -155,7 +157,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 	b.mu.Lock()
 	closed := b.closed
 	for i, s := range batch {
-		bytes := requestBytes(s.Request)
+		bytes := memory.WrittenBytes(s.Request)
 		var id uint64
 		ok := !closed
 		if ok {

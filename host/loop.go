@@ -180,6 +180,9 @@ func (l *loop) readsDone(now kv.Instant) {
 	clear(l.carried.reads)
 	l.carried.reads = l.carried.reads[:0]
 	for _, d := range l.in.reads {
+		if d.charge != nil {
+			l.requests.hold(uint64(d.read.Task.Request), d.charge)
+		}
 		if d.request != nil {
 			d.request.reading--
 			l.requests.end(d.request)

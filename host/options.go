@@ -92,6 +92,7 @@ type Network struct {
 type Limits struct {
 	RequestsMax            int   // requests without an answer
 	RequestBytesMax        int64 // of the writes among them
+	MemoryBytes            int64 // the budget for requests, responses and watches; 0: none
 	SnapshotBytesPerSecond int64 // sent to other nodes, all snapshots together; or Off
 	Ports                  int   // that OpenPort opens: clients share their connections out among those and Listen
 }

@@ -136,7 +136,7 @@ func TestReadersCloseEndsRests(t *testing.T) {
 	startReaders(r)
 	rested := make(chan struct{})
 	go func() {
-		sleeper(r.ended)(time.Hour)
+		sleeper(r.ending.Done())(time.Hour)
 		close(rested)
 	}()
 	var work []readWork

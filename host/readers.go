@@ -1,9 +1,11 @@
 package host
 
 import (
+	"context"
 	"runtime"
 	"sync"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -17,6 +19,7 @@ const readChunkMax = 64 // short reads that share one view of the engine
 // are (see pacer). One worker takes short reads only, so that they never wait for others.
 type readers struct {
 	engine *mvcc.Engine
+	memory *memory.Budget
 	now    func() kv.Instant
 	done   func([]readDone)
 	summed func(*node.DigestTask)
@@ -26,7 +29,8 @@ type readers struct {
 	filled sync.Cond     // laneShort or laneLong
 	scans  sync.Cond     // laneScan
 	closed bool
-	ended  chan struct{} // closed with closed: nobody rests any more
+	ending context.Context // done with closed: nobody rests or waits for memory any more
+	end    context.CancelFunc
 	group  sync.WaitGroup
 }
 
@@ -44,11 +48,13 @@ type readWork struct {
 	request *openRequest
 	digest  *node.DigestTask
 	at      kv.Instant // of a scan: when it came
+	charge  *memory.Charge
+	refused bool // its wait for memory has timed out; its result says so
 }
 
 func startReaders(r *readers) {
 	r.filled.L, r.scans.L = &r.mu, &r.mu
-	r.ended = make(chan struct{})
+	r.ending, r.end = context.WithCancel(context.Background())
 	n := max(runtime.GOMAXPROCS(0), 2)
 	for i := range n {
 		w := &worker{lanes: []lane{laneShort, laneLong}, filled: &r.filled}
@@ -58,7 +64,7 @@ func startReaders(r *readers) {
 		r.group.Go(func() { w.work(r) })
 	}
 	for range n - 1 {
-		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: newPacer(r.now, sleeper(r.ended))}
+		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: newPacer(r.now, sleeper(r.ending.Done()))}
 		r.group.Go(func() { w.work(r) })
 	}
 }
@@ -103,7 +109,7 @@ func (w *readWork) lane() lane {
 func (r *readers) close() {
 	r.mu.Lock()
 	r.closed = true
-	close(r.ended)
+	r.end()
 	r.mu.Unlock()
 	r.filled.Broadcast()
 	r.scans.Broadcast()
@@ -156,8 +162,9 @@ type worker struct {
 	filled *sync.Cond // of these lanes
 	pace   *pacer     // nil: it does not rest
 
-	chunk []readWork // scratch
-	reads []*node.Read
+	chunk  []readWork // scratch
+	reads  []*node.Read
+	meters [readChunkMax]readMeter // by place in chunk
 }
 
 func (w *worker) work(r *readers) {
@@ -184,7 +191,11 @@ func (w *worker) run(r *readers) {
 		case x.request != nil && x.request.answered.Load(): // nobody waits any more
 			done = append(done, readDone{read: x.read, request: x.request})
 			x.read = nil
+			x.charge.Release()
+		case x.refused:
 		default:
+			w.meters[i].begin(r.memory, x)
+			x.read.Meter = &w.meters[i]
 			w.reads = append(w.reads, x.read)
 		}
 	}
@@ -192,15 +203,21 @@ func (w *worker) run(r *readers) {
 		w.read(r)
 	}
 	fresh := r.now()
-	for _, x := range w.chunk {
+	for i := range w.chunk {
+		x := &w.chunk[i]
 		if x.read == nil {
 			continue
 		}
-		d := readDone{read: x.read, request: x.request, back: true}
+		if m := &w.meters[i]; !x.refused && !m.end(x) {
+			r.awaitMemory(*x, m.want)
+			continue
+		}
+		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}
 		if x.request != nil {
 			if reply, ok := x.read.Finish(fresh); ok {
-				d.back = false
+				d.back, d.charge = false, nil
 				x.request.answer(reply.Response, reply.Err)
+				x.charge.Release()
 			}
 		}
 		done = append(done, d)

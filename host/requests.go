@@ -3,6 +3,7 @@ package host
 import (
 	"sync/atomic"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -12,7 +13,8 @@ type openRequest struct {
 	submission *kv.Submission   // nil for admin requests
 	admin      chan adminAnswer // for admin requests, instead of submission; has room for one
 	bytes      int64
-	reading    int // reads of this request that a reader has and may answer
+	charge     *memory.Charge // for what was read for it
+	reading    int            // reads of this request that a reader has and may answer
 	answered   atomic.Bool
 	metrics    *requestMetrics
 }
@@ -138,6 +140,14 @@ func (t *requestTable) get(id uint64) *openRequest {
 	return nil
 }
 
+// hold keeps the charge for a read's result until its request ends, in place of an earlier one.
+func (t *requestTable) hold(id uint64, c *memory.Charge) {
+	if r := t.get(id); r != nil {
+		r.charge, c = c, r.charge
+	}
+	c.Release()
+}
+
 // end forgets an answered request as soon as no reader has it.
 func (t *requestTable) end(r *openRequest) {
 	if r.reading > 0 || !r.answered.Load() {
@@ -145,44 +155,8 @@ func (t *requestTable) end(r *openRequest) {
 	}
 	t.bySlot[r.id&slotMask] = nil
 	t.ended = append(t.ended, endedRequest{r.id, r.bytes})
-	r.id, r.submission, r.admin = 0, nil, nil
+	r.charge.Release()
+	r.id, r.submission, r.admin, r.charge = 0, nil, nil, nil
 	t.pool = append(t.pool, r)
 	t.open--
-}
-
-// requestBytes is what a request holds on to; small ones count as nothing.
-func requestBytes(r *kv.Request) int64 {
-	if r.Revised != nil {
-		return revisedBytes(r.Revised)
-	}
-	if r.Commit == nil {
-		return 0
-	}
-	n := writesBytes(r.Commit.Writes)
-	for i := range r.Commit.Parts {
-		n += writesBytes(r.Commit.Parts[i].Writes)
-	}
-	return n
-}
-
-func writesBytes(writes []kv.Write) (n int64) {
-	for i := range writes {
-		n += int64(len(writes[i].Key) + len(writes[i].Value))
-	}
-	return n
-}
-
-func revisedBytes(q *kv.Revised) (n int64) {
-	if q.Receipt != nil && q.Receipt.Write != nil {
-		q = q.Receipt.Write
-	}
-	if q.Transaction != nil {
-		return int64(q.Transaction.WriteBytes())
-	}
-	if q.Import != nil {
-		for i := range q.Import.Changes {
-			n += int64(len(q.Import.Changes[i].Key) + len(q.Import.Changes[i].Value))
-		}
-	}
-	return n
 }

@@ -237,7 +237,7 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 		},
 	}
 	r.readers = &readers{
-		engine: r.engine, now: r.clock.Now, done: ls.readsDone,
+		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
 		summed: func(t *node.DigestTask) {
 			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.DigestDone(now, t) })
 		},

@@ -22,6 +22,7 @@ type Reader struct {
 	key       []byte // the engine key being sought
 	bounded   bool
 	yield     func()
+	meter     Meter
 	room      [readerKeyBytes]byte // for key, unless it is longer
 }
 

@@ -108,6 +108,8 @@ type Read struct {
 	Guard  replication.Guard // of the lease under which it may be answered
 	Result *view.Result
 	Bare   bool // leadership was confirmed by ReadIndex after the request arrived: no lease is needed
+	// Meter limits the memory that the read keeps; nil: no limit. The host sets it.
+	Meter mvcc.Meter
 }
 
 // Run executes the read on a consistent view of the engine that is opened now.
@@ -134,6 +136,7 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	defer r.Close()
 	r.SetYield(yield)
 	for _, x := range reads {
+		r.SetMeter(x.Meter)
 		if clock == nil || !x.Task.Timed() {
 			x.Result = x.Task.Execute(r)
 			continue

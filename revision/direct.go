@@ -18,6 +18,14 @@ type direct struct {
 	out    *largeWrite // nil: the transaction has no effect
 }
 
+// engine is the reader, or nil if d is.
+func (d *direct) engine() *mvcc.Reader {
+	if d == nil {
+		return nil
+	}
+	return d.reader
+}
+
 func (d *direct) timestamp(at kv.Revision) kv.Timestamp {
 	if at == 0 {
 		at = d.at

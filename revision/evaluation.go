@@ -173,7 +173,7 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
 	s := newSelection(q)
 	err := e.each(q.Keys, q.Revision, needsNoValues(q), func(x kv.KeyValue) error {
 		s.add(x)
-		return checkResponse(e.returned + s.bytes)
+		return checkResponse(e.direct.engine(), e.returned + s.bytes)
 	})
 	r := s.result()
 	e.returned += s.bytes
@@ -184,7 +184,7 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
 func (e *evaluation) keep(r *kv.Result, x kv.KeyValue) error {
 	r.Rows = append(r.Rows, x)
 	e.returned += rowBytes(&x)
-	return checkResponse(e.returned)
+	return checkResponse(e.direct.engine(), e.returned)
 }
 
 // refusesPut checks the lease of a put.
@@ -267,7 +267,8 @@ func (e *evaluation) write(c *change) error {
 	if e.bytes > entryBytesMax {
 		return kv.LimitError("bytes that one transaction writes", entryBytesMax, int64(e.bytes), "write or delete in several transactions")
 	}
-	return nil
+	// The entry is copied twice as often as a response.
+	return e.direct.engine().Keep(e.returned + 2*e.bytes)
 }
 
 func writtenTwice(k kv.Key) *kv.Error {

@@ -154,10 +154,12 @@ func (g *gather) read(r *mvcc.Reader) error {
 		if err == nil && ok {
 			err = g.take(i, &v)
 		}
+		if left.bytes -= len(v.Value); err == nil {
+			err = r.Keep(gatherBytesMax - left.bytes)
+		}
 		if err != nil {
 			return err
 		}
-		left.bytes -= len(v.Value)
 	}
 	return nil
 }
@@ -190,7 +192,7 @@ func (g *gather) scan(r *mvcc.Reader, i int, left *room) error {
 			return errEnough
 		}
 		g.found[i] = append(g.found[i], x)
-		return nil
+		return r.Keep(gatherBytesMax - left.bytes)
 	})
 	if err == errEnough { // the keys stay used up, which bounds the work of later ranges
 		w.skipped, g.found[i], left.bytes = true, nil, before

@@ -194,7 +194,7 @@ func (x *rangeLook) sorted(r *mvcc.Reader, span kv.Span) (kv.Result, error) {
 	s := newSelection(x.q)
 	err := pages(r, scanOf(span, kv.Timestamp(x.at), needsNoValues(x.q)), func(v kv.KeyValue) error {
 		s.add(v)
-		return checkResponse(s.bytes)
+		return checkResponse(r, s.bytes)
 	})
 	return s.result(), err
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 )
 
 // selection applies the options of a range to keys that come in order.
@@ -24,11 +25,12 @@ const responseBytesMax = 1 << 30
 // rowBytes is the memory of a row, which exceeds its length in any message.
 func rowBytes(x *kv.KeyValue) int { return 80 + len(x.Key) + len(x.Value) }
 
-func checkResponse(bytes int) error {
+// checkResponse limits and charges a response. r is nil on the event loop, where rows are charged already.
+func checkResponse(r *mvcc.Reader, bytes int) error {
 	if bytes > responseBytesMax {
 		return kv.LimitError("bytes of one response", responseBytesMax, int64(bytes), "use a limit, or read ranges in key order outside of a transaction")
 	}
-	return nil
+	return r.Keep(bytes)
 }
 
 func needsNoValues(q *kv.Range) bool { return q.KeysOnly && q.Sort != kv.SortValue || q.CountOnly }

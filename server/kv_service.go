@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -33,9 +34,24 @@ type overGRPC struct {
 	reply  kvpb.ReplyBatch
 }
 
-func (g *overGRPC) Recv() ([]byte, error) {
-	m, err := g.stream.Recv() // the frames are fresh memory each time
-	return m.GetFrames(), err
+func (g *overGRPC) Recv(m meter) ([]byte, error) {
+	port := m.stream.server.port
+	if port.Budget == nil {
+		batch, err := g.stream.Recv()
+		return batch.GetFrames(), err
+	}
+	var batch kvpb.OpBatch
+	var refusal *kv.Error // it ends the stream: gRPC cannot skip a message
+	err := port.Receive(g.stream.Context(), &batch, func(bytes int) *kv.Error {
+		if bytes > memory.LongBodyBytes {
+			refusal = port.Queue(m.ended, bytes, func(ctx context.Context) *kv.Error { return m.wait(ctx, bytes) })
+		}
+		return refusal
+	})
+	if refusal != nil {
+		return nil, refusal
+	}
+	return batch.GetFrames(), err
 }
 
 func (g *overGRPC) Send(batch []byte) error {

@@ -22,6 +22,7 @@ const (
 type longReply struct {
 	id       uint64
 	reserved int
+	charges  *charges
 	body     *wire.LongResponse
 	canceled bool // guarded by the stream's mu
 }
@@ -42,7 +43,7 @@ func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
 	}
 	fits := body.Left() <= limit
 	if parts && fits {
-		s.inFlight.long = append(s.inFlight.long, &longReply{id: r.id, reserved: r.reserved, body: body})
+		s.inFlight.long = append(s.inFlight.long, &longReply{id: r.id, reserved: r.reserved, charges: r.charges, body: body})
 	}
 	s.mu.Unlock()
 	switch {
@@ -86,6 +87,7 @@ func (s *stream) sendPart(buf []byte) (_ []byte, err error) {
 	if canceled || r.body.Left() == 0 {
 		s.inFlight.active--
 		s.inFlight.reserved -= r.reserved
+		s.release(r.charges)
 	} else {
 		s.inFlight.long = append(s.inFlight.long, r)
 	}

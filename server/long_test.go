@@ -21,7 +21,7 @@ func responseOf(mib int) *kv.Response {
 // heldPipe is a transport whose Send waits for the test.
 type heldPipe struct{ in, out chan []byte }
 
-func (p heldPipe) Recv() ([]byte, error) {
+func (p heldPipe) Recv(meter) ([]byte, error) {
 	if m, ok := <-p.in; ok {
 		return m, nil
 	}
@@ -39,7 +39,7 @@ func TestLongRepliesShareTheStream(t *testing.T) {
 	r, p := newRig(t, openPipe), heldPipe{make(chan []byte), make(chan []byte)}
 	s := newStream(r.server, p, entrance{caller: r.server.guard.CallerOf(t.Context())})
 	received := make(chan *kv.Error, 1)
-	go func() { received <- s.receive() }()
+	go func() { received <- s.receive(meter{s, t.Context()}) }()
 	go func() { _ = s.send(received, nil); close(p.out) }()
 	defer func() {
 		close(p.in)

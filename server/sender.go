@@ -83,6 +83,8 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		var whole bool
 		if buf, whole = s.appendReply(buf, r); whole {
 			sent, reserved = sent+1, reserved+r.reserved
+		} else {
+			r.charges = nil // the long reply has them
 		}
 	}
 	if err == nil {
@@ -92,6 +94,9 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 	s.inFlight.active -= sent
 	s.inFlight.reserved -= reserved
 	s.mu.Unlock()
+	for i := range s.sender.replies {
+		s.release(s.sender.replies[i].charges)
+	}
 	clear(s.sender.replies)
 	if cap(buf) > 4*wire.BatchBytes {
 		wire.Recycle(buf) // one large answer must not keep its memory for ever

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -25,7 +26,7 @@ import (
 const (
 	OpsInFlightMax   = router.OpsInFlightMax
 	InFlightBytesMax = 512 << 20
-	// PipesMax is how many pipes there may be; a client has two to each node.
+	// PipesMax is how many pipes there may be; a client has up to three to each node.
 	PipesMax = 16 << 10
 	// heartbeat is how long a stream is quiet at most: well below router.SilenceMax, after which
 	// a client gives it up. It speaks even if no request waits: the largest ones take a while
@@ -46,6 +47,7 @@ type Server struct {
 	backend router.Backend
 	router  *router.Router
 	guard   *access.Guard
+	port    *admission.Port
 	peers   *peers
 	stop    chan struct{} // closed by Close: streams end
 	closing sync.Once
@@ -72,12 +74,12 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Certs == nil {
 		o.Certs = certs.DialerOf(o.TLS)
 	}
-	s := &Server{backend: b, guard: guardOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
+	s := &Server{backend: b, guard: guardOf(b), port: portOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
 	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: local{b, s}})
-	kvpb.RegisterKVServer(g, &kvService{server: s})
+	kvpb.RegisterKVServer(s.port.Registrar(g), &kvService{server: s})
 	kvpb.RegisterAdminServer(g, &adminService{server: s})
 	s.policies = s.followPolicy()
 	s.tracker = s.trackCluster()
@@ -116,7 +118,7 @@ func (s *Server) servePipe(conn net.Conn) {
 	}
 	defer s.drain.pipes.Done()
 	p := wire.NewPipe(conn, wire.ReadSilenceMax)
-	received, err := serve(s, p, e)
+	received, err := serve(s, overPipe{p}, e)
 	if err != nil {
 		_ = p.Send(wire.AppendError(wire.AppendHead(nil, 0), 0, err)) // whoever has gone needs no reason
 	}

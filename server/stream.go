@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -23,7 +24,8 @@ type streamRequest struct {
 	stream    *stream
 	id        uint64
 	deadline  time.Time
-	reserved  int            // bytes
+	reserved  int // bytes
+	charges   charges
 	group     *streamRequest // the first of those that are answered together; nil: it stands alone
 	groupLeft int            // in the first: how many are not answered yet; guarded by the stream's mu
 }
@@ -32,6 +34,7 @@ type streamRequest struct {
 type reply struct {
 	id       uint64
 	reserved int
+	charges  *charges
 	permit   *access.Permit // nil: the backend has not made this answer
 	response *kv.Response
 	err      *kv.Error
@@ -44,6 +47,7 @@ type stream struct {
 	caller    atomic.Pointer[access.Caller] // only the first batch can change it
 	transport transport
 	wake      chan struct{} // of one: something is ready
+	held      atomic.Int64  // bytes charged for its short requests and all its responses
 
 	mu       sync.Mutex
 	inFlight inFlight
@@ -57,8 +61,8 @@ type inFlight struct {
 	waiting  map[uint64]*streamRequest // those whose answer the client waits for
 	ready    []reply
 	long     []*longReply // being sent in parts, in the order of their turns
-	active   int // requests that the backend has, and replies not yet sent
-	reserved int // bytes of all these
+	active   int          // requests that the backend has, and replies not yet sent
+	reserved int          // bytes of all these
 	ended    bool
 	parts    bool // the client accepts responses in parts
 }
@@ -67,6 +71,7 @@ type inFlight struct {
 type receiver struct {
 	entrance entrance
 	slab     []streamRequest
+	upload   upload
 	now      time.Time      // when the present message came
 	rights   *access.Rights // of the caller then
 	locality string         // of the client, if it has said
@@ -83,7 +88,7 @@ type sender struct {
 // transport is what a stream goes over. One goroutine receives, one sends.
 type transport interface {
 	// Recv gives a batch in memory of its own, which requests alias; io.EOF when the client has gone.
-	Recv() ([]byte, error)
+	Recv(meter) ([]byte, error)
 	// Send is done with the memory when it returns.
 	Send(batch []byte) error
 }
@@ -105,9 +110,11 @@ func serve(server *Server, over transport, e entrance) (received <-chan struct{}
 	ended := make(chan *kv.Error, 1)
 	left := make(chan []*streamRequest, 1)
 	done := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	go func() {
 		defer close(done)
-		ended <- s.receive()
+		ended <- s.receive(meter{s, ctx})
 		for _, o := range <-left { // only now is all of it submitted: before that, nothing could be cancelled
 			s.backend.Cancel(&o.Submission)
 		}
@@ -127,17 +134,24 @@ func (s *stream) end() []*streamRequest {
 		left = append(left, o)
 	}
 	clear(s.inFlight.waiting)
-	s.inFlight.ready = nil
+	for _, r := range s.inFlight.ready {
+		s.release(r.charges)
+	}
+	for _, r := range s.inFlight.long {
+		s.release(r.charges)
+	}
+	s.inFlight.ready, s.inFlight.long = nil, nil
 	return left
 }
 
 // receive takes requests in until the client or the connection ends, which is no error, or it
 // says what cannot be understood.
-func (s *stream) receive() (bad *kv.Error) {
+func (s *stream) receive(meter meter) (bad *kv.Error) {
+	defer s.receiver.upload.end()
 	e := s.receiver.entrance
 	m, err := e.first, error(nil)
 	if m == nil {
-		m, err = s.transport.Recv()
+		m, err = s.transport.Recv(meter)
 	}
 	if err == nil {
 		if e.caller, bad = s.server.callerOfBatch(e, m); bad != nil {
@@ -149,7 +163,7 @@ func (s *stream) receive() (bad *kv.Error) {
 		if bad = s.takeBatch(m, first); bad != nil {
 			return bad
 		}
-		m, err = s.transport.Recv()
+		m, err = s.transport.Recv(meter)
 	}
 	errors.As(err, &bad)
 	return bad
@@ -162,6 +176,7 @@ func (s *stream) takeBatch(m []byte, first bool) *kv.Error {
 		return bad
 	}
 	s.receiver.now, s.receiver.rights = time.Now(), s.caller.Load().Rights()
+	defer s.receiver.upload.end()
 	defer s.submit()
 	for ; ; first = false {
 		switch f, ok := b.Next(); {
@@ -182,16 +197,24 @@ func (s *stream) take(f wire.Frame) {
 	case wire.FrameRequest, wire.FrameTogether:
 		o := s.newRequest(f.ID)
 		s.joinGroup(o, f.Type == wire.FrameTogether)
-		err := wire.DecodeRequest(f.Body, &o.frame)
+		err := s.receiver.upload.refusal
+		if err == nil {
+			err = wire.DecodeRequest(f.Body, &o.frame)
+		}
 		if err == nil {
 			err = checkLimits(&o.frame.Request)
 		}
 		if err == nil {
 			o.permit, err = s.server.permit(s.receiver.rights, &o.frame.Request)
 		}
+		if err == nil {
+			err = s.charge(o, len(f.Body))
+		}
 		o.frame.Request.Locality = s.receiver.locality
 		if err = s.admit(o, len(f.Body), err); err == nil {
 			s.receiver.in = append(s.receiver.in, &o.Submission)
+		} else {
+			s.release(&o.charges)
 		}
 	case wire.FrameCancel:
 		if l := f.Locality(); l != "" {
@@ -302,14 +325,16 @@ func (o *streamRequest) groupComplete() bool {
 // Answer implements kv.Caller.
 func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 	s := o.stream
+	s.chargeResponse(o, a)
 	s.mu.Lock()
 	wake := o.groupComplete() || err != nil
 	if s.inFlight.waiting[o.id] != o || s.inFlight.ended { // canceled, late, or nobody is there
 		s.inFlight.active--
 		s.inFlight.reserved -= o.reserved
+		s.release(&o.charges)
 	} else {
 		delete(s.inFlight.waiting, o.id)
-		s.inFlight.ready = append(s.inFlight.ready, reply{id: o.id, reserved: o.reserved, permit: &o.permit, response: a, err: err})
+		s.inFlight.ready = append(s.inFlight.ready, reply{id: o.id, reserved: o.reserved, charges: &o.charges, permit: &o.permit, response: a, err: err})
 	}
 	s.mu.Unlock()
 	if wake {

@@ -12,7 +12,7 @@ import (
 // oneBatch is a client that sends one batch and goes.
 type oneBatch struct{ batch []byte }
 
-func (b *oneBatch) Recv() ([]byte, error) {
+func (b *oneBatch) Recv(meter) ([]byte, error) {
 	if b.batch == nil {
 		return nil, io.EOF
 	}
@@ -25,7 +25,7 @@ func (b *oneBatch) Send([]byte) error { return nil }
 
 // streamOf is a plain stream on which one batch comes.
 func streamOf(b *fake, batch []byte) *stream {
-	s := &Server{backend: b}
+	s := &Server{port: portOf(nil), backend: b}
 	return newStream(s, &oneBatch{batch}, entrance{caller: s.guard.Caller(certs.Peer{}, "", "")})
 }
 
@@ -62,7 +62,7 @@ func TestTogether(t *testing.T) {
 				}
 			}
 			s := streamOf(b, m)
-			if err := s.receive(); err != nil {
+			if err := s.receive(meter{s, t.Context()}); err != nil {
 				t.Fatal(err)
 			}
 			taken := make([]*kv.Submission, n)
@@ -95,7 +95,7 @@ func TestTogetherWithoutOne(t *testing.T) {
 	wire.Together(m[wire.HeadBytes:])
 	m = wire.AppendCancel(wire.AppendRequest(m, 2, 0, readOf("l")), 2)
 	s := streamOf(b, m)
-	if err := s.receive(); err != nil {
+	if err := s.receive(meter{s, t.Context()}); err != nil {
 		t.Fatal(err)
 	}
 	first, second := <-b.taken, <-b.canceled

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -87,7 +88,7 @@ func (c *ClientCall) patience() time.Duration {
 	case q != nil && q.Changes != nil:
 		return patienceMin + min(q.Changes.Wait, kv.ChangesWaitMax)
 	}
-	return patienceMin << min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
+	return c.memoryWait() + patienceMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
 }
 
 // delivery is what became of one copy.
@@ -206,6 +207,10 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 		case session.Send:
 			a = c.send(ctx, a, observed)
 		case session.Wait:
+			if why := c.retrier.Last(); memory.Refused(why) && memory.CallOf(ctx).HoldsBulk() {
+				a = c.step(func(m *session.Retrier) session.Action { return m.Ended(why) })
+				continue
+			}
 			if c.OnRetry != nil {
 				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, c.retrier.Last(), a.Delay)
 			}
@@ -217,7 +222,7 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			if c.Op.Request.Commit != nil && !c.Op.Named && a.Response != nil { // a named one may have been committed before
 				c.router.undated.committed(a.Response.Timestamp, c.undated)
 			}
-			return a.Response, a.Err
+			return c.charged(ctx, a)
 		}
 	}
 }
@@ -340,7 +345,7 @@ func (r *Router) linkTo(ctx context.Context, a session.Action) (*link, *kv.Error
 	if address == "" {
 		return nil, kv.Errorf(kv.Unavailable, "the address of node %d is not known", a.Node)
 	}
-	return r.link(linkKey{address: address, bulk: isBulk(a.Request)})
+	return r.link(linkKey{address: address, lane: laneOf(a.Request)})
 }
 
 // submitted is what follows when a link took a copy, or refused it.

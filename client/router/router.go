@@ -207,7 +207,7 @@ func (r *Router) leaderAddress(p kv.PartitionID) string {
 // megabyte holds up nobody who waits for a small answer.
 type linkKey struct {
 	address string
-	bulk    bool
+	lane    lane
 }
 
 // link is the link of a lane, made if there is none. nil once the router is closed.

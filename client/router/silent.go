@@ -28,8 +28,8 @@ const (
 // quiet reports whether a node has said nothing lately, asked or not. It runs under mu.
 func (r *Router) quiet(n kv.NodeID) bool {
 	info, _ := r.session.Map.Node(n)
-	for _, bulk := range [...]bool{false, true} {
-		if l := r.links[linkKey{address: info.Address, bulk: bulk}]; l != nil && time.Since(time.Unix(0, l.heard.Load())) < quietAfter {
+	for lane := range lanes {
+		if l := r.links[linkKey{address: info.Address, lane: lane}]; l != nil && time.Since(time.Unix(0, l.heard.Load())) < quietAfter {
 			return false
 		}
 	}

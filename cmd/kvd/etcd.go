@@ -198,6 +198,7 @@ func (d *etcdDoor) serveKeyspace(n doorNode, m *kv.Topology, store etcdStore, po
 			return err
 		},
 		ProgressEvery: d.progress, Scratch: d.data, Guard: n.host.Guard(), Version: n.host.Version,
+		Memory: n.host.Port().Budget,
 	})
 	d.server.Store(s)
 	for _, l := range ports {

@@ -22,8 +22,11 @@ const (
 	memTablesMax = 4
 )
 
-// memoryShares are the settings that follow a memory limit, each with its part of it: one in so many. Together those of a
-// node that serves leave a third of it to all else, and to garbage: 64 writers of 400 KB each bring a node of 400 MiB to 391.
+// budgetLeast is set aside for the memory budget before the caches take their shares of a limit, so
+// that a small node still has room for large requests. It is at most half of the limit.
+const budgetLeast = 256 << 20
+
+// memoryShares are the settings that follow a memory limit, each with its share: one in so many.
 var memoryShares = map[string]int64{
 	"cache-bytes":       4,
 	"memtable-bytes":    4 * memTablesMax,
@@ -37,10 +40,16 @@ const requestsLeast = kv.CommitBytesMax + 32<<20
 
 // followLimit makes what nobody has set small enough for the memory limit; a large limit makes nothing larger.
 func (l *layers) followLimit() error {
+	if n := cgroupLimit(os.DirFS("/")); n > 0 && l.source[memoryLimit] == "default" {
+		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, "cgroup"); err != nil {
+			return err
+		}
+	}
 	limit, err := kv.ParseBytes(l.merged.String(memoryLimit))
 	if err != nil || limit == 0 {
 		return nil // build names what is wrong
 	}
+	limit -= min(budgetLeast, limit/2)
 	smaller := map[string]any{}
 	for key, part := range memoryShares {
 		usual, err := kv.ParseBytes(settingOf(key).def)
@@ -69,6 +78,17 @@ func engineBytes(c *config) int64 {
 // ownBytes is what a node takes beside that, once its caches are full.
 func ownBytes(c *config) int64 {
 	return memoryBase + c.host.Storage.CacheBytes*3/8 + c.host.Storage.EntryCacheBytes
+}
+
+// budgetBytes is the size of the memory budget: the limit, less the caches and a tenth for garbage. If
+// the settings leave too little, it is an eighth of the limit, or enough for the longest value.
+// Without a limit it is half of the machine's memory.
+func budgetBytes(c *config) int64 {
+	const oneValue = 64 << 20
+	if c.memoryLimit == 0 {
+		return max(machineMemory(os.DirFS("/"))/2, 2*budgetLeast)
+	}
+	return max(c.memoryLimit-c.memoryLimit/10-ownBytes(c)-engineBytes(c), c.memoryLimit/8, oneValue)
 }
 
 // gcPercent is the setting of the garbage collector. Blocks and memtables are no work for it, and the room for garbage

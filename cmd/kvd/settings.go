@@ -73,7 +73,7 @@ var settings = []setting{
 	duration("retention", "1h", "how long old versions of keyspaces are kept that do not say how long: 10m or more", func(c *config, d time.Duration) { c.host.Retention = d }),
 	duration("hold-max", "24h", "how long an open snapshot keeps what it reads from being collected; that of the core's leader counts", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),
 	number("gc-percent", gcPercentDefault, "how much the heap, without the blocks and memtables of the engine, may grow between two collections, as GOGC", func(c *config, n int64) { c.gcPercent = int(min(n, math.MaxInt32)) }),
-	size(memoryLimit, 0, "soft limit of all memory that the process takes, its caches included; of the system's page cache it says nothing. Caches and buffers that are not set follow it. 0 = none", func(c *config, n int64) { c.memoryLimit = n }),
+	size(memoryLimit, 0, "soft limit of all memory that the process takes, its caches included; of the system's page cache it says nothing. The memory budget for requests, and caches that are not set, follow it. If it is not given, the limit of the cgroup applies. 0 = none", func(c *config, n int64) { c.memoryLimit = n }),
 }
 
 func settingOf(key string) *setting {

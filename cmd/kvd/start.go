@@ -84,6 +84,7 @@ func start(cfg *config, out *logWriter) error {
 		log.Warn(cfg.passedOver)
 	}
 	tuneMemory(cfg, log)
+	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
 	logging.Adopt(log, out.close)
 	if err := cfg.doors.listen(); err != nil {
 		return err

@@ -26,6 +26,7 @@ type conn struct {
 	provisional atomic.Bool
 	refused     atomic.Bool
 	inPreface   atomic.Bool
+	ended       atomic.Bool
 	ending      *timeout // of a provisional one
 	anonymous   bool
 	read        int           // bytes, while it is anonymous
@@ -143,6 +144,7 @@ func (c *conn) Close() error {
 // end closes the socket; whoever serves the connection notices, and closes it. Any goroutine may call it.
 func (c *conn) end() {
 	_ = c.socket.Close() // it may be closed already
+	c.ended.Store(true)
 	c.decide()
 }
 

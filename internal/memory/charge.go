@@ -116,3 +116,9 @@ func (c *Charge) Shrink(to int64) {
 
 // Release gives everything back. The charge may be used, or released, again.
 func (c *Charge) Release() { c.Shrink(0) }
+
+// Recipient is a kv.Caller that can tell which connection it answers to, and how much memory the
+// requests and responses of that connection hold.
+type Recipient interface {
+	Connection() (id any, held int64)
+}

@@ -15,7 +15,13 @@ type queue struct {
 	waiters [classes][]*waiter // by finish; only Page and Bulk have any
 	now     int64              // virtual time: the finish of the last waiter that was granted
 	clients map[any]*backlog
+	// starts has the virtual time at which a client began a wait that timed out. Its next wait continues
+	// from there, so that a large request keeps its age across retries.
+	starts map[any]int64
 }
+
+// startsMax bounds queue.starts, whose clients may never come back.
+const startsMax = 1024
 
 // backlog describes the waiters of one client.
 type backlog struct {
@@ -35,7 +41,7 @@ func (q *queue) length() int { return len(q.waiters[Page]) + len(q.waiters[Bulk]
 
 func (q *queue) push(w *waiter) {
 	if q.clients == nil {
-		q.clients = map[any]*backlog{}
+		q.clients, q.starts = map[any]*backlog{}, map[any]int64{}
 	}
 	b := q.clients[w.client]
 	if b == nil {
@@ -43,8 +49,12 @@ func (q *queue) push(w *waiter) {
 		q.clients[w.client] = b
 	}
 	b.waiters++
-	b.finish = max(b.finish, q.now) + w.bytes
-	w.finish = b.finish
+	start, retried := q.starts[w.client]
+	if delete(q.starts, w.client); !retried {
+		start = max(b.finish, q.now)
+	}
+	w.finish = start + w.bytes
+	b.finish = max(b.finish, w.finish)
 	list := q.waiters[w.charge.class]
 	at := sort.Search(len(list), func(i int) bool { return list[i].finish > w.finish })
 	q.waiters[w.charge.class] = slices.Insert(list, at, w)
@@ -61,6 +71,9 @@ func (q *queue) remove(w *waiter) bool {
 	b := q.clients[w.client]
 	if b.waiters--; b.waiters == 0 {
 		delete(q.clients, w.client)
+	}
+	if q.length() == 0 || len(q.starts) >= startsMax {
+		clear(q.starts)
 	}
 	return true
 }
@@ -95,6 +108,10 @@ func (b *Budget) grant() {
 	}
 }
 
+// WaitMax is how long a port lets a request wait for memory. It is below the 30 s after which a client
+// gives up a connection that takes nothing in.
+const WaitMax = 20 * time.Second
+
 // Wait grows an empty charge of class Page or Bulk, and waits for its turn if it has to. The error is
 // kv.Limit, at once, if the amount can never fit, and a retryable refusal if ctx ends first.
 func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
@@ -128,6 +145,9 @@ func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
 		return nil
 	}
 	b.refused++
+	if b.queue.length() > 0 {
+		b.queue.starts[client] = w.finish - bytes
+	}
 	b.grant() // it may have held others back
 	return Exhausted(bytes)
 }
@@ -140,7 +160,11 @@ const (
 )
 
 // Stalled reports whether a client that has taken so long over a transfer should be disconnected. It
-// may take any time while nobody else waits for memory.
+// may take any time while nobody waits for memory and the budget is not overdrawn.
 func (b *Budget) Stalled(bytes int64, took time.Duration) bool {
-	return b != nil && took > stallBase+time.Duration(bytes/stallRate)*time.Second && b.Usage().Waiting > 0
+	if b == nil || took <= stallBase+time.Duration(bytes/stallRate)*time.Second {
+		return false
+	}
+	u := b.Usage()
+	return u.Waiting > 0 || u.Used[Page]+u.Used[Bulk] > b.shared+b.floor[Page]
 }

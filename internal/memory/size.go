@@ -22,7 +22,10 @@ func ResponseCost(r *kv.Response) (n int64) {
 		n += RowCost(len(r.Rows[i].Key) + len(r.Rows[i].Value))
 	}
 	for i := range r.Changes {
-		n += RowCost(len(r.Changes[i].Key) + len(r.Changes[i].Value))
+		c := &r.Changes[i]
+		if n += RowCost(len(c.Key) + len(c.Value)); c.Previous != nil {
+			n += RowCost(len(c.Previous.Value))
+		}
 	}
 	a := r.Revised
 	if a == nil {
@@ -53,6 +56,46 @@ func resultsCost(results []kv.Result) (n int64) {
 	for i := range results {
 		if n += rowsCost(results[i].Rows); results[i].Transaction != nil {
 			n += resultsCost(results[i].Transaction.Results)
+		}
+	}
+	return n
+}
+
+// LongBodyBytes is the length from which a request waits for its memory instead of being refused.
+const LongBodyBytes = SmallBytesMax / BodyCopies
+
+// WrittenBytes is the length of the keys and values that a request writes.
+func WrittenBytes(r *kv.Request) int64 {
+	if r.Revised != nil {
+		return revisedBytes(r.Revised)
+	}
+	if r.Commit == nil {
+		return 0
+	}
+	n := writesBytes(r.Commit.Writes)
+	for i := range r.Commit.Parts {
+		n += writesBytes(r.Commit.Parts[i].Writes)
+	}
+	return n
+}
+
+func writesBytes(writes []kv.Write) (n int64) {
+	for i := range writes {
+		n += int64(len(writes[i].Key) + len(writes[i].Value))
+	}
+	return n
+}
+
+func revisedBytes(q *kv.Revised) (n int64) {
+	if q.Receipt != nil && q.Receipt.Write != nil {
+		q = q.Receipt.Write
+	}
+	if q.Transaction != nil {
+		return int64(q.Transaction.WriteBytes())
+	}
+	if q.Import != nil {
+		for i := range q.Import.Changes {
+			n += int64(len(q.Import.Changes[i].Key) + len(q.Import.Changes[i].Value))
 		}
 	}
 	return n

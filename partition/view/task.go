@@ -211,13 +211,14 @@ func (a *atHand) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error) {
 	return v, true, nil
 }
 
-// executeRead reads keys. r is needed for Candidates only.
+// executeRead reads keys. r may be nil if there are no Candidates.
 func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 	if err := t.checkRetained(view, t.At); err != nil {
 		return &Result{Err: err}
 	}
 	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Heard: t.Heard}
 	var newest kv.Timestamp // of all that a read of newest versions meets, deletions included
+	kept := 0
 	for i, k := range t.Read.Keys {
 		v, ok, err := view.Get(k, t.At)
 		if err != nil {
@@ -236,6 +237,10 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 			resp.Timestamp, newest = v.Timestamp, max(newest, v.Timestamp)
 		}
 		if ok && !v.Tombstone {
+			kept += len(k) + len(v.Value)
+			if err := r.Keep(kept); err != nil {
+				return Failed(err)
+			}
 			resp.Found[i] = true
 			resp.Rows = append(resp.Rows, kv.Row{Key: k, Value: v.Value, Version: v.Timestamp})
 		}
@@ -294,7 +299,7 @@ func leftNode(p kv.PartitionID) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "partition %d has left this node: ask another one", p)
 }
 
-// execute validates. r is needed for Spans only.
+// execute validates. r may be nil if there are no Spans.
 func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 	res := &Result{}
 	for _, m := range e.Keys {
@@ -324,8 +329,12 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 	if len(e.Newest) > 0 {
 		res.Versions = make([]FoundVersion, len(e.Newest))
 	}
+	kept := 0
 	for i, k := range e.Newest {
 		v, ok, err := view.Get(k, txn.Strong)
+		if kept += len(v.Value); err == nil {
+			err = r.Keep(kept)
+		}
 		if err != nil {
 			return Failed(err)
 		}

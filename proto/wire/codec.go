@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"math/bits"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -43,7 +44,48 @@ var _ encoding.CodecV2 = grpcCodec{}
 // Name is that of gRPC's own: on the wire they are the same.
 func (grpcCodec) Name() string { return "proto" }
 
-func (grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
+// Tracked is a message whose sender wants to know when gRPC has let go of it.
+type Tracked struct {
+	Message any
+	// Sent is called once the last byte is written or the stream is reset. gRPC may not call it if the
+	// connection ends first.
+	Sent func()
+}
+
+// trackedPool learns from gRPC that the last byte of a Tracked is free.
+type trackedPool struct {
+	mem.NopBufferPool
+	before mem.Buffer // holds the bytes before the last one
+	sent   func()
+}
+
+func (p trackedPool) Put(*[]byte) {
+	p.before.Free()
+	p.sent()
+}
+
+// marshalTracked moves the last byte of the message into a buffer of its own.
+func (c grpcCodec) marshalTracked(t Tracked) (mem.BufferSlice, error) {
+	out, err := c.Marshal(t.Message)
+	out = slices.DeleteFunc(out, func(b mem.Buffer) bool { return b.Len() == 0 })
+	if len(out) == 0 {
+		t.Sent()
+		return out, err
+	}
+	const pooledBytesMin = 1<<10 + 1 // gRPC does not hand shorter buffers back
+	end := out[len(out)-1]
+	last := append(make([]byte, 0, pooledBytesMin), end.ReadOnlyData()[end.Len()-1])
+	out[len(out)-1] = mem.SliceBuffer(end.ReadOnlyData()[:end.Len()-1])
+	return append(out, mem.NewBuffer(&last, trackedPool{before: end, sent: t.Sent})), nil
+}
+
+// Unmarshal decodes a message as the codec of ServerOptions does.
+func Unmarshal(data mem.BufferSlice, v any) error { return grpcCodec{}.Unmarshal(data, v) }
+
+func (c grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
+	if t, ok := v.(Tracked); ok {
+		return c.marshalTracked(t)
+	}
 	if encoded, ok := v.(mem.BufferSlice); ok {
 		return encoded, nil
 	}

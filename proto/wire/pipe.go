@@ -36,6 +36,7 @@ type Pipe struct {
 	head    [lengthBytes]byte
 	out     [2][]byte
 	pairs   pairWriter // conn, if it is one
+	split   split
 }
 
 // pairWriter is an encrypted connection. It has no writev, and two writes would be two records and two system calls.
@@ -78,19 +79,28 @@ func (p *Pipe) Send(batch []byte) error {
 
 // Recv waits for a batch, in memory of its own. At the end of the connection it is io.EOF.
 func (p *Pipe) Recv() ([]byte, error) {
-	if err := p.renew(); err != nil {
-		return nil, err
-	}
-	head, err := p.in.Peek(lengthBytes)
+	n, err := p.length()
 	if err != nil {
 		return nil, err
 	}
+	return p.body(n)
+}
+
+// length waits for the length of the next batch.
+func (p *Pipe) length() (int, error) {
+	if err := p.renew(); err != nil {
+		return 0, err
+	}
+	head, err := p.in.Peek(lengthBytes)
+	if err != nil {
+		return 0, err
+	}
 	n := binary.BigEndian.Uint32(head)
 	if n > MessageBytesMax {
-		return nil, kv.LimitError("bytes of one batch", MessageBytesMax, int64(n), "send smaller ones")
+		return 0, kv.LimitError("bytes of one batch", MessageBytesMax, int64(n), "send smaller ones")
 	}
 	_, _ = p.in.Discard(lengthBytes) // they are there
-	return p.body(int(n))
+	return int(n), nil
 }
 
 // How much memory a length is believed for before that much has come: that of a client, and that of a node, which has room for a
@@ -111,10 +121,7 @@ func (p *Pipe) body(n int) ([]byte, error) {
 	for left := n; ; {
 		b := make([]byte, min(left, step))
 		if _, err := io.ReadFull(p.in, b); err != nil {
-			if err == io.EOF {
-				err = io.ErrUnexpectedEOF
-			}
-			return nil, err
+			return nil, unexpected(err)
 		}
 		if len(b) == n {
 			return b, nil

@@ -1,0 +1,37 @@
+package host
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/memory"
+)
+
+// Port describes the node's gRPC server and its memory budget, for the services of this module.
+func (h *Host) Port() admission.Port {
+	return admission.Port{Budget: h.memory, MessageBytes: PeerMessageBytesMax, WindowBytes: streamWindowBytes}
+}
+
+var (
+	budgetBytes   = prometheus.NewDesc("kvd_memory_budget_bytes", "Size of the memory budget for requests, responses and watches.", nil, nil)
+	budgetUsed    = prometheus.NewDesc("kvd_memory_used_bytes", "Bytes charged to the memory budget, by class.", []string{"class"}, nil)
+	budgetWaiting = prometheus.NewDesc("kvd_memory_waiting", "Requests that wait for memory.", nil, nil)
+	budgetRefused = prometheus.NewDesc("kvd_memory_refused_total", "Charges for which the memory budget had no room.", nil, nil)
+)
+
+// budgetCollector exports the state of a memory budget.
+type budgetCollector struct{ budget *memory.Budget }
+
+// Describe implements prometheus.Collector.
+func (c budgetCollector) Describe(out chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, out) }
+
+// Collect implements prometheus.Collector.
+func (c budgetCollector) Collect(out chan<- prometheus.Metric) {
+	u := c.budget.Usage()
+	out <- prometheus.MustNewConstMetric(budgetBytes, prometheus.GaugeValue, float64(u.Bytes))
+	for class, used := range u.Used {
+		out <- prometheus.MustNewConstMetric(budgetUsed, prometheus.GaugeValue, float64(used), memory.Class(class).String())
+	}
+	out <- prometheus.MustNewConstMetric(budgetWaiting, prometheus.GaugeValue, float64(u.Waiting))
+	out <- prometheus.MustNewConstMetric(budgetRefused, prometheus.CounterValue, float64(u.Refused))
+}

@@ -1,0 +1,108 @@
+package admission
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+// rawStream is the part of grpc-go's server stream that reads a message in two steps. gRPC has no
+// public hook between a message's length and its body, and RecvMsg opens the window for all of the
+// body. Every test of this package fails if a new release of gRPC drops these methods.
+type rawStream interface {
+	ReadMessageHeader(header []byte) error
+	Read(n int) (mem.BufferSlice, error)
+}
+
+// Receive reads the next message of a call in place of RecvMsg. admit gets its length first, and may
+// wait or refuse. The error is io.EOF if the client has closed its side.
+func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *kv.Error) error {
+	s, ok := grpc.ServerTransportStreamFromContext(ctx).(rawStream)
+	if !ok {
+		return status.Error(codes.Internal, "this build of gRPC cannot read a message in two steps: report this")
+	}
+	var header [5]byte // a flag for compression, and the length
+	if err := s.ReadMessageHeader(header[:]); err != nil {
+		return err
+	}
+	n := int(binary.BigEndian.Uint32(header[1:]))
+	switch {
+	case header[0] != 0:
+		return status.Error(codes.Unimplemented, "grpc: compressed messages are not supported")
+	case n > p.MessageBytes:
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n, p.MessageBytes)
+	}
+	if err := admit(n); err != nil {
+		return p.Status(err)
+	}
+	if n > memory.LongBodyBytes {
+		defer p.watch(ctx, int64(n), func() {}).finish()
+	}
+	data, err := s.Read(n)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return status.Error(codes.Internal, io.ErrUnexpectedEOF.Error())
+	} else if err != nil {
+		return err
+	}
+	defer data.Free()
+	if err := wire.Unmarshal(data, message); err != nil {
+		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
+	}
+	return nil
+}
+
+// lookEvery is how often a transfer is checked for a stall, and for a connection that has ended.
+const lookEvery = time.Second
+
+// transfer is a message on its way to or from a client, for which memory is held.
+type transfer struct {
+	mu    sync.Mutex
+	timer *time.Timer // nil once it has finished
+	done  func()
+}
+
+// watch follows a transfer until finish is called or the connection ends, and then calls done. It
+// ends the connection of a client that stalls while others wait for memory.
+func (p *Port) watch(ctx context.Context, bytes int64, done func()) *transfer {
+	t, began := &transfer{done: done}, time.Now()
+	conn := clientOf(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timer = time.AfterFunc(lookEvery, func() {
+		if p.Budget.Stalled(bytes, time.Since(began)) {
+			mux.Disconnect(conn)
+		}
+		if !mux.Connected(conn) {
+			t.finish()
+			return
+		}
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.timer != nil {
+			t.timer.Reset(lookEvery)
+		}
+	})
+	return t
+}
+
+func (t *transfer) finish() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Stop()
+		t.timer = nil
+		t.done()
+	}
+}

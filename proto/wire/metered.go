@@ -1,0 +1,147 @@
+package wire
+
+import (
+	"encoding/binary"
+	"io"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Meter decides whether a long frame is read.
+type Meter interface {
+	// Admit gets the length of a frame before memory is allocated for it, and may wait. If it
+	// reports false, the frame's body is skipped.
+	Admit(bytes int) bool
+	// Stalled reports whether the sender of an admitted frame has taken too long.
+	Stalled(bytes int, took time.Duration) bool
+}
+
+var errStalled = kv.Errorf(kv.Unavailable, "a long request arrives too slowly while others wait for its memory: retry it")
+
+// frameHeadMax is the longest head of a frame: its length, type and id.
+const frameHeadMax = lengthBytes + 1 + binary.MaxVarintLen64
+
+// split is the part of a long batch that RecvMetered has not returned yet.
+type split struct {
+	head [HeadBytes]byte
+	left int
+}
+
+// RecvMetered is Recv for a node that limits its memory. A batch longer than long bytes comes in
+// several batches: runs of short frames, and each frame longer than long in a batch of its own,
+// once the meter has admitted it. A frame that is not admitted comes without its body.
+func (p *Pipe) RecvMetered(long int, m Meter) ([]byte, error) {
+	if p.split.left == 0 {
+		n, err := p.length()
+		if err != nil {
+			return nil, err
+		}
+		if n <= long {
+			return p.body(n)
+		}
+		if _, err := io.ReadFull(p.in, p.split.head[:]); err != nil {
+			return nil, unexpected(err)
+		}
+		if _, bad := OpenBatch(p.split.head[:]); bad != nil {
+			return nil, bad
+		}
+		p.split.left = n - HeadBytes
+	}
+	var batch []byte
+	for p.split.left > 0 {
+		n, err := p.frameLength()
+		switch {
+		case err != nil:
+			return nil, err
+		case batch == nil && n > long:
+			return p.longFrame(n, m)
+		case batch == nil:
+			batch = append(make([]byte, 0, HeadBytes+min(p.split.left, long)), p.split.head[:]...)
+		case len(batch)+n > cap(batch):
+			return batch, nil
+		}
+		batch = batch[:len(batch)+n]
+		if err := p.fill(batch[len(batch)-n:]); err != nil {
+			return nil, err
+		}
+	}
+	return batch, nil
+}
+
+// frameLength is the length of the next frame of a long batch, with its length field.
+func (p *Pipe) frameLength() (int, error) {
+	if p.split.left < lengthBytes {
+		return 0, invalid("a batch ends inside the length of a frame")
+	}
+	head, err := p.in.Peek(lengthBytes)
+	if err != nil {
+		return 0, unexpected(err)
+	}
+	n, left := binary.BigEndian.Uint32(head), p.split.left-lengthBytes
+	if uint64(n) > uint64(left) || n < frameBytesMin {
+		return 0, invalid("a frame says that it has %d bytes where %d are left", n, left)
+	}
+	return lengthBytes + int(n), nil
+}
+
+// longFrame returns the next frame, of n bytes, as a batch.
+func (p *Pipe) longFrame(n int, m Meter) ([]byte, error) {
+	if !m.Admit(n) {
+		return p.skipFrame(n)
+	}
+	batch, began := make([]byte, HeadBytes+n), time.Now()
+	copy(batch, p.split.head[:])
+	for rest := batch[HeadBytes:]; len(rest) > 0; {
+		step := min(len(rest), bodyStepBytes)
+		if err := p.fill(rest[:step]); err != nil {
+			return nil, err
+		}
+		if rest = rest[step:]; len(rest) > 0 && m.Stalled(n, time.Since(began)) {
+			return nil, errStalled
+		}
+	}
+	return batch, nil
+}
+
+// skipFrame returns a batch with the type and id of the next frame, and discards its body.
+func (p *Pipe) skipFrame(n int) ([]byte, error) {
+	var head [frameHeadMax]byte
+	if err := p.fill(head[:]); err != nil {
+		return nil, err
+	}
+	id, length := binary.Uvarint(head[lengthBytes+1:])
+	if length <= 0 {
+		return nil, invalid("a frame ends inside its id")
+	}
+	for left := n - len(head); left > 0; {
+		if err := p.renew(); err != nil {
+			return nil, err
+		}
+		skipped, err := p.in.Discard(min(left, bodyStepBytes))
+		if err != nil {
+			return nil, unexpected(err)
+		}
+		left, p.split.left = left-skipped, p.split.left-skipped
+	}
+	batch := append([]byte(nil), p.split.head[:]...)
+	return endFrame(beginFrame(batch, FrameType(head[lengthBytes]), id), HeadBytes), nil
+}
+
+// fill reads the next bytes of a long batch.
+func (p *Pipe) fill(b []byte) error {
+	if err := p.renew(); err != nil {
+		return err
+	}
+	p.split.left -= len(b)
+	_, err := io.ReadFull(p.in, b)
+	return unexpected(err)
+}
+
+// unexpected is the error of a read inside a batch.
+func unexpected(err error) error {
+	if err == io.EOF {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
