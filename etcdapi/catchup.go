@@ -25,6 +25,17 @@ const (
 	fetchRetry = 100 * time.Millisecond
 )
 
+// connection is what the watch streams of one client's connection share.
+type connection struct {
+	address string
+	streams int           // guarded by the hub's mu
+	reads   chan struct{} // one element for each read of history in flight
+}
+
+// connectionReadsMax is low because a read of history may search all keys of its watcher, and the
+// listings of other clients queue behind it at the leader.
+const connectionReadsMax = 2
+
 // errNothingNew makes a reader of changes pause: a replica without a leader responds at once.
 var errNothingNew = kv.Errorf(kv.Unavailable, "this node has no newer revision yet")
 
@@ -66,7 +77,7 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 			return err
 		}
 	}
-	c, err := h.memory.claim(s.ctx, &s.outlet, max(s.page, w.needs))
+	c, err := h.memory.claim(s.ctx, s.connection, &s.outlet, max(s.page, w.needs))
 	if err != nil && w.needs > 0 && s.ctx.Err() == nil {
 		return tooLarge(w, w.needs, err.Message)
 	} else if err != nil {
@@ -76,7 +87,10 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	w.needs = 0
 	s.sending.Lock()
 	events, upTo, ok := h.catchUp(w, c)
-	s.sayFetched(w, events, upTo, false)
+	if ok {
+		c.settle(sizeOfEvents(events))
+		s.sayFetched(w, events, upTo, false)
+	}
 	s.sending.Unlock()
 	if ok {
 		return nil
@@ -91,6 +105,7 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	case c.cover(sizeOfEvents(events)) != nil:
 		w.needs = sizeOfEvents(events)
 	default:
+		c.settle(sizeOfEvents(events))
 		s.sayRead(w, events, a.Revision)
 	}
 	if err == nil {
@@ -139,7 +154,7 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 		if fits && c.cover(size) != nil {
 			fits, events = false, nil
 			c.release()
-			if c, err = s.server.hub.memory.claim(s.ctx, &s.outlet, pageBytesMax); err != nil {
+			if c, err = s.server.hub.memory.claim(s.ctx, s.connection, &s.outlet, pageBytesMax); err != nil {
 				return err
 			}
 			defer c.release()
@@ -229,6 +244,11 @@ func (s *watchStream) readPiece(w *watcher, keys kv.Keys) ([]*event, *kv.Keys, *
 
 // read asks the store for changes from a watcher's next revision on.
 func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.RevisedAnswer, _ *kv.Error) {
+	select {
+	case s.connection.reads <- struct{}{}:
+		defer func() { <-s.connection.reads }()
+	case <-s.ctx.Done(): // the store reports that
+	}
 	q.After, q.Previous = w.next-1, w.previous
 	a, err := s.server.leaderFirst(s.ctx, &kv.Revised{Changes: q})
 	if err != nil {

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/peer"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -30,13 +32,14 @@ type hub struct {
 
 	queueReads chan struct{} // one element for each read of askForQueue in flight
 
-	mu      sync.Mutex
-	streams map[*watchStream]struct{}
-	polling bool
-	ready   chan struct{} // closed once told is known
-	told    kv.Revision
-	live    index
-	asking  map[*watchStream]kv.Revision // who is to hear that this revision has come, see askProgress
+	mu          sync.Mutex
+	streams     map[*watchStream]struct{}
+	connections map[string]*connection // of the streams, by the client's address
+	polling     bool
+	ready       chan struct{} // closed once told is known
+	told        kv.Revision
+	live        index
+	asking      map[*watchStream]kv.Revision // who is to hear that this revision has come, see askProgress
 
 	waiters   map[*watcher]struct{} // calls that wait for an event; they are in live too
 	previous  int                   // watchers, live or not, that want previous values
@@ -63,7 +66,8 @@ const (
 func newHub(s *Server, stop context.Context) *hub {
 	h := &hub{
 		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, asking: map[*watchStream]kv.Revision{},
-		waiters: map[*watcher]struct{}{}, memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
+		connections: map[string]*connection{}, waiters: map[*watcher]struct{}{},
+		memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
 		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
 	}
 	h.group.Go(func() { h.memory.evictStalled(stop) })
@@ -75,6 +79,15 @@ func (h *hub) open(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.streams[s] = struct{}{}
+	var address string
+	if p, ok := peer.FromContext(s.ctx); ok {
+		address = p.Addr.String()
+	}
+	if h.connections[address] == nil {
+		h.connections[address] = &connection{address: address, reads: make(chan struct{}, connectionReadsMax)}
+	}
+	s.connection = h.connections[address]
+	s.connection.streams++
 	h.start()
 }
 
@@ -91,6 +104,9 @@ func (h *hub) close(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.streams, s)
+	if s.connection.streams--; s.connection.streams == 0 {
+		delete(h.connections, s.connection.address)
+	}
 	delete(h.asking, s)
 	for _, w := range s.watchers {
 		h.remove(w)

@@ -25,6 +25,9 @@ const (
 	// catchUpBytes is the memory for all watchers of a keyspace that are behind. A large revision
 	// counts as a quarter of it, and in full against the node's budget.
 	catchUpBytes = 64 << 20
+	// catchUpReadBytes is the least that a read counts against it, because a page has a whole value
+	// however small it was asked to be. This also keeps the reads in flight to two dozen.
+	catchUpReadBytes = 2 << 20
 	// claimTimeout ends the wait for memory that lasting charges may never free. It is many times
 	// what evicting stalled clients takes.
 	claimTimeout = time.Minute
@@ -68,17 +71,13 @@ type claim struct {
 	stalled int    // checks in a row
 }
 
-func catchUpShare(bytes int) int64 { return int64(min(bytes, catchUpBytes/4)) }
+func catchUpShare(bytes int) int64 { return int64(min(max(bytes, catchUpReadBytes), catchUpBytes/4)) }
 
 // claim waits for memory for a watcher that is behind.
-func (m *watchMemory) claim(ctx context.Context, o *outlet, bytes int) (_ *claim, err *kv.Error) {
+func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, bytes int) (_ *claim, err *kv.Error) {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	c := &claim{in: m, outlet: o, bytes: bytes, more: m.node.Open(memory.Bulk), catchUp: m.catchUp.Open(memory.Bulk)}
-	var client any
-	if p, ok := peer.FromContext(ctx); ok {
-		client = p.Addr.String()
-	}
 	if err = c.catchUp.Wait(ctx, client, catchUpShare(bytes)); err != nil {
 		return nil, err
 	}
@@ -125,6 +124,12 @@ func (c *claim) cover(bytes int) *kv.Error {
 		c.bytes = bytes
 	}
 	return err
+}
+
+// settle gives back what a message of known size does not need. The claim does not grow afterwards.
+func (c *claim) settle(bytes int) {
+	c.first.Shrink(int64(bytes))
+	c.catchUp.Shrink(int64(bytes))
 }
 
 // release may be called more than once.

@@ -22,9 +22,10 @@ import (
 type watchStream struct {
 	server *Server
 	outlet
-	ctx    context.Context // done when the stream ends
-	cancel context.CancelFunc
-	user   *userCall // nil: nothing is checked
+	connection *connection
+	ctx        context.Context // done when the stream ends
+	cancel     context.CancelFunc
+	user       *userCall // nil: nothing is checked
 
 	watchers map[int64]*watcher // written by receive, under the hub's mu
 	nextID   int64              // receive's
