@@ -336,9 +336,10 @@ func TestSlowStreamKeepsPosition(t *testing.T) {
 	}
 }
 
-// TestWaitersShareOnePoll: each costs a fixed charge and no request, and one too many is refused.
+// TestWaitersShareOnePoll: each costs a fixed charge and no request. One too many is refused,
+// while another client can still watch.
 func TestWaitersShareOnePoll(t *testing.T) {
-	p := servePaged(t, 4<<20)
+	p := servePaged(t, 8<<20)
 	conn := p.dial()
 	observe := func(name int) grpc.ClientStream {
 		s, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, "/v3electionpb.Election/Observe")
@@ -364,7 +365,7 @@ func TestWaitersShareOnePoll(t *testing.T) {
 	if err := first.RecvMsg(leader); err != nil || string(leader.Kv.Value) != "elected" {
 		t.Errorf("the observer gets %v, %v", leader, err)
 	}
-	ended := make(chan error, 200)
+	ended := make(chan error, 300)
 	for i := range cap(ended) {
 		s := observe(100 + i)
 		go func() { ended <- s.RecvMsg(&recipespb.LeaderResponse{}) }()
@@ -372,4 +373,8 @@ func TestWaitersShareOnePoll(t *testing.T) {
 	if err := <-ended; grpcstatus.Code(err) != codes.Unavailable {
 		t.Errorf("beyond the budget: %v", err)
 	}
+	other := listen(t, p.dial())
+	other.create(&pb.WatchCreateRequest{Key: []byte("a")})
+	put(t, p.kv, "a", "1")
+	other.hear("0 a=1@3")
 }

@@ -31,11 +31,11 @@ func (s *electionService) Campaign(ctx context.Context, r *recipespb.CampaignReq
 	if err := checkName(r.Name); err != nil {
 		return nil, err
 	}
-	charge, refused := s.server.hub.memory.resident(waiterBytes + len(r.Name) + len(r.Value))
-	if refused != nil {
-		return nil, errNoMemory
+	release, err := s.server.hub.memory.admit(ctx, waiterBytes+len(r.Name)+len(r.Value))
+	if err != nil {
+		return nil, err
 	}
-	defer charge.Release()
+	defer release()
 	q := s.server.queue(r.Name)
 	p, err := q.enter(ctx, r.Lease, r.Value)
 	if err != nil {
@@ -130,11 +130,11 @@ func (s *electionService) Observe(r *recipespb.LeaderRequest, stream recipespb.E
 	if err := checkName(r.Name); err != nil {
 		return err
 	}
-	charge, refused := s.server.hub.memory.resident(waiterBytes + len(r.Name))
-	if refused != nil {
-		return errNoMemory
+	release, err := s.server.hub.memory.admit(stream.Context(), waiterBytes+len(r.Name))
+	if err != nil {
+		return err
 	}
-	defer charge.Release()
+	defer release()
 	ctx, q, out := stream.Context(), s.server.queue(r.Name), &outlet{grpc: stream}
 	for {
 		a, x, err := q.first(ctx)

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/peer"
-
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -79,10 +77,7 @@ func (h *hub) open(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.streams[s] = struct{}{}
-	var address string
-	if p, ok := peer.FromContext(s.ctx); ok {
-		address = p.Addr.String()
-	}
+	address := clientAddress(s.ctx)
 	if h.connections[address] == nil {
 		h.connections[address] = &connection{address: address, reads: make(chan struct{}, connectionReadsMax)}
 	}
@@ -119,7 +114,7 @@ func (h *hub) remove(w *watcher) {
 		return
 	}
 	w.gone = true
-	w.charge.Release()
+	w.release()
 	h.live.remove(w)
 	if w.previous {
 		h.previous--

@@ -30,11 +30,11 @@ func (s *lockService) Lock(ctx context.Context, r *recipespb.LockRequest) (*reci
 	if err := checkName(r.Name); err != nil {
 		return nil, err
 	}
-	charge, refused := s.server.hub.memory.resident(waiterBytes + len(r.Name))
-	if refused != nil {
-		return nil, errNoMemory
+	release, err := s.server.hub.memory.admit(ctx, waiterBytes+len(r.Name))
+	if err != nil {
+		return nil, err
 	}
-	defer charge.Release()
+	defer release()
 	q := s.server.queue(r.Name)
 	p, err := q.enter(ctx, r.Lease, nil)
 	if err != nil {

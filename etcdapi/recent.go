@@ -46,7 +46,7 @@ func (r *recent) add(events []*event, previous bool, bytesMax int, m *watchMemor
 	b := batch{events: len(events), bytes: sizeOfEvents(events)}
 	keep := bytesMax
 	var err *kv.Error
-	if b.charge, err = m.resident(b.bytes); err != nil {
+	if b.charge, err = m.node.TryTake(int64(b.bytes)); err != nil || m.crowded() {
 		keep = 0
 	}
 	r.events, r.batches, r.bytes = append(r.events, events...), append(r.batches, b), r.bytes+b.bytes

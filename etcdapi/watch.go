@@ -22,11 +22,11 @@ type watchService struct {
 
 // Watch implements pb.WatchServer. This goroutine sends; another one receives, and ends with the stream.
 func (s *watchService) Watch(g pb.Watch_WatchServer) error {
-	charge, err := s.server.hub.memory.resident(streamBytes)
+	release, err := s.server.hub.memory.admit(g.Context(), streamBytes)
 	if err != nil {
-		return errNoMemory
+		return err
 	}
-	defer charge.Release()
+	defer release()
 	w := newWatchStream(s.server, g)
 	s.server.hub.open(w)
 	defer s.server.hub.close(w)
@@ -106,19 +106,19 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 		s.refuse(reason)
 		return
 	}
-	charge, err := s.server.hub.memory.resident(watcherBytes + len(keys.Key) + len(keys.End))
+	release, err := s.server.hub.memory.admit(s.ctx, watcherBytes+len(keys.Key)+len(keys.End))
 	if err != nil {
-		s.refuse(errNoMemory.Error())
+		s.refuse(err.Error())
 		return
 	}
 	admitted := s.server.hub.admit(s.ctx, &watcher{
-		id: id, stream: s, charge: charge, keys: keys, start: kv.Revision(r.StartRevision),
+		id: id, stream: s, release: release, keys: keys, start: kv.Revision(r.StartRevision),
 		previous: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify, quiet: true,
 		noPuts:   slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
 	})
 	if !admitted {
-		charge.Release()
+		release()
 	}
 }
 

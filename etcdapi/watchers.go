@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"math/rand/v2"
 
-	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,8 +23,8 @@ type watcher struct {
 	noPuts   bool
 	noDelete bool
 
-	woken  chan struct{}  // of a call that waits
-	charge *memory.Charge // for the watcher itself
+	woken   chan struct{} // of a call that waits
+	release func()        // gives back the watcher's own memory
 
 	// These belong to the stream's fetcher.
 	past  bool // it begins with what may be compacted

@@ -46,15 +46,50 @@ type watchMemory struct {
 
 	mu     sync.Mutex
 	claims map[*claim]struct{}
+	held   map[string]int // bytes that admit has charged, by the client's address
 }
 
 func newWatchMemory(node *memory.Budget) *watchMemory {
-	return &watchMemory{node: node, catchUp: memory.New(catchUpBytes), claims: map[*claim]struct{}{}}
+	return &watchMemory{node: node, catchUp: memory.New(catchUpBytes), claims: map[*claim]struct{}{}, held: map[string]int{}}
 }
 
-// resident charges memory that may be held for a long time. It never waits.
-func (m *watchMemory) resident(bytes int) (*memory.Charge, *kv.Error) {
-	return m.node.TryTake(int64(bytes))
+// modestBytes is how much standing memory one connection may hold while there is little left.
+const modestBytes = 1 << 20
+
+// crowded reports whether the standing memory beyond its floor is used up. The floor is kept for
+// modest connections, so that one client's waiting calls cannot keep others from watching.
+func (m *watchMemory) crowded() bool { return m.node.Usage().Used[memory.Standing] >= m.node.Max()/2 }
+
+// admit charges a stream, a watcher or a waiting call to the connection of ctx. It never waits. The
+// caller calls release once, unless it is refused with errNoMemory.
+func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ error) {
+	address := clientAddress(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.held[address] > modestBytes && m.crowded() {
+		return nil, errNoMemory
+	}
+	charge, err := m.node.TryTake(int64(bytes))
+	if err != nil {
+		return nil, errNoMemory
+	}
+	m.held[address] += bytes
+	return func() {
+		charge.Release()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.held[address] -= bytes; m.held[address] == 0 {
+			delete(m.held, address)
+		}
+	}, nil
+}
+
+// clientAddress identifies the connection of a call.
+func clientAddress(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok {
+		return p.Addr.String()
+	}
+	return ""
 }
 
 // claim is the memory of one message, from before it is read until the client has taken it.
@@ -92,7 +127,7 @@ func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, 
 func (m *watchMemory) tryClaim(o *outlet, bytes int) (_ *claim, err *kv.Error) {
 	c := &claim{in: m, outlet: o, bytes: bytes, more: m.node.Open(memory.Bulk)}
 	if bytes <= memory.SmallBytesMax {
-		c.first, err = m.resident(bytes)
+		c.first, err = m.node.TryTake(int64(bytes))
 	} else {
 		err = c.more.Grow(int64(bytes))
 	}
@@ -173,7 +208,5 @@ func (m *watchMemory) stalled() (found []*outlet) {
 
 // short reports whether somebody waits for memory, or new watches are about to be refused.
 func (m *watchMemory) short() bool {
-	probe, err := m.resident(memory.SmallBytesMax)
-	probe.Release()
-	return err != nil || m.node.Usage().Waiting+m.catchUp.Usage().Waiting > 0
+	return m.crowded() || m.node.Usage().Waiting+m.catchUp.Usage().Waiting > 0
 }
