@@ -95,10 +95,25 @@ func (g *Group) stuck() bool {
 	}
 	b := &g.set.clock.largeWrites
 	since := max(g.lead.oldest, b.until)
-	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes + b.bytes)))
+	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.largeUnapplied()))
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
 	// Each resting voter may have handed over for the same reason, and that did not help (L85).
 	return now > since.Add(limit) && now > since.Add(limit<<g.restingVoters()+g.diskSlack()+g.set.jitter.grace)
+}
+
+// applyCost is how many times longer an entry may take to apply than to write. One that deletes a
+// million keys is short, and yet every replica works on it for seconds.
+const applyCost = 4
+
+// largeUnapplied is the length of the large entries that are committed and not applied. Raft reports
+// no further commits behind them, and another leader would have the same work to do.
+func (g *Group) largeUnapplied() (bytes int) {
+	for i := range g.log.large.kept {
+		if e := &g.log.large.kept[i].entry; e.Index <= g.Commit() {
+			bytes += len(e.Data)
+		}
+	}
+	return bytes
 }
 
 // keepLarge keeps up to ApplyBytesMax, or one entry that is larger.

@@ -191,3 +191,22 @@ func TestLargeEntriesOverwritten(t *testing.T) {
 		t.Errorf("%d entries are kept, want those at 5 and 6", len(k))
 	}
 }
+
+// A leader keeps its place while it applies a large entry, behind which Raft reports no commits. It
+// still hands over if that never ends.
+func TestLargeEntriesGetTimeToBeApplied(t *testing.T) {
+	w := newWorld(t, 3)
+	w.open(1, 3)
+	w.run(3 * time.Second)
+	m := w.leader(1)
+	m.full = true
+	w.propose(1, strings.Repeat("a", int(DefaultFlow().ApplyBytesMax)))
+	w.run(time.Second)
+	w.propose(1, "behind")
+	if w.run(10 * time.Second); w.leader(1) != m {
+		t.Error("the leader has handed over within 10 s")
+	}
+	if w.run(15 * time.Second); w.leader(1) == m {
+		t.Error("the leader has not handed over after 25 s")
+	}
+}
