@@ -12,6 +12,8 @@
 //	      │           engine      │              the key, else from the engine, once it shows that revision
 //	   sequencer      decides in order of arrival, on what the engine had and what history has since
 //	      │
+//	   largeWrite     in place of the two, if it needs many rows: evaluated off the loop (direct)
+//	      │
 //	   entry          one command of the log: versions, and rows of leases
 //	      │
 //	   Committed      the client is answered; feed tells those who wait for changes

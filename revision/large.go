@@ -13,10 +13,11 @@ import (
 // and encoded off the event loop, on an engine that shows all earlier revisions, while no other
 // revision is given away. Its changes never enter the history.
 //
-// The fields below phase belong to Execute until the result is back.
+// The fields below moved belong to Execute until the result is back.
 type largeWrite struct {
 	of    *transaction
 	phase largePhase
+	moved kv.Instant // when moveKeys last ran
 
 	readable readable // its newest revision is the state that is evaluated
 	result   kv.TransactionResult
@@ -165,9 +166,14 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 }
 
 // moveKeys brings the leases up to date in steps, and ends the large write once it is also applied.
-// Steps follow each event, and there are ticks as long as there are leases.
+// Each turn of the event loop takes one step, and there are ticks as long as there are leases.
 func (s *sequencer) moveKeys(w *largeWrite) {
 	n := min(len(w.moves), 4*s.leader.partition.opts.RangeKeysMax)
+	now := s.leader.partition.sink.Now()
+	if w.moved == now {
+		n = 0
+	}
+	w.moved = now
 	for _, m := range w.moves[:n] {
 		c := change{KeyValue: kv.KeyValue{Key: m.key, Lease: m.to}, previous: previous{value: &kv.KeyValue{Lease: m.from}}}
 		s.leader.leases.changed(nil, &c) // the entry has the rows already

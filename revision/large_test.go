@@ -52,12 +52,13 @@ func TestLargeWritesEqualOrdinaryOnes(t *testing.T) {
 			}
 			ordinary.settle()
 			for range rng.IntN(12) {
+				large.now++
 				large.step()
 				larges[large.p.lead.sequencer.large] = true
 			}
 			f.follow(rng.IntN(3) == 0)
 		}
-		large.settle()
+		large.pass(time.Minute)
 		for o, l := range asked {
 			if a, b := ordinary.answers[o], large.answers[l]; !reflect.DeepEqual(a, b) {
 				t.Fatalf("seed %d, request %d: %+v, %v; as a large write %+v, %v", seed, o, a.answer, a.err, b.answer, b.err)
