@@ -64,7 +64,8 @@ func measureDelete(ctx context.Context, s settings) (boundsResult, error) {
 			return r, fmt.Errorf("%s: %w", side, err)
 		}
 		longest[side] = slices.Max(delays)
-		r.notes = append(r.notes, fmt.Sprintf("%s deletes in %s ms", side, format(took.Seconds()*1e3)))
+		seen := slices.DeleteFunc(slices.Clone(delays), func(ms float64) bool { return math.IsInf(ms, 1) })
+		r.notes = append(r.notes, fmt.Sprintf("%s deletes in %s ms, and %d of %d puts have their event", side, format(took.Seconds()*1e3), len(seen), len(delays)))
 	}
 	r.ratios = append(r.ratios, compareLatencies(targetWatch, longest["kvd"], longest["etcd"]))
 	return r, nil
@@ -73,7 +74,7 @@ func measureDelete(ctx context.Context, s settings) (boundsResult, error) {
 // delaysAroundDelete returns the times in ms from puts to their events at a follower. The puts
 // begin with the delete, and go on until after its response.
 func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []float64, took time.Duration, err error) {
-	const after = 3 * time.Second
+	const after, grace = 3 * time.Second, 20 * time.Second
 	c, err := startBounds(ctx, s, side)
 	if err != nil {
 		return nil, 0, err
@@ -120,7 +121,7 @@ func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []
 		pause(ctx, after)
 		finish(err)
 	})
-	delays = sendSteadily(ctx, func() bool { return running.Err() == nil }, func(ctx context.Context, n int) error {
+	delays = sendSteadily(ctx, grace, func() bool { return running.Err() == nil }, func(ctx context.Context, n int) error {
 		seen := make(chan struct{})
 		waiting.Store(strconv.Itoa(n), seen)
 		if _, err := door.Put(ctx, smallKey, strconv.Itoa(n)); err != nil {

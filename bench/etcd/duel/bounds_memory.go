@@ -182,7 +182,7 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 	defer load.child.Kill()
 	g.watch(memoryShare(2), load.process)
 	began, least := time.Now(), time.Duration(m.settings.seconds*float64(time.Second))
-	latencies := sendSteadily(g.ctx, func() bool {
+	latencies := sendSteadily(g.ctx, smallGrace, func() bool {
 		f.took = time.Since(began)
 		return f.took < least || f.took < pressureStretch*least && load.stalled()
 	}, small...)
@@ -220,8 +220,9 @@ func smallRequests(s *kvdSide, door *clientv3.Client) []requestFunc {
 }
 
 // sendSteadily begins one request of each series every smallEvery, however many are in flight. It
-// returns the latencies of each series in ms, +Inf for a failure.
-func sendSteadily(ctx context.Context, more func() bool, series ...requestFunc) [][]float64 {
+// returns the latencies of each series in ms, +Inf for a request that fails or outlasts the last
+// start by grace.
+func sendSteadily(ctx context.Context, grace time.Duration, more func() bool, series ...requestFunc) [][]float64 {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	latencies := make([][]float64, len(series))
@@ -244,7 +245,7 @@ func sendSteadily(ctx context.Context, more func() bool, series ...requestFunc) 
 		}
 		<-tick.C
 	}
-	defer time.AfterFunc(smallGrace, cancel).Stop()
+	defer time.AfterFunc(grace, cancel).Stop()
 	inFlight.Wait()
 	return latencies
 }
