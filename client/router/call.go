@@ -421,7 +421,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (session.A
 		}
 		err = kv.Errorf(kv.Internal, "the request was executed, but its response cannot be decoded: %s", err.Message)
 	case errored:
-		err = wire.DecodeError(d.body)
+		err = afterExecution(&c.Op.Request, wire.DecodeError(d.body))
 	case lost:
 		return c.step(func(m *session.Retrier) session.Action { return m.Lost(err) }), err
 	}
