@@ -173,7 +173,7 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
 	s := newSelection(q)
 	err := e.each(q.Keys, q.Revision, needsNoValues(q), func(x kv.KeyValue) error {
 		s.add(x)
-		return checkResponse(e.direct.engine(), e.returned + s.bytes)
+		return checkResponse(e.direct.engine(), e.returned+s.bytes)
 	})
 	r := s.result()
 	e.returned += s.bytes
