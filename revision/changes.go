@@ -43,6 +43,23 @@ func spanOf(n int, key func(int) kv.Key) kv.Span {
 	return kv.Span{Start: bytes.Clone(first), End: last.Next()}
 }
 
+// hull is the smallest span that contains some spans of one keyspace; nil: there are none.
+func hull(spans []kv.Span) *kv.Span {
+	if len(spans) == 0 {
+		return nil
+	}
+	all := spans[0]
+	for _, s := range spans[1:] {
+		if bytes.Compare(s.Start, all.Start) < 0 {
+			all.Start = s.Start
+		}
+		if bytes.Compare(s.End, all.End) > 0 {
+			all.End = s.End
+		}
+	}
+	return &kv.Span{Start: bytes.Clone(all.Start), End: bytes.Clone(all.End)}
+}
+
 func pageBytes(q *kv.Changes) int {
 	if q.Bytes <= 0 || q.Bytes > kv.ScanPageBytesMax {
 		return kv.ScanPageBytesMax

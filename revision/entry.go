@@ -21,6 +21,7 @@ type entry struct {
 	rows      []command.Row
 	attached  kv.Key      // the prefix of the rows that name the keys to delete, in place of changes
 	large     *largeWrite // has the changes encoded, in place of changes
+	unlisted  *kv.Span    // contains the changed keys, with attached or large
 	admitted  int         // bytes
 
 	ticket  *lead.Ticket // nil: nobody asked
@@ -84,7 +85,7 @@ func (e *entry) Committed() (waits bool) {
 	l.sequencer.settled++
 	if e.revision != 0 {
 		l.history.committed = e.revision
-		l.feed.add(e.revision, e.changes)
+		l.feed.add(e.revision, e.changes, e.unlisted)
 	}
 	if e.compacted != 0 {
 		l.history.compacted = e.compacted

@@ -51,20 +51,22 @@ type poll struct {
 
 func (f *feed) begin() { f.from = f.leader.history.committed }
 
-// add takes a revision that is committed.
-func (f *feed) add(r kv.Revision, changes []change) {
+// add takes a revision that is committed, with its changes or else a span that contains their keys.
+func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 	if f.asked == 0 {
 		f.from = r
 		return
 	}
-	if len(changes) == 0 { // a jump: the ring is indexed by consecutive revisions, so it restarts
+	if len(changes) == 0 && unlisted == nil { // a jump: the ring is indexed by consecutive revisions, so it restarts
 		f.ring, f.from, f.bytes = txn.FIFO[revised]{}, r, 0
 		return
 	}
 	x := revised{revision: r, changes: changes}
 	if len(changes) > max(f.leader.partition.opts.RecentBytesMax/ringBytesPerChange, 2) {
-		x.changes, x.span = nil, spanOf(len(changes), func(i int) kv.Key { return changes[i].Key })
-		x.bytes = len(x.span.Start) + len(x.span.End)
+		unlisted = new(spanOf(len(changes), func(i int) kv.Key { return changes[i].Key }))
+	}
+	if unlisted != nil {
+		x.changes, x.span, x.bytes = nil, *unlisted, len(unlisted.Start)+len(unlisted.End)
 	}
 	for i := range x.changes {
 		x.bytes += bytesOf(&changes[i])

@@ -159,7 +159,7 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 			err = refused
 		}
 	}
-	e := &entry{oldest: w.oldest, large: w}
+	e := &entry{oldest: w.oldest, large: w, unlisted: hull(w.written)}
 	if s.conclude(x, e, w.result, err, w.encoded.Versions() > 0) {
 		s.large, w.phase, w.result = w, largeProposed, kv.TransactionResult{}
 	}

@@ -40,6 +40,8 @@ type lease struct {
 	keys map[string]struct{}
 	size int // the sum of attachedBytes of its keys
 
+	first, last string // of the keys that it has ever had
+
 	imported bool // its ID does not name an owner
 }
 
@@ -69,6 +71,7 @@ func (found *restored) indexLeases() {
 	s.byID = btree.NewG(32, func(a, b *lease) bool { return a.id < b.id })
 	for _, x := range found.leases {
 		for k := range x.keys { // the order does not matter
+			x.widen(k)
 			x.size += attachedBytes(len(k))
 		}
 		s.add(x)
@@ -187,7 +190,9 @@ func (s *leases) changed(rows []command.Row, c *change) []command.Row {
 		if x.keys == nil {
 			x.keys = map[string]struct{}{}
 		}
-		x.keys[string(c.Key)] = struct{}{}
+		key := string(c.Key)
+		x.keys[key] = struct{}{}
+		x.widen(key)
 		x.size += attachedBytes(len(c.Key))
 		rows = append(rows, command.Row{Key: leaseKeyRow(c.Lease, c.Key), Value: []byte{}})
 	}

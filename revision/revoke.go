@@ -29,6 +29,13 @@ func attachedPrefix(k kv.KeyspaceID, id kv.LeaseID) kv.Key {
 	return leaseKeyRow(id, kv.MakeKey(k, nil))
 }
 
+// widen makes a lease's first and last key include another one.
+func (x *lease) widen(key string) {
+	if x.last = max(x.last, key); x.first == "" || key < x.first {
+		x.first = key
+	}
+}
+
 // tooManyToList reports whether the keys of a lease exceed what is left of this tick's allowance.
 func (s *leases) tooManyToList(x *lease) bool {
 	return x.size > 0 && s.listed+x.size > s.listedMax()
@@ -46,6 +53,7 @@ func (s *leases) revoke(x *lease, e *entry) {
 	l := s.leader
 	if s.endsUnlisted(x) {
 		e.revision, e.attached, e.admitted = l.history.proposed+1, attachedPrefix(l.desc.Keyspace, x.id), x.size
+		e.unlisted = &kv.Span{Start: kv.Key(x.first), End: kv.Key(x.last).Next()}
 		s.unapplied = append(s.unapplied, x)
 		l.sequencer.admitted += x.size
 	} else {
