@@ -21,6 +21,9 @@ const (
 	// fragmentsBytes is how much of a large revision is gathered before it is sent in fragments.
 	// Events keep the order of their transaction within that much.
 	fragmentsBytes = 8 << 20
+	// yieldsMax is how many turns a watcher leaves to the others of its stream before it reads a
+	// large revision. That is enough for one whose keys the revision lacks to become live again.
+	yieldsMax = 4
 	// fetchRetry is the pause after a transient error.
 	fetchRetry = 100 * time.Millisecond
 )
@@ -99,7 +102,10 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	switch {
 	case err != nil:
 		return err
+	case a.Omitted != nil && w.yielded < yieldsMax && s.othersBehind():
+		w.yielded++
 	case a.Omitted != nil:
+		w.yielded = 0
 		h.advance(w, a.Revision-1, true)
 		err = s.catchUpInPieces(w, c)
 	case c.cover(sizeOfEvents(events)) != nil:
@@ -112,6 +118,13 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 		s.readFor(w)
 	}
 	return err
+}
+
+// othersBehind reports whether a watcher waits for the fetcher that has met no large revision.
+func (s *watchStream) othersBehind() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.behind, func(w *watcher) bool { return w.yielded == 0 })
 }
 
 // sayRead sends events from the store, unless the client has canceled their watcher.

@@ -27,8 +27,9 @@ type watcher struct {
 	release func()        // gives back the watcher's own memory
 
 	// These belong to the stream's fetcher.
-	past  bool // it begins with what may be compacted
-	needs int  // bytes of its next message, for which there was no memory; 0: not known
+	past    bool // it begins with what may be compacted
+	yielded int  // turns, before a large revision
+	needs   int  // bytes of its next message, for which there was no memory; 0: not known
 
 	// Guarded by the hub's mu. While it is behind, next belongs to the stream's fetcher.
 	next  kv.Revision // the first one that the client has not heard of
