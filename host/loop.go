@@ -364,6 +364,7 @@ func (l *loop) startReads(e *node.Effects) {
 			here = append(here, w)
 			continue
 		}
+		l.requests.prepareRead(&w)
 		if w.request != nil {
 			w.request.reading++
 			r.Task.Time()

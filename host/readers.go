@@ -49,7 +49,8 @@ type readWork struct {
 	digest  *node.DigestTask
 	at      kv.Instant // of a scan: when it came
 	charge  *memory.Charge
-	refused bool // its wait for memory has timed out; its result says so
+	credit  int64 // bytes that its caller holds for it
+	refused bool  // its wait for memory has timed out; its result says so
 }
 
 func startReaders(r *readers) {
@@ -216,6 +217,9 @@ func (w *worker) run(r *readers) {
 		if x.request != nil {
 			if reply, ok := x.read.Finish(fresh); ok {
 				d.back, d.charge = false, nil
+				if id, _ := x.recipient(); id == nil {
+					x.charge.Release() // a caller on this node needs the room for its own charge
+				}
 				x.request.answer(reply.Response, reply.Err)
 				x.charge.Release()
 			}

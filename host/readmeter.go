@@ -16,6 +16,7 @@ type readMeter struct {
 	charge *memory.Charge // nil until the read outgrows free
 	urgent bool
 	free   int64 // needs no charge
+	credit int64 // is charged to the caller already
 	held   int64
 	want   int64 // to wait for; 0: there was room
 }
@@ -25,7 +26,7 @@ const meterStep = 512 << 10
 
 // begin prepares the meter for a read.
 func (m *readMeter) begin(b *memory.Budget, x *readWork) {
-	*m = readMeter{budget: b, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax}
+	*m = readMeter{budget: b, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
 	if _, held := x.recipient(); held > b.Share() { // a client that does not read gets no allowance
 		m.free = memory.SmallBytesMax / 64
 	}
@@ -52,7 +53,7 @@ func (m *readMeter) Keep(total int) error {
 
 // cover grows the charge to at least total.
 func (m *readMeter) cover(total int64) *kv.Error {
-	if total <= max(m.free, m.held) {
+	if total <= max(m.free, m.credit+m.held) {
 		return nil
 	}
 	if err := m.budget.Check(total); err != nil {
@@ -65,7 +66,7 @@ func (m *readMeter) cover(total int64) *kv.Error {
 		}
 		m.charge = &c
 	}
-	to := min(max(total, m.held+meterStep), m.budget.Max())
+	to := min(max(total-m.credit, m.held+meterStep), m.budget.Max())
 	if err := m.charge.Grow(to - m.held); err != nil {
 		m.want = to
 		return err
@@ -88,6 +89,19 @@ func (m *readMeter) end(x *readWork) bool {
 		x.charge.Release()
 	}
 	return m.want == 0 || m.urgent
+}
+
+// prepareRead notes the credit of a read's caller, and releases the charge for an earlier read of the
+// same request, whose result this one replaces.
+func (t *requestTable) prepareRead(w *readWork) {
+	r := t.get(uint64(w.read.Task.Request))
+	if r == nil || r.submission == nil {
+		return
+	}
+	r.charge.Release()
+	if c, ok := r.submission.Caller.(memory.Credited); ok {
+		w.credit = c.Credit()
+	}
 }
 
 func usesID(q *kv.Request) bool { return q.Revised != nil && q.Revised.UsesID() }

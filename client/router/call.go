@@ -327,7 +327,7 @@ func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Tim
 // submit gives one copy to its node, or to the link there; if that fails, the retrier's next action is returned.
 func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentCopy, session.Action) {
 	if local := c.router.config.Local; local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
-		return sentCopy{local: c.submitLocal(local, a)}, session.Action{}
+		return sentCopy{local: c.submitLocal(ctx, local, a)}, session.Action{}
 	}
 	l, err := c.router.linkTo(ctx, a)
 	if err == nil {
@@ -457,42 +457,4 @@ func (c *ClientCall) unsent(ctx context.Context) session.Action {
 		m.Unsent()
 		return m.Ended(c.cause(ctx))
 	})
-}
-
-// submitLocal hands one copy to the node in this process.
-func (c *ClientCall) submitLocal(local Backend, a session.Action) *kv.Submission {
-	s := &kv.Submission{Request: a.Request, Caller: localCaller(c.delivered)}
-	local.Submit([]*kv.Submission{s})
-	return s
-}
-
-// localCaller takes the answer of the node in this process.
-type localCaller chan<- delivery
-
-// Answer implements kv.Caller.
-func (heard localCaller) Answer(a *kv.Response, err *kv.Error) {
-	heard <- delivery{how: answeredHere, response: a, err: err}
-}
-
-// awaitLocalAnswer waits for the answer of the node in this process.
-func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentCopy) session.Action {
-	var d delivery
-	var ok bool
-	select {
-	case d, ok = <-c.delivered:
-	case <-ctx.Done():
-		d, ok = c.linger(ctx)
-	case <-c.end.timer.C:
-	case <-c.router.stop.Done():
-	}
-	if ok {
-		c.router.observe(c.router.config.Local.Observed()) // at least what the answer came with
-		if d.err != nil {
-			return c.refused(d.err)
-		}
-		return c.answered(d.response)
-	}
-	c.router.config.Local.Cancel(f.local)
-	c.delivered = make(chan delivery, 1) // the answer may still come, and is for nobody
-	return c.ended(ctx)
 }

@@ -138,7 +138,7 @@ func (r *Router) askNode(ctx context.Context, node kv.NodeID, q *kv.Request) (*k
 	x, ask := newClientCall(), session.Action{Node: node, Request: q}
 	x.end.at, _ = ctx.Deadline()
 	if local := r.config.Local; local != nil && local.Info().ID == node {
-		s := x.submitLocal(local, ask)
+		s := x.submitLocal(ctx, local, ask)
 		select {
 		case d := <-x.delivered:
 			return d.response, d.err

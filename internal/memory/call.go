@@ -21,6 +21,7 @@ type Call struct {
 	body      int64 // the part of Bulk that is for the request
 	responses int64
 	want      int64 // the total to wait for; 0: Receive has not failed
+	restarted bool
 	wrote     bool
 	ended     bool
 }
@@ -120,6 +121,23 @@ func listingCost(q *kv.Range, page *kv.Result) (cost, rest int64) {
 	return cost, rest
 }
 
+// Credit is the memory that the call has waited for and not used yet.
+func (c *Call) Credit() int64 {
+	if c == nil {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.restarted && c.responses <= SmallBytesMax {
+		return 0
+	}
+	return max(c.Bulk.Bytes()-c.body-c.responses, 0)
+}
+
+// Credited is a kv.Caller on this node whose call holds memory for the response. A read for it must
+// not be charged for that memory again, or it would wait for its own caller.
+type Credited interface{ Credit() int64 }
+
 // HoldsBulk reports whether the call holds bulk memory. It must then give up when another node has no
 // memory for it: the holders there may be waiting for this node.
 func (c *Call) HoldsBulk() bool { return c != nil && c.Bulk.Bytes() > 0 }
@@ -129,7 +147,7 @@ func (c *Call) HoldsBulk() bool { return c != nil && c.Bulk.Bytes() > 0 }
 func (c *Call) Restart(client any) (bool, *kv.Error) {
 	c.mu.Lock()
 	want, again := c.want, c.want > 0 && !c.wrote && c.body == 0
-	c.want, c.responses = 0, 0
+	c.want, c.responses, c.restarted = 0, 0, again
 	c.mu.Unlock()
 	if !again {
 		return false, nil

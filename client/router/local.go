@@ -1,0 +1,59 @@
+package router
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// submitLocal hands one copy to the node in this process.
+func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a session.Action) *kv.Submission {
+	s := &kv.Submission{Request: a.Request, Caller: localCaller(c.delivered)}
+	if n := memory.CallOf(ctx).Credit(); n > 0 {
+		s.Caller = creditedCaller{c.delivered, n}
+	}
+	local.Submit([]*kv.Submission{s})
+	return s
+}
+
+// localCaller takes the answer of the node in this process.
+type localCaller chan<- delivery
+
+// Answer implements kv.Caller.
+func (heard localCaller) Answer(a *kv.Response, err *kv.Error) {
+	heard <- delivery{how: answeredHere, response: a, err: err}
+}
+
+// awaitLocalAnswer waits for the answer of the node in this process.
+func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentCopy) session.Action {
+	var d delivery
+	var ok bool
+	select {
+	case d, ok = <-c.delivered:
+	case <-ctx.Done():
+		d, ok = c.linger(ctx)
+	case <-c.end.timer.C:
+	case <-c.router.stop.Done():
+	}
+	if ok {
+		c.router.observe(c.router.config.Local.Observed()) // at least what the answer came with
+		if d.err != nil {
+			return c.refused(d.err)
+		}
+		return c.answered(d.response)
+	}
+	c.router.config.Local.Cancel(f.local)
+	c.delivered = make(chan delivery, 1) // the answer may still come, and is for nobody
+	return c.ended(ctx)
+}
+
+// creditedCaller is a localCaller that implements memory.Credited.
+type creditedCaller struct {
+	localCaller
+	bytes int64
+}
+
+// Credit implements memory.Credited.
+func (c creditedCaller) Credit() int64 { return c.bytes }

@@ -1,0 +1,2 @@
+// Package memory tests the memory budget on real processes, through every port.
+package memory

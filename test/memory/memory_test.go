@@ -1,0 +1,228 @@
+package memory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+// With this limit the budget has 64 MiB, of which one request can hold 48 MiB.
+const limit = "192MiB"
+
+var megabyte = make([]byte, 1e6)
+
+type world struct {
+	*cluster.Cluster
+	ctx   context.Context
+	ports []string // for etcd's clients
+}
+
+func TestBudget(t *testing.T) {
+	w := &world{Cluster: cluster.New(t, 3, "--memory-limit", limit), ports: cluster.FreeAddresses(t, 3)}
+	for i, n := range w.Nodes {
+		n.Flags = []string{"--etcd-listen", w.ports[i]}
+	}
+	w.Restart(t)
+	w.WaitHealthy(t)
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"commits", w.commits}, {"gets", w.gets}, {"listings", w.listings}, {"transactions", w.transactions}, {"abandoned", w.abandoned},
+	} {
+		t.Run(step.name, func(t *testing.T) {
+			var cancel func()
+			w.ctx, cancel = context.WithTimeout(t.Context(), cluster.Patience)
+			defer cancel()
+			step.run(t)
+			w.Eventually(t, "all charges are released", w.released)
+		})
+	}
+}
+
+var inUse = regexp.MustCompile(`(?m)^kvd_memory_used_bytes\{class="(bulk|page)"\} (.*)$`)
+
+func (w *world) released() error {
+	for _, n := range w.Nodes {
+		r, err := http.Get("http://" + n.Admin + "/metrics")
+		if err != nil {
+			return err
+		}
+		text, err := io.ReadAll(r.Body)
+		found := inUse.FindAllStringSubmatch(string(text), -1)
+		if _ = r.Body.Close(); len(found) != 2 || found[0][2] != "0" || found[1][2] != "0" {
+			return fmt.Errorf("node %d has %q (%v)", n.ID, found, err)
+		}
+	}
+	return nil
+}
+
+func dial(t *testing.T, address string, options ...grpc.DialOption) *grpc.ClientConn {
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithNoProxy(), grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(1<<30)))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// together runs two calls for each node at once. Each is repeated while it gets a retryable refusal.
+func (w *world) together(t *testing.T, call func(node, i int) error) {
+	var all sync.WaitGroup
+	for i := range 2 * len(w.Nodes) {
+		all.Go(func() {
+			err := call(i%len(w.Nodes), i)
+			for status.Code(err) == codes.Unavailable && w.ctx.Err() == nil {
+				err = call(i%len(w.Nodes), i)
+			}
+			if err != nil {
+				t.Errorf("call %d: %v", i, err)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func wantRefusedForGood(t *testing.T, err error) {
+	t.Helper()
+	var e *kv.Error
+	permanent := errors.As(err, &e) && e.Kind == kv.Limit || status.Code(err) == codes.InvalidArgument || status.Code(err) == codes.ResourceExhausted
+	if !permanent || !strings.Contains(err.Error(), "--memory-limit") {
+		t.Errorf("got %v, want a permanent refusal that names the setting", err)
+	}
+}
+
+func (w *world) commits(t *testing.T) {
+	commit := func(db *client.Client, prefix string, megabytes int) error {
+		_, err := db.Update(w.ctx, func(_ context.Context, tx *client.Tx) error {
+			for i := range megabytes {
+				tx.Put(fmt.Append(nil, prefix, i), megabyte)
+			}
+			return nil
+		})
+		return err
+	}
+	db := w.Client(t)
+	w.together(t, func(_, i int) error { return commit(w.Client(t), fmt.Sprint(i, "/"), 8) }) // one fits at a time
+	wantRefusedForGood(t, commit(db, "refused/", 20))
+	if _, err := db.Get(w.ctx, []byte("refused/0")); !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("after the refusal: %v", err)
+	}
+}
+
+func (w *world) gets(t *testing.T) {
+	keys := slices.Repeat([][]byte{[]byte("0/0")}, 60)
+	if found, err := w.Client(t).GetMany(w.ctx, keys); err != nil || len(found) != len(keys) { // the client asks in parts
+		t.Errorf("%d values: %v", len(found), err)
+	}
+	get := func(node, n int) error {
+		a, err := kvpb.NewKVClient(dial(t, w.Nodes[node].Address)).GetMany(w.ctx, &kvpb.GetManyRequest{Keyspace: "default", Keys: keys[:n]})
+		if err == nil && len(a.Answers) != n {
+			t.Errorf("%d of %d values", len(a.Answers), n)
+		}
+		return err
+	}
+	w.together(t, func(node, _ int) error { return get(node, 10) })
+	wantRefusedForGood(t, get(0, len(keys)))
+}
+
+func listing(prefix string) *pb.RangeRequest {
+	return &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefix + "\xff")}
+}
+
+func (w *world) listings(t *testing.T) {
+	for i := range 60 {
+		w.Eventually(t, "a put", func() error {
+			_, err := pb.NewKVClient(dial(t, w.ports[i%3])).Put(w.ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "k/%d/%02d", i/30, i), Value: megabyte})
+			return err
+		})
+	}
+	w.together(t, func(node, _ int) error {
+		a, err := pb.NewKVClient(dial(t, w.ports[node])).Range(w.ctx, listing("k/0/"))
+		if err == nil && len(a.Kvs) != 30 {
+			t.Errorf("%d rows", len(a.Kvs))
+		}
+		return err
+	})
+	for _, port := range w.ports {
+		_, err := pb.NewKVClient(dial(t, port)).Range(w.ctx, listing("k/"))
+		wantRefusedForGood(t, err)
+	}
+	stream, err := pb.NewKVClient(dial(t, w.ports[1])).RangeStream(w.ctx, listing("k/"))
+	rows := 0
+	for err == nil {
+		var page *pb.RangeStreamResponse
+		page, err = stream.Recv()
+		rows += len(page.GetRangeResponse().GetKvs())
+	}
+	if err != io.EOF || rows != 60 {
+		t.Errorf("a stream has %d rows: %v", rows, err)
+	}
+}
+
+func (w *world) transactions(t *testing.T) {
+	putAndList := func(node int, key, prefix string) error {
+		_, err := pb.NewKVClient(dial(t, w.ports[node])).Txn(w.ctx, &pb.TxnRequest{Success: []*pb.RequestOp{
+			{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}},
+			{Request: &pb.RequestOp_RequestRange{RequestRange: listing(prefix)}},
+		}})
+		return err
+	}
+	w.together(t, func(node, i int) error { return putAndList(node, fmt.Sprint("mark/", i), "k/0/0") })
+	for node := range w.ports {
+		wantRefusedForGood(t, putAndList(node, "mark/refused", "k/"))
+	}
+	a, err := pb.NewKVClient(dial(t, w.ports[0])).Range(w.ctx, listing("mark/"))
+	if err != nil || len(a.Kvs) != 6 || slices.ContainsFunc(a.Kvs, func(x *mvccpb.KeyValue) bool { return x.Version != 1 }) {
+		t.Errorf("not exactly one write for each success: %v, %v", a, err)
+	}
+}
+
+// cutConn ends after a megabyte has been read.
+type cutConn struct {
+	net.Conn
+	read int
+}
+
+func (c *cutConn) Read(b []byte) (int, error) {
+	if c.read > len(megabyte) {
+		_ = c.Close()
+	}
+	n, err := c.Conn.Read(b)
+	c.read += n
+	return n, err
+}
+
+// abandoned has clients vanish in the middle of a response.
+func (w *world) abandoned(t *testing.T) {
+	for _, port := range w.ports {
+		conn := dial(t, port, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			c, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+			return &cutConn{Conn: c}, err
+		}))
+		if _, err := pb.NewKVClient(conn).Range(w.ctx, listing("k/0/")); err == nil {
+			t.Error("the response arrived")
+		}
+	}
+}
