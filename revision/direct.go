@@ -46,6 +46,27 @@ func (d *direct) stored(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	return ofVersion(k, &v)
 }
 
+// unleased reports whether no stored key of a span has a lease.
+func (d *direct) unleased(s kv.Span) bool {
+	return d.out != nil && (d.out.leasedKeys == nil || !d.out.leasedKeys.Overlaps(s))
+}
+
+// eachKey visits the stored keys of a span that are not erased, with nothing but their Key. The lease
+// of a key is stored with its value, and large values are in blob files, which this does not read.
+func (d *direct) eachKey(s kv.Span, fn func(kv.KeyValue) error) error {
+	for {
+		rows, resume, _, err := d.reader.Scan(mvcc.ScanArgs{Span: s, Timestamp: d.timestamp(0), KeysOnly: true})
+		for i := 0; i < len(rows) && err == nil; i++ {
+			if !d.erases(rows[i].Key) {
+				err = fn(kv.KeyValue{Key: rows[i].Key})
+			}
+		}
+		if s.Start = resume; err != nil || resume == nil {
+			return err
+		}
+	}
+}
+
 // errEnough ends a visit of rows early.
 var errEnough = errors.New("no more rows are needed")
 

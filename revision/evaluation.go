@@ -235,7 +235,7 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
 	values := e.direct == nil && !e.gathered.wants[e.next].heads
 	erases := e.direct != nil && len(q.End) != 0
-	err = e.each(q.Keys, 0, !q.Previous, func(x kv.KeyValue) error {
+	remove := func(x kv.KeyValue) error {
 		if r.Count++; q.Previous {
 			if err := e.keep(&r, x); err != nil {
 				return err
@@ -247,7 +247,12 @@ func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
 			return e.write(&c)
 		}
 		return e.change(c)
-	})
+	}
+	if erases && !q.Previous && e.direct.unleased(q.Span()) && len(e.newer(q.Span(), 0)) == 0 {
+		err = e.direct.eachKey(q.Span(), remove)
+	} else {
+		err = e.each(q.Keys, 0, !q.Previous, remove)
+	}
 	if erases && r.Count > 0 {
 		e.direct.erased = append(e.direct.erased, q.Span())
 	}

@@ -19,6 +19,8 @@ type largeWrite struct {
 	phase largePhase
 	moved kv.Instant // when moveKeys last ran
 
+	leasedKeys *kv.Span // contains all keys that have a lease; nil: none has
+
 	readable readable // its newest revision is the state that is evaluated
 	result   kv.TransactionResult
 	err      *kv.Error
@@ -132,7 +134,7 @@ func (s *sequencer) advanceLarge() bool {
 	case w.phase == largeWaiting && h.applied < h.proposed:
 		l.partition.sink.Hasten(l.partition)
 	case w.phase == largeWaiting:
-		w.phase, w.readable = largeRunning, s.readable()
+		w.phase, w.readable, w.leasedKeys = largeRunning, s.readable(), l.leases.span()
 		l.partition.sink.Read(&view.Task{Request: w.of.ticket.ID, Partition: l.partition.id, Term: l.term, Look: w, Owner: w})
 	case w.phase == largeEvaluated:
 		s.decideLarge(w)
@@ -181,4 +183,20 @@ func (s *sequencer) moveKeys(w *largeWrite) {
 	if w.moves = w.moves[n:]; len(w.moves) == 0 && w.phase == largeApplied {
 		s.large = nil
 	}
+}
+
+// span contains all keys that have a lease; nil: none has.
+func (s *leases) span() *kv.Span {
+	var all lease
+	s.byID.Ascend(func(x *lease) bool {
+		if len(x.keys) > 0 {
+			all.widen(x.first)
+			all.widen(x.last)
+		}
+		return true
+	})
+	if all.last == "" {
+		return nil
+	}
+	return &kv.Span{Start: kv.Key(all.first), End: kv.Key(all.last).Next()}
 }
