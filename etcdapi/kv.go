@@ -24,6 +24,9 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
+	if response, err := s.short(ctx, r); response != nil || err != nil {
+		return response, err
+	}
 	var answer *rangeAnswer
 	head, more, err := s.pages(ctx, r, 0, func(page *kv.Result) error {
 		if answer == nil {

@@ -2,9 +2,11 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -59,6 +61,44 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 	}
 }
 
+// The size of a listing that counts as short. view.ShortScanKeysMax is the most that the leader reads
+// ahead of long scans.
+const (
+	shortKeysMax  = 128
+	shortBytesMax = 32 << 10
+)
+
+// short tries to read a range without a limit as one short page, and returns nil if it has more. A
+// listing of a few keys would otherwise queue behind the listings of everything.
+func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	if len(r.RangeEnd) == 0 || r.Limit > 0 || r.CountOnly {
+		return nil, nil
+	}
+	q := &rangeQuestion{}
+	k := &q.keys
+	if s.server.space.fillRange(k, r); !q.plain() {
+		return nil, nil
+	}
+	q.Range, q.Local = k, r.Serializable
+	k.Limit, k.Bytes, k.Uncounted = shortKeysMax, shortBytesMax, true
+	a, err := s.server.ask(ctx, &q.Revised)
+	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) || err == nil && (a.Revised.Result.Resume != nil || a.Revised.Result.More) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	answer := newRangeAnswer(&a.Revised.Result)
+	s.server.fill(&answer.header, a)
+	return &answer.response, nil
+}
+
+// plain reports whether the keys are wanted in their own order, without filters.
+func (q *rangeQuestion) plain() bool {
+	k := &q.keys
+	return k.Sort == kv.SortKey && k.ModMin|k.ModMax|k.CreateMin|k.CreateMax == 0
+}
+
 // whole reads a range whose pages were overtaken by a compaction. Starting again could fail for ever,
 // so it asks for a transaction, which is read from one engine snapshot. It has one result.
 func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response, error) {
@@ -82,8 +122,7 @@ const nearPageMin = 100
 // near reports whether the rows may come from any replica: those of a named revision never change.
 func (q *rangeQuestion) near() bool {
 	k := &q.keys
-	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit >= nearPageMin) &&
-		k.Sort == kv.SortKey && k.ModMin|k.ModMax|k.CreateMin|k.CreateMax == 0
+	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit >= nearPageMin) && q.plain()
 }
 
 // page asks for one page. If it can, it takes the rows from this node's replica, which spares them the way from the leader. The leader says

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -70,7 +71,11 @@ func (r *Router) startWriter() bool {
 // isBulk reports whether the answer of a request may be long.
 func isBulk(q *kv.Request) bool {
 	r := q.Revised
-	return q.Scan != nil && !q.Scan.Span.IsEmpty() || r != nil && (r.Changes != nil || r.Range != nil && len(r.Range.End) > 0 && !r.Range.CountOnly)
+	return q.Scan != nil && !q.Scan.Span.IsEmpty() || r != nil && (r.Changes != nil || r.Range != nil && longRange(r.Range))
+}
+
+func longRange(q *kv.Range) bool {
+	return len(q.End) > 0 && !q.CountOnly && (q.Bytes == 0 || q.Bytes > memory.LongBodyBytes)
 }
 
 func revisedMethod(q *kv.Revised) string {
