@@ -39,3 +39,7 @@ func CheckRetention(d time.Duration) *Error {
 
 // AddressDefault is where a node listens, and where kvcli looks for one, unless they are told otherwise.
 const AddressDefault = "127.0.0.1:7411"
+
+// MemoryLimit is the What of an error from a node's memory budget. Its Kind is Unavailable if the
+// request fits once others have finished, and Limit if it never fits.
+const MemoryLimit = "memory budget"

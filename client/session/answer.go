@@ -55,7 +55,9 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit { // the same at every node, but an earlier copy may have passed it
 			return c.end(e)
 		}
-		c.s.Map.ForgetLeader(c.req.Partition, c.node)
+		if e.What != kv.MemoryLimit { // a node that is short of memory still leads
+			c.s.Map.ForgetLeader(c.req.Partition, c.node)
+		}
 		return c.backoff(e)
 	case kv.StaleTerm, kv.Aborted:
 		if c.hasID() {

@@ -37,9 +37,6 @@ func (c Class) String() string { return classNames[c] }
 // SmallBytesMax is the largest amount that counts as small.
 const SmallBytesMax = 256 << 10
 
-// What is the kv.Error.What of every refusal by a budget.
-const What = "memory budget"
-
 // Budget accounts for the memory of one node. A nil Budget grants everything.
 type Budget struct {
 	floor  [classes]int64
@@ -140,7 +137,7 @@ func (b *Budget) add(c *Charge, n int64) {
 // Exhausted is the retryable refusal of an amount that fits once other requests have finished.
 func Exhausted(bytes int64) *kv.Error {
 	err := kv.Errorf(kv.Unavailable, "this node's memory budget has no room for %d more bytes now: retry later, or raise --memory-limit", bytes)
-	err.What = What
+	err.What = kv.MemoryLimit
 	return err
 }
 
@@ -151,9 +148,9 @@ func (b *Budget) Check(bytes int64) *kv.Error {
 	}
 	err := kv.LimitError("the memory in bytes that this request needs", b.shared, bytes,
 		"read in pages or as a stream, write in smaller transactions, or raise --memory-limit")
-	err.What = What
+	err.What = kv.MemoryLimit
 	return err
 }
 
 // Refused reports whether err is a retryable refusal by a budget.
-func Refused(err *kv.Error) bool { return err != nil && err.Kind == kv.Unavailable && err.What == What }
+func Refused(err *kv.Error) bool { return err != nil && err.Kind == kv.Unavailable && err.What == kv.MemoryLimit }
