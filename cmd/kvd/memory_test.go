@@ -47,7 +47,7 @@ func TestMemoryLimitTooSmall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s := c.host.Storage; s.CacheBytes != 300<<20 || s.MemTableBytes != 16<<20 {
+	if s := c.host.Storage; s.CacheBytes != 300<<20 || s.MemTableBytes != 8<<20 {
 		t.Errorf("the cache has %d bytes, a memtable %d", s.CacheBytes, s.MemTableBytes)
 	}
 	t.Setenv("GOGC", "")
