@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// autoCompaction is the state of rule R35. It is kept in memory only: a new leader has fewer samples,
+// autoCompaction is the state of rule R37. It is kept in memory only: a new leader has fewer samples,
 // and so keeps more history, never less.
 type autoCompaction struct {
 	samples   txn.FIFO[sample] // the oldest first

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// automatic bounds what a keyspace may have compacted by itself (rules R35 and R36).
+// automatic bounds what a keyspace may have compacted by itself (rules R37 and R38).
 type automatic struct {
 	h     *History
 	reads []*Op // of the newest revision, in the order of their calls
