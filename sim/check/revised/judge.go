@@ -15,11 +15,12 @@ const findingsMax = 5
 type judge struct {
 	h        *History
 	m        *model
-	at       []int               // for each revision where in the Log its changes end
-	claims   map[kv.Revision]*Op // who was told that it has written a revision
-	writers  map[kv.Revision]*Op // the same, and those who were told nothing
-	known    []check.Time        // for each revision when somebody was first told of it, or of a later one, by who must know
-	shown    []check.Time        // the same, by any replica
+	at       []int                 // for each revision where in the Log its changes end
+	claims   map[kv.Revision]*Op   // who was told that it has written a revision
+	writers  map[kv.Revision]*Op   // the same, and those who were told nothing
+	suspects map[kv.Revision][]*Op // the transactions without an answer that would have made a revision
+	known    []check.Time          // for each revision when somebody was first told of it, or of a later one, by who must know
+	shown    []check.Time          // the same, by any replica
 	leases   map[kv.LeaseID]*lease
 	digests  map[[2]kv.Revision]*Op // by revision, and what was compacted
 	gaps     kv.RevisionGaps        // the runs of revisions that have no changes
@@ -30,6 +31,7 @@ type judge struct {
 // Judge says what in a history contradicts the promises of a revisioned keyspace.
 func Judge(h *History) []Finding {
 	j := &judge{h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{}, leases: map[kv.LeaseID]*lease{}, digests: map[[2]kv.Revision]*Op{}}
+	j.suspects = map[kv.Revision][]*Op{}
 	j.claim()
 	j.hear()
 	j.noteJumps()
@@ -160,20 +162,19 @@ func (j *judge) revision(r kv.Revision, changes []kv.Change) {
 // explain looks for what has made a revision of which nobody was told: a transaction without an answer, or the end of a lease.
 func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 	var refused *Op
-	explained := false
 	for _, o := range j.h.Ops {
 		if o.Asked.Transaction == nil || o.Answer != nil || o.Call > j.known[r] || !j.makes(o, r, changes) {
 			continue
 		}
-		if !o.unknown() {
+		if o.unknown() {
+			j.suspects[r] = append(j.suspects[r], o)
+		} else {
 			refused = o
-			continue
 		}
-		explained = true
-		if !changes[0].Deleted { // which of several deletions it was nobody can tell
-			j.writers[r] = o
-		}
-		break
+	}
+	explained := j.assign(r, map[*Op]bool{})
+	if changes[0].Deleted { // which of several deletions it was nobody can tell
+		delete(j.writers, r)
 	}
 	id, whole := j.ended(r, changes)
 	var repeated *Op
@@ -208,18 +209,43 @@ func (j *judge) repeated(r kv.Revision, changes []kv.Change) *Op {
 	return nil
 }
 
-// makes reports whether a transaction would have made a revision, and has not made another one.
+// makes reports whether a transaction would have made a revision.
 func (j *judge) makes(o *Op, r kv.Revision, changes []kv.Change) bool {
 	_, d := j.m.do(o.Asked.Transaction, r-1)
-	if d.refused != 0 || !slices.EqualFunc(d.changes, changes, sameChange) {
-		return false
-	}
-	for _, other := range j.writers {
-		if other == o {
-			return false
+	return d.refused == 0 && slices.EqualFunc(d.changes, changes, sameChange)
+}
+
+// assign gives a revision one of its suspects as its writer. No transaction writes two revisions, so a
+// suspect that is taken is used only if its revision can get another one. Puts that keep their value
+// look alike, and the first suspect may be the wrong one.
+func (j *judge) assign(r kv.Revision, tried map[*Op]bool) bool {
+	for _, o := range j.suspects[r] {
+		if _, taken := j.written(o); !taken {
+			j.writers[r] = o
+			return true
 		}
 	}
-	return true
+	for _, o := range j.suspects[r] {
+		if tried[o] {
+			continue
+		}
+		tried[o] = true
+		if other, _ := j.written(o); j.assign(other, tried) {
+			j.writers[r] = o
+			return true
+		}
+	}
+	return false
+}
+
+// written is the revision whose writer a transaction is.
+func (j *judge) written(o *Op) (kv.Revision, bool) {
+	for r, writer := range j.writers {
+		if writer == o {
+			return r, true
+		}
+	}
+	return 0, false
 }
 
 // ended is the lease whose end a revision looks like; whole, if all its keys went.
