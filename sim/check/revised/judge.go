@@ -28,10 +28,16 @@ type judge struct {
 	findings []Finding
 }
 
+func newJudge(h *History) *judge {
+	return &judge{
+		h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{}, suspects: map[kv.Revision][]*Op{},
+		leases: map[kv.LeaseID]*lease{}, digests: map[[2]kv.Revision]*Op{},
+	}
+}
+
 // Judge says what in a history contradicts the promises of a revisioned keyspace.
 func Judge(h *History) []Finding {
-	j := &judge{h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{}, leases: map[kv.LeaseID]*lease{}, digests: map[[2]kv.Revision]*Op{}}
-	j.suspects = map[kv.Revision][]*Op{}
+	j := newJudge(h)
 	j.claim()
 	j.hear()
 	j.noteJumps()

@@ -194,7 +194,7 @@ func last(h *History) (t check.Time) {
 
 // replayed is the keyspace after a history.
 func replayed(h *History) *model {
-	j := &judge{h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{}, leases: map[kv.LeaseID]*lease{}}
+	j := newJudge(h)
 	j.claim()
 	j.hear()
 	j.replay()
