@@ -96,6 +96,9 @@ func (e *encoder) record(a *Append, sequence uint64, st *state, hasState bool, p
 	pos[len(a.Entries)] = Position{Offset: off, Len: uint32(headLen)}
 }
 
+// largeEntryBytes is the length from which an entry gets its room in the buffer at once.
+const largeEntryBytes = 1 << 20
+
 // entry appends one entry and returns its length.
 func (e *encoder) entry(x *Entry) uint32 {
 	at := len(e.buf)
@@ -105,6 +108,10 @@ func (e *encoder) entry(x *Entry) uint32 {
 	binary.BigEndian.PutUint64(h[8:], uint64(x.Index))
 	binary.BigEndian.PutUint64(h[16:], uint64(x.Term))
 	h[24] = x.Type
+	if n := len(x.Data); n > largeEntryBytes && cap(e.buf)-len(e.buf) < n+alignBytes {
+		// The spare room is for padding and for small entries, whose append would copy all of it again.
+		e.buf = kv.AppendInSteps(make([]byte, 0, len(e.buf)+n+largeEntryBytes), e.buf)
+	}
 	e.buf = kv.AppendInSteps(e.buf, x.Data)
 	b := e.buf[at:]
 	binary.BigEndian.PutUint32(b, checksum(seedAt(e.seed, e.base+uint32(at)), b[4:]))
