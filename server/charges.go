@@ -40,6 +40,8 @@ type upload struct {
 	refusal *kv.Error // not nil: the body was skipped
 }
 
+func (u *upload) admitted() bool { return u.charge != memory.Charge{} }
+
 func (u *upload) end() {
 	u.charge.Release()
 	*u = upload{}
@@ -82,7 +84,7 @@ func (p overPipe) Recv(m meter) ([]byte, error) { return p.RecvMetered(memory.Lo
 func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	b, c := s.server.port.Budget, &o.charges
 	cost := memory.BodyCopies * int64(n)
-	if u := &s.receiver.upload; u.charge != (memory.Charge{}) {
+	if u := &s.receiver.upload; u.admitted() {
 		u.charge.Move(&c.body, cost)
 		return nil
 	}

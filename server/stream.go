@@ -246,11 +246,15 @@ func (s *stream) joinGroup(o *streamRequest, more bool) {
 }
 
 func (s *stream) newRequest(id uint64) *streamRequest {
-	if len(s.receiver.slab) == 0 {
-		s.receiver.slab = make([]streamRequest, requestsSlab)
+	var o *streamRequest
+	if s.receiver.upload.admitted() { // a slab would keep its body in memory after the reply
+		o = new(streamRequest)
+	} else {
+		if len(s.receiver.slab) == 0 {
+			s.receiver.slab = make([]streamRequest, requestsSlab)
+		}
+		o, s.receiver.slab = &s.receiver.slab[0], s.receiver.slab[1:]
 	}
-	o := &s.receiver.slab[0]
-	s.receiver.slab = s.receiver.slab[1:]
 	o.stream, o.id = s, id
 	o.Request, o.Caller = &o.frame.Request, o
 	return o
