@@ -21,11 +21,19 @@ func (h *Host) reclaimSpace(ctx context.Context, r *running) {
 	}
 }
 
-// Defragment compacts this node's data of a keyspace, and returns when that is done.
-func (h *Host) Defragment(ctx context.Context, k kv.Keyspace) *kv.Error {
+// Defragment collects the garbage of this node's replica of a revisioned keyspace, compacts its
+// files, and returns when that is done.
+func (h *Host) Defragment(ctx context.Context, k kv.Keyspace, p kv.PartitionID) *kv.Error {
 	r := h.running.Load()
 	if r == nil {
 		return h.notRunning()
+	}
+	const pollEvery = 100 * time.Millisecond
+	var c node.Collection
+	for !askLoop(ctx, r, p, func(n *node.Node) bool { return n.CollectNow(p, &c) }) {
+		if !sleep(ctx, pollEvery) || r.engine.Health() != nil {
+			return kv.Errorf(kv.Timeout, "the old versions were not collected in time: run the defragmentation again, with a longer timeout")
+		}
 	}
 	return kv.AsError(r.engine.Defragment(ctx, k.Span()))
 }

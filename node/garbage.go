@@ -213,11 +213,47 @@ func (k *garbageCollection) collect(r *replica) {
 		c.done = r.applied.gc
 		return
 	}
-	c.busy = true
+	k.begin(r, c.full)
+}
+
+func (k *garbageCollection) begin(r *replica, full bool) {
+	r.garbage.busy = true
 	k.loop.out.Collects = append(k.loop.out.Collects, &CollectTask{
 		partition: r.group.Partition(), rep: r,
-		args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: r.applied.gc, Full: c.full},
+		args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: r.applied.gc, Full: full},
 	})
+}
+
+// Collection is the progress of CollectNow. It starts as the zero value.
+type Collection struct {
+	commit    kv.LogIndex  // when it was asked for
+	threshold kv.Timestamp // once commit was applied
+	known     bool
+}
+
+// CollectNow collects the garbage of a replica without waiting for a measurement, up to the threshold
+// that is committed at the first call. It is called repeatedly, until it reports that this is done.
+func (n *Node) CollectNow(p kv.PartitionID, c *Collection) (done bool) {
+	r := n.loop.replicas[p]
+	if r == nil || r.server == nil {
+		return true
+	}
+	if c.commit == 0 {
+		c.commit = r.group.Commit()
+	}
+	if r.group.Applied() < c.commit {
+		return false
+	}
+	if !c.known {
+		c.threshold, c.known = r.applied.gc, true
+	}
+	if r.garbage.done >= c.threshold {
+		return true
+	}
+	if !r.garbage.busy {
+		n.maintenance.garbage.begin(r, true)
+	}
+	return false
 }
 
 // reviewed judges what a pass has left.

@@ -336,7 +336,7 @@ func (r etcdReplica) OutOfSpace(ctx context.Context) bool {
 
 // Defragment implements etcdapi.Storage.
 func (r etcdReplica) Defragment(ctx context.Context) *kv.Error {
-	return r.node.host.Defragment(ctx, r.keyspace)
+	return r.node.host.Defragment(ctx, r.keyspace, r.partition)
 }
 
 // etcdStore is the keyspace as etcdapi asks it.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"testing"
 	"time"
@@ -175,4 +176,38 @@ func TestKeyspaceCompactsItself(t *testing.T) {
 	}
 	_, err = keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: newest - kept})
 	noError(t, err)
+}
+
+// TestDefragmentCollectsWhatIsCompacted does not wait for the periodic collection.
+func TestDefragmentCollectsWhatIsCompacted(t *testing.T) {
+	const versions, valueBytes = 16, 1 << 20
+	ctx := t.Context()
+	_, conn := startWithEtcdPort(t)
+	keys, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
+	value := make([]byte, valueBytes)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it never fails
+	var revision int64
+	for range versions {
+		a, err := keys.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: value})
+		noError(t, err)
+		revision = a.Header.Revision
+	}
+	_, err := keys.Compact(ctx, &pb.CompactionRequest{Revision: revision})
+	noError(t, err)
+	_, err = maintenance.Defragment(ctx, &pb.DefragmentRequest{})
+	noError(t, err)
+	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		r, err := maintenance.Status(ctx, &pb.StatusRequest{})
+		noError(t, err)
+		if r.DbSizeInUse < versions*valueBytes/4 {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatalf("status %v", r)
+		}
+	}
+	a, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	if err != nil || len(a.Kvs) != 1 || len(a.Kvs[0].Value) != valueBytes {
+		t.Errorf("the newest version is lost: %v", err)
+	}
 }
