@@ -153,4 +153,6 @@ func (b *Budget) Check(bytes int64) *kv.Error {
 }
 
 // Refused reports whether err is a retryable refusal by a budget.
-func Refused(err *kv.Error) bool { return err != nil && err.Kind == kv.Unavailable && err.What == kv.MemoryLimit }
+func Refused(err *kv.Error) bool {
+	return err != nil && err.Kind == kv.Unavailable && err.What == kv.MemoryLimit
+}
