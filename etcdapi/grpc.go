@@ -32,7 +32,7 @@ func admissionPort(b *memory.Budget) *admission.Port {
 	const pages = 4 * streamPageBytes
 	return &admission.Port{
 		Budget: b, MessageBytes: messageBytesMax, WindowBytes: windowBytes, Status: status,
-		Waits: map[string]bool{
+		Exempt: map[string]bool{
 			pb.Watch_Watch_FullMethodName: true, "/v3lockpb.Lock/Lock": true,
 			"/v3electionpb.Election/Campaign": true, "/v3electionpb.Election/Observe": true,
 		},

@@ -100,7 +100,7 @@ func (t *requestTable) prepareRead(w *readWork) {
 	}
 	r.charge.Release()
 	if c, ok := r.submission.Caller.(memory.Credited); ok {
-		w.credit = c.Credit()
+		w.credit = c.Bytes
 	}
 }
 

@@ -22,6 +22,11 @@ func portOf(b router.Backend) *admission.Port {
 	p.Status = func(err *kv.Error) error { return wire.Status(err) }
 	// A scan reads one page ahead, and encodes a third.
 	p.Pages = map[string]int64{kvpb.KV_Scan_FullMethodName: 3 * kv.ScanPageBytesMax}
+	// Admin calls are needed most when memory is short, so only long bodies of theirs are charged.
+	p.Exempt = map[string]bool{}
+	for _, m := range kvpb.Admin_ServiceDesc.Methods {
+		p.Exempt["/"+kvpb.Admin_ServiceDesc.ServiceName+"/"+m.MethodName] = true
+	}
 	return p
 }
 

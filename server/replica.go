@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -23,10 +24,14 @@ func (s *Server) ReadReplica(ctx context.Context, p kv.PartitionID, q *kv.Revise
 // submit hands one read to the backend and waits for its reply.
 func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.Error) {
 	done := make(replyChannel, 1)
-	submission := &kv.Submission{Request: q, Caller: done}
+	call := memory.CallOf(ctx)
+	submission := &kv.Submission{Request: q, Caller: call.Credit(done)}
 	local{s.backend, s}.Submit([]*kv.Submission{submission})
 	select {
 	case r := <-done:
+		if err := call.Receive(q, r.response); err != nil {
+			return nil, err
+		}
 		return r.response, r.err
 	case <-ctx.Done():
 	}

@@ -80,7 +80,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	}
 	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: local{b, s}})
 	kvpb.RegisterKVServer(s.port.Registrar(g), &kvService{server: s})
-	kvpb.RegisterAdminServer(g, &adminService{server: s})
+	kvpb.RegisterAdminServer(s.port.Registrar(g), &adminService{server: s})
 	s.policies = s.followPolicy()
 	s.tracker = s.trackCluster()
 	if r, ok := g.(reflection.GRPCServer); ok && o.Dev {

@@ -10,10 +10,7 @@ import (
 
 // submitLocal hands one copy to the node in this process.
 func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a session.Action) *kv.Submission {
-	s := &kv.Submission{Request: a.Request, Caller: localCaller(c.delivered)}
-	if n := memory.CallOf(ctx).Credit(); n > 0 {
-		s.Caller = creditedCaller{c.delivered, n}
-	}
+	s := &kv.Submission{Request: a.Request, Caller: memory.CallOf(ctx).Credit(localCaller(c.delivered))}
 	local.Submit([]*kv.Submission{s})
 	return s
 }
@@ -48,12 +45,3 @@ func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentCopy) session.A
 	c.delivered = make(chan delivery, 1) // the answer may still come, and is for nobody
 	return c.ended(ctx)
 }
-
-// creditedCaller is a localCaller that implements memory.Credited.
-type creditedCaller struct {
-	localCaller
-	bytes int64
-}
-
-// Credit implements memory.Credited.
-func (c creditedCaller) Credit() int64 { return c.bytes }

@@ -29,8 +29,9 @@ type Port struct {
 	MessageBytes, WindowBytes int
 	// Status translates a refusal for the port's clients.
 	Status func(*kv.Error) error
-	// Waits has the full names of the methods that wait indefinitely and charge for themselves.
-	Waits map[string]bool
+	// Exempt has the full names of the methods that are not charged beyond the reading of a unary request,
+	// such as those that wait indefinitely and charge for themselves.
+	Exempt map[string]bool
 	// Pages is, by full name, the memory of the streaming methods that send pages until they are done.
 	Pages map[string]int64
 }
@@ -53,11 +54,11 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 	d := *desc
 	d.Methods, d.Streams = nil, nil
 	for _, m := range desc.Methods {
-		m.Handler = r.port.unary(m.Handler, r.port.Waits["/"+d.ServiceName+"/"+m.MethodName])
+		m.Handler = r.port.unary(m.Handler, r.port.Exempt["/"+d.ServiceName+"/"+m.MethodName])
 		d.Methods = append(d.Methods, m)
 	}
 	for _, s := range desc.Streams {
-		if name := "/" + d.ServiceName + "/" + s.StreamName; !r.port.Waits[name] {
+		if name := "/" + d.ServiceName + "/" + s.StreamName; !r.port.Exempt[name] {
 			s.Handler = r.port.stream(s.Handler, r.port.Pages[name])
 		}
 		d.Streams = append(d.Streams, s)
@@ -81,12 +82,12 @@ type call struct {
 	handler     grpc.UnaryHandler
 }
 
-func (p *Port) unary(handler grpc.MethodHandler, waits bool) grpc.MethodHandler {
+func (p *Port) unary(handler grpc.MethodHandler, exempt bool) grpc.MethodHandler {
 	return func(service any, ctx context.Context, _ func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 		c := &call{port: p, interceptor: interceptor}
 		c.Begin(ctx, p.Budget)
 		defer c.End(nil)
-		if waits {
+		if exempt {
 			return handler(service, ctx, func(request any) error {
 				defer c.End(nil)
 				return c.decode(request)

@@ -121,22 +121,28 @@ func listingCost(q *kv.Range, page *kv.Result) (cost, rest int64) {
 	return cost, rest
 }
 
-// Credit is the memory that the call has waited for and not used yet.
-func (c *Call) Credit() int64 {
+// Credited is a caller on this node whose call holds memory for the response. A read for it must not
+// be charged for that memory again, or it would wait for its own caller.
+type Credited struct {
+	kv.Caller
+	Bytes int64
+}
+
+// Credit returns the caller of a request that the call submits to this node: a Credited one if the
+// call holds memory that it has not used yet.
+func (c *Call) Credit(caller kv.Caller) kv.Caller {
 	if c == nil {
-		return 0
+		return caller
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.restarted && c.responses <= SmallBytesMax {
-		return 0
+	if c.restarted || c.responses > SmallBytesMax {
+		if n := c.Bulk.Bytes() - c.body - c.responses; n > 0 {
+			return Credited{caller, n}
+		}
 	}
-	return max(c.Bulk.Bytes()-c.body-c.responses, 0)
+	return caller
 }
-
-// Credited is a kv.Caller on this node whose call holds memory for the response. A read for it must
-// not be charged for that memory again, or it would wait for its own caller.
-type Credited interface{ Credit() int64 }
 
 // HoldsBulk reports whether the call holds bulk memory. It must then give up when another node has no
 // memory for it: the holders there may be waiting for this node.

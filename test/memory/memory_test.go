@@ -23,6 +23,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -48,7 +49,8 @@ func TestBudget(t *testing.T) {
 		name string
 		run  func(*testing.T)
 	}{
-		{"commits", w.commits}, {"gets", w.gets}, {"listings", w.listings}, {"transactions", w.transactions}, {"abandoned", w.abandoned},
+		{"commits", w.commits}, {"stream", w.stream},
+		{"gets", w.gets}, {"listings", w.listings}, {"transactions", w.transactions}, {"abandoned", w.abandoned},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			var cancel func()
@@ -131,6 +133,30 @@ func (w *world) commits(t *testing.T) {
 	}
 }
 
+// stream sends long batches over gRPC instead of a pipe. Their requests are for no partition.
+func (w *world) stream(t *testing.T) {
+	s, err := kvpb.NewKVClient(dial(t, w.Nodes[0].Address)).Stream(w.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	send := func(id uint64, megabytes int) error {
+		writes := slices.Repeat([]kv.Write{{Kind: kv.WritePut, Key: kv.MakeKey(1, []byte("k")), Value: megabyte}}, megabytes)
+		q := &kv.Request{Partition: 1 << 20, Commit: &kv.Commit{ID: kv.TxID{1}, Writes: writes}}
+		_ = s.Send(&kvpb.OpBatch{Frames: wire.AppendRequest(wire.AppendHead(nil, 0), id, 0, q)}) // Recv has the error
+		for {
+			if m, err := s.Recv(); err != nil || len(m.Frames) > wire.HeadBytes {
+				return err
+			}
+		}
+	}
+	for id := range uint64(3) {
+		if err := send(1+id, 8); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantRefusedForGood(t, send(9, 20))
+}
+
 func (w *world) gets(t *testing.T) {
 	keys := slices.Repeat([][]byte{[]byte("0/0")}, 60)
 	if found, err := w.Client(t).GetMany(w.ctx, keys); err != nil || len(found) != len(keys) { // the client asks in parts
@@ -152,22 +178,37 @@ func listing(prefix string) *pb.RangeRequest {
 }
 
 func (w *world) listings(t *testing.T) {
+	var revision int64
 	for i := range 60 {
 		w.Eventually(t, "a put", func() error {
-			_, err := pb.NewKVClient(dial(t, w.ports[i%3])).Put(w.ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "k/%d/%02d", i/30, i), Value: megabyte})
+			a, err := pb.NewKVClient(dial(t, w.ports[i%3])).Put(w.ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "k/%d/%02d", i/30, i), Value: megabyte})
+			revision = a.GetHeader().GetRevision()
 			return err
 		})
 	}
-	w.together(t, func(node, _ int) error {
-		a, err := pb.NewKVClient(dial(t, w.ports[node])).Range(w.ctx, listing("k/0/"))
+	w.together(t, func(node, i int) error {
+		half := listing("k/0/")
+		half.Serializable, half.Revision = i >= len(w.ports), revision
+		a, err := pb.NewKVClient(dial(t, w.ports[node])).Range(w.ctx, half)
+		if status.Code(err) == codes.OutOfRange { // the replica is behind
+			return status.Error(codes.Unavailable, err.Error())
+		}
 		if err == nil && len(a.Kvs) != 30 {
 			t.Errorf("%d rows", len(a.Kvs))
 		}
 		return err
 	})
-	for _, port := range w.ports {
-		_, err := pb.NewKVClient(dial(t, port)).Range(w.ctx, listing("k/"))
-		wantRefusedForGood(t, err)
+	for i := range 2 * len(w.ports) {
+		all := listing("k/")
+		all.Serializable = i%2 == 1
+		w.Eventually(t, "the replica has all keys", func() error {
+			_, err := pb.NewKVClient(dial(t, w.ports[i/2])).Range(w.ctx, all)
+			if err == nil {
+				return errors.New("the listing has succeeded")
+			}
+			wantRefusedForGood(t, err)
+			return nil
+		})
 	}
 	stream, err := pb.NewKVClient(dial(t, w.ports[1])).RangeStream(w.ctx, listing("k/"))
 	rows := 0
