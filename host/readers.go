@@ -49,8 +49,8 @@ type readWork struct {
 	digest  *node.DigestTask
 	at      kv.Instant // of a scan: when it came
 	charge  *memory.Charge
-	credit  int64 // bytes that its caller holds for it
-	refused bool  // its wait for memory has timed out; its result says so
+	credit  memory.Credited
+	refused bool // its wait for memory has timed out; its result says so
 }
 
 func startReaders(r *readers) {

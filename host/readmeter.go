@@ -16,7 +16,7 @@ type readMeter struct {
 	charge *memory.Charge // nil until the read outgrows free
 	urgent bool
 	free   int64 // needs no charge
-	credit int64 // is charged to the caller already
+	credit memory.Credited
 	held   int64
 	want   int64 // to wait for; 0: there was room
 }
@@ -53,7 +53,7 @@ func (m *readMeter) Keep(total int) error {
 
 // cover grows the charge to at least total.
 func (m *readMeter) cover(total int64) *kv.Error {
-	if total <= max(m.free, m.credit+m.held) {
+	if total <= max(m.free, m.credit.Bytes+m.held) {
 		return nil
 	}
 	if err := m.budget.Check(total); err != nil {
@@ -66,8 +66,11 @@ func (m *readMeter) cover(total int64) *kv.Error {
 		}
 		m.charge = &c
 	}
-	to := min(max(total-m.credit, m.held+meterStep), m.budget.Max())
+	to := min(max(total-m.credit.Bytes, m.held+meterStep), m.budget.Max())
 	if err := m.charge.Grow(to - m.held); err != nil {
+		if m.credit.Call != nil {
+			return m.credit.Call.Lacks(total)
+		}
 		m.want = to
 		return err
 	}
@@ -99,9 +102,7 @@ func (t *requestTable) prepareRead(w *readWork) {
 		return
 	}
 	r.charge.Release()
-	if c, ok := r.submission.Caller.(memory.Credited); ok {
-		w.credit = c.Bytes
-	}
+	w.credit, _ = r.submission.Caller.(memory.Credited)
 }
 
 func usesID(q *kv.Request) bool { return q.Revised != nil && q.Revised.UsesID() }

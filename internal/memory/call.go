@@ -21,7 +21,6 @@ type Call struct {
 	body      int64 // the part of Bulk that is for the request
 	responses int64
 	want      int64 // the total to wait for; 0: Receive has not failed
-	restarted bool
 	wrote     bool
 	ended     bool
 }
@@ -121,27 +120,35 @@ func listingCost(q *kv.Range, page *kv.Result) (cost, rest int64) {
 	return cost, rest
 }
 
-// Credited is a caller on this node whose call holds memory for the response. A read for it must not
-// be charged for that memory again, or it would wait for its own caller.
+// Credited is a caller on this node whose call holds bulk memory. A read for it must neither be charged
+// for that memory again nor wait for more, or it would wait for its own caller.
 type Credited struct {
 	kv.Caller
-	Bytes int64
+	Call  *Call
+	Bytes int64 // that the call holds and has not used yet
 }
 
-// Credit returns the caller of a request that the call submits to this node: a Credited one if the
-// call holds memory that it has not used yet.
+// Credit returns the caller of a request that the call submits to this node.
 func (c *Call) Credit(caller kv.Caller) kv.Caller {
-	if c == nil {
+	if !c.HoldsBulk() {
 		return caller
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.restarted || c.responses > SmallBytesMax {
-		if n := c.Bulk.Bytes() - c.body - c.responses; n > 0 {
-			return Credited{caller, n}
-		}
+	return Credited{caller, c, max(c.Bulk.Bytes()-c.body-c.responses, 0)}
+}
+
+// Lacks is told that a read on this node found no room for at least so many bytes. The call will
+// restart with more, unless the error says that it can never fit.
+func (c *Call) Lacks(bytes int64) *kv.Error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b, need := c.Bulk.budget, c.body+c.responses+bytes
+	if err := b.Check(need); err != nil {
+		return err
 	}
-	return caller
+	c.want = min(2*need, b.Max())
+	return Exhausted(bytes)
 }
 
 // HoldsBulk reports whether the call holds bulk memory. It must then give up when another node has no
@@ -153,7 +160,7 @@ func (c *Call) HoldsBulk() bool { return c != nil && c.Bulk.Bytes() > 0 }
 func (c *Call) Restart(client any) (bool, *kv.Error) {
 	c.mu.Lock()
 	want, again := c.want, c.want > 0 && !c.wrote && c.body == 0
-	c.want, c.responses, c.restarted = 0, 0, again
+	c.want, c.responses = 0, 0
 	c.mu.Unlock()
 	if !again {
 		return false, nil

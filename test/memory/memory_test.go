@@ -170,7 +170,9 @@ func (w *world) gets(t *testing.T) {
 		return err
 	}
 	w.together(t, func(node, _ int) error { return get(node, 10) })
-	wantRefusedForGood(t, get(0, len(keys)))
+	for node := range w.Nodes { // one of them reads for itself
+		wantRefusedForGood(t, get(node, len(keys)))
+	}
 }
 
 func listing(prefix string) *pb.RangeRequest {
