@@ -335,6 +335,12 @@ func TestNewestSegmentGone(t *testing.T) {
 	for i := range 8 {
 		c.put(p, ks.FullKey(fmt.Appendf(nil, "key%d", i)), strings.Repeat("x", 1<<20))
 	}
+	eventually(t, "the node has the writes, which the other two can commit without it", func() (bool, error) {
+		if stored, _, _ := c.hosts[0].ReplicaBytes(t.Context(), p); stored < 8<<20 {
+			return false, fmt.Errorf("it has %d bytes", stored)
+		}
+		return true, nil
+	})
 	c.stop(0)
 	segments, err := filepath.Glob(filepath.Join(c.dir, "0", logDirName, "*.log"))
 	if err != nil || len(segments) < 2 {
