@@ -1,7 +1,11 @@
 package cluster
 
 import (
+	"errors"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -23,12 +27,25 @@ func startOnTerminal(t *testing.T, c *Cluster, program string, args ...string) *
 
 // TestJobKeepsItsTerminal has a job answer each line, so that its output differs from the echo.
 func TestJobKeepsItsTerminal(t *testing.T) {
-	const answer = `while read x; do echo "<$x>"; done`
+	pidFile := filepath.Join(t.TempDir(), "pid")
+	answer := `echo $$ >` + pidFile + `; while read x; do echo "<$x>"; done`
 	c := Start(t, 1)
 	p := startOnTerminal(t, c, "sh", "-i")
+	// The shell prompts once kvcli has stopped. Until the job has stopped too, its read can take a key.
+	suspend := func() {
+		p.press("\x1a", "Stopped", "sh> ")
+		c.Eventually(t, "the job has stopped", func() error {
+			pid, _ := os.ReadFile(pidFile) // without it, the next read fails
+			status, err := os.ReadFile("/proc/" + strings.TrimSpace(string(pid)) + "/status")
+			if err == nil && !strings.Contains(string(status), "(stopped)") {
+				err = errors.New("it still runs")
+			}
+			return err
+		})
+	}
 	p.press("", "sh> ")
 	p.press(`$kvcli lock a --ttl 1m -- sh -c 'sleep 120 & `+answer+"'\rone\r", "<one>")
-	p.press("\x1a", "Stopped", "sh> ")
+	suspend()
 	p.press("fg\rtwo\r", "<two>")
 	p.press("\x03", "sh> ")
 	p.press("echo code=$?\r", "code=130")
@@ -40,7 +57,7 @@ func TestJobKeepsItsTerminal(t *testing.T) {
 
 	// A job that stays suspended loses its lock, and does not continue.
 	p.press(`$kvcli lock c --ttl 4s -- sh -c '`+answer+"'\rfive\r", "<five>")
-	p.press("\x1a", "Stopped", "sh> ")
+	suspend()
 	c.MustCLI(t, "lock", "c", "--", "true")
 	p.press("fg; echo code=$?\r", "was lost", "code=3")
 
