@@ -49,8 +49,12 @@ func TestBudget(t *testing.T) {
 		name string
 		run  func(*testing.T)
 	}{
-		{"commits", w.commits}, {"stream", w.stream},
-		{"gets", w.gets}, {"listings", w.listings}, {"transactions", w.transactions}, {"abandoned", w.abandoned},
+		{"commits", w.commits},
+		{"stream", w.stream},
+		{"gets", w.gets},
+		{"listings", w.listings},
+		{"transactions", w.transactions},
+		{"abandoned", w.abandoned},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			var cancel func()
