@@ -37,7 +37,7 @@ type hub struct {
 	ready       chan struct{} // closed once told is known
 	told        kv.Revision
 	live        index
-	asking      map[*watchStream]kv.Revision // who is to hear that this revision has come, see askProgress
+	asking      map[*watchStream]kv.Revision // streams that await a progress notification at a revision; see askProgress
 
 	waiters   map[*watcher]struct{} // calls that wait for an event; they are in live too
 	previous  int                   // watchers, live or not, that want previous values
@@ -139,7 +139,7 @@ func (h *hub) poll() {
 		case err == nil:
 			started = true
 		case interrupted:
-		case started && err.Kind == kv.TooOld: // what was to come next is compacted
+		case started && err.Kind == kv.TooOld: // the next revision is compacted
 			h.fallBehind()
 			started = false
 		case permanent(err):

@@ -29,7 +29,7 @@ const (
 	// however small it was asked to be. This also keeps the reads in flight to two dozen.
 	catchUpReadBytes = 2 << 20
 	// claimTimeout ends the wait for memory that lasting charges may never free. It is many times
-	// what evicting stalled clients takes.
+	// the time needed to evict stalled clients.
 	claimTimeout = time.Minute
 	// A client that takes nothing of a charged message for stalledChecks checks in a row is
 	// disconnected, if memory is short. etcd's client reads at once, and reconnects by itself.

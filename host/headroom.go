@@ -46,7 +46,7 @@ func (h *Host) measureRoom(r *running) (least *diskUse) {
 		}
 		u := &diskUse{headroom: h.options.Storage.headroom(total)}
 		if u.room = max(free-pending-u.headroom, 0); r.disk.health.full.Load() {
-			u.room = 0 // what is free was the reserve
+			u.room = 0 // the free bytes are those of the released reserve
 		}
 		if least == nil || u.room < least.room {
 			least = u

@@ -15,7 +15,7 @@ type gather struct {
 	wants     []want
 	found     [][]kv.KeyValue // for each want: the keys that are there, in order
 	small     [3]want         // room for most
-	whole     bool            // what is overwritten is wanted with its value
+	whole     bool            // the values of overwritten keys are read too
 	rangeKeys int             // how many keys of ranges it may hold
 }
 

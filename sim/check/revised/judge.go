@@ -16,7 +16,7 @@ type judge struct {
 	h        *History
 	m        *model
 	at       []int                 // for each revision where in the Log its changes end
-	claims   map[kv.Revision]*Op   // who was told that it has written a revision
+	claims   map[kv.Revision]*Op   // the transaction whose response named each revision
 	writers  map[kv.Revision]*Op   // the same, and those who were told nothing
 	suspects map[kv.Revision][]*Op // the transactions without an answer that would have made a revision
 	known    []check.Time          // for each revision when somebody was first told of it, or of a later one, by who must know
