@@ -246,8 +246,8 @@ func (l *layers) build() (*config, error) {
 		}
 		return nil, err
 	}
-	for _, d := range c.doors {
-		if err := d.check(c); err != nil {
+	for _, x := range c.listeners {
+		if err := x.check(c); err != nil {
 			return nil, err
 		}
 	}

@@ -22,7 +22,7 @@ type config struct {
 	dev         bool
 	gcPercent   int
 	memoryLimit int64
-	doors       doors
+	listeners   listeners
 	passedOver  string // why KVD_CERTS is not used; "": it is, or is not set
 }
 

@@ -86,11 +86,11 @@ func start(cfg *config, out *logWriter) error {
 	tuneMemory(cfg, log)
 	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
 	logging.Adopt(log, out.close)
-	if err := cfg.doors.listen(); err != nil {
+	if err := cfg.listeners.listen(); err != nil {
 		return err
 	}
-	defer cfg.doors.close()
-	n := &process{signals: signals, out: out, log: log, doors: cfg.doors, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
+	defer cfg.listeners.close()
+	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
 	dialer := cfg.host.Network.Dialer()
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
@@ -127,15 +127,15 @@ func endings() []os.Signal {
 
 // process is the life of a node in this process.
 type process struct {
-	host    *host.Host
-	clients *server.Server  // nil until the host has started to serve
-	sweeper *expiry.Sweeper // nil until the node has started
-	console *console.Console
-	doors   doors
-	notify  *notifier
-	signals <-chan os.Signal
-	out     *logWriter
-	log     hclog.Logger
+	host      *host.Host
+	clients   *server.Server  // nil until the host has started to serve
+	sweeper   *expiry.Sweeper // nil until the node has started
+	console   *console.Console
+	listeners listeners
+	notify    *notifier
+	signals   <-chan os.Signal
+	out       *logWriter
+	log       hclog.Logger
 
 	drainTimeout time.Duration
 }
@@ -151,7 +151,7 @@ func (p *process) run() error {
 			p.sweeper = expiry.Start(expiry.Options{Router: p.clients.Router(), Node: p.host.Info().ID, Log: p.log.Named("expiry")})
 			p.host.AddMetrics(p.sweeper.Metrics())
 			go func() { removed <- p.host.AwaitRemoval(ctx) }()
-			p.doors.open(doorNode{host: p.host, clients: p.clients, log: p.log})
+			p.listeners.open(listenerNode{host: p.host, clients: p.clients, log: p.log})
 			p.awaitCluster(ctx)
 		}
 		started <- err
@@ -162,7 +162,7 @@ func (p *process) run() error {
 			_ = p.close() // what kept it from starting is the news
 			return err
 		}
-		fmt.Fprintln(p.out, child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+p.doors.ready())
+		fmt.Fprintln(p.out, child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+p.listeners.ready())
 		p.notify.ready()
 		return p.serve(removed)
 	case err := <-removed:
@@ -212,7 +212,7 @@ func (p *process) awaitCluster(ctx context.Context) {
 		case <-look.C:
 		}
 	}
-	p.doors.await(ctx)
+	p.listeners.await(ctx)
 }
 
 // serve waits for the end.
@@ -249,8 +249,8 @@ func (p *process) finishCalls() {
 	ctx, cancel := context.WithTimeout(context.Background(), p.drainTimeout)
 	defer cancel()
 	var ports sync.WaitGroup
-	for _, d := range p.doors {
-		ports.Go(func() { d.drain(ctx) })
+	for _, l := range p.listeners {
+		ports.Go(func() { l.Drain(ctx) })
 	}
 	ports.Go(func() { p.clients.Drain(ctx) })
 	p.host.FinishCalls(ctx)
@@ -261,7 +261,7 @@ func (p *process) finishCalls() {
 }
 
 func (p *process) close() error {
-	p.doors.close()
+	p.listeners.close()
 	p.console.Close()
 	if p.sweeper != nil {
 		p.sweeper.Close()

@@ -1,40 +1,24 @@
-package main
+package etcdport
 
 import (
 	"fmt"
 	"math/rand/v2"
-	"regexp"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
 )
-
-// startWithEtcdPort returns the address of a new node, and a connection to its etcd port.
-func startWithEtcdPort(t *testing.T, flags ...string) (string, *grpc.ClientConn) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts a node")
-	}
-	s := startServer(t, append(flags, "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--etcd-listen", "127.0.0.1:0")...)
-	port := regexp.MustCompile(` etcd=(\S+)`).FindStringSubmatch(s.said())[1]
-	conn, err := grpc.NewClient("passthrough:///"+port, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
-	noError(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	return s.Address, conn
-}
 
 // TestEtcdPortReportsAFullDisk has a headroom that is larger than any disk.
 func TestEtcdPortReportsAFullDisk(t *testing.T) {
 	ctx := t.Context()
-	_, conn := startWithEtcdPort(t, "--headroom-bytes", fmt.Sprint(int64(1)<<60))
+	_, conn := startWithEtcdPort(t, func(o *host.Options) { o.Storage.HeadroomBytes = 1 << 60 })
 	keys := pb.NewKVClient(conn)
 	_, err := keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})
 	if status.Code(err) != codes.ResourceExhausted {
@@ -65,7 +49,7 @@ func TestEtcdPortReportsAFullDisk(t *testing.T) {
 func TestEtcdPortReportsHistoryAndQuota(t *testing.T) {
 	const versions, valueBytes, quota = 8, 1 << 20, 4 << 20
 	ctx := t.Context()
-	address, conn := startWithEtcdPort(t)
+	address, conn := startWithEtcdPort(t, nil)
 	keys, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 	put := func(key string, value []byte) error {
 		_, err := keys.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value})
@@ -106,7 +90,7 @@ func TestEtcdPortReportsHistoryAndQuota(t *testing.T) {
 // TestLeasesCountAgainstTheQuota fills a keyspace that has no keys.
 func TestLeasesCountAgainstTheQuota(t *testing.T) {
 	ctx := t.Context()
-	address, conn := startWithEtcdPort(t)
+	address, conn := startWithEtcdPort(t, nil)
 	admin, err := client.Open(ctx, address)
 	noError(t, err)
 	defer admin.Close()
@@ -147,7 +131,7 @@ func TestLeasesCountAgainstTheQuota(t *testing.T) {
 func TestKeyspaceCompactsItself(t *testing.T) {
 	const puts, kept = 20, 5
 	ctx := t.Context()
-	address, conn := startWithEtcdPort(t)
+	address, conn := startWithEtcdPort(t, nil)
 	admin, err := client.Open(ctx, address)
 	noError(t, err)
 	defer admin.Close()
@@ -182,7 +166,7 @@ func TestKeyspaceCompactsItself(t *testing.T) {
 func TestDefragmentCollectsWhatIsCompacted(t *testing.T) {
 	const versions, valueBytes = 16, 1 << 20
 	ctx := t.Context()
-	_, conn := startWithEtcdPort(t)
+	_, conn := startWithEtcdPort(t, nil)
 	keys, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 	value := make([]byte, valueBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it never fails

@@ -1,4 +1,4 @@
-package main
+package etcdport
 
 import (
 	"cmp"
@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -29,6 +28,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -66,17 +66,15 @@ func apiServerConfig(t *testing.T, node string) *tls.Config {
 	return c
 }
 
-func TestEtcdDoorTakesAnAPIServersCertificate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a node, and waits until that may make revisioned keyspaces")
-	}
+func TestPortTakesAnAPIServersCertificate(t *testing.T) {
 	ctx, ca := t.Context(), certstest.New(t)
 	node := ca.Node()
 	config := apiServerConfig(t, node)
-	s := startServer(t, "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--etcd-listen", "127.0.0.1:0", "--certs", node)
-	door := regexp.MustCompile(` etcd=(\S+)`).FindStringSubmatch(s.said())[1]
+	dir, err := certs.OpenNode(node)
+	noError(t, err)
+	address, port := startNode(t, func(o *host.Options) { o.Network.Certs = dir })
 	dial := func(creds credentials.TransportCredentials) *grpc.ClientConn {
-		conn, err := grpc.NewClient("passthrough:///"+door, grpc.WithTransportCredentials(creds), grpc.WithNoProxy())
+		conn, err := grpc.NewClient("passthrough:///"+port, grpc.WithTransportCredentials(creds), grpc.WithNoProxy())
 		noError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		return conn
@@ -85,7 +83,7 @@ func TestEtcdDoorTakesAnAPIServersCertificate(t *testing.T) {
 	if _, err := pb.NewKVClient(dial(insecure.NewCredentials())).Put(ctx, put); status.Code(err) != codes.Unauthenticated || !strings.Contains(err.Error(), certs.EncryptedOnly) {
 		t.Errorf("a plain client: %v", err)
 	}
-	admin, err := client.Open(ctx, s.Address, client.WithCerts(ca.Client("admin")))
+	admin, err := client.Open(ctx, address, client.WithCerts(ca.Client("admin")))
 	noError(t, err)
 	defer admin.Close()
 	noError(t, admin.Admin().AddUser(ctx, apiServerUser))
@@ -99,12 +97,12 @@ func TestEtcdDoorTakesAnAPIServersCertificate(t *testing.T) {
 		list, err = pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
 		noError(t, err)
 	}
-	if text := list.String(); !strings.Contains(text, "https://"+door) || !strings.Contains(text, "https://"+s.Address) {
+	if text := list.String(); !strings.Contains(text, "https://"+port) || !strings.Contains(text, "https://"+address) {
 		t.Errorf("members: %s", text)
 	}
 	curl := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: config.RootCAs}, ForceAttemptHTTP2: true, DisableKeepAlives: true}}
 	for url, want := range map[string]string{"https://%s/health": `"true"`, "https://%s/version": "etcdserver", "http://%s/health": certs.EncryptedOnly} {
-		r, err := curl.Get(fmt.Sprintf(url, door))
+		r, err := curl.Get(fmt.Sprintf(url, port))
 		noError(t, err)
 		if body, err := io.ReadAll(r.Body); errors.Join(err, r.Body.Close()) != nil || !strings.Contains(string(body), want) {
 			t.Errorf("%s: %s, %v", url, body, err)

@@ -1,0 +1,225 @@
+// Package etcdport connects package etcdapi to a running node. A Port owns the listening sockets for
+// one revisioned keyspace. It looks the keyspace up, creates it if necessary, and runs an
+// etcdapi.Server for it. If the keyspace is dropped, the Port serves the next keyspace of that name.
+//
+// The server's requests reach the keyspace's leader through the node's router (routedStore), or go
+// directly to the node's own replica (localReplica).
+package etcdport
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/server"
+)
+
+// Options configure a Port.
+type Options struct {
+	// Keyspace is the name of the revisioned keyspace to serve.
+	Keyspace string
+	// Addresses are the listen addresses, at least one. The first is advertised in the member list.
+	Addresses []string
+	// ProgressInterval is the interval between watch progress notifications. Zero selects
+	// etcdapi.ProgressEveryDefault.
+	ProgressInterval time.Duration
+	// ScratchDir is the directory for temporary snapshot files.
+	ScratchDir string
+}
+
+// Node holds the parts of a started node that a Port uses.
+type Node struct {
+	Host    *host.Host
+	Clients *server.Server
+	Log     hclog.Logger
+}
+
+// Port serves one keyspace to etcd clients, on one or more addresses.
+type Port struct {
+	opts    Options
+	sockets []net.Listener
+	opened  chan struct{}                  // closed once the port serves, or has given up
+	server  atomic.Pointer[etcdapi.Server] // the current server; nil before the first
+	cancel  context.CancelFunc
+	group   sync.WaitGroup
+}
+
+// Listen binds the addresses, so that a conflict is reported before the node starts. Connections are
+// not accepted until Open is called. The caller must call Close.
+func Listen(o Options) (*Port, error) {
+	p := &Port{opts: o, opened: make(chan struct{}), cancel: func() {}}
+	for _, a := range o.Addresses {
+		l, err := net.Listen("tcp", a)
+		if err != nil {
+			p.Close()
+			return nil, kv.Errorf(kv.Unavailable, "cannot listen on %s: %v: stop what uses it, or give another --etcd-listen", a, err)
+		}
+		p.sockets = append(p.sockets, l)
+	}
+	return p, nil
+}
+
+// Addresses returns the bound addresses, in the order of Options.Addresses.
+func (p *Port) Addresses() []string {
+	bound := make([]string, len(p.sockets))
+	for i, l := range p.sockets {
+		bound[i] = l.Addr().String()
+	}
+	return bound
+}
+
+// Open starts serving in the background, and adds a health check for stalled watches to the node.
+func (p *Port) Open(n Node) {
+	ctx, cancel := context.WithCancel(context.Background())
+	p.cancel = cancel
+	n.Host.AddCheck(func() []kv.Problem {
+		if s := p.server.Load(); s != nil {
+			return s.Problems()
+		}
+		return nil
+	})
+	p.group.Go(func() { p.serve(ctx, n) })
+}
+
+// Await blocks until the port serves requests or ctx is done.
+func (p *Port) Await(ctx context.Context) {
+	select {
+	case <-p.opened:
+	case <-ctx.Done():
+	}
+}
+
+// Drain refuses new calls, and waits until the calls in flight have finished or ctx is done.
+func (p *Port) Drain(ctx context.Context) {
+	if s := p.server.Load(); s != nil {
+		s.Drain(ctx)
+	}
+}
+
+// Close terminates all calls and releases the addresses. It may be called more than once.
+func (p *Port) Close() {
+	p.cancel()
+	p.group.Wait()
+	for _, l := range p.sockets {
+		_ = l.Close() // still open only if the port never served
+	}
+}
+
+// serve serves clients until ctx is done. If the keyspace is dropped, it closes all connections and
+// starts over with a new keyspace of the same name.
+func (p *Port) serve(ctx context.Context, n Node) {
+	opened := sync.OnceFunc(func() { close(p.opened) })
+	defer opened()
+	r, log := n.Clients.Router(), n.Log.Named("etcd").With("keyspace", p.opts.Keyspace)
+	for ports := p.sockets; ; {
+		serving := make(chan struct{})
+		ports = p.accept(ctx, n, ports, serving)
+		m, err := p.findOrCreate(ctx, n, log)
+		if err != nil {
+			closeAll(ports)
+			return
+		}
+		store := routedStore{router: r, keyspace: m.Keyspaces[0], missing: make(chan struct{}, 1)}
+		s := p.serveKeyspace(n, m, store, ports)
+		close(serving)
+		opened()
+		dropped := p.awaitDrop(ctx, store)
+		s.Close() // also closes the sockets
+		if !dropped {
+			return
+		}
+		log.Warn("the keyspace of etcd's clients was dropped: they get another one of its name")
+		if ports = p.listenAgain(ctx, r, log); ports == nil {
+			return
+		}
+	}
+}
+
+// accept starts accepting connections before their server exists. After a restart, the TLS
+// handshakes of many clients then overlap with the elections. Requests wait until serving is closed.
+func (p *Port) accept(ctx context.Context, n Node, sockets []net.Listener, serving <-chan struct{}) (ports []net.Listener) {
+	protocols := etcdapi.ProtocolsOf(func() *etcdapi.Server {
+		select {
+		case <-serving:
+			return p.server.Load()
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	for _, l := range sockets {
+		ports = append(ports, n.Host.OpenPort("etcd "+l.Addr().String(), l, protocols))
+	}
+	return ports
+}
+
+func closeAll(ports []net.Listener) {
+	for _, l := range ports {
+		_ = l.Close() // no request has been served on it
+	}
+}
+
+func (p *Port) serveKeyspace(n Node, m *kv.Topology, store routedStore, ports []net.Listener) *etcdapi.Server {
+	scheme := "http://"
+	if n.Host.HasCerts() {
+		scheme = "https://"
+	}
+	replica := localReplica{n, m.Keyspaces[0], m.Partitions[0].Descriptor.Partition}
+	s := etcdapi.New(etcdapi.Options{
+		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.Host.Info().ID,
+		URL: scheme + p.advertisedAddress(n.Host.Address()), Replica: replica, Storage: replica,
+		Nodes: n.Host.KnownNodes,
+		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
+			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
+			n.Host.Audit(ctx, n.Host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", p.opts.Keyspace, to), err)
+			return err
+		},
+		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Version: n.Host.Version,
+		Memory: n.Host.Port().Budget,
+	})
+	p.server.Store(s)
+	for _, l := range ports {
+		s.Serve(l)
+	}
+	return s
+}
+
+// listenAgain binds the addresses again after the previous server has closed them. It retries until
+// it succeeds, and returns nil if ctx is done first.
+func (p *Port) listenAgain(ctx context.Context, r *router.Router, log hclog.Logger) []net.Listener {
+	ports := make([]net.Listener, 0, len(p.sockets))
+	for failures := 0; len(ports) < len(p.sockets); {
+		l, err := net.Listen("tcp", p.sockets[len(ports)].Addr().String())
+		if err == nil {
+			ports = append(ports, l)
+			continue
+		}
+		log.Warn("clients of etcd wait for their port", "why", err)
+		if failures++; !r.Wait(ctx, r.Jitter(failures)) {
+			closeAll(ports)
+			return nil
+		}
+	}
+	return ports
+}
+
+// advertisedAddress returns the address at which clients can reach the first socket. If that socket
+// listens on all interfaces, the host part is taken from the node's own address.
+func (p *Port) advertisedAddress(node string) string {
+	given, _, _ := net.SplitHostPort(p.opts.Addresses[0])
+	host, port, _ := net.SplitHostPort(p.sockets[0].Addr().String())
+	if ip := net.ParseIP(given); given == "" || ip != nil && ip.IsUnspecified() {
+		host, _, _ = net.SplitHostPort(node)
+	} else if ip == nil {
+		host = given
+	}
+	return net.JoinHostPort(host, port)
+}
