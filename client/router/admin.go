@@ -150,7 +150,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		if at == "" {
 			all := r.addresses()
 			if len(all) == 0 {
-				return nil, errNobody()
+				return nil, errNoAddresses()
 			}
 			at = all[failures%len(all)]
 		}
@@ -160,7 +160,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		}
 		next = address
 		if p := partitionOf(q); p != 0 && address == "" && err.Kind == kv.WrongPartition {
-			if next, err = r.holder(ctx, p, failures, err); err.Kind == kv.NotFound {
+			if next, err = r.replicaAddress(ctx, p, failures, err); err.Kind == kv.NotFound {
 				return nil, err
 			}
 		}
@@ -173,7 +173,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		case kv.Closed, kv.Timeout, kv.Canceled, kv.Ambiguous:
 			maybeDone = true
 		default:
-			if maybeDone && r.doneBefore(ctx, q, err.Kind) {
+			if maybeDone && r.causedByEarlierAttempt(ctx, q, err.Kind) {
 				return &kv.AdminResponse{}, nil
 			}
 			return nil, err
@@ -215,7 +215,7 @@ func partitionOf(q *kv.AdminRequest) kv.PartitionID {
 
 // holder is the address of a node that has a replica of a partition, of the leader if that is known,
 // after another node said that it has none. It gives err back, or NotFound if there is no such partition.
-func (r *Router) holder(ctx context.Context, p kv.PartitionID, failures int, err *kv.Error) (string, *kv.Error) {
+func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures int, err *kv.Error) (string, *kv.Error) {
 	if r.Refresh(ctx, "") != nil {
 		return "", err
 	}
@@ -233,7 +233,7 @@ func (r *Router) holder(ctx context.Context, p kv.PartitionID, failures int, err
 	return r.address(node), err
 }
 
-func errNobody() *kv.Error { return kv.Errorf(kv.Invalid, "no address of any node is known") }
+func errNoAddresses() *kv.Error { return kv.Errorf(kv.Invalid, "no address of any node is known") }
 
 // repeatable reports whether a second copy of a request does no harm.
 func repeatable(q *kv.AdminRequest) bool {
@@ -245,7 +245,7 @@ func repeatable(q *kv.AdminRequest) bool {
 
 // doneBefore reports whether a refusal comes from an earlier copy of the same request,
 // whose answer was lost.
-func (r *Router) doneBefore(ctx context.Context, q *kv.AdminRequest, k kv.Kind) bool {
+func (r *Router) causedByEarlierAttempt(ctx context.Context, q *kv.AdminRequest, k kv.Kind) bool {
 	switch {
 	case q.DropKeyspace != nil:
 		return k == kv.NotFound
@@ -253,13 +253,13 @@ func (r *Router) doneBefore(ctx context.Context, q *kv.AdminRequest, k kv.Kind) 
 		if r.Refresh(ctx, q.CreateKeyspace.Name) != nil {
 			return false
 		}
-		return r.asOrdered(q.CreateKeyspace)
+		return r.matchesExisting(q.CreateKeyspace)
 	}
 	return false
 }
 
 // asOrdered reports whether the keyspace that exists is the one that was ordered.
-func (r *Router) asOrdered(q *kv.CreateKeyspace) bool {
+func (r *Router) matchesExisting(q *kv.CreateKeyspace) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k, ok := r.session.Map.Keyspace(q.Name)

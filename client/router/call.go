@@ -30,21 +30,21 @@ type ClientCall struct {
 	delivered chan delivery // of one: a call has one copy under way at most
 	end       end
 	started   started
-	ahead     aheadCopies
-	undated   uint64     // how many snapshots without a timestamp there had been when it began
-	at        queuePlace // of the copy under way; guarded by its link's mu
+	ahead     earlyPrepares
+	undated   uint64        // how many snapshots without a timestamp there had been when it began
+	at        queuePosition // of the copy under way; guarded by its link's mu
 }
 
 // started is what Start leaves to Finish.
 type started struct {
 	action   session.Action // the next one, unless a copy is under way
 	observed kv.Timestamp
-	copy     sentCopy
+	attempt  sentAttempt
 	refused  *kv.Error // by the link, of submitAll
 }
 
 // sentCopy is a copy that is on its way to a node.
-type sentCopy struct {
+type sentAttempt struct {
 	link    *link          // nil: none, or to the local node
 	local   *kv.Submission // a copy that the local node has
 	action  session.Action
@@ -60,7 +60,7 @@ type end struct {
 }
 
 // queuePlace is where a copy lies while it waits to be sent.
-type queuePlace struct {
+type queuePosition struct {
 	id     uint64
 	batch  *batch
 	offset int       // of its frame in the batch
@@ -72,41 +72,41 @@ type queuePlace struct {
 // patienceMin is how long the first copy of a request may stay without an answer while its
 // node is alive; each further one may stay twice as long, not counting those at near replicas. A request
 // that takes longer is not lost by that: a commit that is sent again joins its first copy.
-const patienceMin = 3 * time.Second
+const attemptTimeoutMin = 3 * time.Second
 
 // nearPatience is that of a read at a near replica which does not lead. A node that waits for what it needs
 // to know of a lock gives up sooner.
-const nearPatience = time.Second
+const nearAttemptTimeout = time.Second
 
 // patience is that of the copy under way.
-func (c *ClientCall) patience() time.Duration {
+func (c *ClientCall) attemptTimeout() time.Duration {
 	switch q := c.Op.Request.Revised; {
 	case c.retrier.Brief():
-		return nearPatience
+		return nearAttemptTimeout
 	case c.retrier.Once(): // there will be no other copy
 		return time.Until(c.end.at)
 	case q != nil && q.Changes != nil:
-		return patienceMin + min(q.Changes.Wait, kv.ChangesWaitMax)
+		return attemptTimeoutMin + min(q.Changes.Wait, kv.ChangesWaitMax)
 	}
-	return c.memoryWait() + patienceMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
+	return c.memoryWait() + attemptTimeoutMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
 }
 
 // delivery is what became of one copy.
 type delivery struct {
-	how      copyFate
+	how      attemptResult
 	body     []byte       // responded, errored: the frame's
 	response *kv.Response // answeredHere
 	err      *kv.Error    // refused, lost
 }
 
-type copyFate uint8
+type attemptResult uint8
 
 const (
-	responded    copyFate = iota + 1 // the node sent a response frame
-	errored                          // the node sent an error frame
-	refused                          // it did not leave this process
-	lost                             // it left, or may have left, and nothing will come back
-	answeredHere                     // by the local node, with response or err
+	responded       attemptResult = iota + 1 // the node sent a response frame
+	errored                                  // the node sent an error frame
+	refused                                  // it did not leave this process
+	lost                                     // it left, or may have left, and nothing will come back
+	answeredLocally                          // by the local node, with response or err
 )
 
 func newClientCall() *ClientCall {
@@ -131,7 +131,7 @@ func (c *ClientCall) Release() {
 		return
 	}
 	c.Op, c.Read, c.Keys, c.Commit, c.Writes = session.Op{}, kv.Read{}, [1]kv.Key{}, kv.Commit{}, [1]kv.Write{}
-	c.router, c.reply, c.at, c.started, c.OnRetry, c.Meter = nil, wire.Reply{}, queuePlace{}, started{}, nil, nil
+	c.router, c.reply, c.at, c.started, c.OnRetry, c.Meter = nil, wire.Reply{}, queuePosition{}, started{}, nil, nil
 	c.end.timeout = 0
 	r.calls.Put(c)
 }
@@ -151,16 +151,16 @@ func (c *ClientCall) Do(ctx context.Context) (*kv.Response, *kv.Error) {
 	return c.Finish(ctx)
 }
 
-func (f *sentCopy) underWay() bool { return f.link != nil || f.local != nil }
+func (f *sentAttempt) inFlight() bool { return f.link != nil || f.local != nil }
 
 // Start sends the first copy, if that can be done without waiting, so that a caller with
 // several calls need not have a goroutine for each. Finish must follow, under the same context.
 func (c *ClientCall) Start(ctx context.Context) {
 	c.begin(ctx)
 	if a := c.started.action; a.Kind == session.Send {
-		c.started.copy, c.started.action = c.submit(ctx, a, c.started.observed)
-		if c.started.copy.underWay() {
-			c.sendAhead(ctx, a)
+		c.started.attempt, c.started.action = c.submit(ctx, a, c.started.observed)
+		if c.started.attempt.inFlight() {
+			c.sendEarlyPrepares(ctx, a)
 		}
 	}
 }
@@ -197,10 +197,10 @@ func (c *ClientCall) arm(ctx context.Context) {
 func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 	c.arm(ctx)
 	defer c.end.timer.Stop()
-	defer c.endAhead()
+	defer c.endEarlyPrepares()
 	a, observed := c.started.action, c.started.observed
-	if c.started.copy.underWay() {
-		a = c.awaitAnswer(ctx, c.started.copy)
+	if c.started.attempt.inFlight() {
+		a = c.awaitAnswer(ctx, c.started.attempt)
 	}
 	for {
 		switch a.Kind {
@@ -222,7 +222,7 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			if c.Op.Request.Commit != nil && !c.Op.Named && a.Response != nil { // a named one may have been committed before
 				c.router.undated.committed(a.Response.Timestamp, c.undated)
 			}
-			return c.charged(ctx, a)
+			return c.chargeResponse(ctx, a)
 		}
 	}
 }
@@ -318,16 +318,16 @@ func (c *ClientCall) refresh(ctx context.Context, keyspace string) session.Actio
 // send brings one copy to a node and waits for what becomes of it.
 func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Timestamp) session.Action {
 	f, next := c.submit(ctx, a, observed)
-	if !f.underWay() {
+	if !f.inFlight() {
 		return next
 	}
 	return c.awaitAnswer(ctx, f)
 }
 
 // submit gives one copy to its node, or to the link there; if that fails, the retrier's next action is returned.
-func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentCopy, session.Action) {
+func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
 	if local := c.router.config.Local; local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
-		return sentCopy{local: c.submitLocal(ctx, local, a)}, session.Action{}
+		return sentAttempt{local: c.submitLocal(ctx, local, a)}, session.Action{}
 	}
 	l, err := c.router.linkTo(ctx, a)
 	if err == nil {
@@ -349,15 +349,15 @@ func (r *Router) linkTo(ctx context.Context, a session.Action) (*link, *kv.Error
 }
 
 // submitted is what follows when a link took a copy, or refused it.
-func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, err *kv.Error) (sentCopy, session.Action) {
+func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, err *kv.Error) (sentAttempt, session.Action) {
 	switch {
 	case err == nil:
 	case err.Kind == kv.Closed:
-		return sentCopy{}, c.unsent(ctx)
+		return sentAttempt{}, c.unsent(ctx)
 	default:
-		return sentCopy{}, c.step(func(m *session.Retrier) session.Action { return m.Refused(err) })
+		return sentAttempt{}, c.step(func(m *session.Retrier) session.Action { return m.Refused(err) })
 	}
-	f := sentCopy{link: l, action: a, address: l.address}
+	f := sentAttempt{link: l, action: a, address: l.address}
 	if c.watched() || c.Op.Anywhere {
 		f.start = time.Now()
 	}
@@ -365,7 +365,7 @@ func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, e
 }
 
 // awaitAnswer waits for what becomes of a copy.
-func (c *ClientCall) awaitAnswer(ctx context.Context, f sentCopy) session.Action {
+func (c *ClientCall) awaitAnswer(ctx context.Context, f sentAttempt) session.Action {
 	if f.local != nil {
 		return c.awaitLocalAnswer(ctx, f)
 	}
@@ -390,7 +390,7 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	case d := <-c.delivered:
 		return d, true
 	case <-ctx.Done():
-		if d, ok := c.linger(ctx); ok {
+		if d, ok := c.awaitLateRefusal(ctx); ok {
 			return d, true
 		}
 	case <-c.end.timer.C:
@@ -398,7 +398,7 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	switch l.abandon(c) {
 	case answered:
 		return <-c.delivered, true
-	case takenBack:
+	case withdrawn:
 		return delivery{how: refused}, false
 	}
 	return delivery{}, false

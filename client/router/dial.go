@@ -88,12 +88,12 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	p := wire.NewPipe(conn, 0) // silence is watched for by the link
 	_ = conn.SetWriteDeadline(time.Now().Add(timeout))
 	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
-		err = l.introduce(conn, p, timeout)
+		err = l.authenticate(conn, p, timeout)
 	} else if err == nil {
 		err = p.Await(timeout)
 	}
 	if err == nil {
-		took := kernelTrip(socket)
+		took := kernelRTT(socket)
 		if took == 0 { // both are a round trip; the first may have waited for the name, the second for the node's program
 			took = min(connected.Sub(began), time.Since(connected))
 		}
@@ -103,7 +103,7 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 }
 
 // introduce says who calls, and hears whether the node lets it in. No request is sent before that, so a refusal leaves none in doubt.
-func (l *link) introduce(conn net.Conn, p *wire.Pipe, timeout time.Duration) error {
+func (l *link) authenticate(conn net.Conn, p *wire.Pipe, timeout time.Duration) error {
 	first := l.router.config.FirstBatch
 	if first == nil { // the node need not wait for a token
 		first = wire.AppendHead(nil, 0)

@@ -63,24 +63,24 @@ func TestSilenceIsToleratedLongerAfterCut(t *testing.T) {
 				time.Sleep(toleranceAge)
 			}
 			began, cut := time.Now(), make(chan struct{})
-			pulse := l.begin(func() { close(cut) })
+			heartbeat := l.begin(func() { close(cut) })
 			c := submitRead(t, l)
 			l.mu.Lock()
 			c.at.until = c.end.at
 			l.mu.Unlock()
 			<-cut
-			if took := time.Since(began); took <= want || took > want+lookEvery {
+			if took := time.Since(began); took <= want || took > want+checkEvery {
 				t.Errorf("stream %d was cut after %v, want %v", i, took, want)
 			}
-			pulse.Stop()
-			l.fail(errSilent)
+			heartbeat.Stop()
+			l.fail(errNoResponse)
 		}
 	})
 }
 
 // TestDrainedStreamLeavesNoDoubt: a request that crosses the node's last frame counts as refused.
 func TestDrainedStreamLeavesNoDoubt(t *testing.T) {
-	for what, want := range map[string]copyFate{Drained: refused, "": lost} {
+	for what, want := range map[string]attemptResult{Drained: refused, "": lost} {
 		l := newIdleLink()
 		c := submitRead(t, l)
 		l.queue.take() // it is sent

@@ -90,7 +90,7 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 		mark := f.merged.Mark()
 		f.keep(mark)
 		places, upTo := f.merged.Behind()
-		places = slices.DeleteFunc(places, f.answersSoon)
+		places = slices.DeleteFunc(places, f.respondsSoon)
 		switch {
 		case len(places) > 0:
 			if err := f.catchUp(places, upTo); err != nil {
@@ -109,7 +109,7 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 
 // answersSoon reports whether a request is at the partition of a place that does not wait for a change: it has to find what has
 // changed since long ago.
-func (f *Feed) answersSoon(p *session.FeedPlace) bool {
+func (f *Feed) respondsSoon(p *session.FeedPlace) bool {
 	observed, _ := f.router.Observed()
 	return f.waits[p] && observed.UnixMillis()-p.Mark().UnixMillis() > feedOld.Milliseconds()
 }
@@ -167,14 +167,14 @@ func (f *Feed) finish(p *session.FeedPlace, c *ClientCall) feedAnswer {
 	case err == nil:
 		return feedAnswer{place: p, sent: c.Sent().Scan, answer: *a}
 	case err.Kind == kv.Limit && asked.Feed.Previous:
-		return f.askApart(p, asked)
+		return f.fetchPreviousSeparately(p, asked)
 	}
 	return feedAnswer{place: p, err: err}
 }
 
 // askApart asks for a transaction whose previous values fit into no response: first for its
 // changes alone, and then for those values in ordinary reads.
-func (f *Feed) askApart(p *session.FeedPlace, q kv.Scan) feedAnswer {
+func (f *Feed) fetchPreviousSeparately(p *session.FeedPlace, q kv.Scan) feedAnswer {
 	q.Feed, q.Bytes = &kv.Feed{After: q.Feed.After}, 1 // one transaction
 	c := f.router.NewCall()
 	c.Op = session.Op{Key: q.Span.Start, Request: kv.Request{Scan: &q}}
@@ -226,7 +226,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: nothing will change in it any more", f.query.Keyspace.Name)
 	case a.err.Kind == kv.Invalid:
 		return kv.Errorf(kv.Invalid, "a node refuses to tell what changes: those before version 8 cannot, and kvcli status shows the version (%s)", a.err.Message)
-	case !passes(a.err):
+	case !isTransient(a.err):
 		return a.err
 	}
 	f.router.log.Info("a feed waits", "key", a.place.Span.Start, "err", a.err)
@@ -238,7 +238,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 }
 
 // passes reports whether an error may be over soon.
-func passes(err *kv.Error) bool {
+func isTransient(err *kv.Error) bool {
 	switch err.Kind {
 	case kv.Unavailable, kv.Timeout, kv.Ambiguous, kv.NotLeader, kv.WrongPartition, kv.DiskFull:
 		return true

@@ -13,17 +13,17 @@ import (
 const (
 	// drawWaitMax is how long a first read waits for its timestamp after the keys have been read. It
 	// exceeds the round trip between any two regions. Giving up only costs a second read.
-	drawWaitMax = 500 * time.Millisecond
+	timestampWaitMax = 500 * time.Millisecond
 	// drawPause is how long a node is not asked for timestamps after it has failed to give one. It
 	// may run an older release, or be unreachable from this client.
-	drawPause = 10 * time.Second
+	oracleBackoff = 10 * time.Second
 )
 
 // drawRequest is read only.
 var drawRequest = kv.DrawRequest()
 
 // drawCalls are kept apart from Router.calls because their retriers are never used.
-var drawCalls = sync.Pool{New: func() any { return newClientCall() }}
+var timestampCalls = sync.Pool{New: func() any { return newClientCall() }}
 
 // oraclePause is the node that last failed to give a timestamp. It is guarded by Router.mu.
 type oraclePause struct {
@@ -33,7 +33,7 @@ type oraclePause struct {
 
 // sideDraw is a request for a timestamp that goes to the core's leader beside a read. It is sent
 // once, and never retried.
-type sideDraw struct {
+type timestampRequest struct {
 	call *ClientCall
 	link *link // nil until it has been submitted
 	sent time.Time
@@ -49,11 +49,11 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 		return nil, session.Never, 0, nil
 	}
 	if oracle == 0 {
-		r.drawFailed(oracle, keys[0], errSilent)
+		r.timestampFailed(oracle, keys[0], errNoResponse)
 		return nil, session.Never, 0, nil
 	}
-	d := &sideDraw{call: drawCalls.Get().(*ClientCall), sent: time.Now()}
-	defer drawCalls.Put(d.call)
+	d := &timestampRequest{call: timestampCalls.Get().(*ClientCall), sent: time.Now()}
+	defer timestampCalls.Put(d.call)
 	d.call.started = started{action: session.Action{Kind: session.Send, Node: oracle, Request: drawRequest}}
 	d.call.end.at = d.sent.Add(kv.RequestTimeoutDefault)
 	found, held, err := r.readNewest(ctx, keys, meter, d)
@@ -61,12 +61,12 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 		d.abandon()
 		return nil, session.Never, 0, err
 	}
-	drawn, err := r.awaitDraw(ctx, d, meter)
+	drawn, err := r.awaitTimestamp(ctx, d, meter)
 	if err == nil {
 		return found, held, held.Latest(drawn), nil
 	}
 	if ctx.Err() == nil {
-		r.drawFailed(oracle, keys[0], err)
+		r.timestampFailed(oracle, keys[0], err)
 	}
 	return nil, session.Never, 0, nil
 }
@@ -82,7 +82,7 @@ func (r *Router) oracle() (_ kv.NodeID, ok bool) {
 
 // drawFailed follows a hint to the core's leader. Without one it pauses the requests to this node,
 // and refreshes the map in the background, which names the leader.
-func (r *Router) drawFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
+func (r *Router) timestampFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
 	r.mu.Lock()
 	_, known := r.session.Map.Node(why.Leader)
 	if known && why.Kind == kv.NotLeader && why.Leader != node {
@@ -90,19 +90,19 @@ func (r *Router) drawFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
 		r.mu.Unlock()
 		return
 	}
-	r.oraclePause = oraclePause{node: node, until: time.Now().Add(drawPause)}
+	r.oraclePause = oraclePause{node: node, until: time.Now().Add(oracleBackoff)}
 	keyspace := r.session.Map.KeyspaceName(key)
 	r.mu.Unlock()
 	r.startRefresh(keyspace)
 }
 
 // goesTo reports whether the draw is still to be sent, and to this node. d may be nil.
-func (d *sideDraw) goesTo(n kv.NodeID) bool {
+func (d *timestampRequest) goesTo(n kv.NodeID) bool {
 	return d != nil && d.link == nil && d.call.started.action.Node == n
 }
 
 // submitAlone sends the draw unless it has left with one of the reads. d may be nil.
-func (d *sideDraw) submitAlone(ctx context.Context, r *Router) {
+func (d *timestampRequest) submitAlone(ctx context.Context, r *Router) {
 	if d == nil || d.link != nil {
 		return
 	}
@@ -113,22 +113,22 @@ func (d *sideDraw) submitAlone(ctx context.Context, r *Router) {
 }
 
 // abandon ends a draw whose answer is not needed.
-func (d *sideDraw) abandon() {
+func (d *timestampRequest) abandon() {
 	if d.link != nil && d.call.started.refused == nil && d.link.abandon(d.call) == answered {
 		<-d.call.delivered
 	}
 }
 
 // awaitDraw waits for the timestamp, and reports the request to the meter and the hooks.
-func (r *Router) awaitDraw(ctx context.Context, d *sideDraw, meter *Meter) (kv.Timestamp, *kv.Error) {
+func (r *Router) awaitTimestamp(ctx context.Context, d *timestampRequest, meter *Meter) (kv.Timestamp, *kv.Error) {
 	c := d.call
 	if c.started.refused != nil {
 		return 0, c.started.refused
 	}
-	c.end.timer.Reset(drawWaitMax)
+	c.end.timer.Reset(timestampWaitMax)
 	x, _ := c.await(ctx, d.link)
 	c.end.timer.Stop()
-	err := errSilent
+	err := errNoResponse
 	switch x.how {
 	case responded:
 		err = wire.DecodeResponse(x.body, &c.reply)
@@ -140,6 +140,6 @@ func (r *Router) awaitDraw(ctx context.Context, d *sideDraw, meter *Meter) (kv.T
 		c.report(ctx, c.started.action, d.link.address, d.sent, len(x.body), err)
 	}
 	drawn := c.reply.Response.Timestamp
-	c.router, c.Meter, c.reply, c.at = nil, nil, wire.Reply{}, queuePlace{}
+	c.router, c.Meter, c.reply, c.at = nil, nil, wire.Reply{}, queuePosition{}
 	return drawn, err
 }

@@ -13,12 +13,12 @@ import (
 const (
 	// A timestamp is held once it was open for HoldAfter, or is as old as HoldAge by what the cluster says: its
 	// clock may run faster than that of this process.
-	HoldAfter = 10 * time.Second
-	HoldAge   = time.Minute
-	HoldEvery = 5 * time.Second
-	holdLook  = time.Second
+	HoldAfter      = 10 * time.Second
+	HoldAge        = time.Minute
+	HoldEvery      = 5 * time.Second
+	holdCheckEvery = time.Second
 	// holdAskMax is how long one renewal may take: then another node is asked.
-	holdAskMax = 5 * time.Second
+	holdRenewTimeout = 5 * time.Second
 )
 
 // Hold is a timestamp that something is read at, again and again. Release ends it.
@@ -40,7 +40,7 @@ type openHolds struct {
 
 // renewal is the last one.
 type renewal struct {
-	underWay bool
+	inFlight bool
 	at       kv.Timestamp
 	when     time.Time
 	observed kv.Timestamp // then
@@ -86,15 +86,15 @@ func (r *Router) armHolds() {
 	case x.armed || len(x.open) == 0 || r.stop.Err() != nil:
 		return
 	case x.timer == nil:
-		x.timer = time.AfterFunc(holdLook, r.lookAtHolds)
+		x.timer = time.AfterFunc(holdCheckEvery, r.checkHolds)
 	default:
-		x.timer.Reset(holdLook)
+		x.timer.Reset(holdCheckEvery)
 	}
 	x.armed = true
 }
 
 // lookAtHolds has the oldest timestamp held, if it is time to.
-func (r *Router) lookAtHolds() {
+func (r *Router) checkHolds() {
 	observed, _ := r.Observed()
 	now := time.Now()
 	x := &r.holds
@@ -103,7 +103,7 @@ func (r *Router) lookAtHolds() {
 	at := x.lowest(now, observed)
 	due := at != 0 && x.due(at, now, observed)
 	if due {
-		x.asked = renewal{underWay: true, at: at, when: now, observed: observed}
+		x.asked = renewal{inFlight: true, at: at, when: now, observed: observed}
 	}
 	r.armHolds()
 	x.mu.Unlock()
@@ -131,20 +131,20 @@ func (x *openHolds) lowest(now time.Time, observed kv.Timestamp) (at kv.Timestam
 // due reports whether the cluster has to be told. It runs under mu.
 func (x *openHolds) due(at kv.Timestamp, now time.Time, observed kv.Timestamp) bool {
 	a := &x.asked
-	return !a.underWay &&
+	return !a.inFlight &&
 		(at < a.at || now.Sub(a.when) >= HoldEvery || observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
 }
 
 // renewHold tells the core. What is not answered is tried again at the next look.
 func (r *Router) renewHold(at kv.Timestamp) {
-	ctx, cancel := context.WithTimeout(r.stop, holdAskMax)
+	ctx, cancel := context.WithTimeout(r.stop, holdRenewTimeout)
 	defer cancel()
 	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &kv.Hold{Timestamp: at}})
 	r.ReportRetry("keeping open snapshots from garbage collection", err)
 	x := &r.holds
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.asked.underWay = false
+	x.asked.inFlight = false
 	switch {
 	case err != nil && err.Kind == kv.Future: // nobody can read there
 		for h := range x.open {

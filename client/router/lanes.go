@@ -41,7 +41,7 @@ func (c *ClientCall) memoryWait() time.Duration {
 }
 
 // charged ends a call. In a node, the response counts against the client call that it is for.
-func (c *ClientCall) charged(ctx context.Context, a session.Action) (*kv.Response, *kv.Error) {
+func (c *ClientCall) chargeResponse(ctx context.Context, a session.Action) (*kv.Response, *kv.Error) {
 	if c.router.config.Local != nil {
 		if err := memory.CallOf(ctx).Receive(&c.Op.Request, a.Response); err != nil {
 			return nil, err

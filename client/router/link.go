@@ -21,15 +21,15 @@ type link struct {
 	kv      kvpb.KVClient
 	admin   kvpb.AdminClient
 
-	mu      sync.Mutex
-	work    sync.Cond // there is something to send, or the link has ended
-	pending map[uint64]*ClientCall
-	queue   queue
-	lastID  uint64
-	watch   watch
-	trip    trip
-	doubted map[kv.PartitionID]bool // others are being asked who leads them
-	ended   bool
+	mu        sync.Mutex
+	work      sync.Cond // there is something to send, or the link has ended
+	pending   map[uint64]*ClientCall
+	queue     queue
+	lastID    uint64
+	watchdog  watchdog
+	roundTrip roundTrip
+	probing   map[kv.PartitionID]bool // others are being asked who leads them
+	ended     bool
 
 	dialTimeout time.Duration // of the next connection; it belongs to run
 
@@ -41,7 +41,7 @@ type link struct {
 
 // trip is how long a message to the node and its answer take at least. It is measured when a pipe is opened, and by reads: what
 // others wait for, such as a majority for a commit, must not count.
-type trip struct {
+type roundTrip struct {
 	quickest time.Duration // 0: not measured yet
 	began    time.Time     // of a read that is alone under way; else zero
 }
@@ -53,7 +53,7 @@ const farFrom = 500 * time.Microsecond
 func (l *link) far() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.trip.quickest == 0 && l.watch.cut == nil && !l.ended && len(l.queue.batches) == 0 {
+	if l.roundTrip.quickest == 0 && l.watchdog.cut == nil && !l.ended && len(l.queue.batches) == 0 {
 		l.queue.tail(0).last = l.lastID
 		l.work.Signal()
 	}
@@ -61,32 +61,32 @@ func (l *link) far() bool {
 	if from == 0 {
 		from = farFrom
 	}
-	return l.trip.quickest >= from
+	return l.roundTrip.quickest >= from
 }
 
 // open reports whether there is a stream to the node.
 func (l *link) open() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.watch.cut != nil
+	return l.watchdog.cut != nil
 }
 
 // opened notes how long the way was when a pipe was opened.
 func (l *link) opened(took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.trip = trip{quickest: max(took, 1)}
+	l.roundTrip = roundTrip{quickest: max(took, 1)}
 }
 
 // sent and answered run under mu.
-func (t *trip) sent(now time.Time, alone bool) {
+func (t *roundTrip) sent(now time.Time, alone bool) {
 	t.began = time.Time{}
 	if alone {
 		t.began = now
 	}
 }
 
-func (t *trip) answered(now time.Time) {
+func (t *roundTrip) answered(now time.Time) {
 	if took := now.Sub(t.began); !t.began.IsZero() && (t.quickest == 0 || took < t.quickest) {
 		t.quickest = took
 	}
@@ -108,7 +108,7 @@ type batch struct {
 }
 
 // watch is how a silent stream is found out.
-type watch struct {
+type watchdog struct {
 	timer    *time.Timer
 	armed    bool
 	received time.Time // when anything came, or the oldest waiting request was sent
@@ -128,7 +128,7 @@ const (
 )
 
 // limit is how long the node may be silent.
-func (w *watch) limit(now time.Time) time.Duration {
+func (w *watchdog) limit(now time.Time) time.Duration {
 	if now.Sub(w.cutAt) < toleranceAge {
 		return w.tolerance
 	}
@@ -162,7 +162,7 @@ func (q *queue) take() *batch {
 }
 
 // giveBack keeps the memory of a batch that was sent, unless it has grown large.
-func (q *queue) giveBack(b *batch) {
+func (q *queue) recycle(b *batch) {
 	if cap(b.frames) <= 2*wire.BatchBytes {
 		q.spare = b
 	}
@@ -207,19 +207,19 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 	b := l.queue.tail(observed)
 	before := len(b.frames)
 	l.lastID++
-	c.at = queuePlace{id: l.lastID, batch: b, offset: before, until: now.Add(c.patience())}
+	c.at = queuePosition{id: l.lastID, batch: b, offset: before, until: now.Add(c.attemptTimeout())}
 	if c.router != nil && !c.retrier.Near() {
 		c.at.partition = q.Partition
 	}
 	b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.at.Sub(now), q)
 	b.last = c.at.id
 	l.queue.bytes += len(b.frames) - before
-	if len(l.pending) == 0 && !l.watch.missing {
-		l.watch.received = now
+	if len(l.pending) == 0 && !l.watchdog.missing {
+		l.watchdog.received = now
 	}
-	l.trip.sent(now, q.Read != nil && len(l.pending) == 0)
+	l.roundTrip.sent(now, q.Read != nil && len(l.pending) == 0)
 	l.pending[c.at.id] = c
-	if !l.watch.armed {
+	if !l.watchdog.armed {
 		l.arm()
 	}
 	return nil
@@ -229,8 +229,8 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 type abandonment uint8
 
 const (
-	underWay  abandonment = iota // it was sent; a cancel follows it
-	takenBack                    // it had not left the queue, and never will
+	inFlight  abandonment = iota // it was sent; a cancel follows it
+	withdrawn                    // it had not left the queue, and never will
 	answered                     // its answer is in the call's channel, or will be at once
 )
 
@@ -249,16 +249,16 @@ func (l *link) drop(c *ClientCall) abandonment {
 	delete(l.pending, c.at.id)
 	if c.at.id > l.queue.sentUpTo {
 		wire.Withdraw(c.at.batch.frames[c.at.offset:])
-		return takenBack
+		return withdrawn
 	}
-	l.watch.missing = true
+	l.watchdog.missing = true
 	b := l.queue.tail(0)
 	before := len(b.frames)
 	b.frames = wire.AppendCancel(b.frames, c.at.id)
 	b.last = l.lastID
 	l.queue.bytes += len(b.frames) - before
 	l.work.Signal()
-	return underWay
+	return inFlight
 }
 
 // Drained is the What of the error with which a node ends a stream after it has replied to every
@@ -266,7 +266,7 @@ func (l *link) drop(c *ClientCall) abandonment {
 const Drained = "drained"
 
 // farewell is why a stream has ended that the node closed with an error.
-func (l *link) farewell(said *kv.Error) *kv.Error {
+func (l *link) closedByNode(said *kv.Error) *kv.Error {
 	why := kv.Errorf(kv.Unavailable, "%s ended the connection: %s", l.address, said.Message)
 	if said.What == Drained {
 		why.What = Drained
@@ -295,46 +295,46 @@ func (l *link) fail(why *kv.Error) {
 func (l *link) close() {
 	l.mu.Lock()
 	l.ended = true
-	if l.watch.timer != nil {
-		l.watch.timer.Stop()
+	if l.watchdog.timer != nil {
+		l.watchdog.timer.Stop()
 	}
-	if l.watch.cut != nil {
-		l.watch.cut()
+	if l.watchdog.cut != nil {
+		l.watchdog.cut()
 	}
 	l.work.Broadcast()
 	l.mu.Unlock()
 }
 
 // lookEvery is how often the watch looks while requests wait.
-const lookEvery = doubtAfter / 2
+const checkEvery = probeAfter / 2
 
 // arm makes the watch look again in a while. It runs under mu.
 func (l *link) arm() {
-	l.watch.armed, l.watch.due = true, time.Now().Add(lookEvery)
-	if l.watch.timer == nil {
-		l.watch.timer = time.AfterFunc(lookEvery, l.look)
+	l.watchdog.armed, l.watchdog.due = true, time.Now().Add(checkEvery)
+	if l.watchdog.timer == nil {
+		l.watchdog.timer = time.AfterFunc(checkEvery, l.checkTimeouts)
 	} else {
-		l.watch.timer.Reset(lookEvery)
+		l.watchdog.timer.Reset(checkEvery)
 	}
 }
 
 // look cuts the stream if requests wait and nothing has come for too long, and gives up
 // copies that nobody answers though the node is alive. Before that it asks others whether the node still leads.
-func (l *link) look() {
+func (l *link) checkTimeouts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watch.armed = false
+	l.watchdog.armed = false
 	if l.ended || len(l.pending) == 0 {
 		return
 	}
 	now := time.Now()
-	silent := now.Sub(l.watch.received)
-	if now.Sub(l.watch.due) > lookEvery { // this process was stalled: replies may be waiting in the socket
+	silent := now.Sub(l.watchdog.received)
+	if now.Sub(l.watchdog.due) > checkEvery { // this process was stalled: replies may be waiting in the socket
 		silent = min(silent, SilenceMax)
 	}
-	if limit := l.watch.limit(now); silent > limit && l.watch.cut != nil {
-		l.watch.tolerance, l.watch.cutAt = min(2*limit, toleranceMax), now
-		l.watch.cut()
+	if limit := l.watchdog.limit(now); silent > limit && l.watchdog.cut != nil {
+		l.watchdog.tolerance, l.watchdog.cutAt = min(2*limit, toleranceMax), now
+		l.watchdog.cut()
 		return
 	}
 	for _, c := range l.pending {
@@ -342,8 +342,8 @@ func (l *link) look() {
 			l.lose(c, kv.Errorf(kv.Unavailable, "%s has not answered in time", l.address))
 		}
 	}
-	if silent >= doubtAfter {
-		l.doubt()
+	if silent >= probeAfter {
+		l.probeLeaders()
 	}
 	l.arm()
 }
@@ -351,7 +351,7 @@ func (l *link) look() {
 // lose gives up the copy of a pending call. It runs under mu.
 func (l *link) lose(c *ClientCall, why *kv.Error) {
 	d := delivery{how: lost, err: why}
-	if l.drop(c) == takenBack {
+	if l.drop(c) == withdrawn {
 		d.how = refused
 	}
 	c.delivered <- d // it never blocks: see ClientCall

@@ -24,7 +24,7 @@ func TestFar(t *testing.T) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			delete(l.pending, c.at.id)
-			l.trip.answered(time.Now())
+			l.roundTrip.answered(time.Now())
 		}
 		commit := &kv.Request{Partition: 2, Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}}
 		read := &kv.Request{Partition: 2, Read: &kv.Read{Keys: []kv.Key{key}}}
@@ -52,8 +52,8 @@ func TestSilenceOfAbandonedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newIdleLink()
 		cut := false
-		pulse := l.begin(func() { cut = true })
-		defer pulse.Stop()
+		heartbeat := l.begin(func() { cut = true })
+		defer heartbeat.Stop()
 		for range 4 {
 			c := newClientCall()
 			c.end.at = time.Now().Add(time.Minute)

@@ -20,17 +20,17 @@ type localCaller chan<- delivery
 
 // Answer implements kv.Caller.
 func (heard localCaller) Answer(a *kv.Response, err *kv.Error) {
-	heard <- delivery{how: answeredHere, response: a, err: err}
+	heard <- delivery{how: answeredLocally, response: a, err: err}
 }
 
 // awaitLocalAnswer waits for the answer of the node in this process.
-func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentCopy) session.Action {
+func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentAttempt) session.Action {
 	var d delivery
 	var ok bool
 	select {
 	case d, ok = <-c.delivered:
 	case <-ctx.Done():
-		d, ok = c.linger(ctx)
+		d, ok = c.awaitLateRefusal(ctx)
 	case <-c.end.timer.C:
 	case <-c.router.stop.Done():
 	}

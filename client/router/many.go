@@ -58,7 +58,7 @@ type multiRead struct {
 	from   From
 	at     kv.Timestamp // 0: not known yet
 	meter  *Meter
-	draw   *sideDraw // sent beside a read of the newest versions; nil: none
+	draw   *timestampRequest // sent beside a read of the newest versions; nil: none
 }
 
 // group is partitions, the largest first, but for the one that draws the timestamp, if that is to be drawn.
@@ -137,7 +137,7 @@ func (m *multiRead) start(ctx context.Context, groups [][]int, at kv.Timestamp) 
 	for i, g := range groups {
 		calls[i] = m.call(g, at)
 	}
-	m.router.startBeside(ctx, calls, m.draw)
+	m.router.startWithTimestamp(ctx, calls, m.draw)
 	return calls
 }
 

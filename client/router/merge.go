@@ -12,18 +12,18 @@ import (
 // Scan is a scan under way: rows in key order over all partitions, at one timestamp. It
 // belongs to one goroutine; Close must be called.
 type Scan struct {
-	router *Router
-	query  ScanQuery
-	ctx    context.Context // of the pages
-	cancel context.CancelFunc
-	at     kv.Timestamp
-	heap   cursors
-	begun  bool
-	moved  bool // a row of the first cursor was handed out since the heap was in order
-	left   int  // rows up to the limit; only if there is one
-	under  int  // pages on their way
-	all    []*cursor
-	hold   *Hold // once the timestamp is known
+	router        *Router
+	query         ScanQuery
+	ctx           context.Context // of the pages
+	cancel        context.CancelFunc
+	at            kv.Timestamp
+	heap          cursors
+	begun         bool
+	moved         bool // a row of the first cursor was handed out since the heap was in order
+	left          int  // rows up to the limit; only if there is one
+	pagesInFlight int  // pages on their way
+	all           []*cursor
+	hold          *Hold // once the timestamp is known
 }
 
 // cursors is a heap, as container/heap has it, by the user key of the next row.
@@ -125,7 +125,7 @@ func (s *Scan) settle() *kv.Error {
 		if err := c.fill(); err != nil {
 			return err
 		}
-		c.more()
+		c.maybePrefetch()
 	}
 	s.moved = false
 	if len(c.rows) == 0 {
@@ -156,7 +156,7 @@ func (s *Scan) begin() *kv.Error {
 		}
 	}
 	for _, c := range s.heap.all {
-		c.more()
+		c.maybePrefetch()
 	}
 	heap.Init(&s.heap)
 	return nil

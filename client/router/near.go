@@ -33,11 +33,11 @@ type replicaOn struct {
 // replicaLag is what a replica had closed when it refused a read. As a rule it goes on as fast as time does, unless it was
 // found to stand still; when it catches up nobody tells, so it is asked anew after a while.
 type replicaLag struct {
-	closed kv.Timestamp
-	at     time.Time // when that was first heard
-	stands bool
-	again  time.Duration
-	until  time.Time // when it is asked anew
+	closed  kv.Timestamp
+	at      time.Time // when that was first heard
+	stalled bool
+	again   time.Duration
+	until   time.Time // when it is asked anew
 }
 
 const (
@@ -46,11 +46,11 @@ const (
 	// lostAge is after how long one read is tried at a node that has not answered.
 	lostAge = 5 * time.Second
 	// A replica that is behind is asked anew, by one read, after as long as it was behind, within these bounds.
-	lagAgainMin = 200 * time.Millisecond
-	lagAgainMax = 5 * time.Second
+	lagRecheckMin = 200 * time.Millisecond
+	lagRecheckMax = 5 * time.Second
 	// standsAfter is how long a replica has closed nothing more before it counts as one that stands still: timestamps
 	// are closed five times a second, and may wait for locks that long.
-	standsAfter = 600 * time.Millisecond
+	stalledAfter = 600 * time.Millisecond
 	// lagFresh is for how long what a replica has closed is not doubted by an older refusal that comes late.
 	lagFresh = time.Second
 	// lagsMax is how many such replicas are known: if there are more, all are found out again.
@@ -155,7 +155,7 @@ func (n *nearReplicas) avoids(q *search, node kv.NodeID) bool {
 
 // reached is what a replica has closed by now, if it goes on as it did.
 func (x *replicaLag) reached(now time.Time) kv.Timestamp {
-	if x.stands {
+	if x.stalled {
 		return x.closed
 	}
 	return kv.MakeTimestamp(x.closed.UnixMillis()+now.Sub(x.at).Milliseconds(), x.closed.Counter())
@@ -181,12 +181,12 @@ func (n *nearReplicas) behind(at replicaOn, closed, observed kv.Timestamp, now t
 		clear(n.lags)
 	}
 	again := time.Duration(observed.UnixMillis()-closed.UnixMillis()) * time.Millisecond
-	again = min(max(again, lagAgainMin), lagAgainMax)
+	again = min(max(again, lagRecheckMin), lagRecheckMax)
 	x := &replicaLag{closed: closed, at: now, again: again, until: now.Add(again)}
 	switch old := n.lags[at]; {
 	case old == nil:
 	case old.closed == closed:
-		x.at, x.stands = old.at, now.Sub(old.at) >= standsAfter
+		x.at, x.stalled = old.at, now.Sub(old.at) >= stalledAfter
 	case closed < old.closed && now.Sub(old.at) < lagFresh:
 		return
 	}
@@ -211,7 +211,7 @@ func (n *nearReplicas) common(locality string) int {
 }
 
 // noteNear notes how a node did with a read that another might have answered; how is 0 if the call ended first.
-func (r *Router) noteNear(node kv.NodeID, h copyFate, took time.Duration, err *kv.Error) {
+func (r *Router) noteNear(node kv.NodeID, h attemptResult, took time.Duration, err *kv.Error) {
 	switch {
 	case h == responded && err == nil:
 		r.measured(node, took)
@@ -219,7 +219,7 @@ func (r *Router) noteNear(node kv.NodeID, h copyFate, took time.Duration, err *k
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.near.of(node).lost = time.Time{}
-	case h == lost, h == 0 && took >= nearPatience:
+	case h == lost, h == 0 && took >= nearAttemptTimeout:
 		r.missed(node)
 	}
 }

@@ -138,7 +138,7 @@ func TestWhoIsBehindIsAvoided(t *testing.T) {
 		t.Error("it has caught up, and is avoided")
 	}
 	r.near.behind(three, 0, ms(0), start) // it has nothing, or does not say
-	if next(ms(0), after(lagAgainMax.Milliseconds()-1)) != 2 || next(ms(0), start.Add(lagAgainMax)) != 3 {
+	if next(ms(0), after(lagRecheckMax.Milliseconds()-1)) != 2 || next(ms(0), start.Add(lagRecheckMax)) != 3 {
 		t.Error("nothing is closed there: it is not avoided, or for ever")
 	}
 	r.near.behind(replicaOn{2, 1}, 0, ms(0), start)
@@ -218,16 +218,16 @@ func TestWhatTellsThatANodeIsGone(t *testing.T) {
 	gone := func() bool { return !r.near.of(3).lost.IsZero() }
 	unavailable := kv.Errorf(kv.Unavailable, "gone")
 	for _, x := range []struct {
-		how  copyFate
+		how  attemptResult
 		took time.Duration
 		err  *kv.Error
 		want bool
 	}{
 		{lost, time.Millisecond, unavailable, true},
 		{responded, time.Millisecond, nil, false},
-		{0, nearPatience - 1, kv.Errorf(kv.Timeout, "the caller's deadline was short"), false},
-		{refused, 2 * nearPatience, unavailable, false},
-		{0, nearPatience, kv.Errorf(kv.Timeout, "nothing came"), true},
+		{0, nearAttemptTimeout - 1, kv.Errorf(kv.Timeout, "the caller's deadline was short"), false},
+		{refused, 2 * nearAttemptTimeout, unavailable, false},
+		{0, nearAttemptTimeout, kv.Errorf(kv.Timeout, "nothing came"), true},
 		{errored, time.Millisecond, unavailable, false},
 	} {
 		if r.noteNear(3, x.how, x.took, x.err); gone() != x.want {
@@ -268,11 +268,11 @@ func TestPatience(t *testing.T) {
 	op := session.Op{Key: kv.Key("k"), Anywhere: true, Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key("k")}, Timestamp: 1, Stale: kv.Stale{Follower: true}}}}
 	a := c.retrier.Begin(r.session, op)
 	for _, want := range []struct {
-		node     kv.NodeID
-		patience time.Duration
-	}{{3, nearPatience}, {2, nearPatience}, {1, patienceMin}} {
-		if a.Kind != session.Send || a.Node != want.node || c.patience() != want.patience {
-			t.Fatalf("%+v, for which %v is waited: want node %d and %v", a, c.patience(), want.node, want.patience)
+		node           kv.NodeID
+		attemptTimeout time.Duration
+	}{{3, nearAttemptTimeout}, {2, nearAttemptTimeout}, {1, attemptTimeoutMin}} {
+		if a.Kind != session.Send || a.Node != want.node || c.attemptTimeout() != want.attemptTimeout {
+			t.Fatalf("%+v, for which %v is waited: want node %d and %v", a, c.attemptTimeout(), want.node, want.attemptTimeout)
 		}
 		a = c.retrier.Lost(&kv.Error{Kind: kv.Unavailable})
 	}
@@ -286,7 +286,7 @@ func TestPatience(t *testing.T) {
 			t.Fatalf("after the leader was lost: %+v", a)
 		}
 	}
-	if got := c.patience(); got != patienceMin {
-		t.Errorf("the first copy that goes where all reads go is given %v, want %v", got, patienceMin)
+	if got := c.attemptTimeout(); got != attemptTimeoutMin {
+		t.Errorf("the first copy that goes where all reads go is given %v, want %v", got, attemptTimeoutMin)
 	}
 }

@@ -31,8 +31,8 @@ func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([
 }
 
 // readNewest is ReadNewest with a draw that is sent beside the reads, unless it is nil.
-func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *sideDraw) ([]Found, session.Held, *kv.Error) {
-	if !r.asksForNewest() || r.changing.among(keys, time.Now()) {
+func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest) ([]Found, session.Held, *kv.Error) {
+	if !r.newestEnabled() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
 	}
 	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Newest: true}, meter: meter, draw: d}
@@ -101,16 +101,16 @@ func (m *multiRead) noteChanging(newest kv.Timestamp) {
 	}
 }
 
-func (r *Router) asksForNewest() bool {
+func (r *Router) newestEnabled() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.newestFrom.IsZero() || time.Now().After(r.newestFrom)
+	return r.newestPausedUntil.IsZero() || time.Now().After(r.newestPausedUntil)
 }
 
 func (r *Router) pauseNewest() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.newestFrom = time.Now().Add(newestPause)
+	r.newestPausedUntil = time.Now().Add(newestPause)
 }
 
 // Unchanged is until when keys that were read at a timestamp have stayed as they were, up to a latest one, or if that is 0 up

@@ -14,7 +14,7 @@ func (l *link) takePart(c *ClientCall, f wire.Frame, now time.Time) (taken, *kv.
 	if bad != nil {
 		return taken{}, bad
 	}
-	l.trip.answered(now)
+	l.roundTrip.answered(now)
 	if p.Last() {
 		delete(l.pending, f.ID)
 		return taken{call: c, id: f.ID, part: p}, nil
@@ -35,7 +35,7 @@ func (l *link) assemble(t *taken) *kv.Error {
 	}
 	body, bad := a.Add(t.part)
 	if bad != nil {
-		t.delivery = delivery{how: lost, err: l.unintelligible(bad)}
+		t.delivery = delivery{how: lost, err: l.undecodable(bad)}
 		return t.delivery.err
 	}
 	if t.part.Last() {

@@ -42,7 +42,7 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 	r.refreshes[keyspace] = f
 	q := r.session.Map.Ask(keyspace)
 	r.running.Go(func() {
-		t, err := r.askTopology(r.stop, &q.TopologyQuery)
+		t, err := r.fetchTopology(r.stop, &q.TopologyQuery)
 		r.mu.Lock()
 		switch {
 		case err == nil:
@@ -64,11 +64,11 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 
 // askTopology asks all known nodes in turn, until one answers: first for the core's own
 // answer, then for what the node itself believes. q.Local says afterwards which of the two it is.
-func (r *Router) askTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topology, *kv.Error) {
-	last := errNobody()
+func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topology, *kv.Error) {
+	last := errNoAddresses()
 	for _, local := range []bool{false, true} {
 		q.Local = local
-		t, unfit, err := r.askRound(ctx, *q)
+		t, mismatched, err := r.queryNodes(ctx, *q)
 		switch {
 		case ctx.Err() != nil:
 			return nil, errClosed()
@@ -77,10 +77,10 @@ func (r *Router) askTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topo
 		case err != nil && endsRound(err, local):
 			return nil, err
 		}
-		if err := unfit.final(); err != nil && r.config.Local == nil {
+		if err := mismatched.final(); err != nil && r.config.Local == nil {
 			return nil, err
 		}
-		last = cmp.Or(unfit.last, err, last)
+		last = cmp.Or(mismatched.last, err, last)
 	}
 	return nil, kv.Errorf(kv.Unavailable, "no node tells where the keys are: %s", last.Error())
 }
@@ -92,7 +92,7 @@ func endsRound(err *kv.Error, local bool) bool {
 
 // askRound asks each node once, until one has the map. It goes on to the next node when one has
 // failed or is slow, so that nodes which hang do not add up their timeouts.
-func (r *Router) askRound(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topology, unfit mismatches, last *kv.Error) {
+func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
 	type result struct {
 		response *kv.AdminResponse
 		err      *kv.Error
@@ -119,15 +119,15 @@ func (r *Router) askRound(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topolo
 		case <-next:
 		case x := <-results:
 			if x.err == nil {
-				return x.response.Topology, unfit, nil
+				return x.response.Topology, mismatched, nil
 			}
 			if inFlight, last = inFlight-1, x.err; endsRound(last, q.Local) {
-				return nil, unfit, last
+				return nil, mismatched, last
 			}
-			unfit.note(last)
+			mismatched.note(last)
 		}
 	}
-	return nil, unfit, last
+	return nil, mismatched, last
 }
 
 // addresses is every node that may answer, in an order of chance; the local one first.

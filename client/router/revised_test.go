@@ -53,14 +53,14 @@ func TestRevisedPatience(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		for want, q := range map[time.Duration]*kv.Revised{
-			time.Minute:                  {Transaction: &kv.Transaction{}},
-			patienceMin:                  {Range: &kv.Range{}},
-			patienceMin + 30*time.Second: {Changes: &kv.Changes{Wait: 30 * time.Second}},
+			time.Minute:                        {Transaction: &kv.Transaction{}},
+			attemptTimeoutMin:                  {Range: &kv.Range{}},
+			attemptTimeoutMin + 30*time.Second: {Changes: &kv.Changes{Wait: 30 * time.Second}},
 		} {
 			c := r.NewCall()
 			c.Op.Key, c.Op.Request = key, kv.Request{Revised: q}
 			c.begin(ctx)
-			if got := c.patience(); got != want {
+			if got := c.attemptTimeout(); got != want {
 				t.Errorf("%s: %v, not %v", revisedMethod(q), got, want)
 			}
 		}

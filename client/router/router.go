@@ -113,16 +113,16 @@ type Router struct {
 	undated  undated
 	writer   atomic.Bool // the session has its Writer
 
-	mu          sync.Mutex
-	session     *session.Session
-	near        nearReplicas
-	observedAt  time.Time
-	newestFrom  time.Time // from when on newest versions are asked for again; zero: nobody has refused that
-	oraclePause oraclePause
-	links       map[linkKey]*link
-	refreshes   map[string]*refresh
-	reported    map[string]time.Time // by task: when ReportRetry last logged
-	closed      bool
+	mu                sync.Mutex
+	session           *session.Session
+	near              nearReplicas
+	observedAt        time.Time
+	newestPausedUntil time.Time // from when on newest versions are asked for again; zero: nobody has refused that
+	oraclePause       oraclePause
+	links             map[linkKey]*link
+	refreshes         map[string]*refresh
+	reported          map[string]time.Time // by task: when ReportRetry last logged
+	closed            bool
 }
 
 // source draws from the runtime's generator, which every goroutine may use.
@@ -232,7 +232,7 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 func errClosed() *kv.Error { return kv.Errorf(kv.Closed, "the client is closed") }
 
 func (r *Router) newLink(address string) (*link, error) {
-	l := &link{router: r, address: address, pending: map[uint64]*ClientCall{}, doubted: map[kv.PartitionID]bool{}}
+	l := &link{router: r, address: address, pending: map[uint64]*ClientCall{}, probing: map[kv.PartitionID]bool{}}
 	options := wire.ClientOptions()
 	if r.config.PerCall != nil {
 		options = append(options, grpc.WithPerRPCCredentials(r.config.PerCall))

@@ -228,14 +228,14 @@ func TestQueue(t *testing.T) {
 	if n := len(l.queue.batches); n != 3 {
 		t.Errorf("10 requests of 300 KiB make %d batches", n)
 	}
-	if got := l.abandon(calls[1]); got != takenBack {
+	if got := l.abandon(calls[1]); got != withdrawn {
 		t.Errorf("one that is queued: %v", got)
 	}
 	first := l.queue.take()
-	if got := l.abandon(calls[0]); got != underWay {
+	if got := l.abandon(calls[0]); got != inFlight {
 		t.Errorf("one that was sent: %v", got)
 	}
-	l.queue.giveBack(first)
+	l.queue.recycle(first)
 	l.fail(kv.Errorf(kv.Unavailable, "gone"))
 	for i, c := range calls[2:] {
 		want := refused

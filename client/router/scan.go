@@ -68,13 +68,13 @@ type fetch struct {
 
 // fetch asks for the next page of a span. It does not wait; page must follow.
 func (r *Router) fetch(ctx context.Context, q *ScanQuery, s kv.Span, at kv.Timestamp, rows int, count bool) fetch {
-	f := r.fetcher(q, s, at, rows, count)
+	f := r.prepareFetch(q, s, at, rows, count)
 	f.call.Start(ctx)
 	return f
 }
 
 // fetcher is fetch before anything is sent.
-func (r *Router) fetcher(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int, count bool) fetch {
+func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int, count bool) fetch {
 	c := r.NewCall()
 	c.Meter = q.Meter
 	from := q.From.Known(at)
@@ -138,14 +138,14 @@ func (c *cursor) start() { c.prepare().Start(c.scan.ctx) }
 // prepare is start before anything is sent.
 func (c *cursor) prepare() *ClientCall {
 	s := c.scan
-	c.next = s.router.fetcher(&s.query, c.rest, s.at, s.pageRows(), false)
-	s.under++
+	c.next = s.router.prepareFetch(&s.query, c.rest, s.at, s.pageRows(), false)
+	s.pagesInFlight++
 	return c.next.call
 }
 
 // startAll begins to fetch the next pages of as many cursors as may be under way, together, and returns the others.
 func (s *Scan) startAll(of []*cursor) (rest []*cursor) {
-	n := min(len(of), parallelMax-s.under)
+	n := min(len(of), parallelMax-s.pagesInFlight)
 	calls := make([]*ClientCall, 0, n)
 	for _, c := range of[:n] {
 		calls = append(calls, c.prepare())
@@ -155,8 +155,8 @@ func (s *Scan) startAll(of []*cursor) (rest []*cursor) {
 }
 
 // ahead begins to fetch the next page, if there is one and few enough are under way.
-func (c *cursor) ahead() {
-	if c.next.call == nil && !c.rest.IsEmpty() && c.scan.under < parallelMax {
+func (c *cursor) prefetch() {
+	if c.next.call == nil && !c.rest.IsEmpty() && c.scan.pagesInFlight < parallelMax {
 		c.start()
 	}
 }
@@ -165,7 +165,7 @@ func (c *cursor) ahead() {
 func (c *cursor) finish() *kv.Error {
 	p := c.next.page(c.scan.ctx)
 	c.next = fetch{}
-	c.scan.under--
+	c.scan.pagesInFlight--
 	if p.err != nil {
 		return p.err
 	}
@@ -190,9 +190,9 @@ func (c *cursor) fill() *kv.Error {
 }
 
 // more has the next page fetched if it is likely to be needed.
-func (c *cursor) more() {
+func (c *cursor) maybePrefetch() {
 	if c.scan.wantsMore(len(c.rows)) {
-		c.ahead()
+		c.prefetch()
 	}
 }
 

@@ -22,7 +22,7 @@ const newestRoundsMax = 4
 // keyspace for a while.
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
-	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 || len(s.all) > parallelMax || !s.router.asksForNewest() {
+	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 || len(s.all) > parallelMax || !s.router.newestEnabled() {
 		return false, nil
 	}
 	keyspace := []kv.Key{kv.MakeKey(q.Keyspace.ID, nil)}
@@ -70,7 +70,7 @@ func (s *Scan) newestPages(of []*cursor, held session.Held) (_ session.Held, err
 		if len(c.newest) > 0 {
 			rows = q.Limit - s.rowsUpTo(c.newest[len(c.newest)-1].Key)
 		}
-		c.next = s.router.fetcher(&q, c.unread, 0, rows, false)
+		c.next = s.router.prepareFetch(&q, c.unread, 0, rows, false)
 		calls[i] = c.next.call
 	}
 	s.router.startAll(s.ctx, calls)

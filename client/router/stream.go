@@ -53,7 +53,7 @@ func (l *link) serve() {
 		l.fail(why)
 		return
 	}
-	pulse := l.begin(cut)
+	heartbeat := l.begin(cut)
 	sender := make(chan struct{})
 	go func() {
 		defer close(sender)
@@ -62,10 +62,10 @@ func (l *link) serve() {
 	why := l.receive(stream)
 	cut()
 	l.mu.Lock()
-	l.watch.cut = nil
+	l.watchdog.cut = nil
 	l.work.Broadcast() // the sender may wait
 	l.mu.Unlock()
-	pulse.Stop()
+	heartbeat.Stop()
 	<-sender
 	if l.router.stop.Err() == nil {
 		l.router.log.Info("a stream ended; what was under way is sent again", "node", l.address, "err", why)
@@ -75,27 +75,27 @@ func (l *link) serve() {
 
 // begin makes the stream that cut ends the link's. The timer says something now and then
 // while there is nothing else to say: a node gives up clients that it does not hear.
-func (l *link) begin(cut func()) (pulse *time.Timer) {
+func (l *link) begin(cut func()) (heartbeat *time.Timer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watch.cut = cut
-	l.watch.received, l.watch.missing = time.Now(), false
+	l.watchdog.cut = cut
+	l.watchdog.received, l.watchdog.missing = time.Now(), false
 	if l.ended {
 		cut()
 	}
-	pulse = time.AfterFunc(wire.PulseEvery, func() {
+	heartbeat = time.AfterFunc(wire.PulseEvery, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.watch.cut == nil {
+		if l.watchdog.cut == nil {
 			return
 		}
 		if len(l.queue.batches) == 0 {
 			l.queue.tail(0).last = l.lastID
 			l.work.Signal()
 		}
-		pulse.Reset(wire.PulseEvery)
+		heartbeat.Reset(wire.PulseEvery)
 	})
-	return pulse
+	return heartbeat
 }
 
 func notConnected(address string, err error) *kv.Error {
@@ -121,7 +121,7 @@ func (l *link) send(ctx context.Context, stream stream) {
 	for {
 		l.mu.Lock()
 		if sent != nil {
-			l.queue.giveBack(sent)
+			l.queue.recycle(sent)
 		}
 		for len(l.queue.batches) == 0 && ctx.Err() == nil {
 			l.work.Wait()
@@ -155,7 +155,7 @@ func (l *link) receive(stream stream) *kv.Error {
 		}
 		b, bad := wire.OpenBatch(m)
 		if bad != nil {
-			return l.unintelligible(bad)
+			return l.undecodable(bad)
 		}
 		if b.Heard != 0 {
 			l.router.observe(b.Heard)
@@ -179,7 +179,7 @@ func (l *link) receive(stream stream) *kv.Error {
 
 // unintelligible is why a stream ends whose batch cannot be decoded. It is not Invalid, which would
 // tell the requests in flight that they had no effect.
-func (l *link) unintelligible(bad *kv.Error) *kv.Error {
+func (l *link) undecodable(bad *kv.Error) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "%s sent a batch that cannot be decoded: %s", l.address, bad.Message)
 }
 
@@ -197,18 +197,18 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 	l.heard.Store(now.UnixNano())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watch.received, l.watch.missing = now, false
+	l.watchdog.received, l.watchdog.missing = now, false
 	l.dropAbandonedParts()
 	for {
 		f, ok := b.Next()
 		if !ok && b.Err() != nil {
-			return to, l.unintelligible(b.Err())
+			return to, l.undecodable(b.Err())
 		}
 		if !ok {
 			return to, nil
 		}
 		if f.ID == 0 && f.Type == wire.FrameError {
-			return to, l.farewell(wire.DecodeError(f.Body))
+			return to, l.closedByNode(wire.DecodeError(f.Body))
 		}
 		c := l.pending[f.ID]
 		if c == nil {
@@ -217,13 +217,13 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 		if f.Type == wire.FramePart {
 			t, bad := l.takePart(c, f, now)
 			if bad != nil {
-				return to, l.unintelligible(bad)
+				return to, l.undecodable(bad)
 			}
 			to = append(to, t)
 			continue
 		}
 		delete(l.pending, f.ID)
-		l.trip.answered(now)
+		l.roundTrip.answered(now)
 		how := responded
 		if f.Type != wire.FrameResponse {
 			how = errored

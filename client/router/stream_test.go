@@ -22,8 +22,8 @@ func TestPulse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newIdleLink()
 		l.lastID = 7
-		pulse := l.begin(func() {})
-		defer pulse.Stop()
+		heartbeat := l.begin(func() {})
+		defer heartbeat.Stop()
 		for range 3 {
 			time.Sleep(wire.PulseEvery)
 			synctest.Wait()
@@ -38,7 +38,7 @@ func TestPulse(t *testing.T) {
 			l.mu.Unlock()
 		}
 		l.mu.Lock()
-		l.watch.cut = nil // the stream has ended
+		l.watchdog.cut = nil // the stream has ended
 		l.mu.Unlock()
 		time.Sleep(10 * wire.PulseEvery)
 		synctest.Wait()

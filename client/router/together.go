@@ -11,10 +11,12 @@ import (
 
 // startAll starts calls whose answers are needed together: those that go to one node leave in one
 // message and are answered in one, as far as that is possible. Finish must follow for each.
-func (r *Router) startAll(ctx context.Context, calls []*ClientCall) { r.startBeside(ctx, calls, nil) }
+func (r *Router) startAll(ctx context.Context, calls []*ClientCall) {
+	r.startWithTimestamp(ctx, calls, nil)
+}
 
 // startBeside is startAll that also sends a draw, unless that is nil.
-func (r *Router) startBeside(ctx context.Context, calls []*ClientCall, d *sideDraw) {
+func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d *timestampRequest) {
 	for _, c := range calls {
 		c.begin(ctx)
 	}
@@ -34,10 +36,10 @@ func (r *Router) startBeside(ctx context.Context, calls []*ClientCall, d *sideDr
 }
 
 // submitAll is submit for calls to one node.
-func (r *Router) submitAll(ctx context.Context, a session.Action, calls []*ClientCall, d *sideDraw) {
+func (r *Router) submitAll(ctx context.Context, a session.Action, calls []*ClientCall, d *timestampRequest) {
 	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil {
 		for _, c := range calls {
-			c.started.copy, c.started.action = c.submit(ctx, c.started.action, c.started.observed)
+			c.started.attempt, c.started.action = c.submit(ctx, c.started.action, c.started.observed)
 		}
 		return
 	}
@@ -55,6 +57,6 @@ func (r *Router) submitAll(ctx context.Context, a session.Action, calls []*Clien
 		if err != nil {
 			refused = err
 		}
-		c.started.copy, c.started.action = c.submitted(ctx, c.started.action, l, refused)
+		c.started.attempt, c.started.action = c.submitted(ctx, c.started.action, l, refused)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // kernelTrip is the least round trip that the kernel has seen on a connection, or 0. Unlike what this process measures, it has not
 // waited for a CPU.
-func kernelTrip(conn net.Conn) (least time.Duration) {
+func kernelRTT(conn net.Conn) (least time.Duration) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {
 		return 0

@@ -8,4 +8,4 @@ import (
 )
 
 // kernelTrip is 0: it is not known how to ask this kernel for the round trip of a connection.
-func kernelTrip(net.Conn) time.Duration { return 0 }
+func kernelRTT(net.Conn) time.Duration { return 0 }

@@ -25,7 +25,7 @@ func led() (*kv.Topology, *kv.Error) {
 // standStill adds a link to the node that leads: it takes everything in if it takes, and never answers.
 func standStill(r *Router, takes bool) {
 	l := newIdleLink()
-	l.router, l.doubted = r, map[kv.PartitionID]bool{}
+	l.router, l.probing = r, map[kv.PartitionID]bool{}
 	r.links[linkKey{address: l.address}] = l
 	if !takes {
 		return
@@ -60,7 +60,7 @@ func TestLeaderStandsStill(t *testing.T) {
 			l, r := newLone(t)
 			l.topology = led
 			standStill(r, x.takes)
-			elected := time.Now().Add(doubtAfter + lookEvery + time.Millisecond)
+			elected := time.Now().Add(probeAfter + checkEvery + time.Millisecond)
 			copies := 0
 			l.answer = func(q *kv.Request) (*kv.Response, *kv.Error) {
 				if time.Now().Before(elected) {

@@ -18,11 +18,11 @@ const (
 	// quietAfter is how long a node may say nothing until the node in this process is asked first who leads: that costs no message.
 	quietAfter = 100 * time.Millisecond
 	// doubtAfter is how long a node may owe an answer and say nothing until others are asked. A slow disk is no reason for many questions.
-	doubtAfter = 500 * time.Millisecond
+	probeAfter = 500 * time.Millisecond
 	// doubtsMax is how many partitions are asked about at a time, of those that wait for one node.
-	doubtsMax = 16
+	probesMax = 16
 	// whoLeadsMax is how long that may take: a replica without a leader answers when it has one, or after half of this.
-	whoLeadsMax = time.Second
+	probeTimeout = time.Second
 )
 
 // quiet reports whether a node has said nothing lately, asked or not. It runs under mu.
@@ -37,28 +37,28 @@ func (r *Router) quiet(n kv.NodeID) bool {
 }
 
 // doubt finds out whether partitions have left a node that is silent. It runs under the link's mu.
-func (l *link) doubt() {
+func (l *link) probeLeaders() {
 	for _, c := range l.pending {
 		p := c.at.partition
-		if p == 0 || l.doubted[p] || len(l.doubted) == doubtsMax {
+		if p == 0 || l.probing[p] || len(l.probing) == probesMax {
 			continue
 		}
-		l.doubted[p] = true
+		l.probing[p] = true
 		revised := c.Op.Request.Revised != nil
 		l.router.running.Go(func() {
 			moved := l.router.movedFrom(l.address, p, revised)
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			delete(l.doubted, p)
+			delete(l.probing, p)
 			if moved {
-				l.giveUp(p)
+				l.failAttempts(p)
 			}
 		})
 	}
 }
 
 // giveUp ends the copies that wait for the leader of a partition, who is elsewhere now. It runs under mu.
-func (l *link) giveUp(p kv.PartitionID) {
+func (l *link) failAttempts(p kv.PartitionID) {
 	for _, c := range l.pending {
 		if c.at.partition == p {
 			l.lose(c, kv.Errorf(kv.Unavailable, "%s is silent, and leads partition %d no more", l.address, p))
@@ -69,14 +69,14 @@ func (l *link) giveUp(p kv.PartitionID) {
 // movedFrom reports whether a partition is led by another node than the one at an address, which is silent.
 func (r *Router) movedFrom(silent string, p kv.PartitionID, revised bool) bool {
 	if at := r.leaderAddress(p); at == "" || at == silent {
-		r.askWhoLeads(silent, p, revised)
+		r.queryLeader(silent, p, revised)
 	}
 	at := r.leaderAddress(p)
 	return at != "" && at != silent
 }
 
 // askWhoLeads asks one replica of a partition, and learns what it says.
-func (r *Router) askWhoLeads(silent string, p kv.PartitionID, revised bool) {
+func (r *Router) queryLeader(silent string, p kv.PartitionID, revised bool) {
 	r.mu.Lock()
 	location, ok := r.session.Map.Partition(p)
 	if !ok {
@@ -91,9 +91,9 @@ func (r *Router) askWhoLeads(silent string, p kv.PartitionID, revised bool) {
 	} else if r.IsUser() {
 		q.Read, q.Scan = nil, emptyScan(d.Span.Start)
 	}
-	ctx, cancel := context.WithTimeout(r.stop, whoLeadsMax)
+	ctx, cancel := context.WithTimeout(r.stop, probeTimeout)
 	defer cancel()
-	a, err := r.askNode(ctx, node, q)
+	a, err := r.sendOnce(ctx, node, q)
 	switch {
 	case err == nil:
 		r.learnLeader(q, node, max(a.Term, term))
@@ -134,7 +134,7 @@ func (r *Router) otherVoter(d *kv.Descriptor, silent string) kv.NodeID {
 }
 
 // askNode sends one copy of a question to one node.
-func (r *Router) askNode(ctx context.Context, node kv.NodeID, q *kv.Request) (*kv.Response, *kv.Error) {
+func (r *Router) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Request) (*kv.Response, *kv.Error) {
 	x, ask := newClientCall(), session.Action{Node: node, Request: q}
 	x.end.at, _ = ctx.Deadline()
 	if local := r.config.Local; local != nil && local.Info().ID == node {
@@ -144,7 +144,7 @@ func (r *Router) askNode(ctx context.Context, node kv.NodeID, q *kv.Request) (*k
 			return d.response, d.err
 		case <-ctx.Done():
 			local.Cancel(s)
-			return nil, errSilent
+			return nil, errNoResponse
 		}
 	}
 	l, err := r.linkTo(ctx, ask)
@@ -161,23 +161,23 @@ func (r *Router) askNode(ctx context.Context, node kv.NodeID, q *kv.Request) (*k
 	case errored:
 		return nil, wire.DecodeError(d.body)
 	}
-	return nil, errSilent
+	return nil, errNoResponse
 }
 
 // linger waits a little for the reply to a write that a node has canceled with a cause of kind
 // Unavailable, that is, for lack of a leader. The write is then most likely waiting at a replica that
 // is about to refuse it, and without that refusal its outcome would be unknown.
-func (c *ClientCall) linger(ctx context.Context) (delivery, bool) {
+func (c *ClientCall) awaitLateRefusal(ctx context.Context) (delivery, bool) {
 	if c.router == nil || c.router.config.Local == nil || !c.retrier.Once() || kv.KindOf(context.Cause(ctx)) != kv.Unavailable {
 		return delivery{}, false
 	}
 	select {
 	case d := <-c.delivered:
 		return d, true
-	case <-time.After(whoLeadsMax):
+	case <-time.After(probeTimeout):
 	case <-c.router.stop.Done():
 	}
 	return delivery{}, false
 }
 
-var errSilent = kv.Errorf(kv.Unavailable, "the node gave no answer")
+var errNoResponse = kv.Errorf(kv.Unavailable, "the node gave no answer")

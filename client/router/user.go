@@ -37,7 +37,7 @@ func (r *Router) Draw(ctx context.Context, k kv.Keyspace, m *Meter) (kv.Timestam
 // A page may be empty. If that node fails, the next one begins anew, so an entry may come twice. An error is the last element.
 func (r *Router) ExpiryEntries(ctx context.Context, at kv.Timestamp) iter.Seq2[[]*kvpb.Pair, *kv.Error] {
 	return func(yield func([]*kvpb.Pair, *kv.Error) bool) {
-		err := errNobody()
+		err := errNoAddresses()
 		for _, address := range r.addresses() {
 			if err = r.expiryEntriesAt(ctx, address, at, yield); err == nil {
 				return

@@ -11,20 +11,20 @@ import (
 
 // aheadCopies are the copies of a commit's Prepares that go to its participants beside it (session.Participant). The commit does
 // not wait for them.
-type aheadCopies struct {
+type earlyPrepares struct {
 	to   []session.Participant // kept for the next commit
-	sent []aheadCopy
+	sent []earlyPrepare
 }
 
 // aheadCopy is one that a link took.
-type aheadCopy struct {
+type earlyPrepare struct {
 	link *link
 	call *ClientCall // room for the answer, and for nothing else
 }
 
 // sendAhead queues the copies to nodes that are far away, as far as links take them. The commit is on its way.
-func (c *ClientCall) sendAhead(ctx context.Context, commit session.Action) {
-	if q := commit.Request.Commit; q == nil || len(q.Parts) == 0 || c.started.copy.link != nil && !c.started.copy.link.open() {
+func (c *ClientCall) sendEarlyPrepares(ctx context.Context, commit session.Action) {
+	if q := commit.Request.Commit; q == nil || len(q.Parts) == 0 || c.started.attempt.link != nil && !c.started.attempt.link.open() {
 		return
 	}
 	r := c.router
@@ -43,13 +43,13 @@ func (c *ClientCall) sendAhead(ctx context.Context, commit session.Action) {
 		x := newClientCall()
 		x.end.at = c.end.at
 		if l.submit(x, a.Request, time.Now(), c.started.observed) == nil {
-			c.ahead.sent = append(c.ahead.sent, aheadCopy{l, x})
+			c.ahead.sent = append(c.ahead.sent, earlyPrepare{l, x})
 		}
 	}
 }
 
 // endAhead forgets the copies, when the commit is at its end.
-func (c *ClientCall) endAhead() {
+func (c *ClientCall) endEarlyPrepares() {
 	for _, x := range c.ahead.sent {
 		if x.link.abandon(x.call) != answered {
 			continue
