@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Keyspace is the keyspace of a name. An unknown one is asked for.
+// Keyspace returns the keyspace with the given name. It refreshes the map if the name is not
+// cached.
 func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Error) {
 	r.mu.Lock()
 	k, ok := r.session.Map.Keyspace(name)
@@ -35,7 +36,8 @@ func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Er
 	return kv.Keyspace{}, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", name)
 }
 
-// OrdinaryKeyspace is Keyspace for requests that a revisioned one does not take: reads, scans and commits.
+// OrdinaryKeyspace is like Keyspace, but rejects revisioned keyspaces, which do not support reads,
+// scans and commits.
 func (r *Router) OrdinaryKeyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Error) {
 	k, err := r.Keyspace(ctx, name)
 	if err == nil && k.Scheme == kv.SchemeRevisioned {
@@ -44,25 +46,26 @@ func (r *Router) OrdinaryKeyspace(ctx context.Context, name string) (kv.Keyspace
 	return k, err
 }
 
-// Cluster is the cluster's id; 0 = not known yet.
+// Cluster returns the cluster ID, or 0 if it is not known yet.
 func (r *Router) Cluster() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.session.Map.Cluster()
 }
 
-// Refresh asks for the map of a keyspace ("" = all) until a node answers or ctx ends.
+// Refresh fetches the map of a keyspace ("" for all), retrying until a node responds or ctx ends.
 func (r *Router) Refresh(ctx context.Context, keyspace string) *kv.Error {
 	return r.refreshUntil(ctx, keyspace, false)
 }
 
-// Connect is Refresh for a new router. It also accepts a node's stale map that lacks the keyspace,
-// so that a client can ask about a cluster whose core has no leader.
+// Connect is like Refresh, for a new router. It also accepts a node's stale map that lacks the
+// keyspace, so that a client can inspect a cluster whose core has no leader.
 func (r *Router) Connect(ctx context.Context, keyspace string) *kv.Error {
 	return r.refreshUntil(ctx, keyspace, true)
 }
 
-// refreshUntil asks for the map of a keyspace. With orAll, every second attempt asks for all.
+// refreshUntil fetches the map of a keyspace, with retries. If orAll is set, every second attempt
+// requests the map of all keyspaces.
 func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) *kv.Error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -79,7 +82,8 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 			return contextError(ctx, last)
 		}
 		if joined && failures == 0 && f.err != nil && f.err.Kind == kv.NotFound {
-			continue // that question is older than this call, so the keyspace may have been made in between
+			// The joined refresh predates this call, so the keyspace may have been created since.
+			continue
 		}
 		if last = f.err; last == nil || last.Kind != kv.Unavailable {
 			return last
@@ -90,7 +94,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 	}
 }
 
-// withDeadline gives a context a deadline if it has none.
+// withDeadline applies the default request timeout to a context that has no deadline.
 func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
@@ -98,19 +102,20 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 }
 
-// pause waits before a retry; false if the context or the router ends first.
+// pause waits before a retry. It returns false if the context ends or the router is closed first.
 func (r *Router) pause(ctx context.Context, failures int) bool {
 	return r.Wait(ctx, r.Jitter(failures))
 }
 
-// Jitter is how long to wait after so many failures in a row, from 0.
+// Jitter returns a random backoff delay for the given number of consecutive failures, counted from
+// 0.
 func (r *Router) Jitter(failures int) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.session.Jitter(failures)
 }
 
-// Wait lets a time pass; false if the context or the router ends first.
+// Wait sleeps for d. It returns false if the context ends or the router is closed first.
 func (r *Router) Wait(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -123,7 +128,8 @@ func (r *Router) Wait(ctx context.Context, d time.Duration) bool {
 	return false
 }
 
-// contextError is the error of a call that ran out of time; last is the newest answer.
+// contextError returns the error for a call that was canceled or timed out. last is the most recent
+// error, if any.
 func contextError(ctx context.Context, last *kv.Error) *kv.Error {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
@@ -138,8 +144,9 @@ func contextError(ctx context.Context, last *kv.Error) *kv.Error {
 	return kv.Errorf(kv.Timeout, "no answer before the deadline")
 }
 
-// Admin asks the cluster, or the node at an address if one is given, until it has an
-// answer. What is not safe to do twice is not tried again once its answer was lost.
+// Admin sends an admin request to the cluster, or to the node at address if that is not empty, and
+// retries until it gets a response. A request that is unsafe to repeat is not retried after a lost
+// response.
 func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -190,7 +197,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 	}
 }
 
-// AskNode asks the node at an address once.
+// AskNode sends an admin request to the node at address, without retries.
 func (r *Router) AskNode(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
 	return r.adminAt(ctx, address, q)
 }
@@ -198,7 +205,8 @@ func (r *Router) AskNode(ctx context.Context, address string, q *kv.AdminRequest
 // Addresses returns the addresses of the nodes in the map, and the seeds.
 func (r *Router) Addresses() []string { return r.addresses() }
 
-// partitionOf is the partition whose leader alone can do what is asked; 0 if that is another's business.
+// partitionOf returns the partition whose leader must handle the request, or 0 if the request is
+// not specific to a partition.
 func partitionOf(q *kv.AdminRequest) kv.PartitionID {
 	switch {
 	case q.MoveLeader != nil:
@@ -213,8 +221,9 @@ func partitionOf(q *kv.AdminRequest) kv.PartitionID {
 	return 0
 }
 
-// holder is the address of a node that has a replica of a partition, of the leader if that is known,
-// after another node said that it has none. It gives err back, or NotFound if there is no such partition.
+// replicaAddress returns the address of a node with a replica of p, preferably the leader. It is
+// called after another node reported that it has no such replica. It returns err unchanged, or
+// NotFound if the partition does not exist.
 func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures int, err *kv.Error) (string, *kv.Error) {
 	if r.Refresh(ctx, "") != nil {
 		return "", err
@@ -235,16 +244,16 @@ func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures 
 
 func errNoAddresses() *kv.Error { return kv.Errorf(kv.Invalid, "no address of any node is known") }
 
-// repeatable reports whether a second copy of a request does no harm.
+// repeatable reports whether it is safe to execute the request twice.
 func repeatable(q *kv.AdminRequest) bool {
-	if q.Policy != nil { // a late first copy of a grant could undo a revocation
+	if q.Policy != nil { // a delayed grant could undo a revocation
 		return q.Policy.User == nil && q.Policy.Quota == nil && q.Policy.Compaction == nil
 	}
 	return q.ChangeReplicas == nil && (q.MoveLeader == nil || q.MoveLeader.To != 0)
 }
 
-// doneBefore reports whether a refusal comes from an earlier copy of the same request,
-// whose answer was lost.
+// causedByEarlierAttempt reports whether an error of kind k is the result of an earlier attempt of
+// the same request, which succeeded but whose response was lost.
 func (r *Router) causedByEarlierAttempt(ctx context.Context, q *kv.AdminRequest, k kv.Kind) bool {
 	switch {
 	case q.DropKeyspace != nil:
@@ -258,7 +267,7 @@ func (r *Router) causedByEarlierAttempt(ctx context.Context, q *kv.AdminRequest,
 	return false
 }
 
-// asOrdered reports whether the keyspace that exists is the one that was ordered.
+// matchesExisting reports whether the existing keyspace has the settings that q requests.
 func (r *Router) matchesExisting(q *kv.CreateKeyspace) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -281,15 +290,15 @@ func (r *Router) matchesExisting(q *kv.CreateKeyspace) bool {
 	return true
 }
 
-// Nodes is the registry as the map has it.
+// Nodes returns the cached node registry.
 func (r *Router) Nodes() []kv.NodeInfo {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.session.Map.Nodes())
 }
 
-// Locate is where a full key lives and who is believed to lead there; it asks for the map
-// if it does not know.
+// Locate returns the partition that contains a full key, with its presumed leader. It refreshes the
+// map if the partition is not cached.
 func (r *Router) Locate(ctx context.Context, key kv.Key) (p session.Location, err *kv.Error) {
 	if p, ok := r.find(key); ok {
 		return p, nil

@@ -12,78 +12,79 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// ClientCall is one request through all its copies, with room for the parts of a small one. It
-// comes from NewCall and goes back with Release.
+// ClientCall tracks a request across its retries. It has inline storage for a small request, to
+// avoid allocations. Obtain it from NewCall and return it with Release.
 type ClientCall struct {
 	Op     session.Op
 	Read   kv.Read
 	Keys   [1]kv.Key
 	Commit kv.Commit
 	Writes [1]kv.Write
-	// OnRetry, if set, hears of every wait before a retry; it must not block.
+	// OnRetry, if set, is called before every backoff. It must not block.
 	OnRetry func(id kv.TxID, sends int, why *kv.Error, wait time.Duration)
-	Meter   *Meter // nil: nobody measures
+	Meter   *Meter // optional
 
 	router    *Router
 	retrier   session.Retrier
 	reply     wire.Reply
-	delivered chan delivery // of one: a call has one copy under way at most
+	delivered chan delivery // capacity 1: at most one attempt is in flight
 	end       end
 	started   started
 	ahead     earlyPrepares
-	undated   uint64        // how many snapshots without a timestamp there had been when it began
-	at        queuePosition // of the copy under way; guarded by its link's mu
+	undated   uint64        // value of undated.began when the call began
+	at        queuePosition // of the attempt in flight; guarded by the link's mu
 }
 
-// started is what Start leaves to Finish.
+// started is the state that Start passes to Finish.
 type started struct {
-	action   session.Action // the next one, unless a copy is under way
+	action   session.Action // next action, unless an attempt is in flight
 	observed kv.Timestamp
 	attempt  sentAttempt
-	refused  *kv.Error // by the link, of submitAll
+	refused  *kv.Error // set if the link rejected the attempt in submitAll
 }
 
-// sentCopy is a copy that is on its way to a node.
+// sentAttempt is an attempt that has been submitted to a node.
 type sentAttempt struct {
-	link    *link          // nil: none, or to the local node
-	local   *kv.Submission // a copy that the local node has
+	link    *link          // nil if not sent, or sent to the local node
+	local   *kv.Submission // set if sent to the local node
 	action  session.Action
 	address string
-	start   time.Time // only if somebody wants to know, or any replica may answer
+	start   time.Time // set only for reported RPCs and follower reads
 }
 
-// end is when a call ends.
+// end holds the deadline of a call.
 type end struct {
-	timeout time.Duration // of a call without a deadline; 0: kv.RequestTimeoutDefault
+	timeout time.Duration // if the context has no deadline; 0 means kv.RequestTimeoutDefault
 	timer   *time.Timer   // runs if the context has no deadline
 	at      time.Time
 }
 
-// queuePlace is where a copy lies while it waits to be sent.
+// queuePosition locates an attempt in a link's send queue.
 type queuePosition struct {
 	id     uint64
 	batch  *batch
-	offset int       // of its frame in the batch
-	until  time.Time // after that it counts as lost
-	// partition is the one whose leader is to answer; 0: any replica may, or nobody goes on with what is lost.
+	offset int       // offset of the frame in the batch
+	until  time.Time // the attempt counts as lost after this time
+	// partition is the partition whose leader must respond. It is 0 if any replica may respond, or
+	// if a lost attempt would not be retried.
 	partition kv.PartitionID
 }
 
-// patienceMin is how long the first copy of a request may stay without an answer while its
-// node is alive; each further one may stay twice as long, not counting those at near replicas. A request
-// that takes longer is not lost by that: a commit that is sent again joins its first copy.
+// attemptTimeoutMin is the timeout of the first attempt at a live node. It doubles with each
+// further attempt, not counting attempts at nearby replicas. A slower request still completes,
+// because a resent commit joins its first attempt on the server.
 const attemptTimeoutMin = 3 * time.Second
 
-// nearPatience is that of a read at a near replica which does not lead. A node that waits for what it needs
-// to know of a lock gives up sooner.
+// nearAttemptTimeout is the timeout of a read at a nearby follower. It is longer than the time a
+// follower waits for the status of a lock.
 const nearAttemptTimeout = time.Second
 
-// patience is that of the copy under way.
+// attemptTimeout returns the timeout of the current attempt.
 func (c *ClientCall) attemptTimeout() time.Duration {
 	switch q := c.Op.Request.Revised; {
 	case c.retrier.Brief():
 		return nearAttemptTimeout
-	case c.retrier.Once(): // there will be no other copy
+	case c.retrier.Once(): // there will be no retry
 		return time.Until(c.end.at)
 	case q != nil && q.Changes != nil:
 		return attemptTimeoutMin + min(q.Changes.Wait, kv.ChangesWaitMax)
@@ -91,12 +92,12 @@ func (c *ClientCall) attemptTimeout() time.Duration {
 	return c.memoryWait() + attemptTimeoutMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
 }
 
-// delivery is what became of one copy.
+// delivery is the result of one attempt.
 type delivery struct {
 	how      attemptResult
-	body     []byte       // responded, errored: the frame's
-	response *kv.Response // answeredHere
-	err      *kv.Error    // refused, lost
+	body     []byte       // frame body, for responded and errored
+	response *kv.Response // for answeredLocally
+	err      *kv.Error    // for refused and lost
 }
 
 type attemptResult uint8
@@ -104,9 +105,9 @@ type attemptResult uint8
 const (
 	responded       attemptResult = iota + 1 // the node sent a response frame
 	errored                                  // the node sent an error frame
-	refused                                  // it did not leave this process
-	lost                                     // it left, or may have left, and nothing will come back
-	answeredLocally                          // by the local node, with response or err
+	refused                                  // the attempt never left this process
+	lost                                     // possibly sent, but no reply will arrive
+	answeredLocally                          // the local node set response or err
 )
 
 func newClientCall() *ClientCall {
@@ -115,16 +116,17 @@ func newClientCall() *ClientCall {
 	return &ClientCall{delivered: make(chan delivery, 1), end: end{timer: t}}
 }
 
-// NewCall is a call to be filled in: its Op, which may point into it.
+// NewCall returns an empty call. The caller fills in Op, which may point into the call's other
+// fields.
 func (r *Router) NewCall() *ClientCall {
 	c := r.calls.Get().(*ClientCall)
 	c.router = r
 	return c
 }
 
-// Release gives a finished call back. The response of Do, and all slices in it, must not be
-// used any more. Calls of a router with a Local node are not reused, since the node may still
-// read them, unless nothing that it got is part of them (session.Op.Kept).
+// Release returns a finished call to the pool. The response of Do and all slices in it become
+// invalid. If the router has a Local node, that node may still be reading the call, so the call is
+// reused only if the submitted request does not point into it (session.Op.Kept).
 func (c *ClientCall) Release() {
 	r := c.router
 	if r == nil || r.config.Local != nil && !c.Op.Kept {
@@ -136,16 +138,17 @@ func (c *ClientCall) Release() {
 	r.calls.Put(c)
 }
 
-// Stats is what the call took.
+// Stats returns the retry statistics of the call.
 func (c *ClientCall) Stats() session.Stats { return c.retrier.Stats() }
 
-// Named is the commit under its newest name, and the partition that the name was drawn for.
+// Named returns the commit with its most recent transaction ID, and the anchor partition that the
+// ID is tied to.
 func (c *ClientCall) Named() (*kv.Commit, kv.PartitionID) { return c.retrier.Commit() }
 
-// Sent is the request as it was last sent; nil if it never was.
+// Sent returns the request as it was last sent, or nil if it was never sent.
 func (c *ClientCall) Sent() *kv.Request { return c.retrier.Request() }
 
-// Do brings the call to its end. The response is valid until Release.
+// Do runs the call to completion. The response is valid until Release.
 func (c *ClientCall) Do(ctx context.Context) (*kv.Response, *kv.Error) {
 	c.Start(ctx)
 	return c.Finish(ctx)
@@ -153,8 +156,8 @@ func (c *ClientCall) Do(ctx context.Context) (*kv.Response, *kv.Error) {
 
 func (f *sentAttempt) inFlight() bool { return f.link != nil || f.local != nil }
 
-// Start sends the first copy, if that can be done without waiting, so that a caller with
-// several calls need not have a goroutine for each. Finish must follow, under the same context.
+// Start sends the first attempt if it can do so without blocking, so that a caller can run several
+// calls without a goroutine for each. The caller must then call Finish with the same context.
 func (c *ClientCall) Start(ctx context.Context) {
 	c.begin(ctx)
 	if a := c.started.action; a.Kind == session.Send {
@@ -165,7 +168,7 @@ func (c *ClientCall) Start(ctx context.Context) {
 	}
 }
 
-// begin finds out where the first copy goes.
+// begin chooses the destination of the first attempt.
 func (c *ClientCall) begin(ctx context.Context) {
 	r := c.router
 	c.undated = r.undated.began.Load()
@@ -181,7 +184,7 @@ func (c *ClientCall) begin(ctx context.Context) {
 	c.started = started{action: a, observed: observed}
 }
 
-// arm sets the end of the call.
+// arm sets the deadline of the call.
 func (c *ClientCall) arm(ctx context.Context) {
 	if deadline, ok := ctx.Deadline(); ok {
 		c.end.at = deadline
@@ -192,8 +195,8 @@ func (c *ClientCall) arm(ctx context.Context) {
 	c.end.timer.Reset(timeout)
 }
 
-// Finish brings a started call to its end. The response is valid until Release. The time since
-// Start does not count, unless the context has a deadline.
+// Finish runs a started call to completion. The response is valid until Release. If the context has
+// no deadline, the default timeout starts again here.
 func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 	c.arm(ctx)
 	defer c.end.timer.Stop()
@@ -219,7 +222,8 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			a = c.refresh(ctx, a.Keyspace)
 		default:
 			c.Meter.add(c.retrier.Stats().Sends)
-			if c.Op.Request.Commit != nil && !c.Op.Named && a.Response != nil { // a named one may have been committed before
+			// With a caller-supplied ID, the commit may predate this call.
+			if c.Op.Request.Commit != nil && !c.Op.Named && a.Response != nil {
 				c.router.undated.committed(a.Response.Timestamp, c.undated)
 			}
 			return c.chargeResponse(ctx, a)
@@ -227,7 +231,7 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 	}
 }
 
-// commitID is the id that the commit has now; zero for other calls.
+// commitID returns the current transaction ID of a commit, or zero for other calls.
 func (c *ClientCall) commitID() kv.TxID {
 	if m, _ := c.retrier.Commit(); m != nil {
 		return m.ID
@@ -235,7 +239,7 @@ func (c *ClientCall) commitID() kv.TxID {
 	return kv.TxID{}
 }
 
-// step lets the retrier hear of something.
+// step passes an event to the retrier under the router's mutex and returns the next action.
 func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.Action {
 	r := c.router
 	watched := r.config.OnTopology != nil
@@ -255,7 +259,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	r.mu.Unlock()
 	if doubted {
-		r.startRefresh(area) // nobody waits for it
+		r.startRefresh(area) // runs in the background
 	}
 	if after != before && after != 0 {
 		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})
@@ -263,7 +267,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	return a
 }
 
-// leaderOf is who is believed to lead the partition that a request was sent to. It runs under mu.
+// leaderOf returns the presumed leader of the partition that q was sent to. r.mu must be held.
 func (r *Router) leaderOf(q *kv.Request) kv.NodeID {
 	if q == nil {
 		return 0
@@ -279,7 +283,7 @@ func (c *ClientCall) ended(ctx context.Context) session.Action {
 	return c.step(func(m *session.Retrier) session.Action { return m.Ended(c.cause(ctx)) })
 }
 
-// cause is why the call ends before its answer came.
+// cause returns the reason why the call is ending without a response.
 func (c *ClientCall) cause(ctx context.Context) *kv.Error {
 	if c.router.stop.Err() != nil {
 		return errClosed()
@@ -315,7 +319,7 @@ func (c *ClientCall) refresh(ctx context.Context, keyspace string) session.Actio
 	return c.ended(ctx)
 }
 
-// send brings one copy to a node and waits for what becomes of it.
+// send submits one attempt and waits for its result.
 func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Timestamp) session.Action {
 	f, next := c.submit(ctx, a, observed)
 	if !f.inFlight() {
@@ -324,7 +328,8 @@ func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Tim
 	return c.awaitAnswer(ctx, f)
 }
 
-// submit gives one copy to its node, or to the link there; if that fails, the retrier's next action is returned.
+// submit passes one attempt to the local node or to a link. If that fails, it returns the retrier's
+// next action.
 func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
 	if local := c.router.config.Local; local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
 		return sentAttempt{local: c.submitLocal(ctx, local, a)}, session.Action{}
@@ -336,7 +341,8 @@ func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.T
 	return c.submitted(ctx, a, l, err)
 }
 
-// linkTo is the link that a copy goes over. It is Closed if nothing may be sent any more.
+// linkTo returns the link for an attempt. It fails with Closed if the context has ended or the
+// router is closed.
 func (r *Router) linkTo(ctx context.Context, a session.Action) (*link, *kv.Error) {
 	if ctx.Err() != nil || r.stop.Err() != nil {
 		return nil, errClosed()
@@ -348,7 +354,8 @@ func (r *Router) linkTo(ctx context.Context, a session.Action) (*link, *kv.Error
 	return r.link(linkKey{address: address, lane: laneOf(a.Request)})
 }
 
-// submitted is what follows when a link took a copy, or refused it.
+// submitted handles the result of link.submit. It returns the attempt in flight or, on error, the
+// retrier's next action.
 func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, err *kv.Error) (sentAttempt, session.Action) {
 	switch {
 	case err == nil:
@@ -364,7 +371,7 @@ func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, e
 	return f, session.Action{}
 }
 
-// awaitAnswer waits for what becomes of a copy.
+// awaitAnswer waits for the result of an attempt and returns the next action.
 func (c *ClientCall) awaitAnswer(ctx context.Context, f sentAttempt) session.Action {
 	if f.local != nil {
 		return c.awaitLocalAnswer(ctx, f)
@@ -384,7 +391,7 @@ func (c *ClientCall) awaitAnswer(ctx context.Context, f sentAttempt) session.Act
 	return next
 }
 
-// await is false if the call ended before the copy's fate was known.
+// await waits for the result of an attempt. It returns false if the call ended first.
 func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	select {
 	case d := <-c.delivered:
@@ -404,8 +411,8 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	return delivery{}, false
 }
 
-// decode turns what became of a copy into the retrier's next action. The decoding happens
-// here, in the caller's goroutine, and not in the link's.
+// decode converts the result of an attempt into the retrier's next action. It runs on the caller's
+// goroutine, which keeps decoding off the link's receiver.
 func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (session.Action, *kv.Error) {
 	if !ok {
 		if d.how == refused {
@@ -431,7 +438,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (session.A
 	return c.refused(err), err
 }
 
-// answered tells the retrier of an answer, and the router how far the replica is.
+// answered passes a response to the retrier and updates the replica's recorded lag.
 func (c *ClientCall) answered(a *kv.Response) session.Action {
 	return c.step(func(m *session.Retrier) session.Action {
 		if c.Op.Anywhere {
@@ -441,7 +448,7 @@ func (c *ClientCall) answered(a *kv.Response) session.Action {
 	})
 }
 
-// refused is answered for a refusal.
+// refused passes an error to the retrier and updates the replica's recorded lag.
 func (c *ClientCall) refused(err *kv.Error) session.Action {
 	return c.step(func(m *session.Retrier) session.Action {
 		if c.Op.Anywhere {
@@ -451,7 +458,7 @@ func (c *ClientCall) refused(err *kv.Error) session.Action {
 	})
 }
 
-// unsent ends the call: the copy under way never left.
+// unsent ends a call whose current attempt was never sent.
 func (c *ClientCall) unsent(ctx context.Context) session.Action {
 	return c.step(func(m *session.Retrier) session.Action {
 		m.Unsent()

@@ -7,17 +7,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// changing is the keys that changed of late while they were read without a draw, so that there was no timestamp at which
-// all that was read had held. Reads of them draw at once: most of them would have to do so in the end. For scans the
-// prefix of a keyspace is such a key.
+// changing tracks keys that recently changed during a read of the newest versions, so that the
+// responses had no timestamp in common. Reads of these keys request a timestamp up front, because
+// most would have to fall back to one anyway. For scans, the keyspace prefix stands in for the key.
 type changing struct {
 	mu    sync.Mutex
 	until map[string]time.Time
 }
 
 const (
-	changingFor     = time.Second // since it was noted last
-	changingKeysMax = 1024        // beyond it all are forgotten
+	changingFor     = time.Second // lifetime of an entry after its last update
+	changingKeysMax = 1024        // the table is cleared at this size
 )
 
 func (c *changing) note(k kv.Key, now time.Time) {
@@ -29,7 +29,7 @@ func (c *changing) note(k kv.Key, now time.Time) {
 	c.until[string(k)] = now.Add(changingFor)
 }
 
-// among reports whether one of some keys is such a key.
+// among reports whether any of the keys changed recently.
 func (c *changing) among(keys []kv.Key, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

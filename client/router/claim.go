@@ -10,9 +10,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ReadClaimed is ReadMany of keys that the transaction of an age is about to write, at a timestamp
-// that is drawn once it has claimed them (kv.Read.Claim). Partitions are asked one after the other, in the order of
-// their keys, so that no two wait for each other. No key may be named twice.
+// ReadClaimed is like ReadMany for keys that the transaction with the given age is about to write.
+// It claims the keys (kv.Read.Claim) and reads them at a timestamp allocated afterwards. Partitions
+// are visited sequentially in key order, so that two transactions cannot deadlock. keys must not
+// contain duplicates.
 func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) ([]Found, kv.Timestamp, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -26,7 +27,7 @@ func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, met
 		switch {
 		case err != nil:
 			return nil, 0, err
-		case len(wrong) > 0: // the map has changed: it goes without claims
+		case len(wrong) > 0: // the map has changed; read without claims
 			return r.ReadManyMetered(ctx, keys, From{}, meter)
 		case first == 0:
 			first = m.at
@@ -35,7 +36,8 @@ func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, met
 	if m.asOf(first) {
 		return m.found, first, nil
 	}
-	// What was claimed first was read before something else changed.
+	// A later partition changed after the first was read, so reread the earlier partitions at the
+	// final timestamp.
 	m.from = From{}
 	wrong, err := m.round(ctx, groups[:len(groups)-1])
 	if err == nil && len(wrong) > 0 {
@@ -65,7 +67,8 @@ func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, m
 	}
 }
 
-// asOf reports whether all that was found, at the timestamp at or later, is also what was there at that.
+// asOf reports whether the results, which were read at or after the timestamp at, are also valid at
+// that timestamp.
 func (m *multiRead) asOf(at kv.Timestamp) bool {
 	return at == m.at || !slices.ContainsFunc(m.found, func(f Found) bool { return !f.Ok || f.Row.Version > at })
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// These are names of the first release, kept for the programs that use them.
+// This file keeps names from the first release for backward compatibility.
 
-// Call is one request through all its copies.
+// Call tracks a request across its retries.
 //
 // Deprecated: Use ClientCall.
 type Call = ClientCall
 
-// Place is a copy of what the map says of one partition.
+// Place is a copy of the map's entry for one partition.
 //
 // Deprecated: Use session.Location.
 type Place struct {
@@ -23,7 +23,7 @@ type Place struct {
 	Term       kv.Term
 }
 
-// Place is where a full key lives and who is believed to lead there.
+// Place returns the partition that contains a full key, with its presumed leader.
 //
 // Deprecated: Use Locate.
 func (r *Router) Place(ctx context.Context, key kv.Key) (Place, *kv.Error) {
@@ -31,7 +31,7 @@ func (r *Router) Place(ctx context.Context, key kv.Key) (Place, *kv.Error) {
 	return Place{l.Descriptor, l.Leader, l.Term}, err
 }
 
-// Heard is the newest timestamp that came from any node, and when it came.
+// Heard returns the newest timestamp received from any node, and when it arrived.
 //
 // Deprecated: Use Observed.
 func (r *Router) Heard() (kv.Timestamp, time.Time) { return r.Observed() }

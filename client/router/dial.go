@@ -12,17 +12,18 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// errGRPCOnly says that whoever ends TLS at an address knows no pipes.
+// errGRPCOnly means that the TLS endpoint at an address does not support pipe connections.
 var errGRPCOnly = errors.New("only gRPC is spoken there")
 
-// A connection may take dialTimeoutMin, and twice as long after each attempt that timed out. A
-// starved node needs seconds for a handshake, and starting over would only add to its work.
+// The dial timeout starts at dialTimeoutMin and doubles after each dial that times out. A
+// CPU-starved node needs seconds for a handshake, and starting over would only add to its load.
 const (
 	dialTimeoutMin = 2 * connectMax
 	dialTimeoutMax = 20 * time.Second // gRPC's default
 )
 
-// dial opens a stream, which ends with ctx: a pipe (docs/adr/0009), or a KV.Stream behind a proxy that ends TLS.
+// dial opens a stream that lasts until ctx ends. The stream is a pipe connection (docs/adr/0009),
+// or a gRPC KV.Stream if a proxy terminates TLS.
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
 	began, timeout := time.Now(), max(l.dialTimeout, dialTimeoutMin)
@@ -34,8 +35,8 @@ func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	return s, err
 }
 
-// refuseQueued refuses the queued requests every connectMax until stop is called. They may then go
-// to another node, however long the connection takes.
+// refuseQueued fails the queued requests every connectMax until stop is called, so that they can be
+// retried at another node however long the dial takes.
 func (l *link) refuseQueued() (stop func()) {
 	done := make(chan struct{})
 	var refusing sync.WaitGroup
@@ -64,8 +65,9 @@ func (l *link) openGRPC(ctx context.Context, cut func(), timeout time.Duration) 
 	return &overGRPC{stream: s}, err
 }
 
-// openPipe returns once the node has said something: one that is stopped, or that waits for space in its
-// listener's queue, accepts connections too.
+// openPipe opens a pipe connection and waits for the node's first message. A successful TCP connect
+// is not enough, because the kernel also accepts connections for a node that is suspended or has a
+// full listener queue.
 func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, error) {
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, timeout)
@@ -85,7 +87,7 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	}
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	p := wire.NewPipe(conn, 0) // silence is watched for by the link
+	p := wire.NewPipe(conn, 0) // the link's watchdog detects an idle connection
 	_ = conn.SetWriteDeadline(time.Now().Add(timeout))
 	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
 		err = l.authenticate(conn, p, timeout)
@@ -94,7 +96,9 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	}
 	if err == nil {
 		took := kernelRTT(socket)
-		if took == 0 { // both are a round trip; the first may have waited for the name, the second for the node's program
+		// Both intervals span a round trip. The first may include a DNS lookup, and the second a
+		// wait for the node's process.
+		if took == 0 {
 			took = min(connected.Sub(began), time.Since(connected))
 		}
 		l.opened(took)
@@ -102,16 +106,17 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	return p, err
 }
 
-// introduce says who calls, and hears whether the node lets it in. No request is sent before that, so a refusal leaves none in doubt.
+// authenticate sends the client's credentials and waits for the node to accept them. No request is
+// sent before that, so a rejection leaves no request with an unknown outcome.
 func (l *link) authenticate(conn net.Conn, p *wire.Pipe, timeout time.Duration) error {
 	first := l.router.config.FirstBatch
-	if first == nil { // the node need not wait for a token
+	if first == nil { // tell the node not to wait for a token
 		first = wire.AppendHead(nil, 0)
 	}
 	if err := p.Send(first); err != nil {
 		return err
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(timeout)) // if it fails, so does the read
+	_ = conn.SetReadDeadline(time.Now().Add(timeout)) // if this fails, the read fails too
 	answer, err := wire.ReadFirstBatch(conn)
 	if err != nil {
 		return err
@@ -127,7 +132,7 @@ func (l *link) authenticate(conn net.Conn, p *wire.Pipe, timeout time.Duration) 
 	return conn.SetReadDeadline(time.Time{})
 }
 
-// overGRPC are the batches of a KV.Stream.
+// overGRPC implements stream on top of a gRPC KV.Stream.
 type overGRPC struct {
 	stream kvpb.KV_StreamClient
 	ops    kvpb.OpBatch

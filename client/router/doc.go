@@ -1,35 +1,42 @@
-// Package router brings requests to the nodes that can answer them: the world around
-// package session. The client's API and the server's plain calls both stand on it.
+// Package router sends requests to the nodes that can serve them. It supplies the connections,
+// timers and goroutines for the deterministic state machine in package session. Both the Go client
+// and the server's plain gRPC calls are built on it.
 //
 //	Do ─ session.Retrier ─► Send ──► link (one per node) ──► [queue] ─sender─► a pipe ───┐
 //	         ▲                                                                           │
 //	         └─ Answered / Refused / Lost ◄── waiter decodes ◄── [pending by id] ◄─receiver
 //
-// Calls append their frames to the link's queue; the sender takes all that is queued when
-// it comes round and sends it as one message. There is no timer on that path: batches grow
-// by themselves while a message is being sent.
+// A call is one request with all its retries, and an attempt is one transmission of that request. A
+// pipe is a connection that speaks kvd's own framed protocol instead of gRPC. The map is the cached
+// cluster topology (session.Map).
+//
+// Calls append their frames to the link's queue. The sender goroutine takes the queued frames and
+// sends them as one message. There is no batching timer: frames accumulate while the previous
+// message is being sent.
 //
 // Invariants:
-//   - A call hears of each copy exactly once: answered, refused, or lost. A copy that did not
-//     leave the queue is refused, never lost.
-//   - All waiting ends at the context's end or after kv.RequestTimeoutDefault.
+//   - A call gets exactly one result per attempt: answered, refused, or lost. An attempt that never
+//     left the queue is refused, never lost.
+//   - Every wait ends when the context ends or after kv.RequestTimeoutDefault.
 //   - A link holds at most OpsInFlightMax requests and QueueBytesMax bytes.
-//   - A stream that is silent for SilenceMax while requests wait is cut: its node may be
-//     stopped, and another may lead by now.
-//   - While a node owes answers and says nothing, other replicas are asked who leads (silent.go). What waits for a node that
-//     leads no more is lost.
-//   - A copy that its node does not answer though it is alive counts as lost after a while; its
-//     request goes on with further copies.
-//   - What is open at a timestamp for long is held in the cluster: hold.go tells the core's leader of the oldest
-//     such timestamp every few seconds. Short reads and transactions tell nobody anything.
-//   - A read that any replica may answer goes to the nearest ones first (near.go): not to those that are known to
-//     be behind it, or did not answer lately, but for one read now and then that finds out.
-//   - Who is asked first draws the timestamp for all, so it matters who that is (drawfirst.go). To be
-//     wrong in where the core is led costs messages and nothing else.
-//   - The first read of a snapshot returns only with a timestamp that bounds the snapshot, which it
-//     requests from the core's leader at the same time (firstread.go).
-//   - A feed holds one page of each partition at most: it asks for more when that was read (feed.go).
-//   - Close leaves no goroutine behind.
+//   - A stream that receives nothing for SilenceMax while requests are pending is closed, because
+//     the node may be suspended and another node may have become the leader.
+//   - While a node with pending requests is unresponsive, other replicas are queried for the
+//     current leader (leaderprobe.go). Attempts that wait for a former leader count as lost.
+//   - An attempt that times out at a live node counts as lost, and the request is retried.
+//   - Long-lived read timestamps are protected from garbage collection: every few seconds the
+//     oldest of them is reported to the core's leader (hold.go). Short reads and transactions send
+//     no such reports.
+//   - A read that any replica may serve goes to the nearest replicas first (near.go). Replicas that
+//     lag or were recently unresponsive are skipped, except for an occasional probing read.
+//   - In a read of several partitions, the first request obtains the timestamp for all others, so
+//     their order matters (drawfirst.go). An outdated idea of the core's leader only costs extra
+//     messages.
+//   - The first read of a snapshot returns only once it has an upper bound for the snapshot's
+//     timestamp, which it requests concurrently from the core's leader (firstread.go).
+//   - A feed buffers at most one page per partition, and requests the next page when that one has
+//     been consumed (feed.go).
+//   - Close leaves no goroutine running.
 //
-// It decides nothing about retries or exactly-once: session does.
+// Package session makes all decisions about retries and exactly-once execution.
 package router

@@ -2,8 +2,8 @@ package router
 
 import "github.com/kvd-db/kvd/kv"
 
-// drawFirst moves to the front whom to ask first of all, who draws the timestamp for all (session.Map.DrawsFirst).
-// The others keep their order. key is any key of one.
+// drawFirst moves the request that should obtain the shared timestamp to the front (see
+// session.Map.DrawsFirst). The other requests keep their order. key returns any key of a request.
 func drawFirst[T any](r *Router, all []T, key func(T) kv.Key) {
 	if len(all) < 2 {
 		return
@@ -19,7 +19,8 @@ func toFront[T any](all []T, i int) {
 	all[0] = first
 }
 
-// Anchor is the position of the write of a commit that is its best anchor, as the map has it now (session.Map.Anchor).
+// Anchor returns the index of the write whose partition is the best anchor for a commit, according
+// to the current map (see session.Map.Anchor).
 func (r *Router) Anchor(writes []kv.Write) int {
 	if len(writes) < 2 {
 		return 0
@@ -29,8 +30,8 @@ func (r *Router) Anchor(writes []kv.Write) int {
 	return r.session.Map.Anchor(writes)
 }
 
-// spans is the spans of a query in the order in which they are asked for first: any will do, since rows are merged and
-// counts are added up.
+// spans returns the spans of a query in the order in which to request them. Any order is correct,
+// because rows are merged and counts are summed.
 func (r *Router) spans(q *ScanQuery) []kv.Span {
 	spans := q.Spans()
 	if q.At == 0 && q.Stale.NotBefore == 0 {

@@ -9,20 +9,21 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// aheadCopies are the copies of a commit's Prepares that go to its participants beside it (session.Participant). The commit does
-// not wait for them.
+// earlyPrepares tracks the Prepares that the client sends directly to the participants of a commit,
+// in parallel with the commit itself (see session.Participant). The commit does not wait for them.
 type earlyPrepares struct {
-	to   []session.Participant // kept for the next commit
+	to   []session.Participant // buffer, reused by the next commit
 	sent []earlyPrepare
 }
 
-// aheadCopy is one that a link took.
+// earlyPrepare is a Prepare that a link has accepted.
 type earlyPrepare struct {
 	link *link
-	call *ClientCall // room for the answer, and for nothing else
+	call *ClientCall // only receives the response
 }
 
-// sendAhead queues the copies to nodes that are far away, as far as links take them. The commit is on its way.
+// sendEarlyPrepares queues Prepares for distant participants, on a best-effort basis. The commit
+// must already have been submitted.
 func (c *ClientCall) sendEarlyPrepares(ctx context.Context, commit session.Action) {
 	if q := commit.Request.Commit; q == nil || len(q.Parts) == 0 || c.started.attempt.link != nil && !c.started.attempt.link.open() {
 		return
@@ -48,7 +49,7 @@ func (c *ClientCall) sendEarlyPrepares(ctx context.Context, commit session.Actio
 	}
 }
 
-// endAhead forgets the copies, when the commit is at its end.
+// endEarlyPrepares abandons the early Prepares when the commit has finished.
 func (c *ClientCall) endEarlyPrepares() {
 	for _, x := range c.ahead.sent {
 		if x.link.abandon(x.call) != answered {

@@ -10,36 +10,39 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// FeedQuery is what a feed goes over: the changes of user keys [Start, End) of one keyspace after a timestamp.
+// FeedQuery selects the changes to the user keys [Start, End) of one keyspace after a timestamp.
 type FeedQuery struct {
 	Keyspace   kv.Keyspace
-	Start, End []byte // empty End = no upper bound
+	Start, End []byte // an empty End means no upper bound
 	After      kv.Timestamp
 	Previous   bool
-	// OnWait, if set, hears why nothing comes, each time that a partition has not answered. It must not block.
+	// OnWait, if set, is called with the error each time a partition fails to respond. It must not
+	// block.
 	OnWait func(why *kv.Error)
 }
 
-// Feed is a feed under way: all partitions of a keyspace, merged in commit order. It belongs to one goroutine; Close must be called.
+// Feed streams the changes of all partitions of a keyspace, merged in commit order. It is not safe
+// for concurrent use. The caller must call Close.
 //
-// One request waits at each partition for a change. When one has come, all others are asked up to it, for nobody else knows if they have
-// something before that. So a feed of what does not change costs a request every few seconds, and a change is told after two round trips.
+// One long-polling request waits at each partition. When a partition reports a change, the feed
+// queries all others up to that timestamp, because they may have earlier changes. An idle feed
+// therefore costs a request every few seconds, and a change is delivered after two round trips.
 type Feed struct {
 	router *Router
 	query  FeedQuery
 	merged *session.Feed
 	ctx    context.Context
 	cancel context.CancelFunc
-	waits  map[*session.FeedPlace]bool // a request waits at its partition
+	waits  map[*session.FeedPlace]bool // spans with a long poll in flight
 	heard  chan feedAnswer
 	run    sync.WaitGroup
-	asked  time.Time    // when others were last asked
-	told   kv.Timestamp // by the newest mark that was handed out
+	asked  time.Time    // time of the last catch-up round
+	told   kv.Timestamp // last resolved timestamp reported by Next
 	hold   *Hold
 	held   kv.Timestamp
 }
 
-// feedAnswer is the answer of one partition.
+// feedAnswer is the response of one partition.
 type feedAnswer struct {
 	place  *session.FeedPlace
 	sent   *kv.Scan
@@ -48,14 +51,15 @@ type feedAnswer struct {
 }
 
 const (
-	// A busy feed asks all partitions this often, and less often if they are many: what comes meanwhile comes together.
+	// feedEvery is the base interval at which a busy feed polls all partitions. Changes in between
+	// are batched.
 	feedEvery     = 10 * time.Millisecond
-	feedEveryEach = 200 * time.Microsecond // for each partition
-	feedMarkEvery = time.Second            // by the oracle's time
-	feedOld       = 2 * kv.FeedWaitMax     // and by that: no request waits for a change after something as old
+	feedEveryEach = 200 * time.Microsecond // added to the interval per partition
+	feedMarkEvery = time.Second            // interval of progress reports, in oracle time
+	feedOld       = 2 * kv.FeedWaitMax     // a request that starts further back returns without waiting
 )
 
-// Feed begins a feed; nothing is asked before Next.
+// Feed creates a feed. No request is sent before the first call of Next.
 func (r *Router) Feed(ctx context.Context, q FeedQuery) *Feed {
 	whole := ScanQuery{Keyspace: q.Keyspace, Start: q.Start, End: q.End}
 	var spans []kv.Span
@@ -73,14 +77,15 @@ func (r *Router) Feed(ctx context.Context, q FeedQuery) *Feed {
 	return f
 }
 
-// Close ends what is under way.
+// Close cancels the feed's requests and waits for them to finish.
 func (f *Feed) Close() {
 	f.cancel()
 	f.hold.Release()
 	f.run.Wait()
 }
 
-// Next is what the next transaction has written there; nil: nothing, and Mark has moved by a second or so.
+// Next returns the next transaction's writes within the feed's range. It returns nil if there is no
+// change but Mark has advanced by about a second.
 func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 	for {
 		if all := f.merged.Next(); all != nil {
@@ -107,17 +112,17 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 	}
 }
 
-// answersSoon reports whether a request is at the partition of a place that does not wait for a change: it has to find what has
-// changed since long ago.
+// respondsSoon reports whether the request in flight for p will return without waiting for a
+// change, because it starts far in the past.
 func (f *Feed) respondsSoon(p *session.FeedPlace) bool {
 	observed, _ := f.router.Observed()
 	return f.waits[p] && observed.UnixMillis()-p.Mark().UnixMillis() > feedOld.Milliseconds()
 }
 
-// Mark is up to when all was handed out.
+// Mark returns the resolved timestamp, up to which all changes have been delivered.
 func (f *Feed) Mark() kv.Timestamp { return f.merged.Mark() }
 
-// keep keeps what is still to be read from being collected.
+// keep advances the GC hold that protects the changes not yet read.
 func (f *Feed) keep(at kv.Timestamp) {
 	if at.UnixMillis() < f.held.UnixMillis()+feedMarkEvery.Milliseconds() {
 		return
@@ -127,7 +132,7 @@ func (f *Feed) keep(at kv.Timestamp) {
 	before.Release()
 }
 
-// catchUp asks those that hold others back.
+// catchUp queries the partitions whose resolved timestamps hold back the feed.
 func (f *Feed) catchUp(places []*session.FeedPlace, upTo kv.Timestamp) *kv.Error {
 	every := feedEvery + time.Duration(len(f.merged.Places()))*feedEveryEach
 	if left := every - time.Since(f.asked); left > 0 {
@@ -158,7 +163,7 @@ func (f *Feed) catchUp(places []*session.FeedPlace, upTo kv.Timestamp) *kv.Error
 	return nil
 }
 
-// finish brings a call to its end.
+// finish completes and releases a call.
 func (f *Feed) finish(p *session.FeedPlace, c *ClientCall) feedAnswer {
 	defer c.Release()
 	asked := *c.Op.Request.Scan
@@ -172,8 +177,8 @@ func (f *Feed) finish(p *session.FeedPlace, c *ClientCall) feedAnswer {
 	return feedAnswer{place: p, err: err}
 }
 
-// askApart asks for a transaction whose previous values fit into no response: first for its
-// changes alone, and then for those values in ordinary reads.
+// fetchPreviousSeparately fetches a transaction whose previous values do not fit in one response.
+// It requests the changes alone, and then gets the previous values with ordinary reads.
 func (f *Feed) fetchPreviousSeparately(p *session.FeedPlace, q kv.Scan) feedAnswer {
 	q.Feed, q.Bytes = &kv.Feed{After: q.Feed.After}, 1 // one transaction
 	c := f.router.NewCall()
@@ -213,7 +218,8 @@ func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
 	return nil
 }
 
-// take takes an answer in. What is wrong for the moment only is tried again.
+// take merges a response into the feed. After a transient error it pauses and returns nil, so that
+// the request is retried.
 func (f *Feed) take(a feedAnswer) *kv.Error {
 	if a.err == nil {
 		f.merged.Answered(a.place, a.sent, &a.answer)
@@ -237,7 +243,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 	return nil
 }
 
-// passes reports whether an error may be over soon.
+// isTransient reports whether an error may resolve by itself soon.
 func isTransient(err *kv.Error) bool {
 	switch err.Kind {
 	case kv.Unavailable, kv.Timeout, kv.Ambiguous, kv.NotLeader, kv.WrongPartition, kv.DiskFull:
@@ -246,7 +252,8 @@ func isTransient(err *kv.Error) bool {
 	return false
 }
 
-// wait waits for news of any partition, or until the timer, if there is one.
+// wait starts the missing long polls and blocks until a partition responds or timer fires. timer
+// may be nil.
 func (f *Feed) wait(timer <-chan time.Time) *kv.Error {
 	for _, p := range f.merged.Waiting() {
 		if f.waits[p] {
@@ -260,7 +267,8 @@ func (f *Feed) wait(timer <-chan time.Time) *kv.Error {
 			c.Start(f.ctx)
 			a := f.finish(p, c)
 			if left := feedEvery - time.Since(began); left > 0 && len(a.answer.Changes) == 0 {
-				f.router.Wait(f.ctx, left) // there was a change, but none for this feed: there may be many such
+				// Limit the polling rate when the partition changes outside the feed's range.
+				f.router.Wait(f.ctx, left)
 			}
 			select {
 			case f.heard <- a:

@@ -11,38 +11,38 @@ import (
 )
 
 const (
-	// drawWaitMax is how long a first read waits for its timestamp after the keys have been read. It
-	// exceeds the round trip between any two regions. Giving up only costs a second read.
+	// timestampWaitMax is how long a first read waits for its timestamp after the keys have been
+	// read. It exceeds the round trip between any two regions. Giving up only costs a second read.
 	timestampWaitMax = 500 * time.Millisecond
-	// drawPause is how long a node is not asked for timestamps after it has failed to give one. It
-	// may run an older release, or be unreachable from this client.
+	// oracleBackoff is how long the router sends no timestamp requests to a node after one has
+	// failed. The node may run an older release, or be unreachable from this client.
 	oracleBackoff = 10 * time.Second
 )
 
-// drawRequest is read only.
+// drawRequest is the shared timestamp request. It must not be modified.
 var drawRequest = kv.DrawRequest()
 
-// drawCalls are kept apart from Router.calls because their retriers are never used.
+// timestampCalls is separate from Router.calls because these calls never use their retriers.
 var timestampCalls = sync.Pool{New: func() any { return newClientCall() }}
 
-// oraclePause is the node that last failed to give a timestamp. It is guarded by Router.mu.
+// oraclePause records the node whose timestamp request last failed. It is guarded by Router.mu.
 type oraclePause struct {
 	node  kv.NodeID
 	until time.Time
 }
 
-// sideDraw is a request for a timestamp that goes to the core's leader beside a read. It is sent
-// once, and never retried.
+// timestampRequest is a request for a timestamp that is sent to the core's leader in parallel with
+// a read. It is never retried.
 type timestampRequest struct {
 	call *ClientCall
 	link *link // nil until it has been submitted
 	sent time.Time
 }
 
-// ReadFirst is ReadNewest for the first read of a snapshot. It also returns the latest timestamp
-// that the snapshot may get (rule D13). That timestamp was granted before ReadFirst returns, so it
-// is below that of every commit that begins afterwards. If held is empty, the caller has to read
-// at a timestamp that a partition's leader draws.
+// ReadFirst is like ReadNewest, for the first read of a snapshot. It also returns an upper bound
+// for the snapshot's timestamp (rule D13: the first read fixes the state). The bound was allocated
+// before ReadFirst returns, so it is below the timestamp of every commit that begins afterwards. If
+// held is empty, the caller must read again at a timestamp obtained by a partition's leader.
 func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ []Found, held session.Held, latest kv.Timestamp, _ *kv.Error) {
 	oracle, ok := r.oracle()
 	if !ok {
@@ -71,8 +71,8 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 	return nil, session.Never, 0, nil
 }
 
-// oracle returns the node that is believed to lead the core, 0 if none is known. It is not ok while
-// that node is not to be asked.
+// oracle returns the presumed leader of the core, or 0 if none is known. ok is false if timestamp
+// requests to that node are paused, or if the router runs inside a node.
 func (r *Router) oracle() (_ kv.NodeID, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,8 +80,9 @@ func (r *Router) oracle() (_ kv.NodeID, ok bool) {
 	return n, r.config.Local == nil && (n != p.node || time.Now().After(p.until))
 }
 
-// drawFailed follows a hint to the core's leader. Without one it pauses the requests to this node,
-// and refreshes the map in the background, which names the leader.
+// timestampFailed handles a failed timestamp request. It follows the error's leader hint if there
+// is one. Otherwise it pauses timestamp requests to the node and refreshes the map in the
+// background to find the core's leader.
 func (r *Router) timestampFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
 	r.mu.Lock()
 	_, known := r.session.Map.Node(why.Leader)
@@ -96,12 +97,12 @@ func (r *Router) timestampFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
 	r.startRefresh(keyspace)
 }
 
-// goesTo reports whether the draw is still to be sent, and to this node. d may be nil.
+// goesTo reports whether the request is still unsent and is addressed to n. d may be nil.
 func (d *timestampRequest) goesTo(n kv.NodeID) bool {
 	return d != nil && d.link == nil && d.call.started.action.Node == n
 }
 
-// submitAlone sends the draw unless it has left with one of the reads. d may be nil.
+// submitAlone sends the request unless it was already batched with one of the reads. d may be nil.
 func (d *timestampRequest) submitAlone(ctx context.Context, r *Router) {
 	if d == nil || d.link != nil {
 		return
@@ -112,14 +113,14 @@ func (d *timestampRequest) submitAlone(ctx context.Context, r *Router) {
 	}
 }
 
-// abandon ends a draw whose answer is not needed.
+// abandon cancels a timestamp request whose response is no longer needed.
 func (d *timestampRequest) abandon() {
 	if d.link != nil && d.call.started.refused == nil && d.link.abandon(d.call) == answered {
 		<-d.call.delivered
 	}
 }
 
-// awaitDraw waits for the timestamp, and reports the request to the meter and the hooks.
+// awaitTimestamp waits for the timestamp, and reports the request to the meter and the hooks.
 func (r *Router) awaitTimestamp(ctx context.Context, d *timestampRequest, meter *Meter) (kv.Timestamp, *kv.Error) {
 	c := d.call
 	if c.started.refused != nil {

@@ -8,28 +8,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// When and how often the cluster is told what is open here (docs/adr/0015). Most timestamps are not read for so
-// long, and cost nothing but their place in a table.
+// These constants control when and how often open read timestamps are reported to the cluster as GC
+// holds (docs/adr/0015). Most timestamps are released earlier and cost only a table entry.
 const (
-	// A timestamp is held once it was open for HoldAfter, or is as old as HoldAge by what the cluster says: its
-	// clock may run faster than that of this process.
+	// A timestamp is reported once it has been open for HoldAfter, or is HoldAge old in cluster
+	// time, which may run faster than this process's clock.
 	HoldAfter      = 10 * time.Second
 	HoldAge        = time.Minute
 	HoldEvery      = 5 * time.Second
 	holdCheckEvery = time.Second
-	// holdAskMax is how long one renewal may take: then another node is asked.
+	// holdRenewTimeout limits one renewal. After a timeout, the renewal is retried at another node.
 	holdRenewTimeout = 5 * time.Second
 )
 
-// Hold is a timestamp that something is read at, again and again. Release ends it.
+// Hold protects a timestamp that is read repeatedly from garbage collection, until Release is
+// called.
 type Hold struct {
 	router *Router
 	at     kv.Timestamp
 	since  time.Time
-	lost   bool // the cluster holds nothing as old as that
+	lost   bool // the cluster can no longer hold this timestamp
 }
 
-// openHolds are the timestamps that are open.
+// openHolds is the set of unreleased holds.
 type openHolds struct {
 	mu    sync.Mutex
 	open  map[*Hold]struct{}
@@ -38,16 +39,17 @@ type openHolds struct {
 	asked renewal
 }
 
-// renewal is the last one.
+// renewal describes the most recent hold request to the core.
 type renewal struct {
 	inFlight bool
 	at       kv.Timestamp
 	when     time.Time
-	observed kv.Timestamp // then
+	observed kv.Timestamp // observed timestamp when it was sent
 }
 
-// Hold keeps the versions that reads at a timestamp need from being collected, for as long as the
-// cluster does that at all, once it is open for long. It does not wait.
+// Hold protects the versions needed to read at a timestamp from garbage collection, up to the
+// cluster's maximum hold duration. The cluster is notified only if the hold stays open for long.
+// Hold does not block.
 func (r *Router) Hold(at kv.Timestamp) *Hold {
 	h := &Hold{router: r, at: at, since: time.Now()}
 	x := &r.holds
@@ -61,7 +63,7 @@ func (r *Router) Hold(at kv.Timestamp) *Hold {
 	return h
 }
 
-// Release ends a hold; nil and one that has ended are fine.
+// Release ends the hold. It is a no-op on a nil or already released hold.
 func (h *Hold) Release() {
 	if h == nil {
 		return
@@ -72,14 +74,14 @@ func (h *Hold) Release() {
 	delete(x.open, h)
 }
 
-// Holds is how many timestamps are open.
+// Holds returns the number of open holds.
 func (r *Router) Holds() int {
 	r.holds.mu.Lock()
 	defer r.holds.mu.Unlock()
 	return len(r.holds.open)
 }
 
-// armHolds makes the router look again in a while. It runs under holds.mu.
+// armHolds schedules the next checkHolds. holds.mu must be held.
 func (r *Router) armHolds() {
 	x := &r.holds
 	switch {
@@ -93,7 +95,7 @@ func (r *Router) armHolds() {
 	x.armed = true
 }
 
-// lookAtHolds has the oldest timestamp held, if it is time to.
+// checkHolds renews the hold on the oldest timestamp if a renewal is due.
 func (r *Router) checkHolds() {
 	observed, _ := r.Observed()
 	now := time.Now()
@@ -117,7 +119,8 @@ func (r *Router) checkHolds() {
 	}
 }
 
-// lowest is the lowest timestamp that has to be held; 0: there is none. It runs under mu.
+// lowest returns the oldest timestamp that must be reported, or 0 if there is none. x.mu must be
+// held.
 func (x *openHolds) lowest(now time.Time, observed kv.Timestamp) (at kv.Timestamp) {
 	for h := range x.open {
 		old := now.Sub(h.since) >= HoldAfter || observed.UnixMillis()-h.at.UnixMillis() >= HoldAge.Milliseconds()
@@ -128,14 +131,14 @@ func (x *openHolds) lowest(now time.Time, observed kv.Timestamp) (at kv.Timestam
 	return at
 }
 
-// due reports whether the cluster has to be told. It runs under mu.
+// due reports whether a renewal should be sent now. x.mu must be held.
 func (x *openHolds) due(at kv.Timestamp, now time.Time, observed kv.Timestamp) bool {
 	a := &x.asked
 	return !a.inFlight &&
 		(at < a.at || now.Sub(a.when) >= HoldEvery || observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
 }
 
-// renewHold tells the core. What is not answered is tried again at the next look.
+// renewHold sends the hold to the core. A failed renewal is retried by the next checkHolds.
 func (r *Router) renewHold(at kv.Timestamp) {
 	ctx, cancel := context.WithTimeout(r.stop, holdRenewTimeout)
 	defer cancel()
@@ -146,7 +149,7 @@ func (r *Router) renewHold(at kv.Timestamp) {
 	defer x.mu.Unlock()
 	x.asked.inFlight = false
 	switch {
-	case err != nil && err.Kind == kv.Future: // nobody can read there
+	case err != nil && err.Kind == kv.Future: // a future timestamp cannot be read
 		for h := range x.open {
 			h.lost = h.lost || h.at == at
 		}
@@ -159,7 +162,7 @@ func (r *Router) renewHold(at kv.Timestamp) {
 	}
 }
 
-// closeHolds ends the looking.
+// closeHolds stops the periodic check.
 func (r *Router) closeHolds() {
 	x := &r.holds
 	x.mu.Lock()

@@ -9,12 +9,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lane is one of the connections to a node. Each is opened when it is first needed.
+// lane selects one of the connections to a node. Each is opened on first use.
 type lane uint8
 
 const (
 	laneShort    lane = iota
-	laneDownload      // the response may be long
+	laneDownload      // the response may be large
 	laneUpload        // the node stops reading this connection until it has memory for the request
 	lanes
 )
@@ -29,10 +29,10 @@ func laneOf(q *kv.Request) lane {
 	return laneShort
 }
 
-// frameOverhead allows for the bytes of a request beside its keys and values.
+// frameOverhead is the allowance for the bytes of a request other than its keys and values.
 const frameOverhead = 4 << 10
 
-// memoryWait is how long the request may wait at its node for memory.
+// memoryWait returns how long the request may wait for memory at its node.
 func (c *ClientCall) memoryWait() time.Duration {
 	if laneOf(&c.Op.Request) == laneUpload {
 		return memory.WaitMax
@@ -40,7 +40,8 @@ func (c *ClientCall) memoryWait() time.Duration {
 	return 0
 }
 
-// charged ends a call. In a node, the response counts against the client call that it is for.
+// chargeResponse returns the result of a call. Inside a node, it first charges the response to the
+// memory budget of the client call being served.
 func (c *ClientCall) chargeResponse(ctx context.Context, a session.Action) (*kv.Response, *kv.Error) {
 	if c.router.config.Local != nil {
 		if err := memory.CallOf(ctx).Receive(&c.Op.Request, a.Response); err != nil {

@@ -10,22 +10,27 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// A node that stands still keeps its connections, and its partitions get new leaders meanwhile. So while a node owes answers and says nothing,
-// another replica of each partition is asked who leads it. If that is another node now, what waits for the silent one is lost: it goes on, or
-// its caller hears that nobody knows what became of it.
+// A stalled node keeps its connections open while its partitions elect new leaders. So while a node
+// with pending requests is unresponsive, the router queries another replica of each affected
+// partition for the current leader. If the leader has changed, the attempts pending at the stalled
+// node count as lost: they are retried, or fail with an unknown outcome.
 
 const (
-	// quietAfter is how long a node may say nothing until the node in this process is asked first who leads: that costs no message.
+	// quietAfter is how long a leader may send nothing before requests go to the node in this
+	// process first, which names the current leader without a network message.
 	quietAfter = 100 * time.Millisecond
-	// doubtAfter is how long a node may owe an answer and say nothing until others are asked. A slow disk is no reason for many questions.
+	// probeAfter is how long a node with pending requests may be unresponsive before other replicas
+	// are probed. It is long enough that a slow disk does not cause many probes.
 	probeAfter = 500 * time.Millisecond
-	// doubtsMax is how many partitions are asked about at a time, of those that wait for one node.
+	// probesMax is the maximum number of concurrent leader probes per link.
 	probesMax = 16
-	// whoLeadsMax is how long that may take: a replica without a leader answers when it has one, or after half of this.
+	// probeTimeout is the timeout of a probe. A replica without a leader responds once it has one,
+	// or after half of this time.
 	probeTimeout = time.Second
 )
 
-// quiet reports whether a node has said nothing lately, asked or not. It runs under mu.
+// quiet reports whether nothing has been received from a node for quietAfter, with or without
+// pending requests. r.mu must be held.
 func (r *Router) quiet(n kv.NodeID) bool {
 	info, _ := r.session.Map.Node(n)
 	for lane := range lanes {
@@ -36,7 +41,8 @@ func (r *Router) quiet(n kv.NodeID) bool {
 	return true
 }
 
-// doubt finds out whether partitions have left a node that is silent. It runs under the link's mu.
+// probeLeaders checks in the background whether the partitions with pending requests have moved
+// their leaders away from this unresponsive node. l.mu must be held.
 func (l *link) probeLeaders() {
 	for _, c := range l.pending {
 		p := c.at.partition
@@ -57,7 +63,8 @@ func (l *link) probeLeaders() {
 	}
 }
 
-// giveUp ends the copies that wait for the leader of a partition, who is elsewhere now. It runs under mu.
+// failAttempts fails the pending attempts for partition p, whose leader has moved. l.mu must be
+// held.
 func (l *link) failAttempts(p kv.PartitionID) {
 	for _, c := range l.pending {
 		if c.at.partition == p {
@@ -66,7 +73,8 @@ func (l *link) failAttempts(p kv.PartitionID) {
 	}
 }
 
-// movedFrom reports whether a partition is led by another node than the one at an address, which is silent.
+// movedFrom reports whether p is now led by a node other than the unresponsive node at the address
+// silent.
 func (r *Router) movedFrom(silent string, p kv.PartitionID, revised bool) bool {
 	if at := r.leaderAddress(p); at == "" || at == silent {
 		r.queryLeader(silent, p, revised)
@@ -75,7 +83,7 @@ func (r *Router) movedFrom(silent string, p kv.PartitionID, revised bool) bool {
 	return at != "" && at != silent
 }
 
-// askWhoLeads asks one replica of a partition, and learns what it says.
+// queryLeader queries another replica of p for the current leader and updates the map.
 func (r *Router) queryLeader(silent string, p kv.PartitionID, revised bool) {
 	r.mu.Lock()
 	location, ok := r.session.Map.Partition(p)
@@ -102,7 +110,7 @@ func (r *Router) queryLeader(silent string, p kv.PartitionID, revised bool) {
 	}
 }
 
-// learnLeader takes over who leads the partition of a question.
+// learnLeader records the leader of q's partition in the map.
 func (r *Router) learnLeader(q *kv.Request, leader kv.NodeID, term kv.Term) {
 	r.mu.Lock()
 	before := r.leaderOf(q)
@@ -114,7 +122,8 @@ func (r *Router) learnLeader(q *kv.Request, leader kv.NodeID, term kv.Term) {
 	}
 }
 
-// otherVoter is who to ask about a partition: this process's own node, or a voter that is not at an address. 0: there is none. It runs under mu.
+// otherVoter returns the node to probe: the node in this process if it has a replica, or else a
+// random voter whose address is not silent. It returns 0 if there is none. r.mu must be held.
 func (r *Router) otherVoter(d *kv.Descriptor, silent string) kv.NodeID {
 	if r.config.Local != nil {
 		if own, ok := d.ReplicaOn(r.config.Local.Info().ID); ok {
@@ -133,7 +142,7 @@ func (r *Router) otherVoter(d *kv.Descriptor, silent string) kv.NodeID {
 	return others[rand.IntN(len(others))]
 }
 
-// askNode sends one copy of a question to one node.
+// sendOnce sends a request to one node, without retries.
 func (r *Router) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Request) (*kv.Response, *kv.Error) {
 	x, ask := newClientCall(), session.Action{Node: node, Request: q}
 	x.end.at, _ = ctx.Deadline()
@@ -164,9 +173,9 @@ func (r *Router) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Request) (*
 	return nil, errNoResponse
 }
 
-// linger waits a little for the reply to a write that a node has canceled with a cause of kind
-// Unavailable, that is, for lack of a leader. The write is then most likely waiting at a replica that
-// is about to refuse it, and without that refusal its outcome would be unknown.
+// awaitLateRefusal waits briefly for the reply to a write that the local node has canceled for lack
+// of a leader (a context cause of kind Unavailable). The write is then most likely waiting at a
+// replica that is about to reject it. Without that rejection, its outcome would be unknown.
 func (c *ClientCall) awaitLateRefusal(ctx context.Context) (delivery, bool) {
 	if c.router == nil || c.router.config.Local == nil || !c.retrier.Once() || kv.KindOf(context.Cause(ctx)) != kv.Unavailable {
 		return delivery{}, false

@@ -13,7 +13,8 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// link is the connection to one node: one stream, one goroutine that sends, one that receives.
+// link is a connection to one node. It has at most one stream, with a sender goroutine and a
+// receiver goroutine.
 type link struct {
 	router  *Router
 	address string
@@ -22,34 +23,36 @@ type link struct {
 	admin   kvpb.AdminClient
 
 	mu        sync.Mutex
-	work      sync.Cond // there is something to send, or the link has ended
+	work      sync.Cond // signaled when frames are queued or the link is closed
 	pending   map[uint64]*ClientCall
 	queue     queue
 	lastID    uint64
 	watchdog  watchdog
 	roundTrip roundTrip
-	probing   map[kv.PartitionID]bool // others are being asked who leads them
+	probing   map[kv.PartitionID]bool // partitions with a leader probe in flight
 	ended     bool
 
-	dialTimeout time.Duration // of the next connection; it belongs to run
+	dialTimeout time.Duration // timeout of the next dial; owned by run
 
-	assembling map[uint64]*wire.Assembly // long responses that have begun to arrive; it belongs to run
+	assembling map[uint64]*wire.Assembly // partly received responses; owned by run
 
-	heard    atomic.Int64                   // when anything came last, in Unix nanoseconds
-	mismatch atomic.Pointer[certs.Mismatch] // that the newest handshake of conn has met
+	heard    atomic.Int64                   // time of the last received batch, in Unix nanoseconds
+	mismatch atomic.Pointer[certs.Mismatch] // TLS mismatch in the last handshake of conn
 }
 
-// trip is how long a message to the node and its answer take at least. It is measured when a pipe is opened, and by reads: what
-// others wait for, such as a majority for a commit, must not count.
+// roundTrip tracks the minimum round-trip time to the node. It is sampled when a pipe connection
+// opens and on reads. Other requests would include unrelated waits, such as for a quorum.
 type roundTrip struct {
-	quickest time.Duration // 0: not measured yet
-	began    time.Time     // of a read that is alone under way; else zero
+	quickest time.Duration // 0 if not measured yet
+	began    time.Time     // start of a read that is the only request in flight, or zero
 }
 
-// farFrom is the round trip from which on it pays to send more messages in order to wait for fewer. On one machine it is shorter.
+// farFrom is the round-trip time above which it pays to send extra messages to save round trips.
+// Round trips within one machine are shorter.
 const farFrom = 500 * time.Microsecond
 
-// far reports whether messages to the node take long. If nothing was sent there yet, the stream is opened, so that it is known soon.
+// far reports whether the round trip to the node is long. If the link has never been used, far
+// opens the stream so that a measurement is available soon.
 func (l *link) far() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,21 +67,21 @@ func (l *link) far() bool {
 	return l.roundTrip.quickest >= from
 }
 
-// open reports whether there is a stream to the node.
+// open reports whether a stream to the node is established.
 func (l *link) open() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.watchdog.cut != nil
 }
 
-// opened notes how long the way was when a pipe was opened.
+// opened records the round-trip time measured while opening a pipe connection.
 func (l *link) opened(took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.roundTrip = roundTrip{quickest: max(took, 1)}
 }
 
-// sent and answered run under mu.
+// sent starts a sample, and answered completes it. The link's mu must be held for both.
 func (t *roundTrip) sent(now time.Time, alone bool) {
 	t.began = time.Time{}
 	if alone {
@@ -93,31 +96,32 @@ func (t *roundTrip) answered(now time.Time) {
 	t.began = time.Time{}
 }
 
-// queue is what waits for the sender, in batches.
+// queue holds the batches that wait for the sender.
 type queue struct {
 	batches  []*batch // all but the last one are full
-	bytes    int      // in all of them
-	spare    *batch   // the one sent before, to be used again
-	sentUpTo uint64   // the newest id that has been taken out
+	bytes    int      // total size of the batches
+	spare    *batch   // previously sent batch, kept for reuse
+	sentUpTo uint64   // highest request ID taken by the sender
 }
 
-// batch is one message being filled.
+// batch is an outgoing message that is being filled.
 type batch struct {
 	frames []byte
-	last   uint64 // newest id in it
+	last   uint64 // highest request ID in the batch
 }
 
-// watch is how a silent stream is found out.
+// watchdog holds the state for detecting an unresponsive stream.
 type watchdog struct {
 	timer    *time.Timer
 	armed    bool
-	received time.Time // when anything came, or the oldest waiting request was sent
-	missing  bool      // since then a request was given up: the silence goes on though nobody waits
-	cut      func()    // ends the present stream
-	due      time.Time // of the timer
+	received time.Time // last receipt, or when the oldest pending request was sent
+	missing  bool      // a request was abandoned since; new requests do not reset received
+	cut      func()    // closes the current stream
+	due      time.Time // when the timer should fire
 
-	// tolerance replaces SilenceMax for toleranceAge after a stream was cut. A node that is only slow
-	// would otherwise be cut off again and again, at the price of a handshake each time.
+	// tolerance replaces SilenceMax for toleranceAge after the watchdog has closed a stream.
+	// Otherwise a node that is merely slow would be disconnected repeatedly, at the cost of a
+	// handshake each time.
 	tolerance time.Duration
 	cutAt     time.Time
 }
@@ -127,7 +131,7 @@ const (
 	toleranceAge = time.Minute
 )
 
-// limit is how long the node may be silent.
+// limit returns how long the node may be unresponsive before the stream is closed.
 func (w *watchdog) limit(now time.Time) time.Duration {
 	if now.Sub(w.cutAt) < toleranceAge {
 		return w.tolerance
@@ -135,7 +139,7 @@ func (w *watchdog) limit(now time.Time) time.Duration {
 	return SilenceMax
 }
 
-// tail is the batch that the next frame goes to.
+// tail returns the batch for the next frame, starting a new batch if needed.
 func (q *queue) tail(observed kv.Timestamp) *batch {
 	if n := len(q.batches); n > 0 && len(q.batches[n-1].frames) < wire.BatchBytes {
 		return q.batches[n-1]
@@ -150,7 +154,7 @@ func (q *queue) tail(observed kv.Timestamp) *batch {
 	return b
 }
 
-// take removes the oldest batch.
+// take removes and returns the oldest batch.
 func (q *queue) take() *batch {
 	b := q.batches[0]
 	n := copy(q.batches, q.batches[1:])
@@ -161,14 +165,14 @@ func (q *queue) take() *batch {
 	return b
 }
 
-// giveBack keeps the memory of a batch that was sent, unless it has grown large.
+// recycle keeps the buffer of a sent batch for reuse, unless it has grown large.
 func (q *queue) recycle(b *batch) {
 	if cap(b.frames) <= 2*wire.BatchBytes {
 		q.spare = b
 	}
 }
 
-// submit queues one copy of a request. A refusal means that nothing was queued.
+// submit queues one attempt. If it returns an error, nothing was queued.
 func (l *link) submit(c *ClientCall, q *kv.Request, now time.Time, observed kv.Timestamp) *kv.Error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,8 +180,8 @@ func (l *link) submit(c *ClientCall, q *kv.Request, now time.Time, observed kv.T
 	return l.add(c, q, now, observed)
 }
 
-// submitAll queues the first copies of calls whose answers are needed together. What was refused it
-// leaves in the call.
+// submitAll queues the first attempts of calls whose responses are needed together. It stores each
+// call's error in started.refused.
 func (l *link) submitAll(calls []*ClientCall, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,7 +198,7 @@ func (l *link) submitAll(calls []*ClientCall, now time.Time) {
 	}
 }
 
-// add is submit under mu; the sender is to be told.
+// add queues one attempt. The caller must hold l.mu and signal the sender.
 func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Timestamp) *kv.Error {
 	switch {
 	case l.ended:
@@ -225,16 +229,16 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 	return nil
 }
 
-// abandonment says what became of a copy that nobody waits for any more.
+// abandonment is the state of an attempt at the time its caller stopped waiting.
 type abandonment uint8
 
 const (
-	inFlight  abandonment = iota // it was sent; a cancel follows it
-	withdrawn                    // it had not left the queue, and never will
-	answered                     // its answer is in the call's channel, or will be at once
+	inFlight  abandonment = iota // already sent; a cancel frame follows
+	withdrawn                    // removed from the queue before it was sent
+	answered                     // the result is, or is about to be, in the call's channel
 )
 
-// abandon takes a call off the link.
+// abandon removes a call from the link and returns the state of its attempt.
 func (l *link) abandon(c *ClientCall) abandonment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -244,7 +248,7 @@ func (l *link) abandon(c *ClientCall) abandonment {
 	return l.drop(c)
 }
 
-// drop is abandon for a call that is pending. It runs under mu.
+// drop abandons a pending call. l.mu must be held.
 func (l *link) drop(c *ClientCall) abandonment {
 	delete(l.pending, c.at.id)
 	if c.at.id > l.queue.sentUpTo {
@@ -261,11 +265,11 @@ func (l *link) drop(c *ClientCall) abandonment {
 	return inFlight
 }
 
-// Drained is the What of the error with which a node ends a stream after it has replied to every
-// request that it admitted. The requests without a reply were therefore not executed.
+// Drained is the What field of the error with which a node closes a stream after replying to every
+// request that it admitted. Requests without a reply were therefore not executed.
 const Drained = "drained"
 
-// farewell is why a stream has ended that the node closed with an error.
+// closedByNode returns the error for a stream that the node closed with an error frame.
 func (l *link) closedByNode(said *kv.Error) *kv.Error {
 	why := kv.Errorf(kv.Unavailable, "%s ended the connection: %s", l.address, said.Message)
 	if said.What == Drained {
@@ -274,7 +278,8 @@ func (l *link) closedByNode(said *kv.Error) *kv.Error {
 	return why
 }
 
-// fail tells all calls of a stream that has ended: those up to sentUpTo are lost, unless it was drained.
+// fail fails all pending calls after a stream has closed. Attempts up to sentUpTo count as lost
+// unless the node drained the stream. The others count as refused.
 func (l *link) fail(why *kv.Error) {
 	l.mu.Lock()
 	pending := l.pending
@@ -287,11 +292,11 @@ func (l *link) fail(why *kv.Error) {
 		if id <= sent && why.What != Drained {
 			how = lost
 		}
-		c.delivered <- delivery{how: how, err: why} // it never blocks: see ClientCall
+		c.delivered <- delivery{how: how, err: why} // never blocks: see ClientCall.delivered
 	}
 }
 
-// close ends the link; run returns soon.
+// close shuts down the link and makes run return.
 func (l *link) close() {
 	l.mu.Lock()
 	l.ended = true
@@ -305,10 +310,10 @@ func (l *link) close() {
 	l.mu.Unlock()
 }
 
-// lookEvery is how often the watch looks while requests wait.
+// checkEvery is the interval of the watchdog while requests are pending.
 const checkEvery = probeAfter / 2
 
-// arm makes the watch look again in a while. It runs under mu.
+// arm schedules the next checkTimeouts. l.mu must be held.
 func (l *link) arm() {
 	l.watchdog.armed, l.watchdog.due = true, time.Now().Add(checkEvery)
 	if l.watchdog.timer == nil {
@@ -318,8 +323,9 @@ func (l *link) arm() {
 	}
 }
 
-// look cuts the stream if requests wait and nothing has come for too long, and gives up
-// copies that nobody answers though the node is alive. Before that it asks others whether the node still leads.
+// checkTimeouts closes the stream if requests are pending and nothing has been received for too
+// long. Otherwise it fails the attempts that have timed out and, if the node is unresponsive,
+// probes other replicas for new leaders.
 func (l *link) checkTimeouts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -348,11 +354,11 @@ func (l *link) checkTimeouts() {
 	l.arm()
 }
 
-// lose gives up the copy of a pending call. It runs under mu.
+// lose fails the attempt of a pending call. l.mu must be held.
 func (l *link) lose(c *ClientCall, why *kv.Error) {
 	d := delivery{how: lost, err: why}
 	if l.drop(c) == withdrawn {
 		d.how = refused
 	}
-	c.delivered <- d // it never blocks: see ClientCall
+	c.delivered <- d // never blocks: see ClientCall.delivered
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// submitLocal hands one copy to the node in this process.
+// submitLocal passes one attempt to the node in this process.
 func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a session.Action) *kv.Submission {
 	s := &kv.Submission{Request: a.Request, Caller: memory.CallOf(ctx).Credit(localCaller(c.delivered))}
 	local.Submit([]*kv.Submission{s})
 	return s
 }
 
-// localCaller takes the answer of the node in this process.
+// localCaller receives the response of the node in this process.
 type localCaller chan<- delivery
 
 // Answer implements kv.Caller.
@@ -23,7 +23,7 @@ func (heard localCaller) Answer(a *kv.Response, err *kv.Error) {
 	heard <- delivery{how: answeredLocally, response: a, err: err}
 }
 
-// awaitLocalAnswer waits for the answer of the node in this process.
+// awaitLocalAnswer waits for the response of the node in this process.
 func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentAttempt) session.Action {
 	var d delivery
 	var ok bool
@@ -35,13 +35,13 @@ func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentAttempt) sessio
 	case <-c.router.stop.Done():
 	}
 	if ok {
-		c.router.observe(c.router.config.Local.Observed()) // at least what the answer came with
+		c.router.observe(c.router.config.Local.Observed()) // at least as new as the response
 		if d.err != nil {
 			return c.refused(d.err)
 		}
 		return c.answered(d.response)
 	}
 	c.router.config.Local.Cancel(f.local)
-	c.delivered = make(chan delivery, 1) // the answer may still come, and is for nobody
+	c.delivered = make(chan delivery, 1) // a late response goes to the old channel
 	return c.ended(ctx)
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Present is the oracle's time now, as far as this process knows: it adds its own clock to the newest timestamp observed, so it may be
-// behind, and hardly ever ahead. 0: none was observed yet.
+// Present estimates the current oracle time by adding the locally elapsed time to the newest
+// observed timestamp. The estimate may lag, but is rarely ahead. It returns 0 if no timestamp has
+// been observed.
 func (r *Router) Present() kv.Timestamp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -17,7 +18,7 @@ func (r *Router) Present() kv.Timestamp {
 	return r.present(time.Now())
 }
 
-// Lookup is the partition of a key and the node that leads it, as the map has them now; 0 = not known.
+// Lookup returns the partition of a key and its leader from the cached map. Unknown values are 0.
 func (r *Router) Lookup(key kv.Key) (kv.PartitionID, kv.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -28,14 +29,16 @@ func (r *Router) Lookup(key kv.Key) (kv.PartitionID, kv.NodeID) {
 	return p.Descriptor.Partition, p.Leader
 }
 
-// Beside is where a partition of a span begins that is led where that of a key is, if there is one (session.Map.Beside).
+// Beside returns the start key of a partition in s, preferring one with the same leader as the
+// partition of key (see session.Map.Beside).
 func (r *Router) Beside(key kv.Key, s kv.Span, choice uint64) kv.Key {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.session.Map.Beside(key, s, choice)
 }
 
-// KeyspaceOf is the keyspace of a partition. It does not wait: if the map lacks the partition, it is 0, and the map is asked for.
+// KeyspaceOf returns the keyspace of a partition without blocking. If the map lacks the partition,
+// it returns 0 and starts a refresh.
 func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
 	r.mu.Lock()
 	if location, ok := r.session.Map.Partition(p); ok {
@@ -48,8 +51,8 @@ func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
 	return id
 }
 
-// KnowsAnchor reports whether the map confirms an attempt: its partition has the anchor's key, and has reached its term. It does not
-// wait: if not, the map is asked for.
+// KnowsAnchor reports whether the map confirms a commit attempt: its partition contains the anchor
+// key and has reached its term. If not, it starts a refresh without waiting for it.
 func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
 	r.mu.Lock()
 	p, ok := r.session.Map.Find(a.Anchor, false)

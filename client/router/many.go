@@ -9,21 +9,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// parallelMax is how many requests one GetMany, Scan or Count has under way at most.
+// parallelMax is the maximum number of requests that one GetMany, Scan or Count has in flight.
 const parallelMax = 16
 
-// Found is the answer for one key. Its slices are the caller's own.
+// Found is the result of reading one key. The caller owns its slices.
 type Found struct {
 	Row kv.Row
 	Ok  bool
 }
 
-// ReadMany reads keys at one timestamp, which the answer names: one answer for each key.
+// ReadMany reads keys at a single timestamp. It returns one result per key, and the timestamp.
 func (r *Router) ReadMany(ctx context.Context, keys []kv.Key, from From) ([]Found, kv.Timestamp, *kv.Error) {
 	return r.ReadManyMetered(ctx, keys, from, nil)
 }
 
-// ReadManyMetered is ReadMany under a meter.
+// ReadManyMetered is like ReadMany, and records its requests in meter.
 func (r *Router) ReadManyMetered(ctx context.Context, keys []kv.Key, from From, meter *Meter) ([]Found, kv.Timestamp, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -41,7 +41,7 @@ func (r *Router) ReadManyMetered(ctx context.Context, keys []kv.Key, from From, 
 	return m.found, m.at, nil
 }
 
-// positions are those of n keys.
+// positions returns the indexes 0 to n-1.
 func positions(n int) []int {
 	all := make([]int, n)
 	for i := range all {
@@ -50,18 +50,19 @@ func positions(n int) []int {
 	return all
 }
 
-// multiRead is one ReadMany.
+// multiRead is the state of one ReadMany.
 type multiRead struct {
 	router *Router
 	keys   []kv.Key
 	found  []Found
 	from   From
-	at     kv.Timestamp // 0: not known yet
+	at     kv.Timestamp // 0 if not known yet
 	meter  *Meter
-	draw   *timestampRequest // sent beside a read of the newest versions; nil: none
+	draw   *timestampRequest // optional; accompanies a read of the newest versions
 }
 
-// group is partitions, the largest first, but for the one that draws the timestamp, if that is to be drawn.
+// group groups keys by partition, largest group first. If a timestamp is still needed, the group
+// that should obtain it is moved to the front.
 func (m *multiRead) group(keys []int) [][]int {
 	groups := m.partitions(keys)
 	slices.SortStableFunc(groups, func(a, b []int) int { return len(b) - len(a) })
@@ -71,7 +72,8 @@ func (m *multiRead) group(keys []int) [][]int {
 	return groups
 }
 
-// partitions parts keys, given by position, by partition as the map has it now, in the order in which they come.
+// partitions groups key indexes by partition according to the current map, in order of first
+// appearance.
 func (m *multiRead) partitions(keys []int) [][]int {
 	r := m.router
 	r.mu.Lock()
@@ -84,7 +86,7 @@ func (m *multiRead) partitions(keys []int) [][]int {
 			id = p.Descriptor.Partition
 		}
 		g, ok := at[id]
-		if !ok || len(groups[g]) >= kv.GetManyKeysMax || id == 0 { // unknown ones go alone
+		if !ok || len(groups[g]) >= kv.GetManyKeysMax || id == 0 { // a key with no known partition gets its own group
 			g = len(groups)
 			at[id] = g
 			groups = append(groups, nil)
@@ -94,7 +96,7 @@ func (m *multiRead) partitions(keys []int) [][]int {
 	return groups
 }
 
-// round reads all groups, and returns the keys whose group turned out to be wrong.
+// round reads all groups. It returns the keys that must be regrouped because the map was outdated.
 func (m *multiRead) round(ctx context.Context, groups [][]int) (again []int, err *kv.Error) {
 	for m.at == 0 && len(groups) > 0 {
 		wrong, err := m.read(ctx, groups[0], 0)
@@ -116,7 +118,7 @@ func (m *multiRead) round(ctx context.Context, groups [][]int) (again []int, err
 	return again, nil
 }
 
-// together reads groups at the timestamp that is known now.
+// together reads groups in parallel at the known timestamp.
 func (m *multiRead) together(ctx context.Context, groups [][]int) (again []int, first *kv.Error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -125,13 +127,13 @@ func (m *multiRead) together(ctx context.Context, groups [][]int) (again []int, 
 		again = append(again, wrong...)
 		if err != nil && first == nil {
 			first = err
-			cancel() // the others end at once
+			cancel() // abort the remaining calls
 		}
 	}
 	return again, first
 }
 
-// start asks for groups, all at once.
+// start starts one call per group.
 func (m *multiRead) start(ctx context.Context, groups [][]int, at kv.Timestamp) []*ClientCall {
 	calls := make([]*ClientCall, len(groups))
 	for i, g := range groups {
@@ -141,8 +143,8 @@ func (m *multiRead) start(ctx context.Context, groups [][]int, at kv.Timestamp) 
 	return calls
 }
 
-// read reads one group at a timestamp; at 0 it takes the one that the answer names. What it
-// returns are keys to be parted again.
+// read reads one group at a timestamp. If at is 0, it adopts the timestamp of the response. It
+// returns the keys that must be regrouped.
 func (m *multiRead) read(ctx context.Context, group []int, at kv.Timestamp) ([]int, *kv.Error) {
 	c := m.call(group, at)
 	c.Start(ctx)
@@ -163,18 +165,19 @@ func (m *multiRead) call(group []int, at kv.Timestamp) *ClientCall {
 	return c
 }
 
-// finish takes the answer of a call that was started.
+// finish waits for a started call and stores its results. It returns the keys that must be
+// regrouped.
 func (m *multiRead) finish(ctx context.Context, c *ClientCall, group []int, at kv.Timestamp) ([]int, *kv.Error) {
 	defer c.Release()
 	a, err := c.Finish(ctx)
 	switch {
 	case err != nil && err.Kind == kv.WrongPartition:
 		return group, nil
-	case err != nil && err.Kind == kv.Limit && len(group) > 1: // the answer is too long for one message
+	case err != nil && err.Kind == kv.Limit && len(group) > 1: // the response exceeds the message size limit
 		return m.halves(ctx, group, at)
 	case err != nil:
 		return nil, err
-	case m.from.Unchanged != 0: // the least answer counts
+	case m.from.Unchanged != 0: // keep the lowest timestamp
 		m.at = min(a.Timestamp, cmp.Or(m.at, a.Timestamp))
 		return nil, nil
 	case len(a.Found) != len(group):
@@ -205,7 +208,7 @@ func (m *multiRead) takeRows(a *kv.Response, group []int) *kv.Error {
 	return nil
 }
 
-// halves reads a group in two parts, both at one timestamp.
+// halves reads a group in two requests at the same timestamp.
 func (m *multiRead) halves(ctx context.Context, group []int, at kv.Timestamp) ([]int, *kv.Error) {
 	var again []int
 	for _, half := range [][]int{group[:len(group)/2], group[len(group)/2:]} {
@@ -221,7 +224,7 @@ func (m *multiRead) halves(ctx context.Context, group []int, at kv.Timestamp) ([
 	return again, nil
 }
 
-// cloneRow is a copy of a row that aliases no message.
+// cloneRow returns a copy of row that does not alias a message buffer.
 func cloneRow(row kv.Row) kv.Row {
 	b := make([]byte, len(row.Key)+len(row.Value))
 	n := copy(b, row.Key)

@@ -9,24 +9,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Scan is a scan under way: rows in key order over all partitions, at one timestamp. It
-// belongs to one goroutine; Close must be called.
+// Scan iterates over rows in key order, across partitions and at a single timestamp. It is not safe
+// for concurrent use. The caller must call Close.
 type Scan struct {
 	router        *Router
 	query         ScanQuery
-	ctx           context.Context // of the pages
+	ctx           context.Context // for page requests
 	cancel        context.CancelFunc
 	at            kv.Timestamp
 	heap          cursors
 	begun         bool
-	moved         bool // a row of the first cursor was handed out since the heap was in order
-	left          int  // rows up to the limit; only if there is one
-	pagesInFlight int  // pages on their way
+	moved         bool // the top cursor has advanced, so the heap needs fixing
+	left          int  // rows remaining, if there is a limit
+	pagesInFlight int
 	all           []*cursor
-	hold          *Hold // once the timestamp is known
+	hold          *Hold // set once the timestamp is known
 }
 
-// cursors is a heap, as container/heap has it, by the user key of the next row.
+// cursors is a container/heap ordered by the user key of each cursor's next row.
 type cursors struct {
 	all     []*cursor
 	prefix  int // bytes before the user key
@@ -50,13 +50,13 @@ func (h *cursors) Pop() any {
 	return last
 }
 
-// slots runs functions, a bounded number at a time.
+// slots runs functions with bounded concurrency.
 type slots struct {
 	free chan struct{}
 	wg   sync.WaitGroup
 }
 
-// Go runs f on a goroutine of its own when a slot is free.
+// Go runs f on a new goroutine once a slot is free.
 func (s *slots) Go(f func()) {
 	s.wg.Go(func() {
 		s.free <- struct{}{}
@@ -65,7 +65,7 @@ func (s *slots) Go(f func()) {
 	})
 }
 
-// Scan begins a scan; nothing is asked before Next.
+// Scan creates a scan. No request is sent before the first call of Next.
 func (r *Router) Scan(ctx context.Context, q ScanQuery) *Scan {
 	s := &Scan{router: r, query: q, at: q.At, left: q.Limit}
 	s.ctx, s.cancel = context.WithCancel(ctx)
@@ -76,8 +76,9 @@ func (r *Router) Scan(ctx context.Context, q ScanQuery) *Scan {
 	return s
 }
 
-// pageRows is how many rows a page asks for; 0 = no matter. Buckets share a limit about
-// equally, and ask again if that was too little.
+// pageRows returns the row limit of a page request, or 0 for no limit. Each bucket of a hash
+// keyspace gets slightly more than an equal share of the scan's limit, and fetches another page if
+// that is not enough.
 func (s *Scan) pageRows() int {
 	if s.query.Limit == 0 {
 		return 0
@@ -89,10 +90,10 @@ func (s *Scan) pageRows() int {
 	return min(n, kv.ScanPageKeysMax)
 }
 
-// Timestamp is the one of all rows; 0 before the first page has come.
+// Timestamp returns the read timestamp of the scan, or 0 before the first page has arrived.
 func (s *Scan) Timestamp() kv.Timestamp { return s.at }
 
-// Next is the next row, which aliases a message; false at the end.
+// Next returns the next row, or false at the end. The row aliases a message buffer.
 func (s *Scan) Next() (kv.Row, bool, *kv.Error) {
 	if s.query.Limit > 0 && s.left == 0 {
 		return kv.Row{}, false, nil
@@ -111,7 +112,7 @@ func (s *Scan) Next() (kv.Row, bool, *kv.Error) {
 	return row, true, nil
 }
 
-// settle brings the heap into order. It may wait for a page.
+// settle restores the heap order. It may wait for a page.
 func (s *Scan) settle() *kv.Error {
 	if !s.begun {
 		s.begun = true
@@ -136,7 +137,7 @@ func (s *Scan) settle() *kv.Error {
 	return nil
 }
 
-// begin gets the first page of every span.
+// begin fetches the first page of every span.
 func (s *Scan) begin() *kv.Error {
 	for _, span := range s.router.spans(&s.query) {
 		if !span.IsEmpty() {
@@ -162,7 +163,8 @@ func (s *Scan) begin() *kv.Error {
 	return nil
 }
 
-// beginAt gets the first pages at one timestamp. The very first one may draw it, so the others wait for that.
+// beginAt fetches the first pages at a single timestamp. If there is no timestamp yet, the first
+// request obtains it and the others wait.
 func (s *Scan) beginAt() *kv.Error {
 	waiting := s.all
 	if s.at == 0 && len(s.all) > 0 {
@@ -186,7 +188,7 @@ func (s *Scan) beginAt() *kv.Error {
 	return nil
 }
 
-// Close ends the scan and what it has under way.
+// Close ends the scan and cancels its requests.
 func (s *Scan) Close() {
 	s.cancel()
 	s.hold.Release()
@@ -197,7 +199,7 @@ func (s *Scan) Close() {
 	}
 }
 
-// Count is how many keys a query has, at one timestamp.
+// Count returns the number of keys that match q, and the timestamp at which they were counted.
 func (r *Router) Count(ctx context.Context, q ScanQuery) (int64, kv.Timestamp, *kv.Error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

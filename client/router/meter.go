@@ -2,19 +2,19 @@ package router
 
 import "sync"
 
-// Meter adds up what several calls took, for one who made them all. The zero Meter is ready, nil
-// measures nothing.
+// Meter accumulates statistics over the calls of one operation. The zero value is ready to use, and
+// calls with a nil Meter record nothing.
 type Meter struct {
 	mu    sync.Mutex
 	sends int
 	trace *[]RPC
 }
 
-// NewMeter is a Meter that also notes every copy of every request in trace, unless that is nil.
-// The trace may be read once all calls have ended.
+// NewMeter returns a Meter that also appends every attempt to trace, unless trace is nil. The trace
+// may be read once all calls have finished.
 func NewMeter(trace *[]RPC) *Meter { return &Meter{trace: trace} }
 
-// Sends is how many copies of requests were sent.
+// Sends returns the number of attempts sent.
 func (m *Meter) Sends() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -30,7 +30,7 @@ func (m *Meter) add(sends int) {
 	m.sends += sends
 }
 
-// traces reports whether the meter wants to hear of every copy.
+// traces reports whether the meter records individual attempts.
 func (m *Meter) traces() bool { return m != nil && m.trace != nil }
 
 func (m *Meter) note(i RPC) {

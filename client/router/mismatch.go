@@ -5,17 +5,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A node whose TLS does not fit the client's is unavailable, as one is that is down: others may serve. But if that is so with most
-// nodes and none answers, the mistake is the client's or the whole cluster's, and waiting for the deadline would only hide it.
+// A node whose TLS settings do not match the client's is treated as unavailable, because other
+// nodes may still work. If most nodes mismatch and none responds, however, the client or the whole
+// cluster is misconfigured. The call then fails immediately, since waiting for the deadline would
+// hide the cause.
 
-// mismatchMark is the What of the error of one such node.
+// mismatchMark is the What field of the error for a node with mismatched TLS settings.
 const mismatchMark = "tls"
 
 func mismatchError(message string) *kv.Error {
 	return &kv.Error{Kind: kv.Unavailable, What: mismatchMark, Message: message}
 }
 
-// whyNotConnected is the error of a link whose connection for gRPC is not ready.
+// whyNotConnected returns the error for a link whose gRPC connection is not ready.
 func (l *link) whyNotConnected() *kv.Error {
 	if m := l.mismatch.Load(); m != nil {
 		return mismatchError(m.Message)
@@ -23,7 +25,8 @@ func (l *link) whyNotConnected() *kv.Error {
 	return notConnected(l.address, nil)
 }
 
-// markEncryptedOnly makes a mismatch of a node's refusal of a plain connection, and leaves other errors as they are.
+// markEncryptedOnly converts a node's rejection of a plaintext connection into a mismatch error. It
+// returns other errors unchanged.
 func markEncryptedOnly(address string, e *kv.Error) *kv.Error {
 	if e.Message == certs.EncryptedOnly {
 		return mismatchError(address + ": " + e.Message)
@@ -31,7 +34,7 @@ func markEncryptedOnly(address string, e *kv.Error) *kv.Error {
 	return e
 }
 
-// mismatches are those of one round over all nodes.
+// mismatches counts the TLS mismatches in one pass over all nodes.
 type mismatches struct {
 	asked, found int
 	last         *kv.Error
@@ -44,7 +47,7 @@ func (m *mismatches) note(e *kv.Error) {
 	}
 }
 
-// final is the error that ends the call; nil: it is worth trying again.
+// final returns a permanent error if most nodes mismatched, or nil if the call should be retried.
 func (m *mismatches) final() *kv.Error {
 	if 2*m.found <= m.asked {
 		return nil

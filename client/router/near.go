@@ -10,53 +10,59 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// nearReplicas knows which nodes are near, and which of them answer. It is guarded by the router's mu.
+// nearReplicas tracks the latency and availability of nodes, to choose replicas for follower reads.
+// It is guarded by Router.mu.
 type nearReplicas struct {
-	tiers []string // of this process's locality, the coarsest first
+	tiers []string // this process's locality, coarsest tier first
 	nodes map[kv.NodeID]*latency
-	lags  map[replicaOn]*replicaLag // of replicas that refused a read for being behind
+	lags  map[replicaOn]*replicaLag // replicas that rejected a read because they lag
 }
 
-// latency is how long reads at a node take.
+// latency tracks the read latency of one node.
 type latency struct {
 	smooth time.Duration
-	at     time.Time // of the newest
-	lost   time.Time // when a read got no answer; zero: the newest one did
+	at     time.Time // time of the last sample
+	lost   time.Time // when a read got no response; zero if the last read got one
 }
 
-// replicaOn is a replica that is behind.
+// replicaOn identifies a replica by partition and node.
 type replicaOn struct {
 	partition kv.PartitionID
 	node      kv.NodeID
 }
 
-// replicaLag is what a replica had closed when it refused a read. As a rule it goes on as fast as time does, unless it was
-// found to stand still; when it catches up nobody tells, so it is asked anew after a while.
+// replicaLag records the closed timestamp of a replica at the time it rejected a read. The closed
+// timestamp is assumed to advance in real time unless the replica is found to be stalled. Replicas
+// do not announce that they have caught up, so the replica is probed again after a while.
 type replicaLag struct {
 	closed  kv.Timestamp
-	at      time.Time // when that was first heard
+	at      time.Time // when closed was first reported
 	stalled bool
 	again   time.Duration
-	until   time.Time // when it is asked anew
+	until   time.Time // time of the next probe
 }
 
 const (
-	// latencyAge is after how long a node is measured anew, by a read that might have gone to another one.
+	// latencyAge is the age at which a latency sample expires. The node is then measured again with
+	// a read that might otherwise have gone to another node.
 	latencyAge = 30 * time.Second
-	// lostAge is after how long one read is tried at a node that has not answered.
+	// lostAge is how long an unresponsive node is avoided before one read probes it.
 	lostAge = 5 * time.Second
-	// A replica that is behind is asked anew, by one read, after as long as it was behind, within these bounds.
+	// A lagging replica is probed with one read after a delay equal to its lag, clamped to these
+	// bounds.
 	lagRecheckMin = 200 * time.Millisecond
 	lagRecheckMax = 5 * time.Second
-	// standsAfter is how long a replica has closed nothing more before it counts as one that stands still: timestamps
-	// are closed five times a second, and may wait for locks that long.
+	// stalledAfter is how long a replica's closed timestamp must stay the same before the replica
+	// counts as stalled. Timestamps are closed five times a second, and locks can delay that by as
+	// long again.
 	stalledAfter = 600 * time.Millisecond
-	// lagFresh is for how long what a replica has closed is not doubted by an older refusal that comes late.
+	// lagFresh is how long a recorded closed timestamp takes precedence over a lower one from a
+	// delayed response.
 	lagFresh = time.Second
-	// lagsMax is how many such replicas are known: if there are more, all are found out again.
+	// lagsMax is the maximum number of lagging replicas tracked. Beyond it, the table is cleared.
 	lagsMax = 1 << 12
-	// closedLag is how far the replicas that do not lead are behind, as a rule: what is newer is asked of the
-	// leader at once.
+	// closedLag is the typical lag of a follower's closed timestamp. More recent reads go directly
+	// to the leader.
 	closedLag = 400 * time.Millisecond
 )
 
@@ -73,10 +79,11 @@ func tiersOf(locality string) (all []string) {
 	return all
 }
 
-// nearest is the replica that a read goes to next which any may answer that has all up to a bound: of those that were
-// not tried, are not known to be behind it and have not lately failed to answer, the one with the most tiers of the
-// locality in common, and of these the one whose reads take the least time. One that was not measured for a while is. The leader
-// is one among them, though never behind. 0: none is left. It runs under mu.
+// nearest returns the next replica to try for a follower read that needs data up to bound, or 0 if
+// none is left. It skips replicas that were already tried, are known to lag behind bound, or were
+// recently unresponsive. Among the rest it prefers the most locality tiers in common, then a node
+// whose latency is due for measurement, then the lowest latency. The leader is a candidate too, and
+// never counts as lagging. r.mu must be held.
 func (r *Router) nearest(p *session.Location, bound kv.Timestamp, tried []kv.NodeID) kv.NodeID {
 	q := search{location: p, bound: bound, tried: tried, now: time.Now(), node: r.session.Map.Node}
 	if local := r.config.Local; local != nil {
@@ -85,21 +92,21 @@ func (r *Router) nearest(p *session.Location, bound kv.Timestamp, tried []kv.Nod
 	return r.near.next(&q)
 }
 
-// search is for the nearest replica.
+// search holds the parameters of a search for the nearest replica.
 type search struct {
 	location *session.Location
 	bound    kv.Timestamp
 	tried    []kv.NodeID
 	now      time.Time
 	node     func(kv.NodeID) (kv.NodeInfo, bool)
-	local    kv.NodeID // the node that this process is; 0 = none
+	local    kv.NodeID // the node in this process, or 0
 }
 
-// choice is a replica that may be the nearest.
+// choice is a candidate for the nearest replica.
 type choice struct {
 	node   kv.NodeID
-	common int  // tiers
-	due    bool // to be measured
+	common int  // locality tiers shared with this process
+	due    bool // the latency sample has expired
 	smooth time.Duration
 }
 
@@ -144,7 +151,7 @@ func (n *nearReplicas) of(node kv.NodeID) *latency {
 	return l
 }
 
-// avoids reports whether a replica is likely to be of no help.
+// avoids reports whether a replica should be skipped because it is unresponsive or lagging.
 func (n *nearReplicas) avoids(q *search, node kv.NodeID) bool {
 	if l := n.nodes[node]; l != nil && !l.lost.IsZero() && q.now.Sub(l.lost) < lostAge {
 		return true
@@ -153,7 +160,7 @@ func (n *nearReplicas) avoids(q *search, node kv.NodeID) bool {
 	return x != nil && node != q.location.Leader && q.now.Before(x.until) && q.bound > x.reached(q.now)
 }
 
-// reached is what a replica has closed by now, if it goes on as it did.
+// reached estimates the replica's current closed timestamp.
 func (x *replicaLag) reached(now time.Time) kv.Timestamp {
 	if x.stalled {
 		return x.closed
@@ -161,7 +168,8 @@ func (x *replicaLag) reached(now time.Time) kv.Timestamp {
 	return kv.MakeTimestamp(x.closed.UnixMillis()+now.Sub(x.at).Milliseconds(), x.closed.Counter())
 }
 
-// chosen: one read finds out about a replica, and the others that come meanwhile go elsewhere.
+// chosen records that a read is sent to c. If that read is a probe, concurrent reads keep going to
+// other replicas.
 func (n *nearReplicas) chosen(q *search, c choice) {
 	l := n.of(c.node)
 	if c.due {
@@ -175,7 +183,8 @@ func (n *nearReplicas) chosen(q *search, c choice) {
 	}
 }
 
-// behind notes that a replica refused a read since it has closed too little. observed is the oracle's time.
+// behind records that a replica rejected a read because its closed timestamp was too low. observed
+// is the current oracle time.
 func (n *nearReplicas) behind(at replicaOn, closed, observed kv.Timestamp, now time.Time) {
 	if len(n.lags) >= lagsMax && n.lags[at] == nil {
 		clear(n.lags)
@@ -193,14 +202,15 @@ func (n *nearReplicas) behind(at replicaOn, closed, observed kv.Timestamp, now t
 	n.lags[at] = x
 }
 
-// ahead notes up to where a replica has answered: one that does better than was known is behind no more.
+// ahead records that a replica served a read at the given timestamp. If that exceeds the estimate,
+// the replica no longer counts as lagging.
 func (n *nearReplicas) ahead(at replicaOn, read kv.Timestamp, now time.Time) {
 	if x := n.lags[at]; x != nil && read > x.reached(now) {
 		delete(n.lags, at)
 	}
 }
 
-// common is how many tiers a locality shares with that of this process.
+// common returns the number of leading tiers that a locality shares with this process.
 func (n *nearReplicas) common(locality string) int {
 	theirs := tiersOf(locality)
 	i := 0
@@ -210,12 +220,12 @@ func (n *nearReplicas) common(locality string) int {
 	return i
 }
 
-// noteNear notes how a node did with a read that another might have answered; how is 0 if the call ended first.
+// noteNear records the result of a follower read at a node. h is 0 if the call ended first.
 func (r *Router) noteNear(node kv.NodeID, h attemptResult, took time.Duration, err *kv.Error) {
 	switch {
 	case h == responded && err == nil:
 		r.measured(node, took)
-	case h == errored: // it lives
+	case h == errored: // the node is alive
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.near.of(node).lost = time.Time{}
@@ -224,7 +234,7 @@ func (r *Router) noteNear(node kv.NodeID, h attemptResult, took time.Duration, e
 	}
 }
 
-// measured notes how long a read at a node took.
+// measured adds a sample to the smoothed read latency of a node.
 func (r *Router) measured(node kv.NodeID, took time.Duration) {
 	now := time.Now()
 	r.mu.Lock()
@@ -238,22 +248,22 @@ func (r *Router) measured(node kv.NodeID, took time.Duration) {
 	l.at, l.lost = now, time.Time{}
 }
 
-// missed notes that a node did not answer a read.
+// missed records that a node did not respond to a read.
 func (r *Router) missed(node kv.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.near.of(node).lost = time.Now()
 }
 
-// noteAnswer learns from an answer how far its replica is. It runs under mu.
+// noteAnswer updates a replica's recorded lag from a response. r.mu must be held.
 func (r *Router) noteAnswer(q *kv.Request, node kv.NodeID, at kv.Timestamp) {
 	if len(r.near.lags) > 0 {
 		r.near.ahead(replicaOn{q.Partition, node}, at, time.Now())
 	}
 }
 
-// noteRefusal learns from a refusal how far behind its replica is; one that cannot serve at all has closed nothing.
-// It runs under mu.
+// noteRefusal updates a replica's recorded lag from an error. A replica that cannot serve at all is
+// recorded with a closed timestamp of 0. r.mu must be held.
 func (r *Router) noteRefusal(q *kv.Request, bound kv.Timestamp, node kv.NodeID, e *kv.Error) {
 	switch {
 	case e.Kind == kv.NotLeader && e.Closed < bound, e.Kind == kv.Unavailable, e.Kind == kv.WrongPartition:
@@ -262,30 +272,34 @@ func (r *Router) noteRefusal(q *kv.Request, bound kv.Timestamp, node kv.NodeID, 
 	}
 }
 
-// present is the oracle's time, by the newest timestamp observed. It runs under mu.
+// present estimates the current oracle time from the newest observed timestamp. r.mu must be held.
 func (r *Router) present(now time.Time) kv.Timestamp {
 	observed := r.session.Observed()
 	return kv.MakeTimestamp(observed.UnixMillis()+now.Sub(r.observedAt).Milliseconds(), observed.Counter())
 }
 
-// Anywhere reports whether a read at or above a timestamp should be tried at a near replica first.
+// Anywhere reports whether t is old enough that a read at or above it should try a nearby replica
+// first.
 func (r *Router) Anywhere(t kv.Timestamp) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return t != 0 && t.UnixMillis()+closedLag.Milliseconds() <= r.present(time.Now()).UnixMillis()
 }
 
-// From says at which timestamp a read is, and who may answer it.
+// From specifies the timestamp of a read and which replicas may serve it.
 type From struct {
-	At     kv.Timestamp // 0: drawn, or chosen by who answers if Stale has a bound
+	// At is the read timestamp. If it is 0, a new timestamp is allocated or, if Stale has a bound,
+	// the serving replica chooses one.
+	At     kv.Timestamp
 	Stale  kv.Stale
-	Claim  kv.Age // of keys that are read by name: the transaction that is about to write them; zero: none
-	Newest bool   // the newest versions, at no timestamp
-	// Unchanged, of keys that were read by name at this timestamp: until when they have stayed as they were.
+	Claim  kv.Age // for point reads: age of the transaction that claims the keys, or zero
+	Newest bool   // read the newest versions, without a timestamp
+	// Unchanged, if set, is the timestamp of an earlier point read of the keys. The request then
+	// returns the timestamp up to which they have stayed unchanged.
 	Unchanged kv.Timestamp
 }
 
-// Known is From once the timestamp is known.
+// Known returns the From for further requests once the read timestamp at is known.
 func (f From) Known(at kv.Timestamp) From {
 	if at == 0 {
 		return f
@@ -293,10 +307,10 @@ func (f From) Known(at kv.Timestamp) From {
 	return From{At: at, Stale: kv.Stale{Follower: f.Stale != kv.Stale{}}, Claim: f.Claim, Unchanged: f.Unchanged}
 }
 
-// bound is the oldest state that will do.
+// bound returns the oldest acceptable read timestamp.
 func (f From) bound() kv.Timestamp { return max(f.At, f.Stale.NotBefore) }
 
-// read makes the parts of a call that read keys.
+// read sets up c to read keys.
 func (f From) read(c *ClientCall, keys []kv.Key, stamped bool) {
 	c.Read = kv.Read{
 		Keys: keys, Timestamp: f.At, Stamped: stamped && !f.Newest, Stale: f.Stale, Claim: f.Claim, Newest: f.Newest, Unchanged: f.Unchanged,
@@ -308,5 +322,5 @@ func (f From) anywhere(r *Router) bool {
 	return f.Stale != kv.Stale{} && r.Anywhere(f.bound())
 }
 
-// ReadOne makes the call read the key that is in it.
+// ReadOne sets up the call to read the key in c.Keys.
 func (c *ClientCall) ReadOne(f From, stamped bool) { f.read(c, c.Keys[:], stamped) }

@@ -9,10 +9,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// newestPause is for how long no newest versions are asked for after a node has refused that: it runs the first release.
+// newestPause is how long reads of the newest versions are disabled after a node has rejected one,
+// which means that it runs the first release.
 const newestPause = 10 * time.Second
 
-// ReadNow reads keys as they all were at one time after the call began.
+// ReadNow reads a consistent state of the keys from some point in time after the call began.
 func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -23,14 +24,15 @@ func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error
 	return found, err
 }
 
-// ReadNewest reads the newest versions of keys, without a draw and all partitions at once, and says when they held
-// (rule D11). If there is no such timestamp, they have to be read at one that is drawn: that way also deals with
-// partitions that have moved, long answers and nodes of the first release.
+// ReadNewest reads the newest versions of keys from all partitions in parallel, without allocating
+// a timestamp. It returns the interval in which all results were valid (rule D11). If the interval
+// is empty, the caller must read again at a new timestamp. That fallback also handles moved
+// partitions, large responses and nodes of the first release.
 func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([]Found, session.Held, *kv.Error) {
 	return r.readNewest(ctx, keys, meter, nil)
 }
 
-// readNewest is ReadNewest with a draw that is sent beside the reads, unless it is nil.
+// readNewest implements ReadNewest. If d is not nil, it is sent along with the reads.
 func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest) ([]Found, session.Held, *kv.Error) {
 	if !r.newestEnabled() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
@@ -50,7 +52,8 @@ func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d 
 	return nil, session.Never, nil
 }
 
-// newest reads all partitions at once, if they are not too many.
+// newest reads all partitions in parallel. It returns an empty interval if there are more than
+// parallelMax.
 func (m *multiRead) newest(ctx context.Context) (held session.Held, first *kv.Error) {
 	all := positions(len(m.keys))
 	if len(all) == 1 && m.draw == nil {
@@ -70,7 +73,7 @@ func (m *multiRead) newest(ctx context.Context) (held session.Held, first *kv.Er
 		held = held.And(h)
 		if err != nil && first == nil {
 			first = err
-			cancel() // the others end at once
+			cancel() // abort the remaining calls
 		}
 	}
 	if first == nil && held.Empty() {
@@ -79,7 +82,7 @@ func (m *multiRead) newest(ctx context.Context) (held session.Held, first *kv.Er
 	return held, first
 }
 
-// finishNewest takes the answer of a call that was started.
+// finishNewest waits for a started call, stores its results and returns their validity interval.
 func (m *multiRead) finishNewest(ctx context.Context, c *ClientCall, group []int) (session.Held, *kv.Error) {
 	defer c.Release()
 	a, err := c.Finish(ctx)
@@ -92,7 +95,7 @@ func (m *multiRead) finishNewest(ctx context.Context, c *ClientCall, group []int
 	return session.HeldBy(a, c.started.observed), m.takeRows(a, group)
 }
 
-// noteChanging notes the keys whose versions are so new that other answers did not hold until then.
+// noteChanging records the keys whose versions were too new to overlap with the other responses.
 func (m *multiRead) noteChanging(newest kv.Timestamp) {
 	for i, f := range m.found {
 		if f.Ok && f.Row.Version == newest {
@@ -113,8 +116,9 @@ func (r *Router) pauseNewest() {
 	r.newestPausedUntil = time.Now().Add(newestPause)
 }
 
-// Unchanged is until when keys that were read at a timestamp have stayed as they were, up to a latest one, or if that is 0 up
-// to now: the timestamp of a snapshot that has read the newest versions (rule D12).
+// Unchanged returns the timestamp up to which keys have stayed unchanged since the timestamp read.
+// The result is at most latest, or the present if latest is 0. A snapshot that has so far read only
+// newest versions uses it as its timestamp (rule D12).
 func (r *Router) Unchanged(ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter) (kv.Timestamp, *kv.Error) {
 	_, until, err := r.ReadManyMetered(ctx, keys, From{At: latest, Unchanged: read}, meter)
 	if err != nil && err.Kind == kv.Invalid {
@@ -126,8 +130,8 @@ func (r *Router) Unchanged(ctx context.Context, keys []kv.Key, read, latest kv.T
 	return until, err
 }
 
-// compare is Unchanged for partitions that nodes of the first release have come to lead: it halves the time until it has
-// found a change.
+// compare implements Unchanged for partitions that are now led by nodes of the first release. It
+// finds the time of a change by binary search.
 func (r *Router) compare(ctx context.Context, keys []kv.Key, read kv.Timestamp, meter *Meter) (kv.Timestamp, *kv.Error) {
 	was, _, err := r.ReadManyMetered(ctx, keys, From{At: read}, meter)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // takePart accepts a part of the response to a pending call. The call stays pending until the last
-// part, and does not count as lost while parts arrive. It runs under mu.
+// part, and does not time out while parts arrive. l.mu must be held.
 func (l *link) takePart(c *ClientCall, f wire.Frame, now time.Time) (taken, *kv.Error) {
 	p, bad := wire.DecodePart(f.Body)
 	if bad != nil {
@@ -25,8 +25,8 @@ func (l *link) takePart(c *ClientCall, f wire.Frame, now time.Time) (taken, *kv.
 	return taken{id: f.ID, part: p}, nil
 }
 
-// assemble adds a part to its response and sets the delivery. An error ends the stream. It runs
-// outside of mu, because the first part allocates the whole response.
+// assemble adds a part to its response and sets the delivery. An error closes the stream. It runs
+// without l.mu, because the first part allocates the whole response.
 func (l *link) assemble(t *taken) *kv.Error {
 	a := l.assembling[t.id]
 	if a == nil {
@@ -45,8 +45,8 @@ func (l *link) assemble(t *taken) *kv.Error {
 	return nil
 }
 
-// dropAbandonedParts frees the responses of calls that were given up. It runs under mu for every
-// batch, and heartbeats come every second.
+// dropAbandonedParts frees the partial responses of abandoned calls. It runs with l.mu held for
+// every received batch, including the heartbeats that arrive every second.
 func (l *link) dropAbandonedParts() {
 	for id := range l.assembling {
 		if l.pending[id] == nil {
@@ -55,8 +55,8 @@ func (l *link) dropAbandonedParts() {
 	}
 }
 
-// afterExecution corrects the error with which earlier releases replace a response that is too long.
-// They send it after the transaction has committed, so it must not look like a refusal.
+// afterExecution corrects the error with which earlier releases replace a response that is too
+// long. They send it after the transaction has committed, so it must not look like a refusal.
 func afterExecution(q *kv.Request, err *kv.Error) *kv.Error {
 	writes := q.Revised != nil && q.Revised.Transaction != nil && q.Revised.Transaction.WriteBytes() > 0
 	if !writes || err.Kind != kv.Limit || err.What != "bytes of one answer" {

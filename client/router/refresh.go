@@ -14,19 +14,21 @@ import (
 )
 
 const (
-	// refreshTryMax is how long one node is asked for the map.
+	// refreshTryMax is the timeout of a topology request to one node.
 	refreshTryMax = time.Second
-	// refreshNextAfter is when the next node is asked too. At most four requests are in flight.
+	// refreshNextAfter is the delay before the next node is queried in parallel. At most four
+	// requests are in flight.
 	refreshNextAfter = refreshTryMax / 4
 )
 
-// refresh is one question for the map that is under way; all who need it wait for it.
+// refresh is a topology request in flight, shared by all callers that need it.
 type refresh struct {
 	done chan struct{}
 	err  *kv.Error // valid after done
 }
 
-// startRefresh asks for the topology of a keyspace ("" = all), or joins who already does.
+// startRefresh starts fetching the topology of a keyspace ("" for all), or joins a fetch already in
+// flight.
 func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -49,7 +51,7 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 			r.note(t.Heard)
 			r.session.LearnAnswer(q, t)
 		case err.Kind == kv.NotFound && !r.session.Map.LearnNotFound(q):
-			err = nil // it was made since
+			err = nil // the keyspace has been created since
 		}
 		f.err = err
 		delete(r.refreshes, keyspace)
@@ -62,8 +64,9 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 	return f, false
 }
 
-// askTopology asks all known nodes in turn, until one answers: first for the core's own
-// answer, then for what the node itself believes. q.Local says afterwards which of the two it is.
+// fetchTopology queries all known nodes until one responds. The first pass requests the core's
+// authoritative topology, and the second a node's local view. On return, q.Local tells which pass
+// succeeded.
 func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topology, *kv.Error) {
 	last := errNoAddresses()
 	for _, local := range []bool{false, true} {
@@ -85,13 +88,13 @@ func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.To
 	return nil, kv.Errorf(kv.Unavailable, "no node tells where the keys are: %s", last.Error())
 }
 
-// endsRound reports whether all nodes would give the same error.
+// endsRound reports whether every node would return the same error.
 func endsRound(err *kv.Error, local bool) bool {
 	return err.Kind == kv.NotFound && !local || err.Kind == kv.Denied
 }
 
-// askRound asks each node once, until one has the map. It goes on to the next node when one has
-// failed or is slow, so that nodes which hang do not add up their timeouts.
+// queryNodes queries each node once until one returns the map. It moves on as soon as a node fails
+// or is slow, so that the timeouts of hung nodes overlap.
 func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
 	type result struct {
 		response *kv.AdminResponse
@@ -130,7 +133,8 @@ func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topo
 	return nil, mismatched, last
 }
 
-// addresses is every node that may answer, in an order of chance; the local one first.
+// addresses returns the addresses of all known nodes and seeds in random order, with the local node
+// first.
 func (r *Router) addresses() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -157,8 +161,8 @@ func (r *Router) addresses() []string {
 	return all
 }
 
-// adminAt asks one node, once. Unavailable means that nothing was done there; an answer
-// that was lost is Ambiguous.
+// adminAt sends one admin request to one node. Unavailable means that the request was not executed.
+// A lost response is reported as Ambiguous.
 func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
 	if local := r.config.Local; local != nil && local.Info().Address == address {
 		a, err := local.Admin(ctx, q)
@@ -182,7 +186,7 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 	return nil, markEncryptedOnly(address, e)
 }
 
-// connect waits for a connection that is ready; false if there is none soon.
+// connect waits up to connectMax for the gRPC connection, and reports whether it is ready.
 func (l *link) connect(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, connectMax)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// watched reports whether anybody wants to hear of every copy.
+// watched reports whether a hook or a trace records the call's attempts.
 func (c *ClientCall) watched() bool { return c.router.config.OnRPC != nil || c.Meter.traces() }
 
 func (c *ClientCall) report(ctx context.Context, a session.Action, address string, start time.Time, n int, err *kv.Error) {
@@ -36,7 +36,7 @@ func (c *ClientCall) report(ctx context.Context, a session.Action, address strin
 	}
 }
 
-// others is what is known of the participants of a commit, or of one that was refused.
+// others returns the per-participant report of a commit. refused is the commit's error, if any.
 func (r *Router) others(parts []kv.Part, timing *kv.Timing, refused *kv.Error) []RPCPart {
 	all := make([]RPCPart, len(parts))
 	for i := range parts {
@@ -60,7 +60,7 @@ func (r *Router) others(parts []kv.Part, timing *kv.Timing, refused *kv.Error) [
 	return all
 }
 
-// partBytes is the keys and values of a part.
+// partBytes returns the total size of the keys and values in p.
 func partBytes(p *kv.Part) (n int) {
 	for i := range p.Reads {
 		n += len(p.Reads[i].Key)

@@ -6,12 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// reportRetryEvery bounds the log of a task that fails in the same way several times a second.
+// reportRetryEvery limits the log rate of a task that fails several times a second.
 const reportRetryEvery = time.Minute
 
-// ReportRetry is for background tasks, which have no caller to return an error to and so retry all
-// of them. It logs an error that will not pass by itself, at most once a minute for each task.
-// task is a constant such as "renewing leases". err may be nil.
+// ReportRetry logs a permanent error of a background task, at most once a minute per task. Such
+// tasks have no caller to return an error to, so they retry all errors. task is a constant such as
+// "renewing leases". err may be nil.
 func (r *Router) ReportRetry(task string, err *kv.Error) {
 	if err == nil || !permanent(err.Kind) {
 		return
@@ -28,7 +28,7 @@ func (r *Router) ReportRetry(task string, err *kv.Error) {
 	}
 }
 
-// permanent reports whether the same request fails again until somebody intervenes.
+// permanent reports whether errors of kind k persist until an operator intervenes.
 func permanent(k kv.Kind) bool {
 	switch k {
 	case kv.Invalid, kv.Limit, kv.Denied, kv.DiskFull, kv.TooNew, kv.Corruption, kv.Internal:

@@ -9,15 +9,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Revised asks the partition of a revisioned keyspace: its leader, or with q.Local this process's own node if it has a replica.
+// Revised sends a request to the leader of a revisioned keyspace's partition. With q.Local, it
+// sends it to the node in this process if that node has a replica.
 //
-// A write (a Transaction, a Compact, the Grant or Revoke of a lease) is never executed twice. The
-// router of a node gives it an ID once the cluster has reached kv.VersionReceipts, and learns the
-// outcome if the response is lost. Without an ID, a lost response is Ambiguous at once. All other
-// requests are retried until there is a response.
+// A write (a Transaction, a Compact, or a lease Grant or Revoke) is never executed twice. Once the
+// cluster has reached kv.VersionReceipts, a node's router gives each write an ID and uses it to
+// query the outcome if the response is lost. Without an ID, a lost response immediately yields
+// Ambiguous. All other requests are retried until there is a response.
 //
-// Without a deadline the call ends after kv.RequestTimeoutDefault plus the Wait of Changes, and a
-// write with an ID after kv.ReceiptWindow. q must not be changed any more.
+// If ctx has no deadline, the call times out after kv.RequestTimeoutDefault plus the Wait of
+// Changes, or after kv.ReceiptWindow for a write with an ID. The caller must not modify q
+// afterwards.
 func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv.Response, *kv.Error) {
 	if k.Scheme != kv.SchemeRevisioned {
 		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: revisions are for revisioned keyspaces", k.Name, k.Scheme)
@@ -38,17 +40,18 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 		c.Op.Here = c.Op.Own
 	}
 	a, err := c.Do(ctx)
-	if a == &c.reply.Response { // a call is used again
+	if a == &c.reply.Response { // copy the response, because the call is reused
 		own := *a
 		a = &own
 	}
 	return a, err
 }
 
-// Versioned is a Backend that knows the cluster version. Only then do writes get IDs.
+// Versioned is a Backend that knows the cluster version. Writes get IDs only with such a Backend.
 type Versioned interface{ Version() kv.Version }
 
-// startWriter reports whether writes get IDs, and begins with that once the cluster version allows it.
+// startWriter reports whether writes get IDs. It creates the session's Writer once the cluster
+// version allows it.
 func (r *Router) startWriter() bool {
 	if r.writer.Load() {
 		return true
@@ -57,7 +60,7 @@ func (r *Router) startWriter() bool {
 		return false
 	}
 	node := r.config.Local.Info().ID
-	if node == 0 { // it is not running
+	if node == 0 { // the node is not running
 		return false
 	}
 	r.mu.Lock()
@@ -68,7 +71,7 @@ func (r *Router) startWriter() bool {
 	return true
 }
 
-// isBulk reports whether the answer of a request may be long.
+// isBulk reports whether the response to q may be large.
 func isBulk(q *kv.Request) bool {
 	r := q.Revised
 	return q.Scan != nil && !q.Scan.Span.IsEmpty() || r != nil && (r.Changes != nil || r.Range != nil && longRange(r.Range))

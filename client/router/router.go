@@ -21,103 +21,109 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// Limits of one link.
+// These are the limits of one link: pending requests, queued bytes, and the time without any
+// message from the node while requests are pending.
 const (
 	OpsInFlightMax = 16 << 10
 	QueueBytesMax  = 2 * wire.MessageBytesMax
 	SilenceMax     = 3 * time.Second
-	// connectMax is how long a link waits for a connection before what is queued goes elsewhere.
+	// connectMax is how long a link waits for a connection before its queued requests are retried
+	// elsewhere.
 	connectMax = time.Second
 )
 
-// Backend is a node in this process, which is reached without a connection: package host implements it.
+// Backend is a node in this process, which the router calls directly. Package host implements it.
 type Backend interface {
-	// Submit hands over requests, all at once, so that one wake-up serves them all. It blocks for no answer. The
-	// slice is the caller's again when Submit returns, in any order; the Submissions are the backend's
-	// until their Answer, and are not used for another request.
+	// Submit passes a batch of requests to the node, so that one wake-up serves them all. It does
+	// not wait for responses. When it returns, the caller owns the slice again, possibly reordered.
+	// The backend owns each Submission until it calls Answer, and a Submission is never reused for
+	// another request.
 	Submit(batch []*kv.Submission)
-	// Cancel tells that nobody waits for a submission any more. Answer is called all the same, exactly once, and
-	// may already have been.
+	// Cancel notifies the node that the caller no longer waits for a submission. Answer is still
+	// called exactly once, possibly before Cancel.
 	Cancel(s *kv.Submission)
-	// Admin answers a question to the core or to this node. Its error is a *kv.Error; NotLeader names the
-	// node to ask.
+	// Admin handles an admin request to the core or to this node. The error is a *kv.Error, and
+	// NotLeader names the node to retry at.
 	Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse, error)
-	// Info is this node's entry of the registry.
+	// Info returns this node's entry in the node registry.
 	Info() kv.NodeInfo
-	// Observed is the newest timestamp of the oracle that this node has observed.
+	// Observed returns the newest oracle timestamp that this node has observed.
 	Observed() kv.Timestamp
 }
 
-// Config is how to reach a cluster.
+// Config specifies how to connect to a cluster.
 type Config struct {
-	Seeds []string // addresses to begin with; others are learned
+	Seeds []string // initial addresses; other nodes are discovered
 	TLS   *tls.Config
-	Certs *certs.Dialer // in place of TLS
-	Log   *slog.Logger  // nil: slog.Default
-	Local Backend       // the node that the router lives in; nil: none
-	// FirstBatch, if set, opens every encrypted pipe, and PerCall goes with every call of gRPC: they say who calls.
+	Certs *certs.Dialer // used instead of TLS if set
+	Log   *slog.Logger  // nil means slog.Default
+	Local Backend       // the node that the router runs in, or nil
+	// FirstBatch and PerCall are optional client credentials. FirstBatch is the first message on
+	// every encrypted pipe connection, and PerCall accompanies every gRPC call.
 	FirstBatch []byte
 	PerCall    credentials.PerRPCCredentials
-	// Locality is where this process is, as nodes have it: "region=x,zone=y".
+	// Locality is the location of this process, in the format that nodes use: "region=x,zone=y".
 	Locality string
-	// FarFrom is the round trip to a node from which on more messages are sent in order to wait for fewer; 0: 500 us.
+	// FarFrom is the round-trip time to a node above which the router sends extra messages to save
+	// round trips. The default is 500 µs.
 	FarFrom time.Duration
-	// OnRPC, if set, hears of every copy of every request; it must not block.
+	// OnRPC, if set, is called for every attempt of every request. It must not block.
 	OnRPC func(ctx context.Context, info RPC)
-	// Traced, if set, says for which contexts answers are to tell where their time went.
+	// Traced, if set, reports whether requests made with ctx should return a server-side timing
+	// breakdown.
 	Traced func(ctx context.Context) bool
-	// OnTopology, if set, hears of every change of the map that answers brought about.
+	// OnTopology, if set, is called whenever a response changes the map.
 	OnTopology func(change Change)
 }
 
-// RPC is one copy of one request.
+// RPC describes one attempt of a request.
 type RPC struct {
 	Method    string
 	Node      string // address
 	Partition kv.PartitionID
 	Start     time.Time
 	Elapsed   time.Duration
-	Bytes     int          // of the answer
-	Timestamp kv.Timestamp // in the answer: at which was read or committed; 0: none
-	Spent     kv.Spent     // where the node says that the time went, if the request was traced and answered or refused there
-	Others    []RPCPart    // of a commit: what the partition's leader had others prepare
+	Bytes     int          // size of the response
+	Timestamp kv.Timestamp // read or commit timestamp in the response, or 0
+	Spent     kv.Spent     // server-side timing, if the request was traced and the node replied
+	Others    []RPCPart    // for a commit, the other participants
 	Err       error
 }
 
-// RPCPart is one participant of a commit.
+// RPCPart describes one participant of a commit.
 type RPCPart struct {
-	kv.PartTiming        // only the partition if the commit was not traced, or nobody has told
-	Node          string // address of who answered, or else of who is believed to lead it
-	Bytes         int    // of the keys and values that it was sent
-	Err           error  // of a commit that failed: what the participant has to do with it; nil: it had acknowledged
+	kv.PartTiming        // has only the partition if no timing was reported
+	Node          string // address of the responding node, or else the presumed leader
+	Bytes         int    // size of the keys and values sent to it
+	Err           error  // its error if the commit failed; nil if it had acknowledged
 }
 
-// Change is one change of the map.
+// Change describes one change of the map.
 type Change struct {
 	Kind      string // "leader" or "map"
 	Partition kv.PartitionID
-	From, To  string // addresses; "" = not known
+	From, To  string // addresses; empty if unknown
 }
 
-// Router is the way into one cluster. All methods may be called from any goroutine.
+// Router routes requests to one cluster. It is safe for concurrent use.
 type Router struct {
 	config  Config
 	log     *slog.Logger
 	calls   sync.Pool
 	stop    context.Context
 	cancel  context.CancelFunc
-	running sync.WaitGroup // links, refreshes and renewals of holds
+	running sync.WaitGroup // goroutines of links, refreshes and hold renewals
 	holds   openHolds
 
 	changing changing
 	undated  undated
-	writer   atomic.Bool // the session has its Writer
+	writer   atomic.Bool // session.Writer is set
 
 	mu                sync.Mutex
 	session           *session.Session
 	near              nearReplicas
 	observedAt        time.Time
-	newestPausedUntil time.Time // from when on newest versions are asked for again; zero: nobody has refused that
+	newestPausedUntil time.Time // zero if no node has rejected a read of newest versions
 	oraclePause       oraclePause
 	links             map[linkKey]*link
 	refreshes         map[string]*refresh
@@ -125,12 +131,12 @@ type Router struct {
 	closed            bool
 }
 
-// source draws from the runtime's generator, which every goroutine may use.
+// source is a random source backed by the runtime's generator, which is safe for concurrent use.
 type source struct{}
 
 func (source) Uint64() uint64 { return rand.Uint64() }
 
-// New is a router that knows its seeds only. It connects when it is first used.
+// New returns a router that knows only its seed addresses. It connects on first use.
 func New(c Config) *Router {
 	if c.Certs == nil {
 		c.Certs = certs.DialerOf(c.TLS)
@@ -146,7 +152,7 @@ func New(c Config) *Router {
 	return r
 }
 
-// Close ends all calls under way and waits for all goroutines.
+// Close fails all calls in flight and waits for the router's goroutines to exit.
 func (r *Router) Close() error {
 	r.mu.Lock()
 	r.closed = true
@@ -162,7 +168,7 @@ func (r *Router) Close() error {
 	return nil
 }
 
-// Observed is the newest timestamp that came from any node, and when it came.
+// Observed returns the newest timestamp received from any node, and when it arrived.
 func (r *Router) Observed() (kv.Timestamp, time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,7 +181,7 @@ func (r *Router) observe(t kv.Timestamp) {
 	r.note(t)
 }
 
-// note is hear under mu.
+// note records an observed timestamp. r.mu must be held.
 func (r *Router) note(t kv.Timestamp) {
 	if t > r.session.Observed() {
 		r.session.Observe(t)
@@ -183,7 +189,7 @@ func (r *Router) note(t kv.Timestamp) {
 	}
 }
 
-// address is where a node is; "" if that is not known.
+// address returns the address of a node, or "" if it is unknown.
 func (r *Router) address(n kv.NodeID) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,7 +197,7 @@ func (r *Router) address(n kv.NodeID) string {
 	return info.Address
 }
 
-// leaderAddress is where a partition's leader is believed to be; empty: nobody knows.
+// leaderAddress returns the address of a partition's presumed leader, or "" if it is unknown.
 func (r *Router) leaderAddress(p kv.PartitionID) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -203,14 +209,14 @@ func (r *Router) leaderAddress(p kv.PartitionID) string {
 	return info.Address
 }
 
-// linkKey is one of the two ways to a node. Scans have a connection of their own: a page of a
-// megabyte holds up nobody who waits for a small answer.
+// linkKey identifies one of the links to a node. Large responses and large requests have separate
+// connections, so that they do not delay small requests.
 type linkKey struct {
 	address string
 	lane    lane
 }
 
-// link is the link of a lane, made if there is none. nil once the router is closed.
+// link returns the link for a key, creating it if needed. It fails once the router is closed.
 func (r *Router) link(to linkKey) (*link, *kv.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -239,7 +245,7 @@ func (r *Router) newLink(address string) (*link, error) {
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
 		grpc.WithTransportCredentials(r.config.Certs.Credentials(address, l.mismatch.Store)),
-		grpc.WithNoProxy(), // nodes are not behind a proxy for the web
+		grpc.WithNoProxy(), // ignore HTTP proxy settings
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},
 			MinConnectTimeout: dialTimeoutMax,
@@ -256,14 +262,14 @@ func (r *Router) newLink(address string) (*link, error) {
 	return l, nil
 }
 
-// Windows of flow control: fixed, so that a burst needs no probing, and a stream that is
-// not read costs no more than this.
+// The flow-control windows are fixed, so that a burst does not wait for bandwidth probing and an
+// unread stream uses a bounded amount of memory.
 const (
 	streamWindowBytes = 4 << 20
 	connWindowBytes   = 16 << 20
 )
 
-// NewID draws the name of an attempt.
+// NewID returns a random transaction ID for a commit attempt.
 func (r *Router) NewID() kv.TxID {
 	r.mu.Lock()
 	defer r.mu.Unlock()

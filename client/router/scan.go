@@ -8,25 +8,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ScanQuery is what a scan or a count goes over: user keys [Start, End) of one keyspace.
+// ScanQuery selects the user keys [Start, End) of one keyspace for a scan or a count.
 type ScanQuery struct {
 	Keyspace   kv.Keyspace
-	Start, End []byte // empty End = no upper bound
+	Start, End []byte // an empty End means no upper bound
 	From
 	Reverse  bool
 	KeysOnly bool
-	Limit    int    // 0 = none
-	Alone    bool   // nobody reads more at the scan's timestamp
-	Meter    *Meter // nil: nobody measures
+	Limit    int    // 0 means no limit
+	Alone    bool   // no other read will use the scan's timestamp
+	Meter    *Meter // optional
 }
 
-// Pages of a scan: enough to make the cost of a request small, few enough that neither the server nor
-// this process is busy with one for long: a put beside scans waits for it (measured: 1 MiB
-// pages made its median 6.4 times longer, 128 KiB pages 2.1 times).
+// scanPageBytes is the size of a scan page. It is large enough to amortize the cost of a request,
+// and small enough not to occupy the server or this process for long. Concurrent puts wait for a
+// page: their median latency was measured at 6.4 times the normal value with 1 MiB pages, and 2.1
+// times with 128 KiB pages.
 const scanPageBytes = 128 << 10
 
-// Spans is the query as spans of full keys, each sorted in itself: one for a range
-// keyspace, one for each bucket of a hash keyspace.
+// Spans converts the query to spans of full keys: one for a range keyspace, or one per bucket for a
+// hash keyspace. Within each span, full keys sort like user keys.
 func (q *ScanQuery) Spans() []kv.Span {
 	if q.Keyspace.Scheme != kv.SchemeHash {
 		s := kv.Span{Start: kv.MakeKey(q.Keyspace.ID, q.Start), End: kv.MakeKey(q.Keyspace.ID, q.End)}
@@ -49,31 +50,31 @@ func (q *ScanQuery) Spans() []kv.Span {
 	return spans
 }
 
-// page is one answer of a scan. Its rows alias the message that brought them.
+// page is one scan response. Its rows alias the message buffer.
 type page struct {
 	rows  []kv.Row
 	count int64
 	at    kv.Timestamp
-	held  session.Held // of newest versions
-	rest  kv.Span      // empty: nothing is left
+	held  session.Held // validity interval, for a read of the newest versions
+	rest  kv.Span      // the remaining span; empty at the end
 	err   *kv.Error
 }
 
-// fetch is a page on its way.
+// fetch is a page request in flight.
 type fetch struct {
 	call    *ClientCall
 	span    kv.Span
 	reverse bool
 }
 
-// fetch asks for the next page of a span. It does not wait; page must follow.
+// fetch requests the next page of a span without blocking. The caller must then call page.
 func (r *Router) fetch(ctx context.Context, q *ScanQuery, s kv.Span, at kv.Timestamp, rows int, count bool) fetch {
 	f := r.prepareFetch(q, s, at, rows, count)
 	f.call.Start(ctx)
 	return f
 }
 
-// fetcher is fetch before anything is sent.
+// prepareFetch builds a page request without sending it.
 func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int, count bool) fetch {
 	c := r.NewCall()
 	c.Meter = q.Meter
@@ -90,7 +91,7 @@ func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int
 	return fetch{call: c, span: s, reverse: q.Reverse}
 }
 
-// page waits for the page.
+// page waits for the response and releases the call.
 func (f fetch) page(ctx context.Context) page {
 	c := f.call
 	defer c.Release()
@@ -100,12 +101,12 @@ func (f fetch) page(ctx context.Context) page {
 	}
 	p := page{rows: a.Rows, count: a.Count, at: a.Timestamp, held: session.HeldBy(a, c.started.observed), rest: rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse)}
 	if len(p.rows) == 1 {
-		p.rows = []kv.Row{a.Rows[0]} // a single row lies in the call's own memory
+		p.rows = []kv.Row{a.Rows[0]} // a single row is stored inline in the call
 	}
 	return p
 }
 
-// rest is what is left of a span when an answer went over the part sent, up to resume.
+// rest returns the part of whole that remains after a response has covered sent, up to resume.
 func rest(whole, sent kv.Span, resume kv.Key, reverse bool) kv.Span {
 	if reverse {
 		whole.End = sent.Start
@@ -121,21 +122,21 @@ func rest(whole, sent kv.Span, resume kv.Key, reverse bool) kv.Span {
 	return whole
 }
 
-// cursor goes over one span, and has the next page fetched while the present one is read.
+// cursor iterates over one span, and prefetches the next page while the current page is consumed.
 type cursor struct {
 	scan *Scan
 	rows []kv.Row
 	rest kv.Span
-	next fetch // call nil: nothing is being fetched
+	next fetch // next.call is nil if no request is in flight
 
-	newest []kv.Row // the first pages, if they are tried without a draw
-	unread kv.Span  // what lies behind them
+	newest []kv.Row // rows read so far by a scan of the newest versions
+	unread kv.Span  // the span that remains after newest
 }
 
-// start begins to fetch the next page.
+// start requests the next page.
 func (c *cursor) start() { c.prepare().Start(c.scan.ctx) }
 
-// prepare is start before anything is sent.
+// prepare builds the request for the next page without sending it.
 func (c *cursor) prepare() *ClientCall {
 	s := c.scan
 	c.next = s.router.prepareFetch(&s.query, c.rest, s.at, s.pageRows(), false)
@@ -143,7 +144,8 @@ func (c *cursor) prepare() *ClientCall {
 	return c.next.call
 }
 
-// startAll begins to fetch the next pages of as many cursors as may be under way, together, and returns the others.
+// startAll requests the next pages of as many cursors as parallelMax allows, in one batch. It
+// returns the remaining cursors.
 func (s *Scan) startAll(of []*cursor) (rest []*cursor) {
 	n := min(len(of), parallelMax-s.pagesInFlight)
 	calls := make([]*ClientCall, 0, n)
@@ -154,14 +156,14 @@ func (s *Scan) startAll(of []*cursor) (rest []*cursor) {
 	return of[n:]
 }
 
-// ahead begins to fetch the next page, if there is one and few enough are under way.
+// prefetch requests the next page if there is one and parallelMax allows it.
 func (c *cursor) prefetch() {
 	if c.next.call == nil && !c.rest.IsEmpty() && c.scan.pagesInFlight < parallelMax {
 		c.start()
 	}
 }
 
-// finish waits for the page that is being fetched.
+// finish waits for the page in flight.
 func (c *cursor) finish() *kv.Error {
 	p := c.next.page(c.scan.ctx)
 	c.next = fetch{}
@@ -176,7 +178,7 @@ func (c *cursor) finish() *kv.Error {
 	return nil
 }
 
-// fill makes rows hold something, unless the span is done.
+// fill fetches pages until c.rows is not empty or the span is exhausted.
 func (c *cursor) fill() *kv.Error {
 	for len(c.rows) == 0 && (c.next.call != nil || !c.rest.IsEmpty()) {
 		if c.next.call == nil {
@@ -189,15 +191,15 @@ func (c *cursor) fill() *kv.Error {
 	return nil
 }
 
-// more has the next page fetched if it is likely to be needed.
+// maybePrefetch prefetches the next page if it is likely to be needed.
 func (c *cursor) maybePrefetch() {
 	if c.scan.wantsMore(len(c.rows)) {
 		c.prefetch()
 	}
 }
 
-// wantsMore reports whether it is likely that more than a page of rows from each span is
-// needed: then the next one is fetched while this one is read.
+// wantsMore reports whether the scan is likely to need more than the given number of rows from each
+// span.
 func (s *Scan) wantsMore(rows int) bool {
 	spans := 1
 	if s.query.Keyspace.Scheme == kv.SchemeHash {

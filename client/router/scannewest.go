@@ -10,16 +10,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// newestRowsMax is the longest limit of a scan that is tried without a draw: all its rows are in memory before the first one
-// is handed out, and the longer it takes the likelier is a write meanwhile.
+// newestRowsMax is the largest limit for which a scan is tried without a timestamp. Such a scan
+// buffers all its rows before returning the first, and the longer it takes, the more likely a
+// concurrent write invalidates it.
 const newestRowsMax = 1000
 
-// newestRoundsMax is how often such a scan asks: some spans have more than their share of the rows, or go on in another partition.
+// newestRoundsMax is the maximum number of request rounds of such a scan. More than one is needed
+// if a span has more than its share of the rows, or continues in another partition.
 const newestRoundsMax = 4
 
-// beginNewest reads all rows of a short scan without a draw and from all partitions at once. It is not ok if its pages
-// are no state that held at one time (rule D11), or not enough: then the scan begins anew, and draws. So do others of the
-// keyspace for a while.
+// beginNewest reads all rows of a short scan from all partitions in parallel, without allocating a
+// timestamp. ok is false if the pages have no timestamp in common (rule D11) or do not have enough
+// rows. The scan then restarts with a timestamp, and other scans of the keyspace use one for a
+// while too.
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
 	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 || len(s.all) > parallelMax || !s.router.newestEnabled() {
@@ -42,12 +45,13 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	}
 	s.at = held.Until
 	for _, c := range s.all {
-		c.rows, c.rest.End = c.newest, c.rest.Start // nothing is left to be asked for
+		c.rows, c.rest.End = c.newest, c.rest.Start // nothing is left to fetch
 	}
 	return true, nil
 }
 
-// newestRows fetches the newest versions of the first rows of each span, and says when all of them held. The cursors stay where they are.
+// newestRows fetches the newest versions of the first rows of each span, and returns the interval
+// in which all of them were valid. It does not advance the cursors.
 func (s *Scan) newestRows() (held session.Held, enough bool, err *kv.Error) {
 	for _, c := range s.all {
 		c.unread = c.rest
@@ -60,7 +64,7 @@ func (s *Scan) newestRows() (held session.Held, enough bool, err *kv.Error) {
 	return held, len(short) == 0, err
 }
 
-// newestPages fetches one more page for each of some cursors.
+// newestPages fetches one more page for each of the given cursors.
 func (s *Scan) newestPages(of []*cursor, held session.Held) (_ session.Held, err *kv.Error) {
 	q := s.query
 	q.From.Newest = true
@@ -85,7 +89,7 @@ func (s *Scan) newestPages(of []*cursor, held session.Held) (_ session.Held, err
 	return held, err
 }
 
-// shortOfRows are the cursors that would run out of rows before the scan has reached its limit.
+// shortOfRows returns the cursors that would run out of rows before the scan reaches its limit.
 func (s *Scan) shortOfRows() (short []*cursor) {
 	for _, c := range s.all {
 		if !c.unread.IsEmpty() && (len(c.newest) == 0 || s.rowsUpTo(c.newest[len(c.newest)-1].Key) < s.query.Limit) {
@@ -95,7 +99,7 @@ func (s *Scan) shortOfRows() (short []*cursor) {
 	return short
 }
 
-// rowsUpTo is how many rows come before the next one after a key, in the order of the scan.
+// rowsUpTo returns the number of fetched rows up to and including key, in scan order.
 func (s *Scan) rowsUpTo(key kv.Key) (n int) {
 	last := key[s.heap.prefix:]
 	for _, c := range s.all {

@@ -14,17 +14,17 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// run opens a stream whenever there is something to send and none is open, until the link ends.
+// run opens a stream whenever frames are queued and no stream is open, until the link is closed.
 func (l *link) run() {
 	for l.waitForWork() {
 		l.serve()
 	}
 	l.fail(errClosed())
-	// It fails only for a connection that is closed already.
+	// Close fails only if the connection is already closed.
 	_ = l.conn.Close()
 }
 
-// waitForWork is false once the link has ended.
+// waitForWork blocks until frames are queued. It returns false once the link is closed.
 func (l *link) waitForWork() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -34,15 +34,15 @@ func (l *link) waitForWork() bool {
 	return !l.ended
 }
 
-// stream is what batches go over. One goroutine sends, one receives.
+// stream transports batches. One goroutine sends and another receives.
 type stream interface {
-	// Send is done with the memory when it returns.
+	// Send sends a batch. It does not retain the buffer.
 	Send(batch []byte) error
-	// Recv gives a batch in memory of its own: replies alias it.
+	// Recv returns the next batch in a new buffer, because replies alias it.
 	Recv() ([]byte, error)
 }
 
-// serve is the life of one stream.
+// serve opens one stream, runs it until it closes, and then fails the pending calls.
 func (l *link) serve() {
 	ctx, cut := context.WithCancel(l.router.stop)
 	defer cut()
@@ -63,7 +63,7 @@ func (l *link) serve() {
 	cut()
 	l.mu.Lock()
 	l.watchdog.cut = nil
-	l.work.Broadcast() // the sender may wait
+	l.work.Broadcast() // wake the sender
 	l.mu.Unlock()
 	heartbeat.Stop()
 	<-sender
@@ -73,8 +73,8 @@ func (l *link) serve() {
 	l.fail(why)
 }
 
-// begin makes the stream that cut ends the link's. The timer says something now and then
-// while there is nothing else to say: a node gives up clients that it does not hear.
+// begin registers a new stream, which cut closes. The returned timer sends heartbeats while the
+// link is idle, because a node disconnects clients that send nothing.
 func (l *link) begin(cut func()) (heartbeat *time.Timer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +102,7 @@ func notConnected(address string, err error) *kv.Error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return kv.Errorf(kv.Unavailable, "no connection to %s within %v", address, connectMax)
 	}
-	if err == nil { // gRPC does not tell why
+	if err == nil { // gRPC does not report the cause
 		return kv.Errorf(kv.Unavailable, "no connection to %s", address)
 	}
 	return kv.Errorf(kv.Unavailable, "no connection to %s: %s", address, status.Convert(err).Message())
@@ -115,7 +115,7 @@ func (l *link) send(ctx context.Context, stream stream) {
 		first = wire.AppendLocality(first, where)
 	}
 	if stream.Send(wire.AppendAcceptParts(first)) != nil {
-		return // the receiver hears why
+		return // the receiver reports the error
 	}
 	var sent *batch
 	for {
@@ -131,19 +131,19 @@ func (l *link) send(ctx context.Context, stream stream) {
 			return
 		}
 		l.mu.Unlock()
-		// Sending does not block as a rule, so a batch would seldom hold more than one request:
-		// whoever is ready to add one goes first.
+		// Send rarely blocks, so a batch would seldom hold more than one request. Yield, so that
+		// runnable goroutines can add theirs first.
 		runtime.Gosched()
 		l.mu.Lock()
 		sent = l.queue.take()
 		l.mu.Unlock()
 		if stream.Send(sent.frames) != nil {
-			return // the receiver hears why
+			return // the receiver reports the error
 		}
 	}
 }
 
-// receive hands over replies until the stream ends, and returns why it did.
+// receive delivers replies until the stream closes, and returns the cause.
 func (l *link) receive(stream stream) *kv.Error {
 	var taken []taken
 	l.assembling = map[uint64]*wire.Assembly{}
@@ -177,21 +177,22 @@ func (l *link) receive(stream stream) *kv.Error {
 	}
 }
 
-// unintelligible is why a stream ends whose batch cannot be decoded. It is not Invalid, which would
-// tell the requests in flight that they had no effect.
+// undecodable returns the error that closes a stream after a malformed batch. Its kind is not
+// Invalid, which would tell the requests in flight that they had no effect.
 func (l *link) undecodable(bad *kv.Error) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "%s sent a batch that cannot be decoded: %s", l.address, bad.Message)
 }
 
-// taken is one reply, or a part of one, and the call that waits for it.
+// taken is a reply, or a part of one, together with the call that waits for it.
 type taken struct {
-	call     *ClientCall // nil: more parts follow
+	call     *ClientCall // nil if more parts follow
 	delivery delivery
 	id       uint64
-	part     wire.Part // zero: the reply came whole
+	part     wire.Part // zero if the reply arrived whole
 }
 
-// takePending finds the calls of all replies of a batch under one lock. An error is why the stream ends.
+// takePending matches all replies in a batch to their calls, locking l.mu once. An error closes the
+// stream.
 func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 	now := time.Now()
 	l.heard.Store(now.UnixNano())
@@ -212,7 +213,7 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 		}
 		c := l.pending[f.ID]
 		if c == nil {
-			continue // nobody waits any more
+			continue // the call was abandoned
 		}
 		if f.Type == wire.FramePart {
 			t, bad := l.takePart(c, f, now)

@@ -9,13 +9,13 @@ import (
 	"github.com/kvd-db/kvd/client/session"
 )
 
-// startAll starts calls whose answers are needed together: those that go to one node leave in one
-// message and are answered in one, as far as that is possible. Finish must follow for each.
+// startAll starts calls whose responses are needed together. Where possible, the requests to one
+// node share one message, and so do their responses. The caller must call Finish on each call.
 func (r *Router) startAll(ctx context.Context, calls []*ClientCall) {
 	r.startWithTimestamp(ctx, calls, nil)
 }
 
-// startBeside is startAll that also sends a draw, unless that is nil.
+// startWithTimestamp is like startAll, and also sends the timestamp request d unless it is nil.
 func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d *timestampRequest) {
 	for _, c := range calls {
 		c.begin(ctx)
@@ -35,7 +35,7 @@ func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d 
 	d.submitAlone(ctx, r)
 }
 
-// submitAll is submit for calls to one node.
+// submitAll submits the first attempts of calls that all go to the same node.
 func (r *Router) submitAll(ctx context.Context, a session.Action, calls []*ClientCall, d *timestampRequest) {
 	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil {
 		for _, c := range calls {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernelTrip is the least round trip that the kernel has seen on a connection, or 0. Unlike what this process measures, it has not
-// waited for a CPU.
+// kernelRTT returns the minimum round-trip time that the kernel has measured on a connection, or 0.
+// Unlike a measurement in this process, it excludes scheduling delays.
 func kernelRTT(conn net.Conn) (least time.Duration) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {

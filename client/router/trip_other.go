@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// kernelTrip is 0: it is not known how to ask this kernel for the round trip of a connection.
+// kernelRTT returns 0, because querying the round-trip time is not implemented on this platform.
 func kernelRTT(net.Conn) time.Duration { return 0 }

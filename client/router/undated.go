@@ -8,24 +8,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// undated is the open snapshots that have read without a timestamp, so that none of them comes to see what this client
-// commits afterwards: a program that reads a snapshot, writes, and reads the snapshot again finds it as it was.
+// undated tracks the open snapshots that have read without a timestamp, to keep them from seeing
+// this client's later commits. A program that reads a snapshot, writes, and reads the snapshot
+// again must find it unchanged.
 type undated struct {
-	began atomic.Uint64 // how many there have been
-	open  atomic.Int64  // how many are in all
+	began atomic.Uint64 // number of snapshots ever registered
+	open  atomic.Int64  // length of all
 	mu    sync.Mutex
-	all   list.List // of *Undated that no commit has bounded yet, in the order of their begin
+	all   list.List // the *Undated not yet bounded by a commit, oldest first
 }
 
-// Undated is an open snapshot without a timestamp.
+// Undated is an open snapshot that has no timestamp yet.
 type Undated struct {
 	in     *undated
 	number uint64
-	place  *list.Element // nil: not in the list any more; guarded by in.mu
+	place  *list.Element // nil once removed from the list; guarded by in.mu
 	before atomic.Uint64
 }
 
-// Undated notes that a snapshot has made its first read, and has no timestamp. Release must follow.
+// Undated registers a snapshot that has completed its first read without a timestamp. The caller
+// must call Release.
 func (r *Router) Undated() *Undated {
 	d := &r.undated
 	d.mu.Lock()
@@ -36,7 +38,8 @@ func (r *Router) Undated() *Undated {
 	return u
 }
 
-// Latest is the latest timestamp that the snapshot may get; 0 = any. It was granted after the first read.
+// Latest returns the upper bound for the snapshot's timestamp, or 0 if there is none. The bound was
+// allocated after the first read.
 func (u *Undated) Latest() kv.Timestamp {
 	if c := u.before.Load(); c != 0 {
 		return kv.Timestamp(c - 1)
@@ -44,7 +47,7 @@ func (u *Undated) Latest() kv.Timestamp {
 	return 0
 }
 
-// Release ends it. It may be called again, and for nil.
+// Release unregisters the snapshot. It is a no-op on a nil or already released Undated.
 func (u *Undated) Release() {
 	if u == nil {
 		return
@@ -62,8 +65,9 @@ func (d *undated) remove(u *Undated) {
 	}
 }
 
-// committed bounds the snapshots whose first read had ended when a commit began: there were so many of them by then.
-// Its timestamp was drawn later than all that they have read.
+// committed sets the commit timestamp at as the bound of all snapshots whose first read had
+// finished when the commit began. began is the number of snapshots registered at that time. The
+// commit timestamp is later than everything those first reads saw.
 func (d *undated) committed(at kv.Timestamp, began uint64) {
 	if at == 0 || d.open.Load() == 0 {
 		return

@@ -12,15 +12,18 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// This file has what a user asks instead of reading keys that its grants may not cover.
+// This file has the requests that a restricted user sends instead of reading keys that its grants
+// may not cover.
 
-// IsUser reports whether nodes check the grants of this router: it is encrypted, and no node's own.
+// IsUser reports whether nodes check this router's requests against a user's grants, which is the
+// case if it uses TLS and does not run inside a node.
 func (r *Router) IsUser() bool { return r.config.Certs != nil && r.config.Local == nil }
 
-// emptyScan reads nothing, so every user may send it. It still needs a leader, who draws a timestamp.
+// emptyScan returns a scan that reads nothing, so every user may send it. It still needs a leader,
+// which obtains a timestamp for it.
 func emptyScan(at kv.Key) *kv.Scan { return &kv.Scan{Span: kv.Span{Start: at, End: at}} }
 
-// Draw has a leader of a keyspace draw a timestamp.
+// Draw obtains a new timestamp through one of the keyspace's partition leaders.
 func (r *Router) Draw(ctx context.Context, k kv.Keyspace, m *Meter) (kv.Timestamp, *kv.Error) {
 	c, at := r.NewCall(), k.FullKey([]byte{0})
 	defer c.Release()
@@ -33,8 +36,9 @@ func (r *Router) Draw(ctx context.Context, k kv.Keyspace, m *Meter) (kv.Timestam
 	return a.Timestamp, nil
 }
 
-// ExpiryEntries are the entries of kv.KeyspaceExpiry at a timestamp about the keys that this user may read, as one node picks them.
-// A page may be empty. If that node fails, the next one begins anew, so an entry may come twice. An error is the last element.
+// ExpiryEntries iterates over pages of the kv.KeyspaceExpiry entries at a timestamp. One node
+// filters them to the keys that this user may read, so a page may be empty. If that node fails, the
+// iteration restarts at the next node, so entries may repeat. An error ends the iteration.
 func (r *Router) ExpiryEntries(ctx context.Context, at kv.Timestamp) iter.Seq2[[]*kvpb.Pair, *kv.Error] {
 	return func(yield func([]*kvpb.Pair, *kv.Error) bool) {
 		err := errNoAddresses()
