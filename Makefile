@@ -108,7 +108,7 @@ same: ## OLD=commit: a change of structure alone leaves the digests of the simul
 PLANTED = -overlay $(BIN)/_planted/overlay.json
 mutants: ## plants every bug of test/planted/bugs and insists that stories and tests show it, and that the simulator catches it
 	$(GO) run ./test/planted/overlay $(BIN)/_planted
-	$(GO) test $(PLANTED) -tags mutants -run Mutant ./partition ./txn ./node ./mvcc ./wal ./host ./etcdapi ./client/kvtest ./cmd/kvcli/backup
+	$(GO) test $(PLANTED) -tags mutants -run Mutant ./partition ./txn ./node ./mvcc ./wal ./host/internal/link ./etcdapi ./client/kvtest ./cmd/kvcli/backup
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 

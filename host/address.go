@@ -7,14 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // addresses keeps right what is known of the nodes' addresses. All nodes may come back at other ones, and the registry can
 // only be changed by a majority that has found together again. So nodes that miss each other ask around by --join,
-// try what they hear (addressbook.go), and each registers its address until the registry has it.
+// try what they hear (link.AddressBook), and each registers its address until the registry has it.
 type addresses struct {
-	book     *addressBook
+	book     *link.AddressBook
 	registry atomic.Pointer[[]kv.NodeInfo] // as last heard since the start; nil: not yet
 }
 
@@ -29,7 +30,7 @@ const (
 // checkJoinList asks the nodes of --join who they are: nodes of another cluster are a mistake
 // that must not go on, and the others may have new addresses.
 func (h *Host) checkJoinList(ctx context.Context) error {
-	s := h.dir.current()
+	s := h.dir.Current()
 	peers := slices.Clone(s.Peers)
 	answers := h.bootstrap.hello(ctx)
 	if err := h.bootstrap.findDuplicate(ctx, answers); err != nil {
@@ -41,19 +42,19 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 		case in == nil || in.GetNonce() == s.Nonce || in.GetClusterId() == 0:
 		case in.GetClusterId() != s.Cluster:
 			return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, the node at %s to cluster %016x: correct --join, or give the right --data (an empty one comes as a new node)",
-				h.dir.path, s.Node, s.Cluster, in.GetAddress(), in.GetClusterId())
+				h.dir.Path(), s.Node, s.Cluster, in.GetAddress(), in.GetClusterId())
 		case !slices.ContainsFunc(peers, func(p kv.NodeInfo) bool { return p.ID == id }):
 			peers = append(peers, kv.NodeInfo{ID: id, Address: in.GetAddress(), Locality: in.GetLocality(), Nonce: in.GetNonce()})
 		}
 	}
-	return h.dir.update(func(s *Store) { s.Peers = peers })
+	return h.dir.Update(func(s *Store) { s.Peers = peers })
 }
 
 // findMissingPeers asks around for as long as a node is missing.
 func (h *Host) findMissingPeers(ctx context.Context, r *running) {
 	pause := seekMin
 	for sleep(ctx, pause) {
-		if len(r.peers.missing()) == 0 {
+		if len(r.peers.Missing()) == 0 {
 			pause = seekMin
 			continue
 		}
@@ -76,9 +77,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 	h.addresses.registry.Store(&nodes)
 	h.group.Go(func() {
-		err := h.dir.update(func(s *Store) {
+		err := h.dir.Update(func(s *Store) {
 			newest := *h.addresses.registry.Load() // whichever write comes first
-			s.Peers = h.addresses.book.withAnnounced(newest)
+			s.Peers = h.addresses.book.WithAnnounced(newest)
 			s.Address = cmp.Or(addressIn(newest, s.Node), s.Address)
 		})
 		if err != nil {
@@ -90,7 +91,7 @@ func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 // registeredAddress is the address of this node in the registry; empty if that was not heard yet.
 func (h *Host) registeredAddress() string {
 	if nodes := h.addresses.registry.Load(); nodes != nil {
-		return addressIn(*nodes, h.dir.current().Node)
+		return addressIn(*nodes, h.dir.Current().Node)
 	}
 	return ""
 }
@@ -106,14 +107,14 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 
 // registerAddress registers this node's address whenever the registry has another one, whatever was answered or written down before.
 func (h *Host) registerAddress(ctx context.Context, r *running) {
-	r.peers.awaitLink(ctx) // a copy of this node has ended by then
+	r.peers.AwaitLink(ctx) // a copy of this node has ended by then
 	pause, next, said := claimMin, time.Now(), ""
 	for sleep(ctx, claimEvery) {
 		before := h.registeredAddress()
 		if before == "" || before == h.address || time.Now().Before(next) {
 			continue
 		}
-		join := &kv.JoinCluster{Address: h.address, Locality: h.options.Locality, Nonce: h.dir.current().Nonce}
+		join := &kv.JoinCluster{Address: h.address, Locality: h.options.Locality, Nonce: h.dir.Current().Nonce}
 		if _, err := h.askCore(ctx, r, &kv.AdminRequest{Join: join}); err != nil {
 			if text := err.Error(); text != said && !slices.Contains(elsewhere, kv.KindOf(err)) {
 				said = text
@@ -138,9 +139,9 @@ func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*
 	if final || h.options.Admin == nil {
 		return a, err
 	}
-	for _, id := range r.peers.reached(kv.AsError(err).Leader) {
+	for _, id := range r.peers.Reached(kv.AsError(err).Leader) {
 		a, err, final = ask(func(ctx context.Context) (*kv.AdminResponse, error) {
-			return h.options.Admin(ctx, h.addresses.book.find(id), req)
+			return h.options.Admin(ctx, h.addresses.book.Find(id), req)
 		})
 		if final {
 			break
@@ -154,8 +155,8 @@ var elsewhere = []kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled,
 
 // withCurrentAddresses is the registry as clients should see it: with the addresses at which the nodes are.
 func (h *Host) withCurrentAddresses(nodes []kv.NodeInfo) []kv.NodeInfo {
-	nodes = h.addresses.book.withAnnounced(nodes)
-	self := h.dir.current().Node
+	nodes = h.addresses.book.WithAnnounced(nodes)
+	self := h.dir.Current().Node
 	for i := range nodes {
 		if nodes[i].ID == self && !nodes[i].Replaced {
 			nodes[i].Address = h.address

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -77,10 +78,10 @@ func (x *testLoop) surround(n *node.Node) {
 		disk:     &disk{work: newQueue[diskWork]()},
 		applier:  &applier{engine: x.engine, work: newQueue[*node.Apply](), collects: newQueue[*node.CollectTask](), wanted: make(chan struct{}, 1)},
 		readers:  &readers{engine: x.engine, now: clock.Now},
-		peers:    newPeers(func() handshake { return handshake{} }, func(kv.NodeID) {}, hclog.NewNullLogger()),
+		peers:    link.NewPeers(link.Options{Self: func() link.Handshake { return link.Handshake{} }, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()}),
 		registry: func(kv.NodeInfo, []kv.NodeInfo) {},
 	}
-	x.t.Cleanup(x.executors.peers.close)
+	x.t.Cleanup(x.executors.peers.Close)
 }
 
 // replica writes the state of a replica that has applied its first log entry.

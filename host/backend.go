@@ -67,7 +67,7 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	}
 	a, err := r.loops.admin(ctx, req)
 	if err == nil && a.Node != nil {
-		a.Node.Peers = r.peers.status()
+		a.Node.Peers = r.peers.Status()
 	}
 	if err == nil && a.Topology != nil {
 		a.Topology.Nodes = h.withCurrentAddresses(a.Topology.Nodes)
@@ -86,7 +86,7 @@ func (h *Host) Info() kv.NodeInfo {
 }
 
 // AddressOf is where another node is, as this one believes; "" if it does not know.
-func (h *Host) AddressOf(n kv.NodeID) string { return h.addresses.book.find(n) }
+func (h *Host) AddressOf(n kv.NodeID) string { return h.addresses.book.Find(n) }
 
 // Answered reports whether the oracle has answered this node since it started: the cluster is formed, and takes commands.
 func (h *Host) Answered() bool {

@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -39,13 +41,13 @@ const (
 // The founder's notes survive its crash, so the same cluster is founded in the end. Every step is
 // idempotent by the nonces of the stores.
 type bootstrapper struct {
-	dir       *directory
+	dir       *datadir.Dir
 	join      []string
 	address   string
 	locality  string
 	dial      func(address string) (bootstrapConn, error)
 	admin     AdminCall
-	addresses *addressBook
+	addresses *link.AddressBook
 	log       hclog.Logger
 
 	mu     sync.Mutex
@@ -67,7 +69,7 @@ type bootstrapConn interface {
 // run returns once the store belongs to a cluster.
 func (b *bootstrapper) run(ctx context.Context) error {
 	for {
-		if s := b.dir.current(); s.isMember() {
+		if s := b.dir.Current(); s.IsMember() {
 			return nil
 		}
 		if err := b.step(ctx); err != nil {
@@ -88,8 +90,8 @@ func (b *bootstrapper) step(ctx context.Context) error {
 		return err
 	}
 	answers, missing := b.distinct(heard)
-	s := b.dir.current()
-	if s.isMember() {
+	s := b.dir.Current()
+	if s.IsMember() {
 		return nil
 	}
 	for _, a := range answers {
@@ -97,11 +99,11 @@ func (b *bootstrapper) step(ctx context.Context) error {
 			return kv.Errorf(kv.Denied, "the node at %s has a support duration of %s, this one has %s: it is a constant of the cluster, configure the same on all nodes",
 				a.GetAddress(), time.Duration(a.GetSupportNanos()), s.Support)
 		}
-		if p := a.GetProtocol(); p < protocolFixed || p > PeerProtocol {
-			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster of version %d, and this kvd speaks versions %d to %d: start the same kvd here as there", a.GetAddress(), p, protocolFixed, PeerProtocol)
+		if p := a.GetProtocol(); p < kv.VersionOldest || p > PeerProtocol {
+			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster of version %d, and this kvd speaks versions %d to %d: start the same kvd here as there", a.GetAddress(), p, kv.VersionOldest, PeerProtocol)
 		}
 	}
-	if s.forming() {
+	if s.Forming() {
 		return b.tellFounders(ctx, s)
 	}
 	if m := member(answers); m != nil {
@@ -172,16 +174,16 @@ func (b *bootstrapper) noteAddresses(in *introduction, others []*peerpb.Whereabo
 	if !b.isOther(in) {
 		return
 	}
-	b.addresses.suggest(kv.NodeID(in.GetNodeId()), in.GetAddress())
+	b.addresses.Suggest(kv.NodeID(in.GetNodeId()), in.GetAddress())
 	for _, o := range others {
-		b.addresses.suggest(kv.NodeID(o.GetNodeId()), o.GetAddress())
+		b.addresses.Suggest(kv.NodeID(o.GetNodeId()), o.GetAddress())
 	}
 }
 
 // isOther reports whether it is another node of this cluster that introduces itself.
 func (b *bootstrapper) isOther(in *introduction) bool {
-	s := b.dir.current()
-	return s.isMember() && in.GetClusterId() == s.Cluster && in.GetNodeId() != 0 && kv.NodeID(in.GetNodeId()) != s.Node
+	s := b.dir.Current()
+	return s.IsMember() && in.GetClusterId() == s.Cluster && in.GetNodeId() != 0 && kv.NodeID(in.GetNodeId()) != s.Node
 }
 
 func (b *bootstrapper) dialed(address string, call func(bootstrapConn) error) error {
@@ -207,7 +209,7 @@ func member(answers []*introduction) *introduction {
 // found begins the founding if that is this node's task.
 func (b *bootstrapper) found(answers []*introduction) error {
 	slices.SortFunc(answers, func(a, b *introduction) int { return cmp.Compare(a.GetAddress(), b.GetAddress()) })
-	s := b.dir.current()
+	s := b.dir.Current()
 	switch {
 	case !slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetNonce() == s.Nonce }):
 		b.say("the nodes of --join are empty, and this one is not among them: waiting until they are a cluster")
@@ -221,11 +223,11 @@ func (b *bootstrapper) found(answers []*introduction) error {
 			return kv.Errorf(kv.Invalid, "two nodes call themselves %s: give each a --listen (or --advertise) address under which the others reach it", answers[i].GetAddress())
 		}
 	}
-	cluster, version := drawID(), kv.Version(PeerProtocol)
+	cluster, version := datadir.RandomID(), kv.Version(PeerProtocol)
 	for _, a := range answers {
 		version = min(version, kv.Version(a.GetSpeaks()))
 	}
-	return b.dir.update(func(s *Store) {
+	return b.dir.Update(func(s *Store) {
 		s.Cluster, s.Versions = cluster, s.Join(node.Versions{Reached: version})
 		for i, a := range answers {
 			s.Founders = append(s.Founders, kv.NodeInfo{
@@ -253,7 +255,7 @@ func (b *bootstrapper) tellFounders(ctx context.Context, s *Store) error {
 			return nil
 		}
 	}
-	return b.dir.update(func(s *Store) { s.become(s.Cluster, s.Founders) })
+	return b.dir.Update(func(s *Store) { becomeFounder(s, s.Cluster, s.Founders) })
 }
 
 // tell sends a node the founders.
@@ -273,8 +275,8 @@ func (b *bootstrapper) tell(ctx context.Context, s *Store, address string) error
 	})
 }
 
-// become makes the store that of the founder with its nonce.
-func (s *Store) become(cluster uint64, founders []kv.NodeInfo) {
+// becomeFounder makes the store that of the founder with its nonce.
+func becomeFounder(s *Store, cluster uint64, founders []kv.NodeInfo) {
 	for _, n := range founders {
 		if n.Nonce == s.Nonce {
 			s.Cluster, s.Node, s.Founders, s.Peers = cluster, n.ID, founders, founders
@@ -293,7 +295,7 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 	if a.Node == 0 || a.ClusterID == 0 {
 		return kv.Errorf(kv.Internal, "the node at %s took this node in without giving it a number: report this", address)
 	}
-	return b.dir.update(func(s *Store) {
+	return b.dir.Update(func(s *Store) {
 		s.Cluster, s.Node, s.Peers = a.ClusterID, a.Node, a.Nodes
 		s.Versions = s.Join(node.Versions{Marked: kv.Version(member.GetProtocol())})
 	})
@@ -307,7 +309,7 @@ func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAn
 	if b.admin == nil {
 		return nil, kv.Errorf(kv.Unavailable, "this node was made without a way to send admin requests to the cluster")
 	}
-	a, err := b.admin(ctx, through, &kv.AdminRequest{Join: &kv.JoinCluster{Address: b.address, Locality: b.locality, Nonce: b.dir.current().Nonce}})
+	a, err := b.admin(ctx, through, &kv.AdminRequest{Join: &kv.JoinCluster{Address: b.address, Locality: b.locality, Nonce: b.dir.Current().Nonce}})
 	if err != nil {
 		return nil, err
 	}
@@ -329,7 +331,7 @@ func (b *bootstrapper) say(what string) {
 
 // warnOfMismatch tells the operator, but not all the time, of a node that is missing at a first start only since its TLS does not fit.
 func (b *bootstrapper) warnOfMismatch(address string, err error) {
-	if !errors.As(err, new(*certs.Mismatch)) || b.dir.current().isMember() { // the links of a member say it
+	if !errors.As(err, new(*certs.Mismatch)) || b.dir.Current().IsMember() { // the links of a member say it
 		return
 	}
 	b.mu.Lock()

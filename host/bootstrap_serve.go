@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -17,12 +18,12 @@ import (
 // introduce says who this node is. An empty node that is a founder of this cluster hears of it
 // with the state "unspecified": it must not join, but wait to be told.
 func (b *bootstrapper) introduce(to *introduction) *introduction {
-	s := b.dir.current()
+	s := b.dir.Current()
 	in := &introduction{
 		State: peerpb.StoreState_STORE_EMPTY, Address: b.address, Nonce: s.Nonce, SupportNanos: int64(s.Support),
-		Format: storeFormatFixed, Protocol: uint32(s.Oldest()), Speaks: PeerProtocol, Locality: b.locality,
+		Format: link.StoreFormatFixed, Protocol: uint32(s.Oldest()), Speaks: PeerProtocol, Locality: b.locality,
 	}
-	if !s.isMember() {
+	if !s.IsMember() {
 		return in
 	}
 	in.State, in.ClusterId, in.NodeId = peerpb.StoreState_STORE_INITIALISED, s.Cluster, uint64(s.Node)
@@ -39,10 +40,10 @@ func (b *bootstrapper) serveHello(ctx context.Context, req *peerpb.HelloRequest)
 	reply := &peerpb.HelloReply{From: in}
 	if b.isOther(req.GetFrom()) {
 		b.noteAddresses(req.GetFrom(), nil)
-		reply.Others = b.addresses.all()
+		reply.Others = b.addresses.All()
 	}
 	if in.GetState() == peerpb.StoreState_STORE_UNSPECIFIED {
-		s := b.dir.current()
+		s := b.dir.Current()
 		if err := b.tell(ctx, s, req.GetFrom().GetAddress()); err != nil {
 			b.log.Debug("telling a founder", "address", req.GetFrom().GetAddress(), "error", err)
 		}
@@ -70,9 +71,9 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 	}
 	agreed := b.sameList(founders)
 	var refused error
-	err := b.dir.update(func(s *Store) {
+	err := b.dir.Update(func(s *Store) {
 		switch {
-		case s.isMember() && s.Cluster == req.GetClusterId(): // told again
+		case s.IsMember() && s.Cluster == req.GetClusterId(): // told again
 		case s.Cluster != 0 && s.Cluster != req.GetClusterId():
 			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x, or founds it: start all nodes with the same --join, and empty directories", b.address, s.Cluster)
 		case !slices.ContainsFunc(founders, func(n kv.NodeInfo) bool { return n.Nonce == s.Nonce }):
@@ -82,7 +83,7 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 		case agreed != nil:
 			refused = agreed
 		default:
-			s.become(req.GetClusterId(), founders)
+			becomeFounder(s, req.GetClusterId(), founders)
 			s.Versions = s.Join(node.Versions{Reached: kv.Version(req.GetVersion())})
 		}
 	})

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
@@ -32,12 +34,12 @@ func newVillage(t *testing.T) *village {
 // start makes a node on a directory; it answers from now on.
 func (v *village) start(dir, address string, join ...string) *bootstrapper {
 	v.t.Helper()
-	d, err := openDirectory(dir, 0)
+	d, err := datadir.Open(datadir.Options{Path: dir})
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	v.t.Cleanup(d.close)
-	f := &bootstrapper{dir: d, join: join, address: address, log: hclog.NewNullLogger(), dial: v.dial, admin: v.admin, addresses: newAddressBook()}
+	v.t.Cleanup(d.Close)
+	f := &bootstrapper{dir: d, join: join, address: address, log: hclog.NewNullLogger(), dial: v.dial, admin: v.admin, addresses: link.NewAddressBook()}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.nodes[address] = f
@@ -48,7 +50,7 @@ func (v *village) stop(f *bootstrapper) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.nodes, f.address)
-	f.dir.close()
+	f.dir.Close()
 }
 
 func (v *village) dial(address string) (bootstrapConn, error) {
@@ -92,7 +94,7 @@ func (v *village) admin(_ context.Context, address string, r *kv.AdminRequest) (
 		return nil, errors.New("connection refused")
 	}
 	v.joins++
-	s := v.nodes[address].dir.current()
+	s := v.nodes[address].dir.Current()
 	return &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: s.Cluster, Node: kv.NodeID(100 + v.joins), Nodes: s.Peers}}, nil
 }
 
@@ -104,14 +106,14 @@ func steps(t *testing.T, nodes ...*bootstrapper) (all bool) {
 	for range 8 {
 		all = true
 		for _, f := range nodes {
-			if s := f.dir.current(); s.isMember() {
+			if s := f.dir.Current(); s.IsMember() {
 				continue
 			}
 			if err := f.step(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			s := f.dir.current()
-			all = all && s.isMember()
+			s := f.dir.Current()
+			all = all && s.IsMember()
 		}
 		if all {
 			return true
@@ -128,7 +130,7 @@ func TestOlderFounderKeepsTheFirstVersion(t *testing.T) {
 		t.Fatal("no cluster was formed")
 	}
 	for _, f := range []*bootstrapper{a, b} {
-		if s := f.dir.current(); s.Oldest() != kv.VersionOldest {
+		if s := f.dir.Current(); s.Oldest() != kv.VersionOldest {
 			t.Errorf("%s is marked for version %d", f.address, s.Marked)
 		}
 	}
@@ -147,8 +149,8 @@ func TestThreeEmptyNodesFormOneCluster(t *testing.T) {
 		t.Fatal("no cluster was formed")
 	}
 	for i, f := range []*bootstrapper{a, b, c} {
-		s := f.dir.current()
-		if s.Cluster != a.dir.current().Cluster || s.Node != kv.NodeID(i+1) || len(s.Founders) != 3 || !s.founder() || !s.Founders[2].Core || s.Version() != kv.VersionNewest {
+		s := f.dir.Current()
+		if s.Cluster != a.dir.Current().Cluster || s.Node != kv.NodeID(i+1) || len(s.Founders) != 3 || !founder(s) || !s.Founders[2].Core || s.Version() != kv.VersionNewest {
 			t.Errorf("%s became %+v", f.address, s)
 		}
 	}
@@ -158,8 +160,8 @@ func TestClusterOfOne(t *testing.T) {
 	v := newVillage(t)
 	a := v.start(t.TempDir(), "127.0.0.1:1", "localhost:1")
 	v.nodes["localhost:1"] = a // another name of the same node
-	if !steps(t, a) || a.dir.current().Node != 1 {
-		t.Errorf("became %+v", a.dir.current())
+	if !steps(t, a) || a.dir.Current().Node != 1 {
+		t.Errorf("became %+v", a.dir.Current())
 	}
 }
 
@@ -172,7 +174,7 @@ func TestFounderThatCrashesFoundsTheSameCluster(t *testing.T) {
 	if steps(t, b, c, a) {
 		t.Fatal("the founder was a member before all knew")
 	}
-	cluster := b.dir.current().Cluster
+	cluster := b.dir.Current().Cluster
 	if cluster == 0 {
 		t.Fatal("b was not told")
 	}
@@ -181,12 +183,12 @@ func TestFounderThatCrashesFoundsTheSameCluster(t *testing.T) {
 	if v.joins != 0 {
 		t.Fatal("c joined a cluster that it helps to found")
 	}
-	if !steps(t, c) || c.dir.current().Cluster != cluster || c.dir.current().Node != 3 || !c.dir.current().founder() {
-		t.Fatalf("b did not tell c, who is %+v", c.dir.current())
+	if !steps(t, c) || c.dir.Current().Cluster != cluster || c.dir.Current().Node != 3 || !founder(c.dir.Current()) {
+		t.Fatalf("b did not tell c, who is %+v", c.dir.Current())
 	}
 	a = v.start(dir, "a:1", list...)
-	if !steps(t, a) || a.dir.current().Cluster != cluster || a.dir.current().Node != 1 {
-		t.Fatalf("the founder came back as %+v", a.dir.current())
+	if !steps(t, a) || a.dir.Current().Cluster != cluster || a.dir.Current().Node != 1 {
+		t.Fatalf("the founder came back as %+v", a.dir.Current())
 	}
 }
 
@@ -197,7 +199,7 @@ func TestDifferentListsAreRefused(t *testing.T) {
 	c := v.start(t.TempDir(), "c:1", "a:1", "b:1", "c:1")
 	_ = b.step(t.Context()) // founds {b, c}: c refuses
 	if err := c.accept(&peerpb.FormRequest{ClusterId: 9, Founders: []*peerpb.Founder{
-		{NodeId: 1, Address: "b:1", Nonce: b.dir.current().Nonce}, {NodeId: 2, Address: "c:1", Nonce: c.dir.current().Nonce},
+		{NodeId: 1, Address: "b:1", Nonce: b.dir.Current().Nonce}, {NodeId: 2, Address: "c:1", Nonce: c.dir.Current().Nonce},
 	}}); err == nil {
 		t.Error("c became a member of a cluster without a")
 	}
@@ -206,7 +208,7 @@ func TestDifferentListsAreRefused(t *testing.T) {
 		_, _ = a.step(t.Context()), b.step(t.Context())
 	}
 	for _, f := range []*bootstrapper{a, c} {
-		if s := f.dir.current(); s.isMember() {
+		if s := f.dir.Current(); s.IsMember() {
 			t.Errorf("%s is a member: %+v", f.address, s)
 		}
 	}
@@ -219,14 +221,14 @@ func TestFormRefusals(t *testing.T) {
 	if !steps(t, a, b) {
 		t.Fatal("no cluster")
 	}
-	s := a.dir.current()
+	s := a.dir.Current()
 	ask := func(cluster, nonce uint64) string {
 		return b.serveForm(&peerpb.FormRequest{ClusterId: cluster, Founders: []*peerpb.Founder{{NodeId: 1, Address: "b:1", Nonce: nonce}}}).GetRefused()
 	}
-	if got := ask(s.Cluster+1, b.dir.current().Nonce); !strings.Contains(got, "belongs to cluster") {
+	if got := ask(s.Cluster+1, b.dir.Current().Nonce); !strings.Contains(got, "belongs to cluster") {
 		t.Errorf("a member of another cluster said %q", got)
 	}
-	if got := ask(s.Cluster, b.dir.current().Nonce); got != "" {
+	if got := ask(s.Cluster, b.dir.Current().Nonce); got != "" {
 		t.Errorf("told again it said %q", got)
 	}
 	empty := v.start(t.TempDir(), "e:1", list...)
@@ -245,15 +247,15 @@ func TestWipedNodeJoinsAsANewOne(t *testing.T) {
 	}
 	v.stop(c)
 	c = v.start(filepath.Join(dir, "new"), "c:1", list...)
-	if !steps(t, c) || c.dir.current().Node != 101 || c.dir.current().founder() || len(c.dir.current().Peers) != 3 {
-		t.Errorf("the wiped node became %+v", c.dir.current())
+	if !steps(t, c) || c.dir.Current().Node != 101 || founder(c.dir.Current()) || len(c.dir.Current().Peers) != 3 {
+		t.Errorf("the wiped node became %+v", c.dir.Current())
 	}
 }
 
 func TestOtherSupportDurationIsRefused(t *testing.T) {
 	v := newVillage(t)
 	a, b := v.start(t.TempDir(), "a:1", "a:1", "b:1"), v.start(t.TempDir(), "b:1", "a:1", "b:1")
-	if err := b.dir.update(func(s *Store) { s.Support = time.Hour }); err != nil {
+	if err := b.dir.Update(func(s *Store) { s.Support = time.Hour }); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.step(t.Context()); kv.KindOf(err) != kv.Denied || !strings.Contains(err.Error(), "b:1") {
@@ -267,4 +269,14 @@ func TestCoreVotersAreOdd(t *testing.T) {
 			t.Errorf("%d founders: %d hold the core, want %d", n, got, want)
 		}
 	}
+}
+
+// founder reports whether this node is one of those that the cluster began with.
+func founder(s *Store) bool {
+	for _, f := range s.Founders {
+		if f.Nonce == s.Nonce {
+			return true
+		}
+	}
+	return false
 }

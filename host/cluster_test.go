@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -174,7 +175,7 @@ func (c *cluster) do(req *kv.Request) *kv.Response {
 func put(p kv.PartitionID, key kv.Key, value string, term kv.Term, asOf kv.Timestamp) *kv.Request {
 	id := kv.TxID{}
 	for i := range 16 {
-		id[i] = byte(drawID())
+		id[i] = byte(datadir.RandomID())
 	}
 	return &kv.Request{Partition: p, Commit: &kv.Commit{ID: id, Term: term, AsOf: asOf, Writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: []byte(value)}}}}
 }
@@ -313,7 +314,7 @@ func damageInTheMiddleStopsOneReplica(t *testing.T, c *cluster) {
 		c.put(p, ks.FullKey(fmt.Appendf(nil, "key%d", i)), "value")
 	}
 	c.stop(0)
-	damageLog(t, filepath.Join(c.dir, "0", logDirName), "key7")
+	damageLog(t, filepath.Join(c.dir, "0", datadir.LogDirName), "key7")
 	c.open(0, c.list[0])
 	c.start(0)
 	s := eventually(t, "status", func() (*kv.NodeStatus, error) { return c.hosts[0].running.Load().nodeStatus() })
@@ -342,7 +343,7 @@ func TestNewestSegmentGone(t *testing.T) {
 		return true, nil
 	})
 	c.stop(0)
-	segments, err := filepath.Glob(filepath.Join(c.dir, "0", logDirName, "*.log"))
+	segments, err := filepath.Glob(filepath.Join(c.dir, "0", datadir.LogDirName, "*.log"))
 	if err != nil || len(segments) < 2 {
 		t.Fatalf("the log has the segments %q, %v", segments, err)
 	}

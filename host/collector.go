@@ -3,6 +3,7 @@ package host
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -45,18 +46,18 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge("kvd_replicas_damaged", "Replicas stopped since damage was found, in this run.", sum(func(s *published) int64 { return s.faulty.Load() }))
 	gauge("kvd_log_queue", "Log writes that wait for the disk.", float64(r.disk.work.len()))
 	gauge("kvd_apply_queue", "Runs of committed entries that wait for the engine.", float64(r.applier.work.len()))
-	for id, p := range r.peers.all() {
-		up := 0.0
-		if p.up.Load() {
+	for id, peer := range r.peers.All() {
+		p, up := peer.State(), 0.0
+		if p.Up {
 			up = 1
 		}
 		label := []string{"peer", peerLabel(id)}
 		gauge("kvd_peer_up", "1 if the stream to the node is open.", up, label...)
-		gauge("kvd_peer_queue_bytes", "Bytes that wait to be sent to the node.", float64(p.out.queued()), label...)
-		gauge("kvd_peer_sent_bytes", "Bytes sent to the node in this run.", float64(p.sent.Load()), label...)
-		gauge("kvd_peer_drops", "Turns in which messages to the node were dropped, in this run.", float64(p.drops.Load()), label...)
-		total("kvd_peer_sent_bytes_total", "Bytes sent to the node.", float64(p.sent.Load()), label...)
-		total("kvd_peer_drops_total", "Turns in which messages to the node were dropped.", float64(p.drops.Load()), label...)
+		gauge("kvd_peer_queue_bytes", "Bytes that wait to be sent to the node.", float64(p.QueuedBytes), label...)
+		gauge("kvd_peer_sent_bytes", "Bytes sent to the node in this run.", float64(p.SentBytes), label...)
+		gauge("kvd_peer_drops", "Turns in which messages to the node were dropped, in this run.", float64(p.Drops), label...)
+		total("kvd_peer_sent_bytes_total", "Bytes sent to the node.", float64(p.SentBytes), label...)
+		total("kvd_peer_drops_total", "Turns in which messages to the node were dropped.", float64(p.Drops), label...)
 	}
 	c.storage(r, out)
 	c.replicas(r, out)
@@ -159,8 +160,8 @@ func (c collector) cluster(r *running, out scrape) {
 
 // disks are two, since the log may have one of its own.
 func (c collector) disks(out scrape) {
-	for name, dir := range map[string]string{"data": c.host.options.Data, "log": c.host.dir.file(logDirName)} {
-		if free, size, known := diskRoom(dir); known {
+	for name, dir := range map[string]string{"data": c.host.options.Data, "log": c.host.dir.File(datadir.LogDirName)} {
+		if free, size, known := datadir.DiskSpace(dir); known {
 			out.gauge("kvd_disk_free_bytes", "Bytes that the node may still write to the disk of a directory.", float64(free), "directory", name)
 			out.gauge("kvd_disk_size_bytes", "Size of the disk of a directory.", float64(size), "directory", name)
 		}

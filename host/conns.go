@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bufio"
 	"net"
 	"net/http"
 	"strings"
@@ -11,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
-	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -37,7 +36,7 @@ func shareOut(files int) shares {
 		engine:    engine,
 		undecided: min(max(rest/12, 8), 4096),
 		spare:     min(max(rest/32, 4), 64),
-		links:     max(min(rest/4, max(rest/16, linksWanted), linksMax), 8),
+		links:     max(min(rest/4, max(rest/16, linksWanted), link.ConnsMax), 8),
 		admin:     min(max(rest/32, 4), 1024),
 	}
 	// Besides those undecided, as many may be hearing why they are refused; on the admin port too.
@@ -64,7 +63,7 @@ func (s shares) among(ports int) shares {
 // openPort lets other nodes and clients in.
 func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 	s := shareOut(filesMax()).among(1 + h.options.Limits.Ports)
-	protocols[linkMagic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: refuseLink}
+	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	o := h.clientPortOptions(s)
 	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolGRPC}
 	return h.open("listen", h.net.listener, protocols, o)
@@ -112,18 +111,10 @@ func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.
 	return d
 }
 
-// refuseLink tells another node why it is not heard now.
-func refuseLink(c net.Conn, why string) {
-	l := &link{conn: c, in: bufio.NewReader(c)} // it may be anybody: no large buffer
-	if _, err := l.handshake(); err == nil {    // unread, it would make the answer vanish
-		_ = l.refuse(protocolFixed, kv.Errorf(kv.Unavailable, "%s", why))
-	}
-}
-
 // connectionKind is the name of a kind of connections for people.
 func connectionKind(kind string) string {
 	switch kind {
-	case linkMagic:
+	case link.Magic:
 		return "link"
 	case wire.PipeMagic:
 		return "pipe"

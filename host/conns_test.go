@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -38,7 +39,7 @@ func TestSharesLetLargeClustersBe(t *testing.T) {
 		1024:    {links: 190, clients: 200},
 		4096:    {links: 256, clients: 1024},
 		65536:   {links: 4000, clients: 32768},
-		1 << 20: {links: linksMax, clients: 1 << 19},
+		1 << 20: {links: link.ConnsMax, clients: 1 << 19},
 	} {
 		if s := shareOut(files); s.links < want.links || s.clients < want.clients {
 			t.Errorf("of %d files the shares are %+v, want at least %+v", files, s, want)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -202,7 +203,7 @@ func (d *disk) probe() bool {
 	}
 	d.health.end(w, err == nil)
 	if err != nil {
-		d.fail(kv.Errorf(kv.Internal, "a sync of the file %q in the data directory failed: %v: the disk cannot be trusted; replace it", probeName, err))
+		d.fail(kv.Errorf(kv.Internal, "a sync of the file %q in the data directory failed: %v: the disk cannot be trusted; replace it", datadir.ProbeName, err))
 	}
 	return err == nil
 }

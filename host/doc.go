@@ -21,9 +21,9 @@
 // applies wakes nobody: it waits for a tick, or for work that somebody waits for. The engine's own
 // flushes and compactions rest as scans do (background.go).
 //
-// Around that: store.go (what the directory says of itself, and its lock), bootstrap.go (how a
-// first start makes or finds a cluster), address.go and addressbook.go (how nodes find each other again at new
-// addresses), ready.go (whether another node may be stopped), mux (several protocols on one port), link.go (what travels between
+// Around that: internal/datadir (what the directory says of itself, and its lock), bootstrap.go (how a
+// first start makes or finds a cluster), address.go (how nodes find each other again at new
+// addresses), ready.go (whether another node may be stopped), mux (several protocols on one port), internal/link (what travels between
 // nodes), conns.go and refusals.go (the bounds of the ports), tls.go (certificates), http.go (the admin port),
 // requestmetrics.go and slow.go (which all answers pass), host.go (the life of it all).
 //

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/wal"
@@ -26,7 +27,7 @@ func (s *Storage) headroom(diskBytes int64) int64 {
 
 // compactionBytes returns the free space that the engine can count on, or 0 if that is not known.
 func (h *Host) compactionBytes() int64 {
-	_, total, _ := diskRoom(h.options.Data)
+	_, total, _ := datadir.DiskSpace(h.options.Data)
 	return max(h.options.Storage.headroom(total), 0)
 }
 
@@ -39,8 +40,8 @@ type diskUse struct {
 // measureRoom returns nil if the room is not known. The log and the engine may be on different disks.
 func (h *Host) measureRoom(r *running) (least *diskUse) {
 	pending := r.engine.UnflushedBytes() + r.applier.work.load() + 2*r.disk.work.load()
-	for _, dir := range [...]string{logDirName, stateDirName} {
-		free, total, known := diskRoom(h.dir.file(dir))
+	for _, dir := range [...]string{datadir.LogDirName, datadir.StateDirName} {
+		free, total, known := datadir.DiskSpace(h.dir.File(dir))
 		if !known || total == 0 { // some network filesystems report no size
 			continue
 		}

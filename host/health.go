@@ -49,7 +49,7 @@ func (h *Host) Ready() error {
 // Awaited are the addresses of Options.Join that did not answer when they were last asked, as long as this node
 // belongs to no cluster.
 func (h *Host) Awaited() (addresses []string) {
-	if h.dir.current().isMember() {
+	if h.dir.Current().IsMember() {
 		return nil
 	}
 	b := h.bootstrap

@@ -16,6 +16,8 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
@@ -26,7 +28,7 @@ import (
 // Host is one node in the real world: Open, Start, then Drain, FinishCalls and Close.
 type Host struct {
 	options   Options
-	dir       *directory
+	dir       *datadir.Dir
 	address   string // under which others reach this node
 	bootstrap *bootstrapper
 	addresses addresses
@@ -69,23 +71,23 @@ func Open(o Options) (*Host, error) {
 		return nil, err
 	}
 	o.setDefaults()
-	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: newAddressBook()}, stop: func() {}}
+	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: link.NewAddressBook()}, stop: func() {}}
 	if n := o.Limits.MemoryBytes; n > 0 {
 		h.memory = memory.New(n)
 	}
 	h.guard = access.NewGuard(o.Network.takesPlain())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
-	dir, err := openDirectory(o.Data, o.Timing.Support)
+	dir, err := datadir.Open(datadir.Options{Path: o.Data, Support: o.Timing.Support})
 	if err != nil {
 		return nil, err
 	}
-	if err := dir.refuseRecovering(); err != nil {
-		dir.close()
+	if err := refuseRecovering(dir); err != nil {
+		dir.Close()
 		return nil, err
 	}
 	h.dir = dir
 	if err := h.listen(); err != nil {
-		dir.close()
+		dir.Close()
 		return nil, err
 	}
 	h.bootstrap = &bootstrapper{dir: dir, join: o.joinList(h.address), address: h.address, locality: o.Locality, dial: o.Network.dialBootstrap, admin: o.Admin, addresses: h.addresses.book, log: o.Log}
@@ -286,6 +288,6 @@ func (h *Host) Close() error {
 		h.net.stopTLS()
 	}
 	h.group.Wait()
-	h.dir.close()
+	h.dir.Close()
 	return err
 }

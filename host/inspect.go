@@ -24,9 +24,9 @@ func (h *Host) KnownNodes() []kv.NodeInfo {
 		return nodes
 	}
 	if registry := h.addresses.registry.Load(); registry != nil {
-		return h.addresses.book.withAnnounced(*registry)
+		return h.addresses.book.WithAnnounced(*registry)
 	}
-	return h.addresses.book.withAnnounced(h.dir.current().Peers)
+	return h.addresses.book.WithAnnounced(h.dir.Current().Peers)
 }
 
 // Samples are the sampled keys of the requests that this node has answered, and the time by which their intervals are numbered.

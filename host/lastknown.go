@@ -59,7 +59,7 @@ func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 	if s.Version < lastKnownVersion {
 		return
 	}
-	path := h.dir.file(lastKnownFile)
+	path := h.dir.File(lastKnownFile)
 	b, err := r.encode()
 	if err == nil {
 		err = os.WriteFile(path+".new", b, 0o640)
@@ -75,8 +75,8 @@ func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 // remembered returns the newest record, or nil if there is none.
 func (h *Host) remembered() *clusterRecord {
 	h.lastKnown.load.Do(func() {
-		b, _ := os.ReadFile(h.dir.file(lastKnownFile))
-		if r := decodeClusterRecord(b); r != nil && r.topology.ClusterID == h.dir.current().Cluster {
+		b, _ := os.ReadFile(h.dir.File(lastKnownFile))
+		if r := decodeClusterRecord(b); r != nil && r.topology.ClusterID == h.dir.Current().Cluster {
 			h.lastKnown.record.CompareAndSwap(nil, r)
 		}
 	})
@@ -201,3 +201,5 @@ func decodeClusterRecord(b []byte) *clusterRecord {
 	}
 	return r
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)

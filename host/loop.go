@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -58,7 +59,7 @@ type executors struct {
 	disk      *disk
 	applier   *applier
 	readers   *readers
-	peers     *peers
+	peers     *link.Peers
 	snapshots *snapshots
 	registry  func(info kv.NodeInfo, nodes []kv.NodeInfo)
 	versions  func(node.Versions)
@@ -71,7 +72,7 @@ type scratch struct {
 	reads   []readWork
 	atHand  []readWork // at hand
 	back    []*node.Read
-	touched []*peer
+	touched []*link.Peer
 }
 
 // published is what the loop publishes to other goroutines after each turn.
@@ -330,17 +331,17 @@ func (l *loop) send(e *node.Effects) {
 			l.sendLocal(&s.Message)
 			continue
 		}
-		p := l.executors.peers.get(s.To)
+		p := l.executors.peers.Get(s.To)
 		if p == nil {
 			continue
 		}
-		l.executors.peers.send(p, &s.Message)
+		l.executors.peers.Send(p, &s.Message)
 		if !slices.Contains(touched, p) { // there are few peers
 			touched = append(touched, p)
 		}
 	}
 	for _, p := range touched {
-		l.executors.peers.flush(p)
+		l.executors.peers.Flush(p)
 	}
 	clear(touched)
 	l.scratch.touched = touched[:0]

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -21,7 +22,7 @@ import (
 )
 
 // SupportDurationDefault is D of a new cluster (L58).
-const SupportDurationDefault = 600 * time.Millisecond
+const SupportDurationDefault = datadir.SupportDefault
 
 // ReadMode says how a leader proves, before it answers a read, that it still leads.
 type ReadMode string

@@ -104,7 +104,7 @@ func (h *Host) coreSilent(r *running) string {
 	if at != 0 {
 		said = fmt.Sprintf("waiting for the cluster's core, which has not answered for %v", silent.Round(time.Second))
 	}
-	if missing := r.peers.missing(); len(missing) > 0 {
+	if missing := r.peers.Missing(); len(missing) > 0 {
 		said += fmt.Sprintf("; there is no link to the nodes %v", missing)
 	}
 	return said
@@ -222,17 +222,17 @@ const roleLeader = "leader"
 
 // nodeStatus is what a node says of its replicas.
 func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.NodeStatus, error) {
-	x := c.running.peers.get(id)
+	x := c.running.peers.Get(id)
 	switch {
 	case x == nil:
 		return c.running.nodeStatus()
-	case !x.up.Load() || c.host.options.Admin == nil:
+	case !x.State().Up || c.host.options.Admin == nil:
 		return nil, kv.Errorf(kv.Unavailable, "node %d cannot be asked", id)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	// The mark lets the call in when clients have all connections. Each node answers this question itself.
-	a, err := c.host.options.Admin(wire.PassOn(ctx), c.host.addresses.book.find(id), &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
+	a, err := c.host.options.Admin(wire.PassOn(ctx), c.host.addresses.book.Find(id), &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
 		return nil, err
 	}
@@ -285,10 +285,10 @@ func (c *readinessCheck) awaitsMore(member bool) bool {
 func (c *readinessCheck) awaitsReplicas(ctx context.Context, t *kv.Topology) string {
 	h := c.host
 	takesPlace := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.Replaced && n.Address == h.address })
-	if h.dir.current().Incarnation > 1 && !takesPlace {
+	if h.dir.Current().Incarnation > 1 && !takesPlace {
 		return ""
 	}
-	missing := c.running.peers.missing()
+	missing := c.running.peers.Missing()
 	if len(missing) > 0 && time.Since(c.begun) < max(gonePatience, h.options.Timing.Core.SuspectAfter) {
 		return fmt.Sprintf("waiting for the nodes %v: this node is new, and may have to take their replicas", missing)
 	}

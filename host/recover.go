@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -29,41 +30,41 @@ const (
 )
 
 // refuseRecovering keeps a node from starting with half of a plan.
-func (d *directory) refuseRecovering() error {
-	if _, err := os.Stat(d.file(recoveringName)); errors.Is(err, fs.ErrNotExist) {
+func refuseRecovering(d *datadir.Dir) error {
+	if _, err := os.Stat(d.File(recoveringName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was cut short: run the same kvd recover again; its plan is in %s", d.path, d.file(recoveringName))
+	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was cut short: run the same kvd recover again; its plan is in %s", d.Path(), d.File(recoveringName))
 }
 
 // Survivor is the data directory of a stopped node, locked for a recovery: Describe, then Check, Begin and Apply.
-type Survivor struct{ dir *directory }
+type Survivor struct{ dir *datadir.Dir }
 
 // OpenSurvivor takes the lock of a data directory. Unlike a start it makes no new one.
 func OpenSurvivor(path string) (*Survivor, error) {
-	if _, err := os.Stat(filepath.Join(path, storeName)); err != nil {
+	if _, err := os.Stat(filepath.Join(path, datadir.StoreName)); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "%s is no data directory of kvd (%v): give what the node had as --data", path, err)
 	}
-	d, err := openDirectory(path, 0)
+	d, err := datadir.Open(datadir.Options{Path: path})
 	if err != nil {
 		return nil, err
 	}
-	if !d.store.isMember() || !d.store.Formatted {
-		d.close()
+	if st := d.Current(); !st.IsMember() || !st.Formatted {
+		d.Close()
 		return nil, kv.Errorf(kv.Invalid, "the data directory %s has never been part of a cluster: leave it out", path)
 	}
 	return &Survivor{d}, nil
 }
 
 // Close gives the lock back.
-func (s *Survivor) Close() { s.dir.close() }
+func (s *Survivor) Close() { s.dir.Close() }
 
 // Store is what the directory says of itself.
-func (s *Survivor) Store() *Store { return s.dir.current() }
+func (s *Survivor) Store() *Store { return s.dir.Current() }
 
 // Describe says what the store holds, and leaves it as it is.
 func (s *Survivor) Describe() (*recovery.Description, error) {
-	if err := s.dir.refuseRecovering(); err != nil {
+	if err := refuseRecovering(s.dir); err != nil {
 		return nil, err
 	}
 	st := s.Store()
@@ -84,7 +85,7 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 		return stopped.Describe(d)
 	})
 	if err != nil {
-		return nil, kv.Errorf(kv.KindOf(err), "%s cannot be described: %s; if it is damaged, recover without it, or restore a backup", s.dir.path, kv.AsError(err).Message)
+		return nil, kv.Errorf(kv.KindOf(err), "%s cannot be described: %s; if it is damaged, recover without it, or restore a backup", s.dir.Path(), kv.AsError(err).Message)
 	}
 	return d, nil
 }
@@ -93,18 +94,18 @@ func wallTimestamp() kv.Timestamp { return kv.MakeTimestamp(time.Now().UnixMilli
 
 func (s *Survivor) openLog(files wal.FS) (*node.Stopped, error) {
 	log, groups, err := wal.Open(wal.Options{
-		FS: files, Dir: s.dir.file(logDirName), StoreID: s.Store().StoreID, Run: func() uint64 { return s.Store().Incarnation },
+		FS: files, Dir: s.dir.File(datadir.LogDirName), StoreID: s.Store().StoreID, Run: func() uint64 { return s.Store().Incarnation },
 	})
 	return &node.Stopped{Node: s.Store().Node, Log: log, Groups: groups}, err
 }
 
 func (s *Survivor) engineOptions() mvcc.Options {
-	return mvcc.Options{Dir: s.dir.file(stateDirName), FilesMax: shareOut(filesMax()).engine}
+	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: shareOut(filesMax()).engine}
 }
 
 // Begun is the plan that was begun here and not finished, nil if there is none.
 func (s *Survivor) Begun() (*recovery.Plan, error) {
-	path := s.dir.file(recoveringName)
+	path := s.dir.File(recoveringName)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -125,13 +126,13 @@ func (s *Survivor) Has(plan *recovery.Plan) bool { return s.Store().Cluster == p
 // Check refuses a plan that was not made for this store as it is. With restarted, a node may have run since it was
 // described, if it still holds the same.
 func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
-	st, path := s.Store(), s.dir.path
+	st, path := s.Store(), s.dir.Path()
 	described, ok := plan.Survivor(st.Node)
 	switch begun, err := s.Begun(); {
 	case err != nil:
 		return err
 	case begun != nil && begun.Core.Cluster != plan.Core.Cluster:
-		return s.dir.refuseRecovering()
+		return refuseRecovering(s.dir)
 	case begun != nil || s.Has(plan):
 		return nil
 	case st.Cluster != plan.Cluster:
@@ -153,7 +154,7 @@ func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if s.Has(plan) {
 		return nil
 	}
-	return s.cutShort(writeDurably(s.dir.file(recoveringName), plan.Encode()))
+	return s.cutShort(datadir.WriteDurably(s.dir.File(recoveringName), plan.Encode()))
 }
 
 // Apply does what is left to do of the plan that was begun.
@@ -166,12 +167,12 @@ func (s *Survivor) Apply() error {
 		return s.cutShort(err)
 	}
 	// A founder without a replica of the core would make its first one again.
-	err = s.dir.update(func(st *Store) {
+	err = s.dir.Update(func(st *Store) {
 		st.Cluster, st.Founders, st.Peers = plan.Core.Cluster, nil, plan.Core.Nodes
 		st.Versions = st.Join(node.Versions{Reached: plan.Core.Version})
 	})
 	if err == nil {
-		err = durable.Rename(s.dir.file(recoveringName), s.dir.file(recoveredName))
+		err = durable.Rename(s.dir.File(recoveringName), s.dir.File(recoveredName))
 	}
 	return s.cutShort(err)
 }
@@ -181,7 +182,7 @@ func (s *Survivor) rewrite(plan *recovery.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err = s.dir.update(func(st *Store) { st.Incarnation++ }); err == nil { // see wal.Options.Run
+	if err = s.dir.Update(func(st *Store) { st.Incarnation++ }); err == nil { // see wal.Options.Run
 		stopped.Engine, err = mvcc.Open(s.engineOptions())
 	}
 	if err == nil {
@@ -194,7 +195,7 @@ func (s *Survivor) cutShort(err error) error {
 	if err == nil {
 		return nil
 	}
-	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; once the cause is gone, run the same command again", s.dir.path, kv.AsError(err).Message)
+	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; once the cause is gone, run the same command again", s.dir.Path(), kv.AsError(err).Message)
 }
 
 // CheckLost refuses a plan if a node that it counts as lost answers at its address. Silence proves nothing.

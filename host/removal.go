@@ -23,7 +23,7 @@ func (h *Host) AwaitRemoval(ctx context.Context) error {
 		if r == nil {
 			continue
 		}
-		self := h.dir.current()
+		self := h.dir.Current()
 		removed := r.info.Load().Replaced
 		if at := r.coreAnswered(); !removed && (at == 0 || time.Duration(r.clock.Now()-at) > removalSilence) {
 			a, err := h.askCore(ctx, r, &kv.AdminRequest{Status: &kv.StatusQuery{}})
@@ -31,7 +31,7 @@ func (h *Host) AwaitRemoval(ctx context.Context) error {
 		}
 		if removed {
 			return kv.Errorf(kv.Denied, "node %d was removed from its cluster for ever, and ends: it was decommissioned, or another node took its place. "+
-				"With an empty data directory in place of %s it joins as a new node", self.Node, h.dir.path)
+				"With an empty data directory in place of %s it joins as a new node", self.Node, h.dir.Path())
 		}
 	}
 	return ctx.Err()

@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
@@ -28,8 +30,8 @@ type running struct {
 	disk      *disk
 	applier   *applier
 	readers   *readers
-	peers     *peers
-	receiver  *receiver
+	peers     *link.Peers
+	receiver  *link.Receiver
 	snapshots *snapshots
 	clock     *Clock
 	info      atomic.Pointer[kv.NodeInfo] // of the registry
@@ -51,7 +53,7 @@ func (h *Host) startNode() (*running, error) {
 	clock := NewClock()
 	pace := newBackground(clock.Now)
 	engine, err := mvcc.Open(mvcc.Options{
-		Dir: h.dir.file(stateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
+		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
 		FilesMax: shareOut(filesMax()).engine, Pace: pace.pace, CompactionBytes: h.compactionBytes(),
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
@@ -71,16 +73,16 @@ func (h *Host) startNode() (*running, error) {
 }
 
 func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
-	dir := h.dir.file(logDirName)
+	dir := h.dir.File(datadir.LogDirName)
 	if err := durable.MkdirAll(dir, 0o750); err != nil {
 		return nil, nil, kv.Errorf(kv.Internal, "the log's folder %s cannot be made: %v", dir, err)
 	}
-	s := h.dir.current()
+	s := h.dir.Current()
 	o := wal.Options{
 		FS: wal.OSFS{}, Dir: dir, StoreID: s.StoreID, SegmentBytes: int(h.options.Storage.LogSegmentBytes), SpareBytes: h.options.Storage.ReserveBytes,
-		Run: func() uint64 { return h.dir.current().Incarnation }, // assemble raises it
+		Run: func() uint64 { return h.dir.Current().Incarnation }, // assemble raises it
 	}
-	open := wal.Create // openDirectory has refused a lost log
+	open := wal.Create // datadir.Open has refused a lost log
 	if found, err := wal.Exists(o.FS, dir); err != nil {
 		return nil, nil, kv.Errorf(kv.Internal, "the log's folder %s cannot be read: %v", dir, err)
 	} else if found {
@@ -121,19 +123,19 @@ func logEngineWait(log hclog.Logger, dir string, forSpace bool) {
 
 // assemble makes everything that works for the node, and the node, and starts it all.
 func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) error {
-	err := h.dir.update(func(s *Store) {
+	err := h.dir.Update(func(s *Store) {
 		s.Formatted = true
 		s.Incarnation++
 	})
 	if err != nil {
 		return err
 	}
-	s := h.dir.current()
+	s := h.dir.Current()
 	if err := h.makeLoops(r, s, log, recovered); err != nil {
 		return err
 	}
 	h.connectParts(r, h.introducer(s))
-	if err := startDisk(r.disk, h.dir.file(probeName)); err != nil {
+	if err := startDisk(r.disk, h.dir.File(datadir.ProbeName)); err != nil {
 		return err
 	}
 	startApplier(r.applier)
@@ -150,15 +152,15 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 		turning.Wait()
 		close(r.ended)
 	}()
-	r.peers.connect(s.Peers)
+	r.peers.Connect(s.Peers)
 	return nil
 }
 
 // introducer makes the handshakes of this process.
-func (h *Host) introducer(s *Store) func() handshake {
-	self := handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: drawID()}
-	return func() handshake {
-		now, s := self, h.dir.current()
+func (h *Host) introducer(s *Store) func() link.Handshake {
+	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
+	return func() link.Handshake {
+		now, s := self, h.dir.Current()
 		now.Oldest, now.Incarnation = uint32(s.Oldest()), s.Incarnation
 		return now
 	}
@@ -181,7 +183,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 		})
 	}}
 	id := node.Identity{
-		Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Fresh: h.dir.fresh, Founders: s.Founders, Peers: s.Peers,
+		Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Fresh: h.dir.Fresh(), Founders: s.Founders, Peers: s.Peers,
 		Info:  kv.NodeInfo{ID: s.Node, Address: h.address, Locality: h.options.Locality, Nonce: s.Nonce},
 		Loops: h.options.Loops, Versions: s.Versions,
 	}
@@ -219,7 +221,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 var errEnough = kv.Errorf(kv.Canceled, "enough")
 
 // connectParts ties the parts to the loops and to each other.
-func (h *Host) connectParts(r *running, self func() handshake) {
+func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	log, ls := h.options.Log, r.loops
 	h.connectDisk(r)
 	r.applier = &applier{
@@ -228,7 +230,7 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 		full:    func(full bool) { ls.every(func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) }) },
 		planned: func(t *core.PlanTask) { ls[0].do(func(n *node.Node, now kv.Instant) { n.Planned(now, t) }) },
 		measureDisk: func() {
-			if free, total, known := diskRoom(h.dir.file(stateDirName)); known {
+			if free, total, known := datadir.DiskSpace(h.dir.File(datadir.StateDirName)); known {
 				ls.every(func(n *node.Node, now kv.Instant) { n.DiskSpace(now, kv.DiskSpace{Free: free, Total: total}) })
 			}
 		},
@@ -242,18 +244,16 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.DigestDone(now, t) })
 		},
 	}
-	r.peers = newPeers(self, func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) }, log.Named("peers"))
-	r.peers.addresses, r.peers.dialer = h.addresses.book, h.options.Network.Dialer()
-	if dial := h.options.Network.Dial; dial != nil {
-		r.peers.dial = dial
+	links := link.Options{
+		Self: self, Addresses: h.addresses.book, Deliver: r.receive, Log: log.Named("peers"),
+		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
+		Lost:   func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
+		Follow: func(oldest uint32) error { return h.mark(r, node.Versions{Marked: kv.Version(oldest)}) },
 	}
-	r.peers.duplicates = &duplicateWatch{self: self, fail: h.fail, renewIncarnation: h.renewIncarnation}
-	r.receiver = newReceiver(self, r.receive, h.addresses.book.announce)
-	r.peers.follow = func(oldest uint32) error { return h.mark(r, node.Versions{Marked: kv.Version(oldest)}) }
-	r.receiver.follow = r.peers.follow
+	r.peers, r.receiver = link.NewPeers(links), link.NewReceiver(links)
 	r.snapshots = &snapshots{
 		engine: r.engine, self: self, limit: &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond}, logger: log.Named("snapshots"), metrics: &h.metrics.snapshots,
-		admit: r.receiver.admit, peer: r.peers.get, dialer: r.peers.dialer, full: func() bool { return r.disk.health.full.Load() },
+		admit: r.receiver.Admit, peer: r.peers.Get, dialer: links.Dialer, full: func() bool { return r.disk.health.full.Load() },
 		sent: func(s node.SendSnapshot, ok bool) {
 			ls.of(s.Args.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotSent(now, s.Args.Partition, s.ToReplica, ok) })
 		},
@@ -269,7 +269,7 @@ func (h *Host) connectParts(r *running, self func() handshake) {
 		l.executors = executors{disk: r.disk, applier: r.applier, readers: r.readers, peers: r.peers, snapshots: r.snapshots, fail: h.fail}
 		l.executors.registry = func(info kv.NodeInfo, nodes []kv.NodeInfo) {
 			r.info.Store(&info)
-			r.peers.connect(nodes)
+			r.peers.Connect(nodes)
 			h.saveRegistry(nodes)
 		}
 		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.mark(r, v) }) }
@@ -286,9 +286,9 @@ func (h *Host) connectDisk(r *running) {
 			n.DiskSlow(now, full)
 		})
 	}
-	dir := h.dir.file(logDirName)
+	dir := h.dir.File(datadir.LogDirName)
 	d.grew = func(segment uint64) {
-		free, _, known := diskRoom(dir)
+		free, _, known := datadir.DiskSpace(dir)
 		ls.every(func(n *node.Node, now kv.Instant) {
 			n.LogGrew(now, segment)
 			if known {
@@ -305,7 +305,7 @@ func (r *running) stop() error {
 		l.inbox.close()
 	}
 	<-r.ended
-	r.peers.close()
+	r.peers.Close()
 	r.snapshots.close()
 	r.readers.close()
 	r.applier.close()

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
@@ -43,10 +44,10 @@ func (s *service) Form(_ context.Context, req *peerpb.FormRequest) (*peerpb.Form
 func (h *Host) serveLink(c net.Conn) {
 	r := h.running.Load()
 	if r == nil {
-		refuseLink(c, "the node is starting")
+		link.Refuse(c, "the node is starting")
 		return
 	}
-	if err := r.receiver.serve(c); err != nil {
+	if err := r.receiver.Serve(c); err != nil {
 		h.options.Log.Named("peers").Debug("a link has ended", "from", c.RemoteAddr(), "error", err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -37,15 +38,15 @@ const (
 type snapshots struct {
 	full      func() bool // the disk: a snapshot would end half taken in
 	engine    *mvcc.Engine
-	self      func() handshake      // without To
-	peer      func(kv.NodeID) *peer // nil if it is not known
+	self      func() link.Handshake      // without To
+	peer      func(kv.NodeID) *link.Peer // nil if it is not known
 	sent      func(s node.SendSnapshot, ok bool)
 	received  func(from kv.NodeID, s *node.Snapshot)
 	damaged   func(p kv.PartitionID, err error) // a replica that cannot be read to be sent
 	dialer    *certs.Dialer
 	limit     *limiter
 	logger    hclog.Logger
-	admit     func([]byte) (handshake, error)
+	admit     func([]byte) (link.Handshake, error)
 	metrics   *snapshotMetrics
 	receiving chan struct{} // a token for each that is being received
 	coming    incomingSnapshots
@@ -111,7 +112,7 @@ func (s *snapshots) stream(ctx context.Context, x *node.SendSnapshot) {
 
 func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes int64, err error) {
 	to := s.peer(x.To)
-	if to == nil || to.speaks.Load() == 0 {
+	if to == nil || to.State().Protocol == 0 {
 		return 0, kv.Errorf(kv.NotFound, "node %d is not known, or was never reached", x.To)
 	}
 	source, err := s.engine.NewSnapshotSource(x.Args)
@@ -123,11 +124,11 @@ func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes i
 	if err := node.FillSnapshot(x.Message, source.State()); err != nil {
 		return 0, err
 	}
-	header, err := s.header(x, to.speaks.Load())
+	header, err := s.header(x, to.State().Protocol)
 	if err != nil {
 		return 0, err
 	}
-	address := *to.address.Load()
+	address := to.State().Address
 	conn, err := dialPeer(address, s.dialer.Credentials(address, nil))
 	if err != nil {
 		return 0, err
@@ -207,7 +208,7 @@ func (s *snapshots) header(x *node.SendSnapshot, protocol uint32) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	b := kv.AppendBytes(nil, h.append(nil))
+	b := kv.AppendBytes(nil, h.Append(nil))
 	b = binary.BigEndian.AppendUint64(b, uint64(x.Args.Partition))
 	b = kv.AppendBytes(b, x.Args.Span.Start)
 	b = kv.AppendBytes(b, x.Args.Span.End)

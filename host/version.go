@@ -6,23 +6,23 @@ import (
 )
 
 // Version is the cluster version, as far as this node knows.
-func (h *Host) Version() kv.Version { return h.dir.current().Version() }
+func (h *Host) Version() kv.Version { return h.dir.Current().Version() }
 
 // mark writes down what the node has to know of the cluster's versions before it goes on. From then
 // on nobody is heard, nor sent anything, who does not speak the version that the store is marked for.
 func (h *Host) mark(r *running, v node.Versions) error {
-	was := h.dir.current().Versions
+	was := h.dir.Current().Versions
 	now := was.Join(v)
 	if now == was {
 		return nil
 	}
-	if err := h.dir.update(func(s *Store) { s.Versions = s.Join(v) }); err != nil {
+	if err := h.dir.Update(func(s *Store) { s.Versions = s.Join(v) }); err != nil {
 		h.options.Log.Error("marking the store for the cluster's next version; it is tried again", "version", v.Marked, "error", err)
 		return err
 	}
 	if now.Oldest() > was.Oldest() {
-		r.peers.dropOlder(uint32(now.Oldest()))
-		r.receiver.dropOlder(uint32(now.Oldest()))
+		r.peers.DropOlder(uint32(now.Oldest()))
+		r.receiver.DropOlder(uint32(now.Oldest()))
 		h.options.Log.Info("the cluster goes to its next version: an older kvd cannot open this node's store any more", "version", now.Marked)
 	}
 	if now.Version() > was.Version() {

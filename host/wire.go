@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -21,7 +22,6 @@ const (
 	connWindowBytes   = 32 << 20
 	socketBufferBytes = 128 << 10
 	headerBytesMax    = 64 << 10
-	connectTimeout    = time.Second
 	// peerSilenceMax is how long sent data may go unacknowledged: then the connection is broken
 	// (TCP_USER_TIMEOUT), and a new one finds out whether the other side is back.
 	peerSilenceMax = 3 * time.Second
@@ -43,8 +43,8 @@ func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.Cli
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(PeerMessageBytesMax), grpc.MaxCallSendMsgSize(PeerMessageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: peerSilenceMax}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: reconnectMin, Multiplier: 2, MaxDelay: reconnectMax},
-			MinConnectTimeout: connectTimeout,
+			Backoff:           backoff.Config{BaseDelay: link.ReconnectMin, Multiplier: 2, MaxDelay: link.ReconnectMax},
+			MinConnectTimeout: link.ConnectTimeout,
 		}),
 	)
 }

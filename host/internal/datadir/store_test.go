@@ -1,4 +1,4 @@
-package host
+package datadir
 
 import (
 	"encoding/binary"
@@ -24,25 +24,25 @@ func sampleStore() Store {
 
 func TestStoreSurvivesTheDisk(t *testing.T) {
 	path := t.TempDir()
-	d, err := openDirectory(path, 0)
+	d, err := Open(Options{Path: path})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !d.fresh || d.current().isMember() || d.current().Support != SupportDurationDefault {
-		t.Errorf("a new store is %+v", d.current())
+	if !d.fresh || d.Current().IsMember() || d.Current().Support != SupportDefault {
+		t.Errorf("a new store is %+v", d.Current())
 	}
 	want := sampleStore()
 	want.Formatted = false
-	if err := d.update(func(s *Store) { *s = want }); err != nil {
+	if err := d.Update(func(s *Store) { *s = want }); err != nil {
 		t.Fatal(err)
 	}
-	d.close()
-	d, err = openDirectory(path, 0)
+	d.Close()
+	d, err = Open(Options{Path: path})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.close()
-	if got := d.current(); d.fresh || !reflect.DeepEqual(*got, want) {
+	defer d.Close()
+	if got := d.Current(); d.fresh || !reflect.DeepEqual(*got, want) {
 		t.Errorf("read back %+v, want %+v", got, want)
 	}
 }
@@ -92,27 +92,27 @@ func TestDirectoryRefusals(t *testing.T) {
 		kind    kv.Kind
 		says    string
 	}{
-		"newer":   {func(dir string) { write(t, dir, storeName, newer) }, kv.Denied, "run the newer kvd"},
-		"damaged": {func(dir string) { write(t, dir, storeName, []byte("KVDSTOREnonsense, really")) }, kv.Corruption, "is damaged"},
+		"newer":   {func(dir string) { write(t, dir, StoreName, newer) }, kv.Denied, "run the newer kvd"},
+		"damaged": {func(dir string) { write(t, dir, StoreName, []byte("KVDSTOREnonsense, really")) }, kv.Corruption, "is damaged"},
 		"lost log": {func(dir string) {
-			write(t, dir, storeName, encodeStore(&formatted))
-			write(t, dir, logDirName+"/lost+found/x", nil) // a new disk in place of the old one
-			write(t, dir, logDirName+"/end", nil)
+			write(t, dir, StoreName, encodeStore(&formatted))
+			write(t, dir, LogDirName+"/lost+found/x", nil) // a new disk in place of the old one
+			write(t, dir, LogDirName+"/end", nil)
 		}, kv.Corruption, "has lost its log"},
 		"lost state": {func(dir string) {
-			write(t, dir, storeName, encodeStore(&formatted))
-			write(t, dir, logDirName+"/0000000000000001.log", nil)
-			write(t, dir, stateDirName+"/lost+found/x", nil)
+			write(t, dir, StoreName, encodeStore(&formatted))
+			write(t, dir, LogDirName+"/0000000000000001.log", nil)
+			write(t, dir, StateDirName+"/lost+found/x", nil)
 		}, kv.Corruption, "has lost its state"},
-		"foreign":   {func(dir string) { write(t, dir, stateDirName+"/CURRENT", nil) }, kv.Corruption, "state/CURRENT"},
-		"whose":     {func(dir string) { write(t, dir, logDirName+"/x", nil) }, kv.Corruption, "cannot be told whose it is"},
-		"support":   {func(dir string) { write(t, dir, storeName, encodeStore(&other)) }, kv.Invalid, "remove support-duration"},
+		"foreign":   {func(dir string) { write(t, dir, StateDirName+"/CURRENT", nil) }, kv.Corruption, "state/CURRENT"},
+		"whose":     {func(dir string) { write(t, dir, LogDirName+"/x", nil) }, kv.Corruption, "cannot be told whose it is"},
+		"support":   {func(dir string) { write(t, dir, StoreName, encodeStore(&other)) }, kv.Invalid, "remove support-duration"},
 		"no folder": {func(dir string) { write(t, filepath.Dir(dir), filepath.Base(dir), nil) }, kv.Invalid, "--data"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
 			c.prepare(dir)
-			_, err := openDirectory(dir, 42*time.Second)
+			_, err := Open(Options{Path: dir, Support: 42 * time.Second})
 			if kv.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), dir) {
 				t.Errorf("got %v, want one of kind %s that names %s and says %q", err, c.kind, dir, c.says)
 			}
@@ -123,35 +123,35 @@ func TestDirectoryRefusals(t *testing.T) {
 // Disks of their own have folders of the file system in them, and snapshots and waste bins come from elsewhere.
 func TestLitterIsNoStore(t *testing.T) {
 	dir := t.TempDir()
-	for _, in := range []string{"", logDirName, stateDirName} {
+	for _, in := range []string{"", LogDirName, StateDirName} {
 		for _, name := range []string{"lost+found/x", ".Trash-0/x", ".snapshot/hourly/log", ".nfs0001"} {
 			write(t, dir, filepath.Join(in, name), nil)
 		}
 	}
 	for range 2 {
-		d, err := openDirectory(dir, 0)
+		d, err := Open(Options{Path: dir})
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.close()
+		d.Close()
 	}
 }
 
 func TestDirectoryInUse(t *testing.T) {
 	dir := t.TempDir()
-	d, err := openDirectory(dir, 0)
+	d, err := Open(Options{Path: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDirectory(dir, 0); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "in use by process") {
+	if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "in use by process") {
 		t.Errorf("opened twice: %v", err)
 	}
-	d.close()
-	d, err = openDirectory(dir, 0)
+	d.Close()
+	d, err = Open(Options{Path: dir})
 	if err != nil {
 		t.Fatalf("after close: %v", err)
 	}
-	d.close()
+	d.Close()
 }
 
 func write(t *testing.T, dir, name string, content []byte) {

@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"encoding/binary"
@@ -8,11 +8,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// PeerProtocol is the newest version of what nodes say to each other: the frames of a link and
+// Protocol is the newest version of the protocol between nodes. It covers the frames of a link and
 // the encoding of the messages in them.
-const PeerProtocol = kv.VersionNewest
+const Protocol = kv.VersionNewest
 
-// handshake opens every stream between two nodes: who speaks, and to whom he means to
+// Handshake opens every stream between two nodes: who speaks, and to whom he means to
 // speak. It is the first frame of a link, and the header of Bulk.
 //
 //	[magic "KVDP"][protocol 4][cluster 8][node 8][incarnation 8][support 8][oldest protocol 8]
@@ -20,7 +20,7 @@ const PeerProtocol = kv.VersionNewest
 //
 // Both sides say which protocols they speak, and use the newest that is common to them. Protocol 7
 // knew one only: it has its store's format in place of the oldest, and ends after the address.
-type handshake struct {
+type Handshake struct {
 	Protocol    uint32 // the newest that the sender speaks on this stream
 	Oldest      uint32 // that the sender accepts; Protocol if that is 7
 	Cluster     uint64
@@ -36,11 +36,11 @@ const (
 	handshakeMagic = "KVDP"
 	// protocolFixed is the one protocol whose speakers refuse every other.
 	protocolFixed = kv.VersionOldest
-	// storeFormatFixed is the store format that they insist on.
-	storeFormatFixed = 2
+	// StoreFormatFixed is the store format that they insist on.
+	StoreFormatFixed = 2
 )
 
-func (h *handshake) append(b []byte) []byte {
+func (h *Handshake) Append(b []byte) []byte {
 	fixed := h.Protocol == protocolFixed
 	b = append(b, handshakeMagic...)
 	b = binary.BigEndian.AppendUint32(b, h.Protocol)
@@ -49,7 +49,7 @@ func (h *handshake) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, h.Incarnation)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.Support))
 	if fixed {
-		b = binary.BigEndian.AppendUint64(b, storeFormatFixed)
+		b = binary.BigEndian.AppendUint64(b, StoreFormatFixed)
 	} else {
 		b = binary.BigEndian.AppendUint64(b, uint64(h.Oldest))
 	}
@@ -61,14 +61,14 @@ func (h *handshake) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, h.Instance)
 }
 
-func decodeHandshake(b []byte) (handshake, error) {
+func decodeHandshake(b []byte) (Handshake, error) {
 	const head = len(handshakeMagic) + 4
 	if len(b) < head || string(b[:len(handshakeMagic)]) != handshakeMagic {
-		return handshake{}, kv.Errorf(kv.Invalid, "a stream between nodes begins with %q, not with a handshake of kvd: point --join at kvd nodes only", b[:min(len(b), 4)])
+		return Handshake{}, kv.Errorf(kv.Invalid, "a stream between nodes begins with %q, not with a handshake of kvd: point --join at kvd nodes only", b[:min(len(b), 4)])
 	}
-	h := handshake{Protocol: binary.BigEndian.Uint32(b[len(handshakeMagic):])}
+	h := Handshake{Protocol: binary.BigEndian.Uint32(b[len(handshakeMagic):])}
 	if h.Protocol < protocolFixed {
-		return h, kv.Errorf(kv.Invalid, "a node speaks version %d of the protocol between nodes, this one speaks %d to %d: start a newer kvd there", h.Protocol, protocolFixed, PeerProtocol)
+		return h, kv.Errorf(kv.Invalid, "a node speaks version %d of the protocol between nodes, this one speaks %d to %d: start a newer kvd there", h.Protocol, protocolFixed, Protocol)
 	}
 	d := kv.NewDecoder("the handshake", b[head:])
 	h.Cluster, h.Node, h.Incarnation, h.Support = d.Uint64(), kv.NodeID(d.Uint64()), d.Uint64(), time.Duration(d.Uint64())
@@ -83,10 +83,10 @@ func decodeHandshake(b []byte) (handshake, error) {
 }
 
 // common is the newest protocol that both sides of a stream speak.
-func (h *handshake) common(self *handshake) uint32 { return min(h.Protocol, self.Protocol) }
+func (h *Handshake) common(self *Handshake) uint32 { return min(h.Protocol, self.Protocol) }
 
 // check refuses a peer that this node must not listen to. The sentence is for that peer's log.
-func (h *handshake) check(self *handshake) *kv.Error {
+func (h *Handshake) check(self *Handshake) *kv.Error {
 	switch {
 	case h.Cluster != self.Cluster:
 		return kv.Errorf(kv.Denied, "node %d at %s is of cluster %016x, the node at %s of cluster %016x: correct --join, or give the data directory of this cluster", h.Node, h.Address, h.Cluster, self.Address, self.Cluster)
@@ -101,7 +101,7 @@ func (h *handshake) check(self *handshake) *kv.Error {
 }
 
 // checkProtocol refuses a peer with which no protocol is common: it, or this node, missed an upgrade.
-func (h *handshake) checkProtocol(self *handshake) *kv.Error {
+func (h *Handshake) checkProtocol(self *Handshake) *kv.Error {
 	switch {
 	case h.Protocol < self.Oldest:
 		return kv.Errorf(kv.Denied, "the cluster is at version %d, and the kvd of node %d at %s speaks versions up to %d: start a newer kvd there", self.Oldest, h.Node, h.Address, h.Protocol)

@@ -1,4 +1,4 @@
-package host
+package datadir
 
 import (
 	"bytes"
@@ -19,11 +19,11 @@ import (
 
 // Names below a data directory (rule S8).
 const (
-	storeName    = "store"
+	StoreName    = "store"
 	lockName     = "lock"
-	logDirName   = "log"
-	stateDirName = "state"
-	probeName    = "probe"
+	LogDirName   = "log"
+	StateDirName = "state"
+	ProbeName    = "probe"
 )
 
 // Store is what a data directory says of itself: to whom it belongs, and what was promised
@@ -44,25 +44,15 @@ type Store struct {
 	node.Versions
 }
 
-// isMember reports whether the store belongs to a cluster.
-func (s *Store) isMember() bool { return s.Node != 0 }
+// IsMember reports whether the store belongs to a cluster.
+func (s *Store) IsMember() bool { return s.Node != 0 }
 
-// forming reports whether this node has begun to found a cluster and is not sure yet that
+// Forming reports whether this node has begun to found a cluster and is not sure yet that
 // all others know.
-func (s *Store) forming() bool { return s.Cluster != 0 && s.Node == 0 }
+func (s *Store) Forming() bool { return s.Cluster != 0 && s.Node == 0 }
 
-// founder reports whether this node is one of those that the cluster began with.
-func (s *Store) founder() bool {
-	for _, f := range s.Founders {
-		if f.Nonce == s.Nonce {
-			return true
-		}
-	}
-	return false
-}
-
-// directory is an open data directory. Whoever has it has its lock.
-type directory struct {
+// Dir is an open data directory. Whoever has it has its lock.
+type Dir struct {
 	path  string
 	lock  *os.File
 	fresh bool // the store was made by this process
@@ -71,9 +61,22 @@ type directory struct {
 	store Store
 }
 
-// openDirectory takes the lock of a data directory and reads what it says of itself; in an
+// SupportDefault is the support duration of a new store if Options.Support is zero.
+const SupportDefault = 600 * time.Millisecond
+
+// Options configures Open.
+type Options struct {
+	// Path names the data directory, which is created if it does not exist.
+	Path string
+	// Support is the configured support duration. An existing store must have the same value. Zero
+	// accepts any stored value, and selects SupportDefault for a new store.
+	Support time.Duration
+}
+
+// Open takes the lock of a data directory and reads what it says of itself; in an
 // empty one it makes a store that belongs to nobody.
-func openDirectory(path string, support time.Duration) (*directory, error) {
+func Open(o Options) (*Dir, error) {
+	path := o.Path
 	if err := durable.MkdirAll(path, 0o750); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "the data directory %s cannot be made: %v: give another one with --data", path, err)
 	}
@@ -81,26 +84,26 @@ func openDirectory(path string, support time.Duration) (*directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{path: path, lock: lock}
-	if err := d.load(support); err != nil {
-		d.close()
+	d := &Dir{path: path, lock: lock}
+	if err := d.load(o.Support); err != nil {
+		d.Close()
 		return nil, err
 	}
 	return d, nil
 }
 
-func (d *directory) load(support time.Duration) error {
-	raw, err := os.ReadFile(d.file(storeName))
+func (d *Dir) load(support time.Duration) error {
+	raw, err := os.ReadFile(d.File(StoreName))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return d.create(support)
 	case err != nil:
-		return kv.Errorf(kv.Internal, "the file %s cannot be read: %v", d.file(storeName), err)
+		return kv.Errorf(kv.Internal, "the file %s cannot be read: %v", d.File(StoreName), err)
 	}
 	s, err := decodeStore(raw)
 	if err != nil {
 		e := kv.AsError(err)
-		return kv.Errorf(e.Kind, "the file %s %s", d.file(storeName), e.Message)
+		return kv.Errorf(e.Kind, "the file %s %s", d.File(StoreName), e.Message)
 	}
 	if s.Formatted {
 		if err := d.complete(); err != nil {
@@ -115,44 +118,44 @@ func (d *directory) load(support time.Duration) error {
 }
 
 // complete insists that what this store keeps elsewhere is there: a folder that is a disk of its own may not be mounted.
-func (d *directory) complete() error {
-	if found, err := wal.Exists(wal.OSFS{}, d.file(logDirName)); err != nil || !found {
-		return lost(d, "log", logDirName, err)
+func (d *Dir) complete() error {
+	if found, err := wal.Exists(wal.OSFS{}, d.File(LogDirName)); err != nil || !found {
+		return lost(d, "log", LogDirName, err)
 	}
-	if held, err := holds(d.file(stateDirName)); err != nil || held == "" {
-		return lost(d, "state", stateDirName, err)
+	if held, err := holds(d.File(StateDirName)); err != nil || held == "" {
+		return lost(d, "state", StateDirName, err)
 	}
 	return nil
 }
 
-func lost(d *directory, what, name string, err error) error {
+func lost(d *Dir, what, name string, err error) error {
 	why := "it holds nothing of kvd"
 	if err != nil {
 		why = err.Error()
 	}
 	return kv.Errorf(kv.Corruption, "the data directory %s has lost its %s (%s: %s): if that is a disk of its own, mount it; if it is lost, what this node promised is not known any more: start it with an empty directory, and it comes back as a new node",
-		d.path, what, d.file(name), why)
+		d.path, what, d.File(name), why)
 }
 
-func (d *directory) create(support time.Duration) error {
-	for _, name := range []string{logDirName, stateDirName} {
-		held, err := holds(d.file(name))
+func (d *Dir) create(support time.Duration) error {
+	for _, name := range []string{LogDirName, StateDirName} {
+		held, err := holds(d.File(name))
 		if err != nil {
-			return kv.Errorf(kv.Invalid, "the folder %s cannot be read: %v: give this user the right to, or another directory with --data", d.file(name), err)
+			return kv.Errorf(kv.Invalid, "the folder %s cannot be read: %v: give this user the right to, or another directory with --data", d.File(name), err)
 		}
 		if held != "" {
-			return kv.Errorf(kv.Corruption, "the data directory %s holds %s but no file %s, so it cannot be told whose it is: restore that file, or start with an empty directory, and the node comes back as a new one", d.path, filepath.Join(d.file(name), held), storeName)
+			return kv.Errorf(kv.Corruption, "the data directory %s holds %s but no file %s, so it cannot be told whose it is: restore that file, or start with an empty directory, and the node comes back as a new one", d.path, filepath.Join(d.File(name), held), StoreName)
 		}
 	}
 	if support == 0 {
-		support = SupportDurationDefault
+		support = SupportDefault
 	}
 	d.fresh = true
-	return d.update(func(s *Store) { *s = Store{StoreID: drawID(), Nonce: drawID(), Support: support} })
+	return d.Update(func(s *Store) { *s = Store{StoreID: RandomID(), Nonce: RandomID(), Support: support} })
 }
 
-// drawID is a random number that is not 0.
-func drawID() uint64 {
+// RandomID is a random number that is not 0.
+func RandomID() uint64 {
 	for {
 		if id := rand.Uint64(); id != 0 {
 			return id
@@ -160,16 +163,16 @@ func drawID() uint64 {
 	}
 }
 
-// current is a copy of the store as it is on the disk.
-func (d *directory) current() *Store {
+// Current is a copy of the store as it is on the disk.
+func (d *Dir) Current() *Store {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.store
 	return &s
 }
 
-// update changes the store; it returns when that is durable.
-func (d *directory) update(change func(*Store)) error {
+// Update changes the store; it returns when that is durable.
+func (d *Dir) Update(change func(*Store)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.store
@@ -178,19 +181,27 @@ func (d *directory) update(change func(*Store)) error {
 	if bytes.Equal(encoded, encodeStore(&d.store)) {
 		return nil
 	}
-	if err := writeDurably(d.file(storeName), encoded); err != nil {
-		return kv.Errorf(kv.Internal, "the file %s cannot be written: %v: free some space or repair the disk, then start again", d.file(storeName), err)
+	if err := WriteDurably(d.File(StoreName), encoded); err != nil {
+		return kv.Errorf(kv.Internal, "the file %s cannot be written: %v: free some space or repair the disk, then start again", d.File(StoreName), err)
 	}
 	d.store = s
 	return nil
 }
 
-func (d *directory) file(name string) string { return filepath.Join(d.path, name) }
+// Path returns the path of the directory.
+func (d *Dir) Path() string { return d.path }
 
-func (d *directory) close() { _ = d.lock.Close() } // the lock goes with it
+// Fresh reports whether Open created the store.
+func (d *Dir) Fresh() bool { return d.fresh }
 
-// writeDurably replaces a file in one step: after a crash it is the old one or the new one.
-func writeDurably(path string, content []byte) error {
+// File returns the path of an entry in the directory.
+func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
+
+// Close releases the lock.
+func (d *Dir) Close() { _ = d.lock.Close() }
+
+// WriteDurably replaces a file in one step: after a crash it is the old one or the new one.
+func WriteDurably(path string, content []byte) error {
 	temp := path + ".new"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
 	if err != nil {
@@ -230,7 +241,7 @@ func holds(dir string) (string, error) {
 
 // String names the store for people.
 func (s *Store) String() string {
-	if !s.isMember() {
+	if !s.IsMember() {
 		return "a store of no cluster"
 	}
 	return fmt.Sprintf("the store of node %d of cluster %016x", s.Node, s.Cluster)

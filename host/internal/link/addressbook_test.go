@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"fmt"
@@ -8,9 +8,9 @@ import (
 )
 
 // tried are the places where a node is looked for, if it is found at none of n.
-func tried(b *addressBook, id kv.NodeID, n int) (places []string) {
+func tried(b *AddressBook, id kv.NodeID, n int) (places []string) {
 	for range n {
-		at := b.find(id)
+		at := b.Find(id)
 		places = append(places, at)
 		b.notFound(id, at)
 	}
@@ -18,9 +18,9 @@ func tried(b *addressBook, id kv.NodeID, n int) (places []string) {
 }
 
 func TestANodeIsLookedForWhereverItMayBe(t *testing.T) {
-	b := newAddressBook()
+	b := NewAddressBook()
 	b.setRegistry([]kv.NodeInfo{{ID: 2, Address: "disk"}})
-	b.suggest(2, "hearsay")
+	b.Suggest(2, "hearsay")
 	b.announce(2, "itself")
 	b.setRegistry([]kv.NodeInfo{{ID: 2, Address: "registry"}}) // older than what it says, perhaps
 	if got := fmt.Sprint(tried(b, 2, 5)); got != "[itself registry disk hearsay itself]" {
@@ -37,22 +37,22 @@ func TestANodeIsLookedForWhereverItMayBe(t *testing.T) {
 	if !seen["registry"] || len(seen) > triesMax+1 {
 		t.Errorf("tried %q, which must be few and have the registry's", all)
 	}
-	if b.find(3) != "" || b.notFound(3, "") {
+	if b.Find(3) != "" || b.notFound(3, "") {
 		t.Error("something is known of a node that nobody has named")
 	}
 }
 
 func TestClientsHearWhereANodeIs(t *testing.T) {
-	b := newAddressBook()
+	b := NewAddressBook()
 	registry := []kv.NodeInfo{{ID: 2, Address: "old"}, {ID: 3, Address: "other"}, {ID: 4, Address: "gone", Replaced: true}}
 	b.setRegistry(registry)
 	b.announce(2, "new")
 	b.announce(4, "new")
-	if got := b.withAnnounced(registry); got[0].Address != "new" || got[1].Address != "other" || got[2].Address != "gone" || registry[0].Address != "old" {
+	if got := b.WithAnnounced(registry); got[0].Address != "new" || got[1].Address != "other" || got[2].Address != "gone" || registry[0].Address != "old" {
 		t.Errorf("corrected to %v", got)
 	}
 	b.notFound(2, "new")
-	if got := b.withAnnounced(registry); got[0].Address != "old" {
+	if got := b.WithAnnounced(registry); got[0].Address != "old" {
 		t.Errorf("node 2 is told to be at %s, where it was not found", got[0].Address)
 	}
 }

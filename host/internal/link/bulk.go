@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"encoding/binary"
@@ -128,7 +128,7 @@ func (a *assembly) add(frame []byte) (whole []byte, err error) {
 		return nil, kv.Errorf(kv.Corruption, "a part of a message between nodes is empty")
 	}
 	left, part := int(binary.BigEndian.Uint32(frame[1:])), frame[partHeadBytes:]
-	if a.left == 0 && left <= PeerMessageBytesMax {
+	if a.left == 0 && left <= MessageBytesMax {
 		a.whole, a.left = make([]byte, 0, left), left
 	}
 	if left != a.left || len(part) > left {

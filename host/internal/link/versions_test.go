@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"encoding/binary"
@@ -26,10 +26,10 @@ func TestReleasedNodesAreUnderstoodAndAnswered(t *testing.T) {
 	if err != nil || h.Node != 2 || h.Address != "127.0.0.1:1" || h.Instance != 0 {
 		t.Fatalf("read as %+v, %v", h, err)
 	}
-	if back := h.append(nil); string(back) != string(raw) {
+	if back := h.Append(nil); string(back) != string(raw) {
 		t.Errorf("in protocol 7 it is written as %x", back)
 	}
-	self := handshake{Protocol: PeerProtocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
+	self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
 	if err := h.check(&self); err != nil || h.common(&self) != protocolFixed {
 		t.Errorf("refused: %v", err)
 	}
@@ -42,9 +42,9 @@ func TestReleasedNodesAreUnderstoodAndAnswered(t *testing.T) {
 func TestNewerHandshakesMaySayMore(t *testing.T) {
 	h := sampleHandshake()
 	h.Protocol++
-	self := handshake{Protocol: PeerProtocol, Oldest: protocolFixed}
-	got, err := decodeHandshake(append(h.append(nil), "more"...))
-	if err != nil || got != h || got.common(&self) != PeerProtocol {
+	self := Handshake{Protocol: Protocol, Oldest: protocolFixed}
+	got, err := decodeHandshake(append(h.Append(nil), "more"...))
+	if err != nil || got != h || got.common(&self) != Protocol {
 		t.Errorf("%+v became %+v, %v", h, got, err)
 	}
 }
@@ -64,7 +64,7 @@ func releasedNode(t *testing.T) (address string, met chan uint32) {
 			if err != nil {
 				return
 			}
-			_, _ = io.ReadFull(c, make([]byte, len(linkMagic)))
+			_, _ = io.ReadFull(c, make([]byte, len(Magic)))
 			x := newLink(c)
 			raw, err := x.handshake()
 			if err != nil {
@@ -76,7 +76,7 @@ func releasedNode(t *testing.T) (address string, met chan uint32) {
 				_ = x.answer(append([]byte{verdictRefused}, "speaks another protocol"...))
 				_ = c.Close()
 			} else {
-				_ = x.welcome(&handshake{Protocol: protocolFixed, Cluster: 7, Node: 1, Address: l.Addr().String()})
+				_ = x.welcome(&Handshake{Protocol: protocolFixed, Cluster: 7, Node: 1, Address: l.Addr().String()})
 			}
 			met <- protocol
 		}
@@ -87,34 +87,34 @@ func releasedNode(t *testing.T) (address string, met chan uint32) {
 func TestLinksFallBackToTheFirstRelease(t *testing.T) {
 	address, met := releasedNode(t)
 	self := sampleHandshake()
-	p := newPeers(func() handshake { return self }, func(kv.NodeID) {}, hclog.NewNullLogger())
-	defer p.close()
-	p.connect([]kv.NodeInfo{{ID: 1, Address: address}})
-	for _, want := range []uint32{PeerProtocol, protocolFixed} {
+	p := NewPeers(Options{Self: func() Handshake { return self }, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()})
+	defer p.Close()
+	p.Connect([]kv.NodeInfo{{ID: 1, Address: address}})
+	for _, want := range []uint32{Protocol, protocolFixed} {
 		if got := <-met; got != want {
 			t.Fatalf("greeted in protocol %d, want %d", got, want)
 		}
 	}
 	deadline := time.Now().Add(10 * time.Second)
-	for !p.get(1).up.Load() {
+	for !p.Get(1).up.Load() {
 		if time.Now().After(deadline) {
 			t.Fatal("no link")
 		}
 		time.Sleep(time.Millisecond)
 	}
-	if got := p.get(1).speaks.Load(); got != protocolFixed {
+	if got := p.Get(1).speaks.Load(); got != protocolFixed {
 		t.Errorf("the link speaks protocol %d", got)
 	}
 }
 
 func TestARefusalByANewNodeIsNotTriedAgainInAnOldProtocol(t *testing.T) {
 	a, b := pipe(t)
-	r := newReceiver(func() handshake {
-		return handshake{Protocol: PeerProtocol, Oldest: protocolFixed, Cluster: 8, Node: 1, Support: time.Second}
-	}, func(kv.NodeID, []node.Message, int) bool { return true }, func(kv.NodeID, string) {})
+	r := testReceiver(func() Handshake {
+		return Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 8, Node: 1, Support: time.Second}
+	}, func(kv.NodeID, []node.Message, int) bool { return true })
 	go func() {
-		_, _ = io.ReadFull(b, make([]byte, len(linkMagic)))
-		_ = r.serve(b)
+		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
+		_ = r.Serve(b)
 	}()
 	h := sampleHandshake()
 	_, err := newLink(a).greet(&h)
@@ -125,22 +125,22 @@ func TestARefusalByANewNodeIsNotTriedAgainInAnOldProtocol(t *testing.T) {
 
 // TestOlderNodesAreNotHeardAfterTheMark: not over a link that was there before, either.
 func TestOlderNodesAreNotHeardAfterTheMark(t *testing.T) {
-	for _, protocol := range []uint32{protocolFixed, PeerProtocol} {
+	for _, protocol := range []uint32{protocolFixed, Protocol} {
 		h := sampleHandshake()
 		h.Protocol = protocol
-		self := handshake{Protocol: PeerProtocol, Oldest: protocolFixed, Cluster: h.Cluster, Node: h.To, Support: h.Support}
+		self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: h.Cluster, Node: h.To, Support: h.Support}
 		heard := make(chan int, 10)
-		r := newReceiver(func() handshake { return self }, func(_ kv.NodeID, ms []node.Message, _ int) bool { heard <- len(ms); return true }, func(kv.NodeID, string) {})
+		r := testReceiver(func() Handshake { return self }, func(_ kv.NodeID, ms []node.Message, _ int) bool { heard <- len(ms); return true })
 		a, b := pipe(t)
 		ended := make(chan error, 1)
 		go func() {
-			_, _ = io.ReadFull(b, make([]byte, len(linkMagic)))
-			ended <- r.serve(b)
+			_, _ = io.ReadFull(b, make([]byte, len(Magic)))
+			ended <- r.Serve(b)
 		}()
 		if _, err := newLink(a).greet(&h); err != nil {
 			t.Fatal(err)
 		}
-		r.dropOlder(PeerProtocol)
+		r.DropOlder(Protocol)
 		_, _ = a.Write(appendFrame(nil, &sampleMessages()[0]))
 		select {
 		case <-heard:
@@ -158,36 +158,36 @@ func TestOlderNodesAreNotHeardAfterTheMark(t *testing.T) {
 // TestTheMarkComesWhileNodesGreet: an older node gets no link then, in neither direction.
 func TestTheMarkComesWhileNodesGreet(t *testing.T) {
 	var oldest atomic.Uint32
-	mark := func(uint32) error { oldest.Store(PeerProtocol); return nil }
-	self := func() handshake {
+	mark := func(uint32) error { oldest.Store(Protocol); return nil }
+	self := func() Handshake {
 		h := sampleHandshake()
 		h.Oldest = oldest.Load()
 		return h
 	}
 	oldest.Store(protocolFixed)
 	address, met := releasedNode(t)
-	p := newPeers(self, func(kv.NodeID) {}, hclog.NewNullLogger())
-	defer p.close()
+	p := NewPeers(Options{Self: self, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()})
+	defer p.Close()
 	p.follow = mark
-	p.connect([]kv.NodeInfo{{ID: 1, Address: address}})
+	p.Connect([]kv.NodeInfo{{ID: 1, Address: address}})
 	for greetings := 0; greetings < 3; { // in both protocols, and then again in the newer one
 		select {
 		case <-met:
 			greetings++
 		case <-time.After(time.Millisecond):
 		}
-		if p.get(1).up.Load() {
+		if p.Get(1).up.Load() {
 			t.Fatal("there is a link to an older node")
 		}
 	}
 
 	oldest.Store(protocolFixed)
-	r := newReceiver(self, func(kv.NodeID, []node.Message, int) bool { return true }, func(kv.NodeID, string) {})
+	r := testReceiver(self, func(kv.NodeID, []node.Message, int) bool { return true })
 	r.follow = mark
 	a, b := pipe(t)
 	go func() {
-		_, _ = io.ReadFull(b, make([]byte, len(linkMagic)))
-		_ = r.serve(b)
+		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
+		_ = r.Serve(b)
 	}()
 	h := sampleHandshake()
 	h.Protocol, h.Node, h.To = protocolFixed, 1, 2

@@ -1,11 +1,11 @@
 //go:build linux || darwin
 
-package host
+package datadir
 
 import "syscall"
 
-// diskRoom is how many bytes of the disk with a folder are free for this process, and how many it has, if that is known.
-func diskRoom(dir string) (free, size int64, known bool) {
+// DiskSpace is how many bytes of the disk with a folder are free for this process, and how many it has, if that is known.
+func DiskSpace(dir string) (free, size int64, known bool) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, 0, false

@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"cmp"
@@ -19,36 +19,37 @@ import (
 
 // Times of the links between nodes.
 const (
-	reconnectMin = 20 * time.Millisecond
-	reconnectMax = 250 * time.Millisecond
-	refusedRetry = time.Second // after a refusal that will not go away by itself
+	ReconnectMin   = 20 * time.Millisecond
+	ReconnectMax   = 250 * time.Millisecond
+	ConnectTimeout = time.Second
+	refusedRetry   = time.Second // after a refusal that will not go away by itself
 	// A handshake may take handshakeTimeout at first. Each attempt that runs out of time doubles that, up
 	// to handshakeTimeoutMax, so that nodes with starved CPUs still connect (L88).
 	handshakeTimeout    = 2 * time.Second
 	handshakeTimeoutMax = 16 * time.Second
 )
 
-// peers are the links from this node to all others: one a node, for this direction.
-type peers struct {
-	self       func() handshake // without To
+// Peers are the links from this node to all others: one a node, for this direction.
+type Peers struct {
+	self       func() Handshake // without To
 	lost       func(kv.NodeID)
 	log        hclog.Logger
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	dialer     *certs.Dialer             // encrypts what dial opens
 	follow     func(oldest uint32) error // before anything is sent to a node that accepts no older protocol
 	duplicates *duplicateWatch           // nil: nobody is told
-	addresses  *addressBook              // where they are looked for
+	addresses  *AddressBook              // where they are looked for
 
 	mu     sync.Mutex // guards changes of byID
-	byID   atomic.Pointer[map[kv.NodeID]*peer]
+	byID   atomic.Pointer[map[kv.NodeID]*Peer]
 	ctx    context.Context
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 	closed bool
 }
 
-// peer is the link to one node.
-type peer struct {
+// Peer is the link to one node.
+type Peer struct {
 	id      kv.NodeID
 	out     *outbox
 	address atomic.Pointer[string] // where it was looked for last
@@ -59,36 +60,41 @@ type peer struct {
 	up      atomic.Bool
 }
 
-func newPeers(self func() handshake, lost func(kv.NodeID), log hclog.Logger) *peers {
-	p := &peers{self: self, lost: lost, log: log, dial: dialTCP, follow: func(uint32) error { return nil }, addresses: newAddressBook()}
+// NewPeers returns an empty set of outgoing links. Connect adds nodes to it, and Close stops it.
+func NewPeers(o Options) *Peers {
+	o.setDefaults()
+	p := &Peers{self: o.Self, lost: o.Lost, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, addresses: o.Addresses}
+	if o.Fail != nil {
+		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.byID.Store(&map[kv.NodeID]*peer{})
+	p.byID.Store(&map[kv.NodeID]*Peer{})
 	return p
 }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	d := net.Dialer{Timeout: connectTimeout}
+	d := net.Dialer{Timeout: ConnectTimeout}
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// get is the peer of an id, nil if it is not known.
-func (p *peers) get(id kv.NodeID) *peer { return (*p.byID.Load())[id] }
+// Get is the peer of an id, nil if it is not known.
+func (p *Peers) Get(id kv.NodeID) *Peer { return (*p.byID.Load())[id] }
 
-// all are the peers, in no order.
-func (p *peers) all() map[kv.NodeID]*peer { return *p.byID.Load() }
+// All are the peers, in no order.
+func (p *Peers) All() map[kv.NodeID]*Peer { return *p.byID.Load() }
 
-// status tells which nodes are reached.
-func (p *peers) status() []kv.PeerStatus {
+// Status tells which nodes are reached.
+func (p *Peers) Status() []kv.PeerStatus {
 	var all []kv.PeerStatus
-	for id, x := range p.all() {
+	for id, x := range p.All() {
 		all = append(all, kv.PeerStatus{Node: id, Reached: x.up.Load()})
 	}
 	slices.SortFunc(all, func(a, b kv.PeerStatus) int { return cmp.Compare(a.Node, b.Node) })
 	return all
 }
 
-// connect takes over the registry: new nodes, and new addresses. Nodes that were replaced are forgotten.
-func (p *peers) connect(nodes []kv.NodeInfo) {
+// Connect takes over the registry: new nodes, and new addresses. Nodes that were replaced are forgotten.
+func (p *Peers) Connect(nodes []kv.NodeInfo) {
 	p.addresses.setRegistry(nodes)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,7 +102,7 @@ func (p *peers) connect(nodes []kv.NodeInfo) {
 		return
 	}
 	old, self := *p.byID.Load(), p.self().Node
-	byID := make(map[kv.NodeID]*peer, len(nodes))
+	byID := make(map[kv.NodeID]*Peer, len(nodes))
 	for id, x := range old {
 		byID[id] = x
 	}
@@ -116,8 +122,8 @@ func (p *peers) connect(nodes []kv.NodeInfo) {
 	p.byID.Store(&byID)
 }
 
-func (p *peers) start(id kv.NodeID) *peer {
-	x := &peer{id: id, out: newOutbox()}
+func (p *Peers) start(id kv.NodeID) *Peer {
+	x := &Peer{id: id, out: newOutbox()}
 	p.locate(x)
 	ctx, cancel := context.WithCancel(p.ctx)
 	x.cancel = cancel
@@ -125,21 +131,39 @@ func (p *peers) start(id kv.NodeID) *peer {
 	return x
 }
 
-func (x *peer) stop() {
+// PeerState is a point-in-time view of the outgoing link to one node.
+type PeerState struct {
+	Up          bool
+	Address     string // most recently dialed address
+	Protocol    uint32 // of the most recent link; 0 if no link was ever opened
+	QueuedBytes int
+	SentBytes   int64
+	Drops       int64 // event-loop iterations in which messages were dropped
+}
+
+// State returns the current state of the link.
+func (x *Peer) State() PeerState {
+	return PeerState{
+		Up: x.up.Load(), Address: *x.address.Load(), Protocol: x.speaks.Load(),
+		QueuedBytes: x.out.queued(), SentBytes: x.sent.Load(), Drops: x.drops.Load(),
+	}
+}
+
+func (x *Peer) stop() {
 	x.cancel()
 	x.out.close()
 }
 
 // locate finds out where to look for a peer now.
-func (p *peers) locate(x *peer) {
-	address := p.addresses.find(x.id)
+func (p *Peers) locate(x *Peer) {
+	address := p.addresses.Find(x.id)
 	x.address.Store(&address)
 }
 
-// missing are the nodes to which no link is open, by id.
-func (p *peers) missing() []kv.NodeID {
+// Missing are the nodes to which no link is open, by id.
+func (p *Peers) Missing() []kv.NodeID {
 	var ids []kv.NodeID
-	for id, x := range p.all() {
+	for id, x := range p.All() {
 		if !x.up.Load() {
 			ids = append(ids, id)
 		}
@@ -148,10 +172,10 @@ func (p *peers) missing() []kv.NodeID {
 	return ids
 }
 
-// reached are the nodes to which a link is open, a certain one first.
-func (p *peers) reached(first kv.NodeID) []kv.NodeID {
+// Reached are the nodes to which a link is open, a certain one first.
+func (p *Peers) Reached(first kv.NodeID) []kv.NodeID {
 	var ids []kv.NodeID
-	for id, x := range p.all() {
+	for id, x := range p.All() {
 		if x.up.Load() {
 			ids = append(ids, id)
 		}
@@ -163,29 +187,29 @@ func (p *peers) reached(first kv.NodeID) []kv.NodeID {
 	return ids
 }
 
-// close ends all links and waits for their goroutines.
-func (p *peers) close() {
+// Close ends all links and waits for their goroutines.
+func (p *Peers) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
 	p.cancel()
-	for _, x := range p.all() {
+	for _, x := range p.All() {
 		x.out.close()
 	}
 	p.group.Wait()
 }
 
 // run keeps the link to one peer open.
-func (p *peers) run(ctx context.Context, x *peer) {
+func (p *Peers) run(ctx context.Context, x *Peer) {
 	const patience = time.Second // nodes that start together miss each other at first
-	wait, timeout, said, down := reconnectMin, handshakeTimeout, "", time.Now()
+	wait, timeout, said, down := ReconnectMin, handshakeTimeout, "", time.Now()
 	for ctx.Err() == nil {
 		begun, elsewhere := time.Now(), false
 		err := p.session(ctx, x, timeout)
 		if x.up.Swap(false) {
 			x.out.shut()
 			p.lost(x.id)
-			wait, timeout, said, down = reconnectMin, handshakeTimeout, "", time.Now()
+			wait, timeout, said, down = ReconnectMin, handshakeTimeout, "", time.Now()
 		} else {
 			if time.Since(begun) >= timeout {
 				timeout = min(2*timeout, handshakeTimeoutMax)
@@ -205,16 +229,16 @@ func (p *peers) run(ctx context.Context, x *peer) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(max(wait-time.Since(begun), reconnectMin)):
+		case <-time.After(max(wait-time.Since(begun), ReconnectMin)):
 		}
-		wait = min(2*wait, reconnectMax)
+		wait = min(2*wait, ReconnectMax)
 	}
 }
 
 // session opens a link and sends until it breaks.
-func (p *peers) session(ctx context.Context, x *peer, timeout time.Duration) error {
+func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) error {
 	p.locate(x)
-	l, err := p.open(ctx, x, PeerProtocol, timeout)
+	l, err := p.open(ctx, x, Protocol, timeout)
 	if r := (*refusedError)(nil); errors.As(err, &r) && r.older && p.self().Oldest == protocolFixed {
 		l, err = p.open(ctx, x, protocolFixed, timeout)
 	}
@@ -249,7 +273,7 @@ func (p *peers) session(ctx context.Context, x *peer, timeout time.Duration) err
 }
 
 // open makes a link in a protocol, or an older one that the peer prefers, and checks who answers.
-func (p *peers) open(ctx context.Context, x *peer, protocol uint32, timeout time.Duration) (*link, error) {
+func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time.Duration) (*link, error) {
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := p.dialer.Dial(dialing, p.dial, *x.address.Load(), certs.ProtocolKVD)
@@ -277,24 +301,24 @@ func (p *peers) open(ctx context.Context, x *peer, protocol uint32, timeout time
 	return nil, err
 }
 
-// send queues a message of a loop's running turn; the loop calls flush after it.
-func (p *peers) send(x *peer, m *node.Message) {
+// Send queues a message of a loop's running turn; the loop calls flush after it.
+func (p *Peers) Send(x *Peer, m *node.Message) {
 	if uint32(m.Since()) <= x.speaks.Load() {
 		x.out.add(m)
 	}
 }
 
-// dropOlder ends the links in protocols older than one: their other ends have to greet again.
-func (p *peers) dropOlder(oldest uint32) {
-	for _, x := range p.all() {
+// DropOlder ends the links in protocols older than one: their other ends have to greet again.
+func (p *Peers) DropOlder(oldest uint32) {
+	for _, x := range p.All() {
 		if x.speaks.Load() < oldest {
 			x.out.shut()
 		}
 	}
 }
 
-// flush ends a loop's turn for a peer that was sent something.
-func (p *peers) flush(x *peer) {
+// Flush ends a loop's turn for a peer that was sent something.
+func (p *Peers) Flush(x *Peer) {
 	if x.out.flush() {
 		x.drops.Add(1)
 		p.lost(x.id)

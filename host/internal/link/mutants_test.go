@@ -1,6 +1,6 @@
 //go:build mutants
 
-package host
+package link
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"reflect"
@@ -12,36 +12,36 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-func sampleHandshake() handshake {
-	return handshake{Protocol: PeerProtocol, Cluster: 7, Node: 2, Incarnation: 9, Oldest: protocolFixed, Support: time.Second, To: 1, Address: "127.0.0.1:1", Instance: 5}
+func sampleHandshake() Handshake {
+	return Handshake{Protocol: Protocol, Cluster: 7, Node: 2, Incarnation: 9, Oldest: protocolFixed, Support: time.Second, To: 1, Address: "127.0.0.1:1", Instance: 5}
 }
 
 func TestHandshakeTravels(t *testing.T) {
 	h := sampleHandshake()
-	if got, err := decodeHandshake(h.append(nil)); err != nil || got != h {
+	if got, err := decodeHandshake(h.Append(nil)); err != nil || got != h {
 		t.Errorf("%+v became %+v, %v", h, got, err)
 	}
 }
 
 func TestHandshakeRefusals(t *testing.T) {
-	self := handshake{Protocol: PeerProtocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
+	self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
 	for name, c := range map[string]struct {
-		change func(*handshake)
+		change func(*Handshake)
 		kind   kv.Kind
 		says   string
 	}{
-		"ancient":    {func(h *handshake) { h.Protocol = protocolFixed - 1 }, kv.Invalid, "start a newer kvd there"},
-		"behind":     {func(h *handshake) { h.Oldest = PeerProtocol + 1 }, kv.Denied, "start a newer kvd there"},
-		"cluster":    {func(h *handshake) { h.Cluster++ }, kv.Denied, "correct --join"},
-		"other node": {func(h *handshake) { h.To = 5 }, kv.NotFound, "node 5 was looked for"},
-		"copy":       {func(h *handshake) { h.Node = 1 }, kv.Denied, "is a copy"},
-		"support":    {func(h *handshake) { h.Support++ }, kv.Denied, "constant of the cluster"},
+		"ancient":    {func(h *Handshake) { h.Protocol = protocolFixed - 1 }, kv.Invalid, "start a newer kvd there"},
+		"behind":     {func(h *Handshake) { h.Oldest = Protocol + 1 }, kv.Denied, "start a newer kvd there"},
+		"cluster":    {func(h *Handshake) { h.Cluster++ }, kv.Denied, "correct --join"},
+		"other node": {func(h *Handshake) { h.To = 5 }, kv.NotFound, "node 5 was looked for"},
+		"copy":       {func(h *Handshake) { h.Node = 1 }, kv.Denied, "is a copy"},
+		"support":    {func(h *Handshake) { h.Support++ }, kv.Denied, "constant of the cluster"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := sampleHandshake()
 			c.change(&h)
-			r := newReceiver(func() handshake { return self }, nil, nil)
-			if _, err := r.admit(h.append(nil)); kv.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.says) {
+			r := testReceiver(func() Handshake { return self }, nil)
+			if _, err := r.Admit(h.Append(nil)); kv.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("got %v, want kind %s and %q", err, c.kind, c.says)
 			}
 		})
@@ -53,7 +53,7 @@ func TestHandshakeRefusals(t *testing.T) {
 
 func TestOnlyTheNewestLinkIsHeard(t *testing.T) {
 	heard := 0
-	r := newReceiver(func() handshake { return handshake{} }, func(kv.NodeID, []node.Message, int) bool { heard++; return true }, func(kv.NodeID, string) {})
+	r := testReceiver(func() Handshake { return Handshake{} }, func(kv.NodeID, []node.Message, int) bool { heard++; return true })
 	h := sampleHandshake()
 	x, first, err := r.begin(&h, time.Now())
 	if err != nil || !r.accept(x, first, h.Node, nil, 0) {
@@ -100,7 +100,7 @@ func TestFramesTravel(t *testing.T) {
 
 func FuzzDecodeHandshake(f *testing.F) {
 	h := sampleHandshake()
-	f.Add(h.append(nil))
+	f.Add(h.Append(nil))
 	f.Add([]byte(handshakeMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := decodeHandshake(b)
@@ -108,7 +108,7 @@ func FuzzDecodeHandshake(f *testing.F) {
 			return
 		}
 		// Newer programs may say more than is understood here, so the bytes need not be the same.
-		if again, err := decodeHandshake(h.append(nil)); err != nil || again != h {
+		if again, err := decodeHandshake(h.Append(nil)); err != nil || again != h {
 			t.Fatalf("%x is %+v, whose encoding is %+v: %v", b, h, again, err)
 		}
 	})

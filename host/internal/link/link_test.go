@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"bytes"
@@ -27,6 +27,10 @@ func pipe(t *testing.T) (a, b net.Conn) {
 	}
 	t.Cleanup(func() { _, _ = a.Close(), b.Close() })
 	return a, b
+}
+
+func testReceiver(self func() Handshake, deliver func(kv.NodeID, []node.Message, int) bool) *Receiver {
+	return NewReceiver(Options{Self: self, Deliver: deliver})
 }
 
 func TestLinkReadsWholeFrames(t *testing.T) {
@@ -78,17 +82,17 @@ func TestLinkRefusesHugeFrames(t *testing.T) {
 }
 
 func TestLinkHandshake(t *testing.T) {
-	self := handshake{Protocol: PeerProtocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
+	self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
 	got := make(chan node.Message, len(sampleMessages()))
-	r := newReceiver(func() handshake { return self }, func(_ kv.NodeID, ms []node.Message, _ int) bool {
+	r := testReceiver(func() Handshake { return self }, func(_ kv.NodeID, ms []node.Message, _ int) bool {
 		for _, m := range ms {
 			got <- m
 		}
 		return true
-	}, func(kv.NodeID, string) {})
+	})
 	serve := func(b net.Conn) {
-		_, _ = io.ReadFull(b, make([]byte, len(linkMagic)))
-		_ = r.serve(b)
+		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
+		_ = r.Serve(b)
 	}
 	a, b := pipe(t)
 	go serve(b)

@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 func TestSlowHandshakesConnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		self := sampleHandshake()
-		p := newPeers(func() handshake { return self }, func(kv.NodeID) {}, hclog.NewNullLogger())
+		p := NewPeers(Options{Self: func() Handshake { return self }, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()})
 		p.duplicates = &duplicateWatch{self: p.self}
 		p.dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			near, far := net.Pipe()
 			p.group.Go(func() {
 				defer far.Close()
 				l := newLink(far)
-				_, _ = l.in.Discard(len(linkMagic))
+				_, _ = l.in.Discard(len(Magic))
 				if _, err := l.handshake(); err != nil {
 					return
 				}
@@ -37,9 +37,9 @@ func TestSlowHandshakesConnect(t *testing.T) {
 			})
 			return near, nil
 		}
-		defer p.close()
-		p.connect([]kv.NodeInfo{{ID: self.To, Address: "127.0.0.1:1"}})
-		for began := time.Now(); len(p.missing()) > 0; time.Sleep(100 * time.Millisecond) {
+		defer p.Close()
+		p.Connect([]kv.NodeInfo{{ID: self.To, Address: "127.0.0.1:1"}})
+		for began := time.Now(); len(p.Missing()) > 0; time.Sleep(100 * time.Millisecond) {
 			if time.Since(began) > time.Minute {
 				t.Fatal("no link was opened")
 			}

@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"encoding/binary"
@@ -14,9 +14,9 @@ const frameHeadBytes = 4
 const (
 	// chunkBytes is where a batch of messages is closed; one message may be larger.
 	chunkBytes = 256 << 10
-	// PeerMessageBytesMax is the largest gRPC message: a commit of the largest size in one raft
+	// MessageBytesMax is the largest gRPC message: a commit of the largest size in one raft
 	// message, with room to spare.
-	PeerMessageBytesMax = kv.CommitBytesMax + 32<<20
+	MessageBytesMax = kv.CommitBytesMax + 32<<20
 )
 
 // appendFrame appends one message as a frame.

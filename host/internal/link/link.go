@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"bufio"
@@ -24,11 +24,11 @@ type link struct {
 	pulseAt time.Time // when the next pulse is due
 }
 
-// linkMagic opens a link.
-const linkMagic = "KVDX"
+// Magic opens a link.
+const Magic = "KVDX"
 
-// linksMax is how many links there may be.
-const linksMax = 4096
+// ConnsMax is how many links there may be.
+const ConnsMax = 4096
 
 // What the first byte of a receiver's answer says.
 const (
@@ -80,8 +80,8 @@ func (l *link) read() ([]byte, error) {
 		return nil, err
 	}
 	total := frameHeadBytes + int(binary.BigEndian.Uint32(head))
-	if total > PeerMessageBytesMax {
-		return nil, kv.Errorf(kv.Corruption, "a frame between nodes claims %d bytes, the limit is %d", total, PeerMessageBytesMax)
+	if total > MessageBytesMax {
+		return nil, kv.Errorf(kv.Corruption, "a frame between nodes claims %d bytes, the limit is %d", total, MessageBytesMax)
 	}
 	if come := l.in.Buffered(); total <= come {
 		b, _ := l.in.Peek(come)
@@ -116,8 +116,8 @@ func (l *link) pulse(now time.Time) error {
 }
 
 // welcome ends the handshake at the receiver.
-func (l *link) welcome(self *handshake) error {
-	return l.answer(self.append([]byte{verdictWelcome}))
+func (l *link) welcome(self *Handshake) error {
+	return l.answer(self.Append([]byte{verdictWelcome}))
 }
 
 // refuse tells the sender, who speaks a protocol, why it is not heard, and returns that.
@@ -150,25 +150,25 @@ func (e *refusedError) Error() string { return e.why }
 
 // greet opens a link at the sender, and returns the receiver's handshake. The caller sets the
 // deadline of the connection, and a successful handshake clears it.
-func (l *link) greet(h *handshake) (handshake, error) {
-	raw := h.append(nil)
-	b := binary.BigEndian.AppendUint32([]byte(linkMagic), uint32(len(raw)))
+func (l *link) greet(h *Handshake) (Handshake, error) {
+	raw := h.Append(nil)
+	b := binary.BigEndian.AppendUint32([]byte(Magic), uint32(len(raw)))
 	if _, err := l.conn.Write(append(b, raw...)); err != nil {
-		return handshake{}, err
+		return Handshake{}, err
 	}
 	answer, err := l.frame(handshakeBytesMax)
 	switch {
 	case err != nil:
-		return handshake{}, err
+		return Handshake{}, err
 	case len(answer) == 0:
-		return handshake{}, errors.New("the answer to the handshake is empty")
+		return Handshake{}, errors.New("the answer to the handshake is empty")
 	case answer[0] == verdictDuplicate:
-		return handshake{}, decodeDuplicate(answer[1:], h.Address)
+		return Handshake{}, decodeDuplicate(answer[1:], h.Address)
 	case answer[0] != verdictWelcome:
 		if e := decodeReleasedDuplicate(string(answer[1:]), h.Address); e != nil {
-			return handshake{}, e
+			return Handshake{}, e
 		}
-		return handshake{}, &refusedError{
+		return Handshake{}, &refusedError{
 			why: string(answer[1:]), forGood: answer[0] != verdictLater, older: answer[0] == verdictRefused && h.Protocol > protocolFixed,
 		}
 	}
@@ -184,5 +184,13 @@ func (l *link) watch() error {
 		if _, err := l.in.Read(b[:]); err != nil {
 			return err
 		}
+	}
+}
+
+// Refuse tells another node why it is not heard now.
+func Refuse(c net.Conn, why string) {
+	l := &link{conn: c, in: bufio.NewReader(c)} // it may be anybody: no large buffer
+	if _, err := l.handshake(); err == nil {    // unread, it would make the answer vanish
+		_ = l.refuse(protocolFixed, kv.Errorf(kv.Unavailable, "%s", why))
 	}
 }

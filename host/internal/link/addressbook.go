@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"cmp"
@@ -9,9 +9,9 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// addressBook is where the nodes of the cluster may be. The registry may be older than what a node says of itself, or newer: so
+// AddressBook is where the nodes of the cluster may be. The registry may be older than what a node says of itself, or newer: so
 // all that was heard is kept, and tried in turn until the node itself answers.
-type addressBook struct {
+type AddressBook struct {
 	mu    sync.Mutex
 	nodes map[kv.NodeID]*nodeAddresses
 }
@@ -26,9 +26,9 @@ type nodeAddresses struct {
 // triesMax is how many addresses of one node are kept.
 const triesMax = 4
 
-func newAddressBook() *addressBook { return &addressBook{nodes: map[kv.NodeID]*nodeAddresses{}} }
+func NewAddressBook() *AddressBook { return &AddressBook{nodes: map[kv.NodeID]*nodeAddresses{}} }
 
-func (b *addressBook) of(id kv.NodeID) *nodeAddresses {
+func (b *AddressBook) of(id kv.NodeID) *nodeAddresses {
 	p := b.nodes[id]
 	if p == nil {
 		p = &nodeAddresses{}
@@ -38,7 +38,7 @@ func (b *addressBook) of(id kv.NodeID) *nodeAddresses {
 }
 
 // setRegistry takes over the registry. What a node has said itself is tried before: it registers that as soon as it can.
-func (b *addressBook) setRegistry(nodes []kv.NodeInfo) {
+func (b *AddressBook) setRegistry(nodes []kv.NodeInfo) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, n := range nodes {
@@ -55,7 +55,7 @@ func (b *addressBook) setRegistry(nodes []kv.NodeInfo) {
 }
 
 // announce notes what a node says of itself over a link.
-func (b *addressBook) announce(id kv.NodeID, address string) {
+func (b *AddressBook) announce(id kv.NodeID, address string) {
 	if id == 0 || address == "" {
 		return
 	}
@@ -66,8 +66,8 @@ func (b *addressBook) announce(id kv.NodeID, address string) {
 	p.prefer(address)
 }
 
-// suggest notes where a node may be as well: that is tried after all that is known already.
-func (b *addressBook) suggest(id kv.NodeID, address string) {
+// Suggest notes where a node may be as well: that is tried after all that is known already.
+func (b *AddressBook) Suggest(id kv.NodeID, address string) {
 	if id == 0 || address == "" {
 		return
 	}
@@ -85,8 +85,8 @@ func (p *nodeAddresses) prefer(address string) {
 	p.tries = append([]string{address}, others[:min(len(others), triesMax-1)]...)
 }
 
-// find is where to look for a node now; empty if nothing is known of it.
-func (b *addressBook) find(id kv.NodeID) string {
+// Find is where to look for a node now; empty if nothing is known of it.
+func (b *AddressBook) Find(id kv.NodeID) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.nodes[id]; p != nil && len(p.tries) > 0 {
@@ -96,7 +96,7 @@ func (b *addressBook) find(id kv.NodeID) string {
 }
 
 // notFound says that a node was not found at an address. It reports whether there is another one to try.
-func (b *addressBook) notFound(id kv.NodeID, address string) bool {
+func (b *AddressBook) notFound(id kv.NodeID, address string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.nodes[id]
@@ -115,8 +115,8 @@ func (b *addressBook) notFound(id kv.NodeID, address string) bool {
 	return p.tries[0] != address
 }
 
-// all is where each node is, as far as it is known here.
-func (b *addressBook) all() []*peerpb.Whereabouts {
+// All is where each node is, as far as it is known here.
+func (b *AddressBook) All() []*peerpb.Whereabouts {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var list []*peerpb.Whereabouts
@@ -128,8 +128,8 @@ func (b *addressBook) all() []*peerpb.Whereabouts {
 	return list
 }
 
-// withAnnounced is the registry with what its nodes have said of themselves since.
-func (b *addressBook) withAnnounced(nodes []kv.NodeInfo) []kv.NodeInfo {
+// WithAnnounced is the registry with what its nodes have said of themselves since.
+func (b *AddressBook) WithAnnounced(nodes []kv.NodeInfo) []kv.NodeInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	out := slices.Clone(nodes)

@@ -1,4 +1,4 @@
-package host
+package link
 
 import (
 	"net"
@@ -9,9 +9,9 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// receiver is the other end of the peers' links: what they send goes to the inbox.
-type receiver struct {
-	self    func() handshake // without To
+// Receiver is the other end of the peers' links: what they send goes to the inbox.
+type Receiver struct {
+	self    func() Handshake // without To
 	deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
 	learn   func(kv.NodeID, string)
 	follow  func(oldest uint32) error // before anything is taken from a node that accepts no older protocol
@@ -33,18 +33,20 @@ type sender struct {
 	heard    time.Time  // when something came over it
 }
 
-func newReceiver(self func() handshake, deliver func(kv.NodeID, []node.Message, int) bool, learn func(kv.NodeID, string)) *receiver {
-	return &receiver{self: self, deliver: deliver, learn: learn, follow: func(uint32) error { return nil }, peers: map[kv.NodeID]*sender{}}
+// NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
+func NewReceiver(o Options) *Receiver {
+	o.setDefaults()
+	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, peers: map[kv.NodeID]*sender{}}
 }
 
-// serve takes the messages of one link until it ends, or a newer one of the same node takes its place.
-func (r *receiver) serve(c net.Conn) error {
+// Serve takes the messages of one link until it ends, or a newer one of the same node takes its place.
+func (r *Receiver) Serve(c net.Conn) error {
 	l := newLink(c)
 	raw, err := l.handshake()
 	if err != nil {
 		return err
 	}
-	h, err := r.admit(raw)
+	h, err := r.Admit(raw)
 	if err != nil {
 		return l.refuse(h.Protocol, err)
 	}
@@ -81,7 +83,7 @@ func (r *receiver) serve(c net.Conn) error {
 }
 
 // accept delivers what a link brought; false: a newer link has come, or this node stops.
-func (r *receiver) accept(x *sender, serial uint64, from kv.NodeID, messages []node.Message, bytes int) bool {
+func (r *Receiver) accept(x *sender, serial uint64, from kv.NodeID, messages []node.Message, bytes int) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.serial != serial {
@@ -91,8 +93,8 @@ func (r *receiver) accept(x *sender, serial uint64, from kv.NodeID, messages []n
 	return r.deliver(from, messages, bytes)
 }
 
-// dropOlder ends the links of nodes that speak no protocol as new as that: what they say next is not heard.
-func (r *receiver) dropOlder(oldest uint32) {
+// DropOlder ends the links of nodes that speak no protocol as new as that: what they say next is not heard.
+func (r *Receiver) DropOlder(oldest uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, x := range r.peers {
@@ -111,8 +113,8 @@ func (x *sender) end(serial uint64) {
 	x.open = x.open && x.serial != serial
 }
 
-// admit reads a handshake and refuses those that this node must not listen to.
-func (r *receiver) admit(raw []byte) (handshake, error) {
+// Admit reads a handshake and refuses those that this node must not listen to.
+func (r *Receiver) Admit(raw []byte) (Handshake, error) {
 	h, err := decodeHandshake(raw)
 	if err != nil {
 		return h, err
@@ -127,7 +129,7 @@ func (r *receiver) admit(raw []byte) (handshake, error) {
 // begin makes this the node's link, once what an older one is delivering is delivered. A link of an earlier process
 // is refused, and one of a copy: another process that is no restart, or that comes while the one that is heard
 // lives. A machine that has vanished leaves its link open: it counts for as long as this node's promise to it runs.
-func (r *receiver) begin(h *handshake, now time.Time) (x *sender, serial uint64, duplicate *duplicateError) {
+func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64, duplicate *duplicateError) {
 	r.mu.Lock()
 	x = r.peers[h.Node]
 	if x == nil {

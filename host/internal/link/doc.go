@@ -1,0 +1,17 @@
+// Package link carries messages between nodes. A link is a TCP or TLS connection, without gRPC, that
+// carries messages in one direction, so two nodes have two links between them.
+//
+// Peers owns the outgoing links. It keeps one link open to each node, reconnects with backoff, and
+// queues messages in a bounded outbox per node. Receiver serves the incoming links. AddressBook
+// records the addresses at which each node may be found.
+//
+// Delivery is best effort: a message is dropped if its link is down or its outbox is full. All
+// messages delivered from a peer's older link precede those from its newer link, so a message from
+// an earlier incarnation of a node never follows one from its current incarnation.
+//
+// The files:
+//   - link.go, frames.go and handshake.go define the wire format and negotiate the protocol version.
+//   - peers.go and outbox.go are the sending side; exchange.go is the receiving side.
+//   - bulk.go splits large messages into parts, so that they do not delay heartbeats.
+//   - duplicate.go detects two processes that use the same node ID.
+package link

@@ -1,0 +1,55 @@
+package link
+
+import (
+	"context"
+	"net"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+)
+
+// Options configures the links of a node. Pass the same value to NewPeers and NewReceiver. The
+// callbacks may be called concurrently.
+type Options struct {
+	// Self returns this node's current handshake, without the To field.
+	Self func() Handshake
+	// Addresses records the candidate addresses of other nodes. The default is an empty book.
+	Addresses *AddressBook
+	// Follow is called with the oldest protocol version that a peer accepts, before any message is
+	// exchanged with that peer. An error rejects the link. It may be nil.
+	Follow func(oldest uint32) error
+
+	// Deliver passes received messages and their encoded size to the node. It returns false if the
+	// node is shutting down. Only Receiver uses it; the fields below are only for Peers.
+	Deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
+
+	// Log receives reports of links that open or cannot be opened.
+	Log hclog.Logger
+	// Dial opens a connection. The default dials TCP.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Dialer adds TLS to the connections that Dial opens. If it is nil, links are not encrypted.
+	Dialer *certs.Dialer
+	// Lost reports that messages to a node may have been lost.
+	Lost func(kv.NodeID)
+	// Fail stops this process because it is a duplicate of another process with the same node ID.
+	// If it is nil, the process only keeps reconnecting.
+	Fail func(error)
+	// RenewIncarnation durably increments the incarnation that Self reports. It is required if Fail
+	// is set.
+	RenewIncarnation func()
+}
+
+func (o *Options) setDefaults() {
+	if o.Addresses == nil {
+		o.Addresses = NewAddressBook()
+	}
+	if o.Follow == nil {
+		o.Follow = func(uint32) error { return nil }
+	}
+	if o.Dial == nil {
+		o.Dial = dialTCP
+	}
+}
