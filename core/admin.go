@@ -204,10 +204,10 @@ func (m *Machine) requestApplied(w *waiting, res result) {
 		}
 	case w.policy:
 		a := m.policyAnswer(0)
-		a.Topology = &kv.Topology{Nodes: m.Nodes()} // who is to be told
+		a.Topology = &kv.Topology{Nodes: m.state.nodeList()} // who is to be told
 		m.answer(w, a, nil)
 	case res.node != 0:
-		m.answer(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: res.node, Nodes: m.Nodes()}}, nil)
+		m.answer(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: res.node, Nodes: m.state.nodeList()}}, nil)
 	default:
 		m.answer(w, &kv.AdminResponse{}, nil)
 	}
@@ -245,7 +245,7 @@ func (m *Machine) join(id RequestID, r *kv.JoinCluster) {
 	})
 	switch {
 	case known.ID != 0 && !known.Replaced && known.Address == r.Address && known.Locality == r.Locality:
-		m.sink.Reply(id, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: known.ID, Nodes: m.Nodes()}}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: known.ID, Nodes: m.state.nodeList()}}, nil)
 		return
 	case known.ID == 0 && occupant.ID != 0:
 		m.sink.Reply(id, nil, kv.Errorf(kv.Unavailable,

@@ -106,7 +106,7 @@ func (w *clockWorld) run(d time.Duration) {
 	}
 }
 
-// want draws a timestamp, and checks how far it is ahead of true time and what the status says.
+// wantedVoters draws a timestamp, and checks how far it is ahead of true time and what the status says.
 func (w *clockWorld) want(ahead time.Duration, verified bool, report string) kv.Timestamp {
 	w.t.Helper()
 	w.grants = nil

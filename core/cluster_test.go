@@ -235,8 +235,8 @@ func (c *mayhem) checkWhole(t *testing.T) {
 				sound++
 			}
 		}
-		if sound != m.want(d) || len(p.desc.Replicas) != sound {
-			t.Errorf("%s has %d sound voters, %d wanted", descriptorString(p.desc), sound, m.want(d))
+		if sound != m.state.wantedVoters(d) || len(p.desc.Replicas) != sound {
+			t.Errorf("%s has %d sound voters, %d wanted", descriptorString(p.desc), sound, m.state.wantedVoters(d))
 		}
 		if d.Partition != kv.SystemPartition {
 			leaders[p.leader]++

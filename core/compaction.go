@@ -55,7 +55,7 @@ func (s *state) compactionList() (all []kv.KeyspaceCompaction) {
 }
 
 func (m *Machine) planCompaction(r *kv.SetAutoCompaction) (*setCompaction, *kv.Error) {
-	k, ok := m.Keyspace(r.Keyspace)
+	k, ok := m.state.keyspaceNamed(r.Keyspace)
 	switch {
 	case !ok:
 		return nil, noKeyspace(r.Keyspace)

@@ -127,7 +127,7 @@ func (m *Machine) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 }
 
 func (m *Machine) beginDrop(id RequestID, name string) {
-	k, ok := m.Keyspace(name)
+	k, ok := m.state.keyspaceNamed(name)
 	if !ok {
 		m.sink.Reply(id, nil, noKeyspace(name))
 		return

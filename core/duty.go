@@ -179,12 +179,12 @@ func (s *state) dataVoters() int {
 	return max(want, s.votersMin)
 }
 
-// want is how many voters a partition shall have.
-func (m *Machine) want(d *kv.Descriptor) int {
+// wantedVoters is how many voters a partition shall have.
+func (s *state) wantedVoters(d *kv.Descriptor) int {
 	if d.Partition == kv.SystemPartition {
-		return m.state.cluster.Voters
+		return s.cluster.Voters
 	}
-	return m.state.dataVoters()
+	return s.dataVoters()
 }
 
 func (s *state) verifyDuties() error {

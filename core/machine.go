@@ -188,12 +188,7 @@ func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas
 func (m *Machine) Initialized() bool { return m.state.cluster != nil }
 
 // ClusterID is 0 until InitCluster is applied.
-func (m *Machine) ClusterID() uint64 {
-	if m.state.cluster == nil {
-		return 0
-	}
-	return m.state.cluster.ID
-}
+func (m *Machine) ClusterID() uint64 { return m.state.clusterID() }
 
 // Revision counts the commands that changed something.
 func (m *Machine) Revision() kv.Revision { return m.state.revision }
@@ -208,14 +203,7 @@ func (m *Machine) Bound() kv.Timestamp { return m.state.bound }
 func (m *Machine) Node(id kv.NodeID) (kv.NodeInfo, bool) { return m.state.node(id) }
 
 // Nodes is the registry, by id, replaced nodes included.
-func (m *Machine) Nodes() []kv.NodeInfo {
-	all := make([]kv.NodeInfo, 0, m.state.nodes.Len())
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		all = append(all, n)
-		return true
-	})
-	return all
-}
+func (m *Machine) Nodes() []kv.NodeInfo { return m.state.nodeList() }
 
 // Silent are the nodes that the leader has not heard for some time, by id, but for replaced ones.
 func (m *Machine) Silent(d time.Duration) (ids []kv.NodeID) {
@@ -240,29 +228,10 @@ func (m *Machine) Locate(key kv.Key) (*kv.Descriptor, bool) {
 }
 
 // Keyspace is the keyspace of a name.
-func (m *Machine) Keyspace(name string) (kv.Keyspace, bool) {
-	id, ok := m.state.names[name]
-	if !ok {
-		return kv.Keyspace{}, false
-	}
-	k, _ := m.state.keyspace(id)
-	return k.Keyspace, true
-}
+func (m *Machine) Keyspace(name string) (kv.Keyspace, bool) { return m.state.keyspaceNamed(name) }
 
 // CoreVoters are the nodes that vote in the system partition, by replica id.
-func (m *Machine) CoreVoters() []kv.NodeID {
-	d, ok := m.state.partition(kv.SystemPartition)
-	if !ok {
-		return nil
-	}
-	var all []kv.NodeID
-	for _, r := range d.Replicas {
-		if r.Role == kv.RoleVoter {
-			all = append(all, r.Node)
-		}
-	}
-	return all
-}
+func (m *Machine) CoreVoters() []kv.NodeID { return m.state.coreVoters() }
 
 // propose sends a command that nobody waits for.
 func (m *Machine) propose(c command) { m.sink.Propose(encodeCommand(proposed{command: c})) }

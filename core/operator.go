@@ -164,7 +164,7 @@ func (m *Machine) needless(o *operator, d *kv.Descriptor) bool {
 	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.liveness(o.remove) != kv.NodeLive || slices.Contains(m.part(d.Partition).damaged, r.ID) {
 		return false
 	}
-	return voters(d) <= m.want(d)
+	return voters(d) <= m.state.wantedVoters(d)
 }
 
 func (m *Machine) orderOf(o *operator) Order {

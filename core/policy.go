@@ -30,9 +30,9 @@ func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
 	var err *kv.Error
 	switch {
 	case r.User != nil:
-		c, err = m.planUserChange(r.User)
+		c, err = m.state.planUserChange(r.User)
 	case r.Quota != nil:
-		c, err = m.planQuota(r.Quota)
+		c, err = m.state.planQuota(r.Quota)
 	case r.Compaction != nil:
 		c, err = m.planCompaction(r.Compaction)
 	default:

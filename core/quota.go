@@ -54,8 +54,8 @@ func (s *state) putQuota(k kv.KeyspaceID, bytesMax int64) {
 	}
 }
 
-func (m *Machine) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
-	k, ok := m.Keyspace(r.Keyspace)
+func (s *state) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
+	k, ok := s.keyspaceNamed(r.Keyspace)
 	if !ok {
 		return nil, noKeyspace(r.Keyspace)
 	}
@@ -91,7 +91,7 @@ func (m *Machine) quotas() []kv.Quota {
 
 // charged returns the bytes that each keyspace has in the expiry index.
 func (m *Machine) charged() map[kv.KeyspaceID]int64 {
-	index, ok := m.Keyspace(kv.KeyspaceExpiry)
+	index, ok := m.state.keyspaceNamed(kv.KeyspaceExpiry)
 	if !ok || len(m.state.quotas) == 0 {
 		return nil
 	}

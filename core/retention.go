@@ -48,7 +48,7 @@ func checkRetention(scheme kv.Scheme, d time.Duration) *kv.Error {
 }
 
 func (m *Machine) setKeyspace(id RequestID, r *kv.SetKeyspace) {
-	k, ok := m.Keyspace(r.Name)
+	k, ok := m.state.keyspaceNamed(r.Name)
 	if !ok {
 		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: kvcli keyspace list shows those that do", r.Name))
 		return
@@ -93,17 +93,12 @@ func (m *Machine) retain(loop int) Retain {
 		}
 		return true
 	})
-	d, ok := m.state.partition(kv.SystemPartition)
-	if !ok || m.state.version < kv.VersionUpkeep {
+	if _, ok := m.state.partition(kv.SystemPartition); !ok || m.state.version < kv.VersionUpkeep {
 		return k
 	}
 	k.Quotas, k.Compactions = len(m.state.quotas) > 0, m.state.compactionList()
-	for _, r := range d.Replicas {
-		if r.Role == kv.RoleVoter {
-			k.CoreVoters = append(k.CoreVoters, r.Node)
-		}
-	}
-	if index, ok := m.Keyspace(kv.KeyspaceExpiry); ok && index.Own() {
+	k.CoreVoters = m.state.coreVoters()
+	if index, ok := m.state.keyspaceNamed(kv.KeyspaceExpiry); ok && index.Own() {
 		k.Expiry = index.ID
 	}
 	return k

@@ -56,7 +56,7 @@ type splitHistory struct {
 }
 
 func (m *Machine) split(id RequestID, r *kv.Split) {
-	k, ok := m.Keyspace(r.Keyspace)
+	k, ok := m.state.keyspaceNamed(r.Keyspace)
 	var err *kv.Error
 	switch {
 	case !ok:
@@ -75,15 +75,15 @@ func (m *Machine) split(id RequestID, r *kv.Split) {
 		return
 	}
 	at := k.FullKey(r.Key)
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, m.quote(at)), splitAt: at})
+	w := m.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, m.state.quoteKey(at)), splitAt: at})
 	m.lead.splitting.requests = append(m.lead.splitting.requests, w)
 	m.driveSplitRequest(w)
 }
 
-// quote is the user's part of a key for a sentence.
-func (m *Machine) quote(key kv.Key) string {
+// quoteKey is the user's part of a key for a sentence.
+func (s *state) quoteKey(key kv.Key) string {
 	const bytesMax = 48
-	k, _ := m.state.keyspace(key.Keyspace())
+	k, _ := s.keyspace(key.Keyspace())
 	user := k.UserKey(key)
 	if len(user) > bytesMax {
 		return fmt.Sprintf("%q...", user[:bytesMax])
@@ -112,7 +112,7 @@ func (m *Machine) driveSplitRequest(w *waiting) {
 	case bytes.Equal(d.Span.Start, w.splitAt):
 		w.delay = "it is split, but one of the halves has no leader yet"
 		if lower, upper := m.partitionInfo(before), m.partitionInfo(d); lower.Leader != 0 && upper.Leader != 0 {
-			t := &kv.Topology{ClusterID: m.ClusterID(), Nodes: m.Nodes(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
+			t := &kv.Topology{ClusterID: m.state.clusterID(), Nodes: m.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
 			m.answer(w, &kv.AdminResponse{Topology: t}, nil)
 		}
 	case !k.established(m.state.version):
@@ -190,7 +190,7 @@ func (m *Machine) splitApplied(p, born kv.PartitionID) {
 		m.endOperator(o, nil)
 	}
 	d, _ := m.state.partition(born)
-	m.decided(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, m.quote(d.Span.Start), reason))
+	m.decided(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, m.state.quoteKey(d.Span.Start), reason))
 	upper.reason = lower.reason
 	if e, ok := m.lead.splitting.early[born]; ok {
 		delete(m.lead.splitting.early, born)
@@ -257,7 +257,7 @@ func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 		m.endOperator(o, nil)
 	}
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
-		m.event(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.quote(x.Key))})
+		m.event(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.state.quoteKey(x.Key))})
 	}
 	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewLasts
 }

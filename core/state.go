@@ -232,3 +232,42 @@ func (s *state) putBound(t kv.Timestamp) {
 	s.bound = t
 	s.put(keyBound, appendNumber(nil, uint64(t)))
 }
+
+func (s *state) clusterID() uint64 {
+	if s.cluster == nil {
+		return 0
+	}
+	return s.cluster.ID
+}
+
+func (s *state) nodeList() []kv.NodeInfo {
+	all := make([]kv.NodeInfo, 0, s.nodes.Len())
+	s.nodes.Ascend(func(n kv.NodeInfo) bool {
+		all = append(all, n)
+		return true
+	})
+	return all
+}
+
+func (s *state) keyspaceNamed(name string) (kv.Keyspace, bool) {
+	id, ok := s.names[name]
+	if !ok {
+		return kv.Keyspace{}, false
+	}
+	k, _ := s.keyspace(id)
+	return k.Keyspace, true
+}
+
+func (s *state) coreVoters() []kv.NodeID {
+	d, ok := s.partition(kv.SystemPartition)
+	if !ok {
+		return nil
+	}
+	var all []kv.NodeID
+	for _, r := range d.Replicas {
+		if r.Role == kv.RoleVoter {
+			all = append(all, r.Node)
+		}
+	}
+	return all
+}

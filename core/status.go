@@ -13,9 +13,9 @@ import (
 // Topology is what this node knows of a keyspace ("" = all of them), its partitions and all
 // nodes; nil if there is no such keyspace. Leaders are known while leading only.
 func (m *Machine) Topology(keyspace string) *kv.Topology {
-	t := &kv.Topology{ClusterID: m.ClusterID(), Nodes: m.Nodes()}
+	t := &kv.Topology{ClusterID: m.state.clusterID(), Nodes: m.state.nodeList()}
 	if keyspace != "" {
-		k, ok := m.Keyspace(keyspace)
+		k, ok := m.state.keyspaceNamed(keyspace)
 		if !ok {
 			return nil
 		}
@@ -56,7 +56,7 @@ func (m *Machine) partitionInfo(d *kv.Descriptor) kv.PartitionInfo {
 
 func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 	if q.Time && m.lead != nil {
-		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.ClusterID(), Time: m.clusterTime()}}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime()}}, nil)
 		return
 	}
 	t := m.Topology(q.Keyspace)
@@ -74,7 +74,7 @@ func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 }
 
 func (m *Machine) status() *kv.Status {
-	s := &kv.Status{ClusterID: m.ClusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.upgrade()}
+	s := &kv.Status{ClusterID: m.state.clusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.upgrade()}
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
 	problems := &problemList{status: s}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

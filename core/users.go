@@ -204,7 +204,7 @@ func decodeToken(d *kv.Decoder) (t kv.TokenHash) {
 }
 
 // planUserChange checks a request, and makes a command of it.
-func (m *Machine) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
+func (s *state) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	c := &changeUser{Action: r.Action, Name: r.Name, Token: r.Token, TokenID: r.TokenID}
 	err := kv.CheckUserName(r.Name)
 	switch {
@@ -218,13 +218,13 @@ func (m *Machine) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	case r.TokenID != "" && len(r.TokenID) != tokenIDBytes: // it may be the token itself, so it is not quoted
 		err = kv.Errorf(kv.Invalid, "the id of a token has %d characters: kvcli user list shows the ids", tokenIDBytes)
 	case r.Action == kv.UserGrant || r.Action == kv.UserRevoke:
-		c.Grant, err = m.planGrant(r)
+		c.Grant, err = s.planGrant(r)
 	}
 	return c, err
 }
 
-func (m *Machine) planGrant(r *kv.UserChange) (kv.Grant, *kv.Error) {
-	k, exists := m.Keyspace(r.Keyspace)
+func (s *state) planGrant(r *kv.UserChange) (kv.Grant, *kv.Error) {
+	k, exists := s.keyspaceNamed(r.Keyspace)
 	var err *kv.Error
 	switch {
 	case r.Verb < kv.VerbRead || r.Verb > kv.VerbAdmin:

@@ -91,11 +91,11 @@ func TestLimitsOfUsers(t *testing.T) {
 	users := f.m.state.users
 	lastAndOneMore := func(text string, change func(n string) kv.UserChange) {
 		t.Helper()
-		c, _ := f.m.planUserChange(new(change("last")))
+		c, _ := f.m.state.planUserChange(new(change("last")))
 		if err := c.apply(f.m.state).err; err != nil {
 			t.Errorf("%s, at the limit: %v", text, err)
 		}
-		c, _ = f.m.planUserChange(new(change("more")))
+		c, _ = f.m.state.planUserChange(new(change("more")))
 		if err := c.apply(f.m.state).err; err == nil || err.Kind != kv.Limit || !strings.Contains(err.Message, text) {
 			t.Errorf("%s, above the limit: %v", text, err)
 		}
