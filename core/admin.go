@@ -113,16 +113,15 @@ func (m *Machine) Cancel(id RequestID) {
 
 // answer ends the waiting of a request.
 func (m *Machine) answer(w *waiting, resp *kv.AdminResponse, err *kv.Error) {
-	l := m.lead
-	delete(l.waiting, w.id)
+	delete(m.lead.waiting, w.id)
 	if w.number != 0 {
-		delete(l.proposals, w.number)
+		delete(m.lead.proposals, w.number)
 	}
 	if w.operator != nil {
 		w.operator.waiter = nil
 	}
 	for p := range w.leaders {
-		delete(l.driver.awaitingLeader, p)
+		delete(m.lead.driver.awaitingLeader, p)
 	}
 	m.sink.Reply(w.id, resp, err)
 }

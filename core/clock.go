@@ -112,12 +112,12 @@ func (m *Machine) establish(walls []int64, voters int) bool {
 	c := m.clock
 	at, agreed := majorityTime(walls, voters)
 	if !agreed {
-		if len(walls) < voters && time.Duration(m.lead.driver.listened) < m.agreementWait() {
+		if len(walls) < voters && time.Duration(m.lead.env.listened) < m.agreementWait() {
 			return false
 		}
 		at = m.guess(walls)
 	}
-	c.course = course{term: m.lead.term, keptAt: c.now}
+	c.course = course{term: m.lead.env.term, keptAt: c.now}
 	if agreed {
 		c.course.trust = timeVerified
 	}
@@ -158,7 +158,7 @@ func (m *Machine) guess(walls []int64) int64 {
 func (m *Machine) correct(walls []int64, voters int) {
 	c, k := m.clock, &m.clock.course
 	elapsed := millis(c.now) - millis(k.keptAt)
-	k.term, k.keptAt = m.lead.term, c.now
+	k.term, k.keptAt = m.lead.env.term, c.now
 	now, tolerance := m.clusterMillis(), driftMax+elapsed/monotonicError
 	at, agreed := majorityTime(walls, voters)
 	ahead := at - now

@@ -56,7 +56,7 @@ func newClockWorld(t *testing.T) *clockWorld {
 	if err := w.m.InitCluster(1, founders(3), 3); err != nil {
 		t.Fatal(err)
 	}
-	w.m.propose(&raiseVersion{Version: kv.VersionClocks})
+	w.m.lead.env.propose(&raiseVersion{Version: kv.VersionClocks})
 	w.run(time.Minute)
 	return w
 }

@@ -200,7 +200,7 @@ func (m *Machine) ClockReply(now kv.Instant, from kv.NodeID, r ClockReply) {
 
 	// Rule T3: the newest word of the newest leader counts.
 	k, keptAt := &c.course, sent.Add(-r.Age)
-	leads := m.lead != nil && k.term == m.lead.term
+	leads := m.lead != nil && k.term == m.lead.env.term
 	if r.Term != 0 && !leads && (r.Term > k.term || r.Term == k.term && keptAt > k.keptAt) {
 		*k = course{
 			term: r.Term, keptAt: keptAt, offset: measured(r.Steady, sent, now, k.offset, k.term != 0),

@@ -130,7 +130,7 @@ type timeKeeping struct {
 
 func (m *Machine) proposeTime(c recordTime) {
 	m.lead.time.proposed = true
-	m.propose(&c)
+	m.lead.env.propose(&c)
 }
 
 // stepForward moves cluster time forward. The step takes effect when its record is applied, so no

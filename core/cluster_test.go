@@ -185,7 +185,7 @@ func TestClusterHeals(t *testing.T) {
 			c := &mayhem{fakeCluster: f, rng: rng, joined: map[RequestID]bool{}, maxNodes: 16}
 			f.found(4+rng.IntN(3), 3, func(i int) string { return fmt.Sprintf("zone=%d", i%4) })
 			if seed%4 == 3 {
-				f.m.propose(&raiseVersion{Version: kv.VersionNewest})
+				f.m.lead.env.propose(&raiseVersion{Version: kv.VersionNewest})
 			}
 			f.run(3 * time.Second)
 			for range 40 {
@@ -274,21 +274,20 @@ func (c *mayhem) checkWhole(t *testing.T) {
 
 // checkVolatile: what the leader remembers is about what exists.
 func (c *mayhem) checkVolatile(t *testing.T) {
-	d := &c.m.lead.driver
 	led := map[kv.NodeID]int{}
-	for _, p := range sortedKeys(d.parts.byID) {
+	for _, p := range sortedKeys(c.m.lead.driver.parts.byID) {
 		if _, ok := c.m.Descriptor(p); !ok {
 			t.Errorf("partition %d is remembered, but has no record", p)
 		}
-		led[d.parts.byID[p].leader]++
+		led[c.m.lead.driver.parts.byID[p].leader]++
 	}
-	for _, n := range sortedKeys(d.nodes) {
-		if len(d.nodes[n].leads) != led[n] {
-			t.Errorf("node %d leads %d partitions, counted as %d", n, led[n], len(d.nodes[n].leads))
+	for _, n := range sortedKeys(c.m.lead.driver.nodes) {
+		if len(c.m.lead.driver.nodes[n].leads) != led[n] {
+			t.Errorf("node %d leads %d partitions, counted as %d", n, led[n], len(c.m.lead.driver.nodes[n].leads))
 		}
 	}
-	if len(d.operators) != 0 || len(c.m.lead.proposals) != 0 {
-		t.Errorf("%d operators and %d proposals are left", len(d.operators), len(c.m.lead.proposals))
+	if len(c.m.lead.driver.operators) != 0 || len(c.m.lead.proposals) != 0 {
+		t.Errorf("%d operators and %d proposals are left", len(c.m.lead.driver.operators), len(c.m.lead.proposals))
 	}
 }
 

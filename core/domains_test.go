@@ -16,7 +16,7 @@ import (
 func zoned(t *testing.T, replicas int, version kv.Version, localities ...string) *fakeCluster {
 	f := newFakeCluster(t, Options{Self: 1, SuspectAfter: time.Second, DeadAfter: 30 * time.Second, OperatorPause: time.Second})
 	f.found(len(localities), replicas, func(i int) string { return localities[i-1] })
-	f.m.propose(&raiseVersion{Version: version})
+	f.m.lead.env.propose(&raiseVersion{Version: version})
 	f.run(4 * time.Second)
 	return f
 }
@@ -156,7 +156,7 @@ func TestCoreLeavesAZoneAfterAnUpgrade(t *testing.T) {
 	if s := f.m.status(); !slices.Equal(s.Problems, []kv.ProblemCount{{Sort: kv.ProblemDomains, Count: 1}}) {
 		t.Errorf("problems: %q", s.Unhealthy)
 	}
-	f.m.propose(&raiseVersion{Version: kv.VersionDomains})
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionDomains})
 	f.run(10 * time.Second)
 	f.wantCore(3, "any node, any zone", "")
 	f.wantHealthy()

@@ -11,9 +11,6 @@ import (
 // driver is what the leader knows of nodes and partitions from their reports, and the orders
 // and operators that are under way.
 type driver struct {
-	// listened is a clock that shows how long this leader has received reports. It does not count the time in which the leader
-	// itself was paused, so that such a pause makes no node look silent. The silence of nodes is measured on it.
-	listened    kv.Instant
 	planAt      kv.Instant
 	nextVersion nextVersion
 	founding    bool       // there was no cluster yet when this leader began, and no older program has been seen
@@ -67,9 +64,12 @@ const (
 
 func newDriver() driver {
 	return driver{
-		nodes: map[kv.NodeID]*nodeState{}, parts: newPartitionTable(),
-		awaitingLeader: map[kv.PartitionID]*waiting{}, finishing: map[kv.KeyspaceID]kv.Instant{},
-		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedAt{},
+		nodes:          map[kv.NodeID]*nodeState{},
+		parts:          newPartitionTable(),
+		awaitingLeader: map[kv.PartitionID]*waiting{},
+		finishing:      map[kv.KeyspaceID]kv.Instant{},
+		sealing:        map[kv.KeyspaceID]*sealing{},
+		unresolved:     map[kv.PartitionID]unresolvedAt{},
 	}
 }
 
@@ -89,24 +89,22 @@ func (m *Machine) startDriver() {
 
 // advance moves the clocks.
 func (m *Machine) advance(now kv.Instant) {
-	l := m.lead
-	d := &l.driver
-	if l.ticked {
-		d.listened += min(max(now-l.now, 0), listenGapMax)
+	if m.lead.env.ticked {
+		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
 	} else {
-		d.planAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
-		for _, o := range d.operators {
+		m.lead.driver.planAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
+		for _, o := range m.lead.driver.operators {
 			o.progressAt, o.startedAt = now, now
 		}
 	}
-	l.now, l.ticked = now, true
+	m.lead.env.now, m.lead.env.ticked = now, true
 }
 
 func (m *Machine) nodeState(n kv.NodeID) *nodeState {
 	ns := m.lead.driver.nodes[n]
 	if ns == nil {
 		// A node that just joined, or a leader that just began, has not been silent yet.
-		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.lead.driver.listened)}
+		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.lead.env.listened)}
 		m.lead.driver.nodes[n] = ns
 	}
 	return ns
@@ -128,7 +126,7 @@ func (m *Machine) liveness(n kv.NodeID) kv.Liveness {
 }
 
 func (m *Machine) silence(n kv.NodeID) time.Duration {
-	return time.Duration(m.lead.driver.listened - m.nodeState(n).heard())
+	return time.Duration(m.lead.env.listened - m.nodeState(n).heard())
 }
 
 // candidates are the nodes that may take the replicas of a new keyspace, with their loads,
@@ -256,19 +254,17 @@ func (m *Machine) wantedOrders(d *kv.Descriptor, ps *partitionState) []*order {
 // sendOrders sends new orders, and again those that are not done in time, up to a limit
 // per tick. Nodes that will not answer are passed over, and asked again when they are back.
 func (m *Machine) sendOrders() {
-	d := &m.lead.driver
-	if !m.lead.ticked {
+	if !m.lead.env.ticked {
 		return // the time is not known yet
 	}
-	m.sendFrom(&d.fresh)
-	m.sendFrom(&d.sent)
+	m.sendFrom(&m.lead.driver.fresh)
+	m.sendFrom(&m.lead.driver.sent)
 	m.sendSeals()
 }
 
 // sendFrom sends what is due at the head of a queue.
 func (m *Machine) sendFrom(queue *[]*order) {
-	d := &m.lead.driver
-	for len(*queue) > 0 && (*queue)[0].due <= m.lead.now && d.sendLeft > 0 {
+	for len(*queue) > 0 && (*queue)[0].due <= m.lead.env.now && m.lead.driver.sendLeft > 0 {
 		o := (*queue)[0]
 		*queue = (*queue)[1:]
 		if o.done {
@@ -276,10 +272,10 @@ func (m *Machine) sendFrom(queue *[]*order) {
 		}
 		if m.liveness(o.to) != kv.NodeDead {
 			m.sink.Order(o.to, o.order)
-			d.sendLeft--
+			m.lead.driver.sendLeft--
 		}
-		o.due = m.lead.now.Add(m.opts.OrderRetry)
-		d.sent = append(d.sent, o)
+		o.due = m.lead.env.now.Add(m.opts.OrderRetry)
+		m.lead.driver.sent = append(m.lead.driver.sent, o)
 	}
 }
 
@@ -301,7 +297,7 @@ func (m *Machine) OrderDone(from kv.NodeID, done OrderDone) {
 		return
 	case done.Replica == 0: // a leader goes on with its change of replicas
 		if op := ps.operator; op != nil && op.sent.to == from {
-			op.progressAt = m.lead.now
+			op.progressAt = m.lead.env.now
 		}
 		return
 	case d.NodeOf(done.Replica) != from:
@@ -309,7 +305,7 @@ func (m *Machine) OrderDone(from kv.NodeID, done OrderDone) {
 	case done.Err != "" && done.Replica < m.state.splits.newborn[done.Partition]:
 		return // the node has not applied the split yet
 	case done.Err != "":
-		ps.failure.note(done.Err, m.lead.now)
+		ps.failure.note(done.Err, m.lead.env.now)
 		return
 	case done.Dropped:
 		m.markGone(ps, done.Replica)
@@ -349,14 +345,14 @@ func (m *Machine) finishKeyspaces() {
 		if k.Sealing {
 			m.driveSealing(k)
 		}
-		if at, ok := f[k.ID]; k.Phase == phaseReady || ok && m.lead.now-at < proposalRetry || m.ordersLeft(k) {
+		if at, ok := f[k.ID]; k.Phase == phaseReady || ok && m.lead.env.now-at < proposalRetry || m.ordersLeft(k) {
 			return true
 		}
-		f[k.ID] = m.lead.now
+		f[k.ID] = m.lead.env.now
 		if k.Phase == phaseCreating {
-			m.propose(&keyspaceReady{Keyspace: k.ID})
+			m.lead.env.propose(&keyspaceReady{Keyspace: k.ID})
 		} else {
-			m.propose(&forgetKeyspace{Keyspace: k.ID})
+			m.lead.env.propose(&forgetKeyspace{Keyspace: k.ID})
 		}
 		return true
 	})

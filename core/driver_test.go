@@ -205,7 +205,7 @@ func TestOperatorGivenUp(t *testing.T) {
 	if r := f.replies[failed]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "no room") {
 		t.Errorf("answered %v", r)
 	}
-	if until := f.m.part(2).failure.until; until <= f.m.lead.now {
+	if until := f.m.part(2).failure.until; until <= f.m.lead.env.now {
 		t.Error("the partition is not left alone")
 	}
 	dead := change()

@@ -157,17 +157,16 @@ func (m *Machine) forceDrop(id RequestID, name string) {
 // driveSealing begins a round of orders to the partitions of a sealing keyspace that have not
 // drained, or ends the sealing if there are none (rule Q3).
 func (m *Machine) driveSealing(k keyspaceRecord) {
-	d := &m.lead.driver
-	x := d.sealing[k.ID]
+	x := m.lead.driver.sealing[k.ID]
 	if x == nil {
-		x = &sealing{since: d.listened, drained: map[kv.PartitionID]bool{}}
-		d.sealing[k.ID] = x
+		x = &sealing{since: m.lead.env.listened, drained: map[kv.PartitionID]bool{}}
+		m.lead.driver.sealing[k.ID] = x
 	}
 	if len(x.unasked) > 0 {
 		return
 	}
 	if x.unasked = m.undrained(k, x); len(x.unasked) == 0 {
-		m.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
+		m.lead.env.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
 	}
 }
 
@@ -177,17 +176,16 @@ func (m *Machine) undrained(k keyspaceRecord, x *sealing) []kv.PartitionID {
 
 // sendSeals continues the rounds of orders, within the limit of one tick.
 func (m *Machine) sendSeals() {
-	d := &m.lead.driver
-	for _, id := range sortedKeys(d.sealing) {
+	for _, id := range sortedKeys(m.lead.driver.sealing) {
 		if k, _ := m.state.keyspace(id); !k.Sealing {
-			delete(d.sealing, id)
+			delete(m.lead.driver.sealing, id)
 			continue
 		}
-		for x := d.sealing[id]; len(x.unasked) > 0 && d.sendLeft > 0; x.unasked = x.unasked[1:] {
+		for x := m.lead.driver.sealing[id]; len(x.unasked) > 0 && m.lead.driver.sendLeft > 0; x.unasked = x.unasked[1:] {
 			p, _ := m.state.partition(x.unasked[0])
 			if leader := m.peek(p.Partition).leader; leader != 0 {
 				m.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
-				d.sendLeft--
+				m.lead.driver.sendLeft--
 			}
 		}
 	}

@@ -235,7 +235,7 @@ func (m *Machine) retireNodes() {
 		}
 		deleting := m.liveness(n) == kv.NodeLive && m.nodeState(n).replicas() > 0
 		if !deleting && !slices.ContainsFunc(m.lead.driver.operators, func(o *operator) bool { return o.add == n }) {
-			m.propose(&retireNode{Node: n})
+			m.lead.env.propose(&retireNode{Node: n})
 		}
 	}
 }

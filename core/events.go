@@ -95,9 +95,9 @@ type eventBatch struct {
 
 // event notes something that has happened now.
 func (m *Machine) event(e kv.Event) {
-	if b := &m.lead.events; m.state.version >= kv.VersionSplits && len(b.events) < eventsKept {
+	if m.state.version >= kv.VersionSplits && len(m.lead.events.events) < eventsKept {
 		e.At, e.Text = kv.MakeTimestamp(m.lead.oracle.clock, 0), shorten(e.Text, eventTextBytesMax)
-		b.events = append(b.events, e)
+		m.lead.events.events = append(m.lead.events.events, e)
 	}
 }
 
@@ -169,9 +169,9 @@ func shorten(s string, bytesMax int) string {
 }
 
 func (m *Machine) proposeEvents() {
-	if b := &m.lead.events; len(b.events) > 0 && m.lead.now >= b.due {
-		m.propose(&addEvents{Events: b.events})
-		*b = eventBatch{due: m.lead.now + eventsEvery}
+	if len(m.lead.events.events) > 0 && m.lead.env.now >= m.lead.events.due {
+		m.lead.env.propose(&addEvents{Events: m.lead.events.events})
+		m.lead.events.events, m.lead.events.due = nil, m.lead.env.now+eventsEvery
 	}
 }
 

@@ -32,7 +32,7 @@ func (m *Machine) forgetReplaced() {
 			ns := m.nodeState(n.ID)
 			since := max(m.state.replaced[n.ID], ns.heardBound)
 			age := m.state.bound.UnixMillis() - since.UnixMillis()
-			if age >= m.opts.ReplacedKeep.Milliseconds() && m.silence(n.ID) >= m.opts.DeadAfter && m.lead.now >= ns.forgetAt {
+			if age >= m.opts.ReplacedKeep.Milliseconds() && m.silence(n.ID) >= m.opts.DeadAfter && m.lead.env.now >= ns.forgetAt {
 				old = append(old, n.ID)
 			}
 		}
@@ -40,8 +40,8 @@ func (m *Machine) forgetReplaced() {
 	})
 	for _, n := range old {
 		if ns := m.nodeState(n); m.state.replicas[n] == 0 && len(ns.leads) == 0 {
-			ns.forgetAt = m.lead.now.Add(m.opts.OperatorPause)
-			m.propose(&forgetNode{Node: n})
+			ns.forgetAt = m.lead.env.now.Add(m.opts.OperatorPause)
+			m.lead.env.propose(&forgetNode{Node: n})
 		}
 	}
 }

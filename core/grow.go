@@ -42,7 +42,7 @@ func (c *setVoters) apply(s *state) result {
 const steadyIntervals = 3
 
 func (m *Machine) steady(ns *nodeState) bool {
-	return ns.steady && m.lead.driver.listened >= ns.steadySince.Add(steadyIntervals*m.opts.SuspectAfter)
+	return ns.steady && m.lead.env.listened >= ns.steadySince.Add(steadyIntervals*m.opts.SuspectAfter)
 }
 
 // growCore wants as many voters of the core as there are steady nodes for them: 1 of one or two
@@ -54,7 +54,6 @@ func (m *Machine) growCore() {
 	if m.state.cluster == nil {
 		return
 	}
-	l := m.lead
 	steady := 0
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		ns := m.nodeState(n.ID)
@@ -64,7 +63,7 @@ func (m *Machine) growCore() {
 		case m.liveness(n.ID) != kv.NodeLive || !votes || ns.draining() || ns.full():
 			ns.steady = false
 		case !ns.steady:
-			ns.steady, ns.steadySince = true, l.driver.listened
+			ns.steady, ns.steadySince = true, m.lead.env.listened
 		case m.steady(ns):
 			steady++
 		}
@@ -76,9 +75,9 @@ func (m *Machine) growCore() {
 	} else if m.coreTooLarge() {
 		want = coreVotersKept
 	}
-	if want != m.state.cluster.Voters && l.now >= l.driver.growAt {
-		l.driver.growAt = l.now.Add(m.opts.OperatorPause)
-		m.propose(&setVoters{Voters: want})
+	if want != m.state.cluster.Voters && m.lead.env.now >= m.lead.driver.growAt {
+		m.lead.driver.growAt = m.lead.env.now.Add(m.opts.OperatorPause)
+		m.lead.env.propose(&setVoters{Voters: want})
 	}
 }
 

@@ -97,9 +97,9 @@ func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 		}
 		m.part(x.Partition).size.stored = x.Stored
 		p := &m.part(x.Partition).place
-		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.lead.now + demandLasts}
+		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.lead.env.now + demandLasts}
 		if x.Draws > 0 {
-			p.draws(max(m.lead.now, 1))
+			p.draws(max(m.lead.env.now, 1))
 			p.writers = x.Writers
 		}
 	}
@@ -150,7 +150,7 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 		return
 	}
 	if _, ok := m.state.partition(x.Partition); ok {
-		m.part(x.Partition).place.restUntil = m.lead.now + leaderRest
+		m.part(x.Partition).place.restUntil = m.lead.env.now + leaderRest
 	}
 }
 
@@ -169,7 +169,7 @@ func (ns *nodeState) load() (l placement.NodeLoad) {
 
 // watchOverload looks how long each node has had too much to do.
 func (m *Machine) watchOverload() {
-	now := m.lead.driver.listened
+	now := m.lead.env.listened
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		ns := m.nodeState(n.ID)
 		o, cpu := &ns.overload, ns.load().CPU
@@ -221,13 +221,12 @@ func (p *leaderPlace) load(now kv.Instant) placement.PartitionLoad {
 
 // moveWork notes what an operator moves along with a leader.
 func (m *Machine) moveWork(x *placement.Operator) {
-	if d := &m.lead.driver; x.Work > 0 {
-		d.workMoves = append(d.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.lead.now + workSettles})
+	if x.Work > 0 {
+		m.lead.driver.workMoves = append(m.lead.driver.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.lead.env.now + workSettles})
 	}
 }
 
 // settleWork forgets the moves that the reports show by now.
 func (m *Machine) settleWork() {
-	d := &m.lead.driver
-	d.workMoves = slices.DeleteFunc(d.workMoves, func(x workMove) bool { return m.lead.now >= x.until })
+	m.lead.driver.workMoves = slices.DeleteFunc(m.lead.driver.workMoves, func(x workMove) bool { return m.lead.env.now >= x.until })
 }

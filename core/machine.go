@@ -20,24 +20,6 @@ type Machine struct {
 	clock   *clock
 }
 
-// leadership is volatile: it begins with Lead and ends with Unlead.
-type leadership struct {
-	term       kv.Term
-	now        kv.Instant // of the last tick
-	ticked     bool
-	oracle     *oracle
-	time       timeKeeping
-	proposals  map[uint64]*waiting // by number; commands not applied yet that a request waits for
-	lastNumber uint64
-	waiting    map[RequestID]*waiting
-	driver     driver
-	holds      holds
-	splitting  splitting
-	events     eventBatch
-	planning   planning
-	policy     policyCache
-}
-
 // New is a machine without any state; see Load.
 func New(opts Options, sink Sink) *Machine {
 	m := &Machine{opts: opts.withDefaults(), sink: sink, state: newState(), clock: &clock{}}
@@ -87,7 +69,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	if c, ok := p.command.(*forgetNode); ok && changed {
 		delete(m.lead.driver.nodes, c.Node)
 	}
-	if term != m.lead.term {
+	if term != m.lead.env.term {
 		return
 	}
 	switch c := p.command.(type) {
@@ -109,16 +91,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 // entry of that term.
 func (m *Machine) Lead(term kv.Term) {
 	invariant.Check(m.lead == nil, "leadership of term %d begins, but that of the term before has not ended", term)
-	m.lead = &leadership{
-		term:      term,
-		oracle:    newOracle(m.state.bound),
-		time:      timeKeeping{founder: m.state.bound == 0},
-		proposals: map[uint64]*waiting{},
-		waiting:   map[RequestID]*waiting{},
-		driver:    newDriver(),
-		holds:     newHolds(m.state.bound),
-		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
-	}
+	m.lead = m.newLeadership(term)
 	m.startClock()
 	m.startDriver()
 }
@@ -153,8 +126,8 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.tickOperators()
 	m.tickSplitRequests()
 	m.proposeEvents()
-	if d := &m.lead.driver; m.lead.now >= d.planAt {
-		d.planAt = m.lead.now.Add(m.opts.PlanEvery)
+	if m.lead.env.now >= m.lead.driver.planAt {
+		m.lead.driver.planAt = m.lead.env.now.Add(m.opts.PlanEvery)
 		m.finishKeyspaces()
 		m.forgetResolved()
 		m.finishSplits()
@@ -180,7 +153,7 @@ func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas
 	if err != nil {
 		return err
 	}
-	m.propose(cmd)
+	m.lead.env.propose(cmd)
 	return nil
 }
 
@@ -232,9 +205,6 @@ func (m *Machine) Keyspace(name string) (kv.Keyspace, bool) { return m.state.key
 
 // CoreVoters are the nodes that vote in the system partition, by replica id.
 func (m *Machine) CoreVoters() []kv.NodeID { return m.state.coreVoters() }
-
-// propose sends a command that nobody waits for.
-func (m *Machine) propose(c command) { m.sink.Propose(encodeCommand(proposed{command: c})) }
 
 // proposeFor sends a command whose result w waits for.
 func (m *Machine) proposeFor(w *waiting, c command) {

@@ -95,7 +95,7 @@ const (
 
 func (m *Machine) startOperator(o *operator) {
 	d, _ := m.state.partition(o.partition)
-	o.generation, o.progressAt, o.startedAt = d.Generation, m.lead.now, m.lead.now
+	o.generation, o.progressAt, o.startedAt = d.Generation, m.lead.env.now, m.lead.env.now
 	m.part(o.partition).operator = o
 	m.lead.driver.operators = append(m.lead.driver.operators, o)
 	m.driveOperator(o)
@@ -110,7 +110,7 @@ func (m *Machine) tickOperators() {
 
 // driveOperator ends an operator that is done or hopeless, and repeats its order otherwise.
 func (m *Machine) driveOperator(o *operator) {
-	if !m.lead.ticked {
+	if !m.lead.env.ticked {
 		return // the time is not known yet
 	}
 	d, ok := m.state.partition(o.partition)
@@ -128,20 +128,20 @@ func (m *Machine) driveOperator(o *operator) {
 		return
 	}
 	if d.Generation != o.generation {
-		o.generation, o.progressAt, o.sent.to = d.Generation, m.lead.now, 0
+		o.generation, o.progressAt, o.sent.to = d.Generation, m.lead.env.now, 0
 	}
 	switch {
 	case o.moveTo != 0 && m.liveness(o.moveTo) != kv.NodeLive:
 		m.endOperator(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
-	case m.lead.now-o.progressAt >= m.patience(o):
+	case m.lead.env.now-o.progressAt >= m.patience(o):
 		m.failOperator(o, "it made no progress for too long")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term: // each attempt stops writes for an election timeout
 		m.failOperator(o, fmt.Sprintf("node %d did not take over", o.moveTo))
 	case o.add != 0 && m.liveness(o.add) == kv.NodeDead:
 		m.failOperator(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
 	case o.split != nil && !m.prepareSplit(o, d):
-	case ps.leader != 0 && (o.sent.to != ps.leader || m.lead.now-o.sent.at >= operatorRetry):
-		o.sent = sentOrder{ps.leader, m.lead.now, ps.term}
+	case ps.leader != 0 && (o.sent.to != ps.leader || m.lead.env.now-o.sent.at >= operatorRetry):
+		o.sent = sentOrder{ps.leader, m.lead.env.now, ps.term}
 		m.sink.Order(ps.leader, m.orderOf(o))
 	}
 }
@@ -191,7 +191,7 @@ func (m *Machine) orderFailed(o *operator, why string) {
 // failOperator gives an operator up. The partition is left alone for a while; after a move of its leader that concerns only
 // the node that should have led it.
 func (m *Machine) failOperator(o *operator, why string) {
-	now, ps := m.lead.now, m.part(o.partition)
+	now, ps := m.lead.env.now, m.part(o.partition)
 	f := &ps.failure
 	f.why, f.at, f.quiet = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
 	if o.moveTo != 0 {
@@ -216,18 +216,17 @@ func (m *Machine) completeOperator(o *operator) {
 		ps.failure = failure{}
 	}
 	if !o.planned {
-		ps.pinnedUntil = m.lead.now + replicaRest
+		ps.pinnedUntil = m.lead.env.now + replicaRest
 	}
 	if o.rests {
-		ps.place.restUntil = m.lead.now + leaderRest
+		ps.place.restUntil = m.lead.env.now + leaderRest
 	}
 	m.decided(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
 	m.endOperator(o, nil)
 }
 
 func (m *Machine) endOperator(o *operator, err *kv.Error) {
-	l := m.lead
-	l.driver.operators = slices.DeleteFunc(l.driver.operators, func(x *operator) bool { return x == o })
+	m.lead.driver.operators = slices.DeleteFunc(m.lead.driver.operators, func(x *operator) bool { return x == o })
 	if m.peek(o.partition).operator == o {
 		m.part(o.partition).operator = nil
 	}
@@ -246,7 +245,7 @@ func (m *Machine) operators() *kv.OperatorsAnswer {
 	a := &kv.OperatorsAnswer{}
 	for _, o := range m.lead.driver.operators {
 		s := kv.OperatorStatus{
-			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: m.step(o), Age: time.Duration(m.lead.now - o.startedAt),
+			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: m.step(o), Age: time.Duration(m.lead.env.now - o.startedAt),
 		}
 		if o.moveTo != 0 {
 			s.From, s.To = o.sent.to, o.moveTo

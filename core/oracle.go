@@ -188,6 +188,6 @@ func (m *Machine) serve() {
 		m.sink.Grant(w.from, Grant{Seq: w.draw.Seq, First: first, Count: w.draw.Count, Loop: w.draw.Loop})
 	}
 	if bound, ok := o.extension(); ok {
-		m.propose(&extendBound{Bound: bound})
+		m.lead.env.propose(&extendBound{Bound: bound})
 	}
 }

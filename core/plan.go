@@ -43,7 +43,7 @@ func (m *Machine) TakePlan() *PlanTask {
 		return nil
 	}
 	t := &PlanTask{
-		view: m.limits(), now: m.lead.now, version: m.state.version, data: m.state.dataVoters(), system: m.state.cluster.Voters,
+		view: m.limits(), now: m.lead.env.now, version: m.state.version, data: m.state.dataVoters(), system: m.state.cluster.Voters,
 		keyspaces: m.state.keyspaces.Clone(), descriptors: m.state.partitions.Clone(), parts: m.lead.driver.parts.snapshot(),
 	}
 	t.view.Round, t.view.Nodes = m.lead.planning.rounds, make([]placement.Node, 0, m.state.nodes.Len())
@@ -54,7 +54,8 @@ func (m *Machine) TakePlan() *PlanTask {
 	for _, o := range m.lead.driver.operators {
 		t.view.Running = append(t.view.Running, o.view())
 	}
-	m.lead.planning = planning{task: t, rounds: t.view.Round + 1}
+	m.lead.planning.due, m.lead.planning.task = false, t
+	m.lead.planning.rounds++
 	return t
 }
 
@@ -202,7 +203,7 @@ func (m *Machine) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID
 	is := m.peek(p)
 	was, _ := t.parts.Get(is) // it had a leader
 	old, _ := t.descriptors.Get(d)
-	return d == old && !is.busy(d, m.lead.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
+	return d == old && !is.busy(d, m.lead.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
 		is.place.restUntil == was.place.restUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
 }
 

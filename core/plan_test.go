@@ -51,7 +51,7 @@ func TestMovedReplicaRests(t *testing.T) {
 	for _, viaCore := range []bool{true, false} {
 		f := newFakeCluster(t, Options{Self: 1})
 		f.found(4, 3, func(i int) string { return []string{"zone=c", "zone=a", "zone=b", "zone=c"}[i%4] })
-		f.m.propose(&raiseVersion{Version: kv.VersionNewest})
+		f.m.lead.env.propose(&raiseVersion{Version: kv.VersionNewest})
 		f.run(20 * time.Second)
 		p, free := f.parts[2], kv.NodeID(4)
 		if _, has := p.desc.ReplicaOn(free); has {

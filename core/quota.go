@@ -69,10 +69,10 @@ func (s *state) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
 func (m *Machine) quotas() []kv.Quota {
 	const sumEvery = kv.Instant(200 * time.Millisecond)
 	c := &m.lead.policy
-	if m.lead.now < c.quotasUntil {
+	if m.lead.env.now < c.quotasUntil {
 		return c.quotas
 	}
-	c.quotas, c.quotasUntil = nil, m.lead.now+sumEvery
+	c.quotas, c.quotasUntil = nil, m.lead.env.now+sumEvery
 	charged := m.charged()
 	for _, id := range sortedKeys(m.state.quotas) {
 		q := kv.Quota{Keyspace: id, BytesMax: m.state.quotas[id], Bytes: charged[id]}

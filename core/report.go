@@ -22,8 +22,8 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 		ns.heardBound = m.state.bound
 	}
 	was := ns.damaged()
-	ns.report(m.lead.driver.listened, r)
-	m.lead.driver.reportedBy(ns, r.Loop)
+	ns.report(m.lead.env.listened, r)
+	m.reportedBy(ns, r.Loop)
 	m.reportLeaders(from, ns, r)
 	for _, c := range r.Charges {
 		if m.peek(c.Partition).leader == from {
@@ -67,7 +67,7 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	}
 	ps.term, ps.applied = r.Term, r.Applied
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size is that of the record's span
-		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, m.lead.now)
+		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, m.lead.env.now)
 	}
 	m.setLeader(r.Partition, ps, from)
 	m.leaderHeard(r.Partition)
@@ -75,20 +75,20 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	if n == nil || n.Generation <= d.Generation || n.Partition != r.Partition || n.Keyspace != d.Keyspace {
 		return
 	}
-	if n.Generation <= ps.pendingDescriptor.generation && m.lead.now-ps.pendingDescriptor.at < proposalRetry {
+	if n.Generation <= ps.pendingDescriptor.generation && m.lead.env.now-ps.pendingDescriptor.at < proposalRetry {
 		return // under way
 	}
 	if err := n.Validate(); err != nil {
-		ps.failure.note(err.Error(), m.lead.now)
+		ps.failure.note(err.Error(), m.lead.env.now)
 		return
 	}
 	if err := m.state.checkSpan(d, n); err != nil {
-		ps.failure.note(err.Message, m.lead.now)
+		ps.failure.note(err.Message, m.lead.env.now)
 		return
 	}
 	m.noticeMove(ps, d, n)
-	ps.pendingDescriptor.generation, ps.pendingDescriptor.at = n.Generation, m.lead.now
-	m.propose(&putDescriptor{Descriptor: n})
+	ps.pendingDescriptor.generation, ps.pendingDescriptor.at = n.Generation, m.lead.env.now
+	m.lead.env.propose(&putDescriptor{Descriptor: n})
 }
 
 // noticeMove pins a partition that has got a replica which no operator has ordered: an administrator has asked its leader.
@@ -98,11 +98,11 @@ func (m *Machine) noticeMove(ps *partitionState, old, d *kv.Descriptor) {
 	if r.ID < old.NextReplica || ps.operator != nil && ps.operator.add == r.Node || ps.pendingDescriptor.generation > old.Generation {
 		return
 	}
-	if time.Duration(m.lead.driver.listened) < m.opts.SuspectAfter {
+	if time.Duration(m.lead.env.listened) < m.opts.SuspectAfter {
 		return // the leader before this one may have ordered it
 	}
-	ps.pinnedUntil = m.lead.now + replicaRest
-	ps.failure = failure{optional: true, until: m.lead.now.Add(m.opts.OperatorPause)}
+	ps.pinnedUntil = m.lead.env.now + replicaRest
+	ps.failure = failure{optional: true, until: m.lead.env.now.Add(m.opts.OperatorPause)}
 	m.decided(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
 }
 

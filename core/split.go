@@ -92,9 +92,8 @@ func (s *state) quoteKey(key kv.Key) string {
 }
 
 func (m *Machine) tickSplitRequests() {
-	s := &m.lead.splitting
-	s.requests = slices.DeleteFunc(s.requests, func(w *waiting) bool { return m.lead.waiting[w.id] != w })
-	for _, w := range s.requests {
+	m.lead.splitting.requests = slices.DeleteFunc(m.lead.splitting.requests, func(w *waiting) bool { return m.lead.waiting[w.id] != w })
+	for _, w := range m.lead.splitting.requests {
 		m.driveSplitRequest(w)
 	}
 }
@@ -145,7 +144,7 @@ func hasLearner(d *kv.Descriptor) bool {
 
 // prepareSplit does what comes before the order, and reports whether that may be sent.
 func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
-	now := m.lead.now
+	now := m.lead.env.now
 	switch err := m.state.roomForSplit(o.partition); {
 	case err != nil:
 		m.endOperator(o, err)
@@ -154,7 +153,7 @@ func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
 	case m.state.splits.next[o.partition] == 0:
 		if now >= o.split.reserveAt {
 			o.split.reserveAt = now + proposalRetry
-			m.propose(&reserveSplit{Partition: o.partition})
+			m.lead.env.propose(&reserveSplit{Partition: o.partition})
 		}
 	case o.split.turnUntil != 0:
 		return true
@@ -170,7 +169,7 @@ func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
 // cutting counts the splits whose turn it is.
 func (m *Machine) cutting() (n int) {
 	for _, o := range m.lead.driver.operators {
-		if o.split != nil && m.lead.now < o.split.turnUntil {
+		if o.split != nil && m.lead.env.now < o.split.turnUntil {
 			n++
 		}
 	}
@@ -179,7 +178,7 @@ func (m *Machine) cutting() (n int) {
 
 // splitApplied follows the command that has written the records of both halves.
 func (m *Machine) splitApplied(p, born kv.PartitionID) {
-	now, lower, upper := m.lead.now, m.part(p), m.part(born)
+	now, lower, upper := m.lead.env.now, m.part(p), m.part(born)
 	lower.split = splitHistory{cutAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
@@ -218,7 +217,7 @@ func (m *Machine) finishSplits() {
 	for _, p := range sortedKeys(m.state.splits.newborn) {
 		first := func(o *order) bool { return o.replica < m.state.splits.newborn[p] }
 		if !slices.ContainsFunc(m.peek(p).orders, first) {
-			m.propose(&partitionBorn{Partition: p})
+			m.lead.env.propose(&partitionBorn{Partition: p})
 		}
 	}
 	for _, p := range sortedKeys(m.lead.splitting.early) {
@@ -232,7 +231,7 @@ func (m *Machine) finishSplits() {
 func (m *Machine) sample(p kv.PartitionID) {
 	d, _ := m.state.partition(p)
 	ps := m.part(p)
-	ps.split.sampleEnd, ps.split.sampleAt = m.lead.now+sampleTakes, m.lead.now+splitPause
+	ps.split.sampleEnd, ps.split.sampleAt = m.lead.env.now+sampleTakes, m.lead.env.now+splitPause
 	m.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
 }
 
@@ -241,7 +240,7 @@ func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 	if m.lead == nil || from == 0 || m.peek(x.Partition).leader != from {
 		return
 	}
-	now, ps := m.lead.now, m.part(x.Partition)
+	now, ps := m.lead.env.now, m.part(x.Partition)
 	h := &ps.split
 	sampled := x.Skew != kv.SkewLargeKey && now < h.sampleEnd
 	h.sampleEnd = 0

@@ -15,7 +15,7 @@ func newest(t testing.TB, nodes int, opts Options) *fakeCluster {
 	opts.Self = 1
 	f := newFakeCluster(t, opts)
 	f.found(nodes, 3, func(int) string { return "" })
-	f.m.propose(&raiseVersion{Version: kv.VersionNewest})
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionNewest})
 	f.run(5 * time.Second)
 	f.trace = nil
 	return f

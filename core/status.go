@@ -136,7 +136,7 @@ func (m *Machine) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 }
 
 func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems *problemList) {
-	counts, now := &problems.status.Partitions, s.lead.now
+	counts, now := &problems.status.Partitions, s.lead.env.now
 	counts.Total++
 	// The first election of a new half is part of the split.
 	led := s.live(ps.leader) || ps.term == 0 && ps.split.cutAt != 0 && now < ps.split.cutAt.Add(s.opts.SuspectAfter)
@@ -146,7 +146,7 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 			sound++
 		}
 	}
-	switch young := time.Duration(s.lead.driver.listened) < s.opts.SuspectAfter; {
+	switch young := time.Duration(s.lead.env.listened) < s.opts.SuspectAfter; {
 	case !led && young:
 		counts.Unknown++
 	case !led:
@@ -166,7 +166,7 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 }
 
 func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
-	ps, now := s.peek(d.Partition), s.lead.now
+	ps, now := s.peek(d.Partition), s.lead.env.now
 	var own kv.Status
 	s.partitionStatus(d, ps, &problemList{status: &own})
 	asked := ps.place.asked(now)

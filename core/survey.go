@@ -84,7 +84,7 @@ func (s *survey) whyLed(d *kv.Descriptor, ps *partitionState) string {
 		return "no other replica can lead it: that needs a node that is live, active and has room on its disk"
 	case ps.operator != nil && ps.operator.moveTo == 0:
 		return "its leader moves when the running operator has ended"
-	case ps.operator == nil && len(ps.place.refusedBy(s.lead.now)) > 0:
+	case ps.operator == nil && len(ps.place.refusedBy(s.lead.env.now)) > 0:
 		return "another node did not take over; it is tried again (kvcli events says why)"
 	}
 	return "its leader is moving"
@@ -102,7 +102,7 @@ func (s *survey) whyHeld(d *kv.Descriptor, ps *partitionState, n kv.NodeID) stri
 		return "its replica is moving"
 	case len(d.Replicas) <= s.wanted(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
 		return "no other node can take it: start one"
-	case s.lead.now < ps.failure.until:
+	case s.lead.env.now < ps.failure.until:
 		return "a step has failed; it is tried again (kvcli events says why)"
 	case lost:
 	case !s.live(n):

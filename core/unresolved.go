@@ -40,7 +40,7 @@ func (m *Machine) TransactionReport(from kv.NodeID, r *TransactionReport) {
 	for i := range r.Unresolved {
 		u := &r.Unresolved[i]
 		if d, ok := m.state.partition(u.Partition); ok && m.state.phase(d) != phaseDropping {
-			m.lead.driver.unresolved[u.Partition] = unresolvedAt{u.Count, u.Age, m.lead.now + unresolvedLasts}
+			m.lead.driver.unresolved[u.Partition] = unresolvedAt{u.Count, u.Age, m.lead.env.now + unresolvedLasts}
 			m.settle(from, u)
 		}
 	}
@@ -68,7 +68,7 @@ func (m *Machine) settle(leader kv.NodeID, u *kv.Unresolved) {
 		}
 	}
 	if len(unsaved) > 0 && !m.state.drops.full() {
-		m.propose(&saveLost{Writes: unsaved})
+		m.lead.env.propose(&saveLost{Writes: unsaved})
 	}
 	if len(s.Drained)+len(s.Undrained) > 0 {
 		m.sink.Order(leader, Order{Settle: s})
@@ -77,7 +77,7 @@ func (m *Machine) settle(leader kv.NodeID, u *kv.Unresolved) {
 
 // forgetResolved drops the reports that were not repeated.
 func (m *Machine) forgetResolved() {
-	maps.DeleteFunc(m.lead.driver.unresolved, func(_ kv.PartitionID, u unresolvedAt) bool { return m.lead.now >= u.until })
+	maps.DeleteFunc(m.lead.driver.unresolved, func(_ kv.PartitionID, u unresolvedAt) bool { return m.lead.env.now >= u.until })
 }
 
 // transactionStatus reports lost writes, and the drops and transactions that take too long.
@@ -90,14 +90,13 @@ func (m *Machine) transactionStatus(problems *problemList) {
 		}
 		problems.add(kv.ProblemUnresolved, text)
 	}
-	d := &m.lead.driver
-	for _, id := range sortedKeys(d.sealing) {
-		if k, _ := m.state.keyspace(id); k.Sealing && time.Duration(d.listened-d.sealing[id].since) >= unresolvedMax {
+	for _, id := range sortedKeys(m.lead.driver.sealing) {
+		if k, _ := m.state.keyspace(id); k.Sealing && time.Duration(m.lead.env.listened-m.lead.driver.sealing[id].since) >= unresolvedMax {
 			m.sealingStatus(k, problems)
 		}
 	}
-	for _, p := range sortedKeys(d.unresolved) {
-		if u := d.unresolved[p]; u.age >= unresolvedMax {
+	for _, p := range sortedKeys(m.lead.driver.unresolved) {
+		if u := m.lead.driver.unresolved[p]; u.age >= unresolvedMax {
 			problems.add(kv.ProblemUnresolved, fmt.Sprintf("partition %d has had unresolved transactions for %v, %d at present: kvcli txs shows which partitions they wait for",
 				p, u.age.Round(time.Second), u.count))
 		}

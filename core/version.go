@@ -63,7 +63,7 @@ func (c *raiseVersion) apply(s *state) result {
 // stores. The cluster then has every feature from its first entry on, even if it loses a node at once.
 func (m *Machine) InitVersion(v kv.Version) {
 	if m.lead != nil && m.state.cluster == nil && v > kv.VersionOldest {
-		m.propose(&raiseVersion{Version: v})
+		m.lead.env.propose(&raiseVersion{Version: v})
 	}
 }
 
@@ -90,19 +90,19 @@ func (m *Machine) Ability(from kv.NodeID, a Ability) {
 }
 
 // reportedBy notes a report of a node without an Ability.
-func (d *driver) reportedBy(ns *nodeState, loop int) {
+func (m *Machine) reportedBy(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
 	}
 	if ns.reportsWithoutAbility++; ns.reportsWithoutAbility > abilityReports {
-		ns.ability, d.founding = Ability{}, false
+		ns.ability, m.lead.driver.founding = Ability{}, false
 	}
 }
 
 // markVersion is the version that stores are to be marked for, 0 if there is none.
 func (m *Machine) markVersion() kv.Version {
 	r := &m.lead.driver.nextVersion
-	if r.to == 0 || m.lead.driver.listened < r.markAt {
+	if r.to == 0 || m.lead.env.listened < r.markAt {
 		return 0
 	}
 	return r.to
@@ -113,18 +113,18 @@ func (m *Machine) raise() {
 	if m.state.cluster == nil {
 		return
 	}
-	d, now := &m.lead.driver, m.state.version
+	now := m.state.version
 	speaks, marked, _ := m.abilities()
 	switch {
 	case speaks <= now:
-		d.nextVersion = nextVersion{}
-	case speaks != d.nextVersion.to:
-		d.nextVersion = nextVersion{to: speaks, markAt: d.listened}
-		if !d.founding { // a new cluster has nothing to go back to
-			d.nextVersion.markAt = d.listened.Add(m.opts.SuspectAfter)
+		m.lead.driver.nextVersion = nextVersion{}
+	case speaks != m.lead.driver.nextVersion.to:
+		m.lead.driver.nextVersion = nextVersion{to: speaks, markAt: m.lead.env.listened}
+		if !m.lead.driver.founding { // a new cluster has nothing to go back to
+			m.lead.driver.nextVersion.markAt = m.lead.env.listened.Add(m.opts.SuspectAfter)
 		}
 	case marked >= speaks:
-		m.propose(&raiseVersion{Version: speaks})
+		m.lead.env.propose(&raiseVersion{Version: speaks})
 	}
 }
 

@@ -1,0 +1,55 @@
+package core
+
+import (
+	"github.com/kvd-db/kvd/kv"
+)
+
+// leadership holds the volatile state of the core's leader, from Lead to Unlead. Each part owns its
+// state and has a named field for every other part that it uses.
+type leadership struct {
+	env        leaderEnv
+	oracle     *oracle
+	time       timeKeeping
+	proposals  map[uint64]*waiting // by number; commands not applied yet that a request waits for
+	lastNumber uint64
+	waiting    map[RequestID]*waiting
+	driver     driver
+	holds      holds
+	splitting  splitting
+	events     eventBatch
+	planning   planning
+	policy     policyCache
+}
+
+// leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
+type leaderEnv struct {
+	opts   Options
+	sink   Sink
+	term   kv.Term
+	now    kv.Instant // time of the last tick
+	ticked bool       // false until now is set
+	// listened measures how long this leader has been receiving reports. Node liveness is based on
+	// this clock. It excludes pauses of the leader itself, which would otherwise make every node
+	// appear unresponsive.
+	listened kv.Instant
+}
+
+// propose proposes a command whose result no request waits for.
+func (e *leaderEnv) propose(c command) { e.sink.Propose(encodeCommand(proposed{command: c})) }
+
+// newLeadership creates the parts of a leader and connects them. The parts can keep a pointer to
+// the applied state, because Load never replaces it on a leader.
+func (m *Machine) newLeadership(term kv.Term) *leadership {
+	s := m.state
+	l := &leadership{
+		env:       leaderEnv{opts: m.opts, sink: m.sink, term: term},
+		oracle:    newOracle(s.bound),
+		time:      timeKeeping{founder: s.bound == 0},
+		proposals: map[uint64]*waiting{},
+		waiting:   map[RequestID]*waiting{},
+		driver:    newDriver(),
+		holds:     newHolds(s.bound),
+		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
+	}
+	return l
+}
