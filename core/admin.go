@@ -221,7 +221,7 @@ func (m *Machine) leaderHeard(p kv.PartitionID) {
 	delete(m.lead.driver.awaitingLeader, p)
 	delete(w.leaders, p)
 	if len(w.leaders) == 0 {
-		m.answer(w, &kv.AdminResponse{Topology: m.Topology(w.keyspace)}, nil)
+		m.answer(w, &kv.AdminResponse{Topology: m.state.topology(w.keyspace, &m.lead.partitions)}, nil)
 	}
 }
 
@@ -289,7 +289,7 @@ func (m *Machine) checkChange(r *kv.ChangeReplicas) *kv.Error {
 	if r.Add == r.Remove {
 		return kv.Errorf(kv.Invalid, "name a node to add, or a node to remove, or two different ones")
 	}
-	if op := m.part(r.Partition).operator; op != nil {
+	if op := m.lead.partitions.edit(r.Partition).operator; op != nil {
 		return kv.Errorf(kv.Unavailable, "partition %d is being changed already (%v): try again", r.Partition, op)
 	}
 	if r.Add != 0 && m.liveness(r.Add) != kv.NodeLive {

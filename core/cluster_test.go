@@ -275,11 +275,11 @@ func (c *mayhem) checkWhole(t *testing.T) {
 // checkVolatile: what the leader remembers is about what exists.
 func (c *mayhem) checkVolatile(t *testing.T) {
 	led := map[kv.NodeID]int{}
-	for _, p := range sortedKeys(c.m.lead.driver.parts.byID) {
+	for _, p := range sortedKeys(c.m.lead.partitions.byID) {
 		if _, ok := c.m.Descriptor(p); !ok {
 			t.Errorf("partition %d is remembered, but has no record", p)
 		}
-		led[c.m.lead.driver.parts.byID[p].leader]++
+		led[c.m.lead.partitions.byID[p].leader]++
 	}
 	for _, n := range sortedKeys(c.m.lead.driver.nodes) {
 		if len(c.m.lead.driver.nodes[n].leads) != led[n] {

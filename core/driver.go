@@ -16,7 +16,6 @@ type driver struct {
 	founding    bool       // there was no cluster yet when this leader began, and no older program has been seen
 	growAt      kv.Instant // when more voters of the core may be proposed again
 	nodes       map[kv.NodeID]*nodeState
-	parts       partitionTable
 
 	fresh          []*order // not sent yet
 	sent           []*order // by due time; done ones are dropped when they come up
@@ -65,7 +64,6 @@ const (
 func newDriver() driver {
 	return driver{
 		nodes:          map[kv.NodeID]*nodeState{},
-		parts:          newPartitionTable(),
 		awaitingLeader: map[kv.PartitionID]*waiting{},
 		finishing:      map[kv.KeyspaceID]kv.Instant{},
 		sealing:        map[kv.KeyspaceID]*sealing{},
@@ -183,22 +181,22 @@ func (m *Machine) stopAwaiting(p kv.PartitionID) {
 
 // forgetPartition drops what is known of a partition whose record is gone.
 func (m *Machine) forgetPartition(p kv.PartitionID) {
-	ps := m.part(p)
+	ps := m.lead.partitions.edit(p)
 	for _, o := range ps.orders {
 		o.done = true
 	}
 	m.setLeader(p, ps, 0)
-	m.lead.driver.parts.delete(ps)
+	m.lead.partitions.delete(ps)
 }
 
 // syncOrders makes the orders of a partition those that its descriptor and its keyspace's
 // phase ask for. An order that was sent already and is still right goes on.
 func (m *Machine) syncOrders(d *kv.Descriptor) {
-	wanted := m.wantedOrders(d, m.peek(d.Partition))
-	if len(wanted) == 0 && m.peek(d.Partition) == &unheard {
+	wanted := m.wantedOrders(d, m.lead.partitions.peek(d.Partition))
+	if len(wanted) == 0 && m.lead.partitions.peek(d.Partition) == &unheard {
 		return
 	}
-	ps := m.part(d.Partition)
+	ps := m.lead.partitions.edit(d.Partition)
 	isMember := func(r kv.ReplicaID) bool { return d.NodeOf(r) != 0 }
 	ps.exist = slices.DeleteFunc(ps.exist, func(r kv.ReplicaID) bool { return !isMember(r) })
 	ps.gone = slices.DeleteFunc(ps.gone, func(r kv.ReplicaID) bool { return !isMember(r) })
@@ -288,7 +286,7 @@ func (m *Machine) OrderDone(from kv.NodeID, done OrderDone) {
 	if !ok {
 		return
 	}
-	ps := m.part(done.Partition)
+	ps := m.lead.partitions.edit(done.Partition)
 	switch {
 	case done.Err != "" && done.Replica == 0:
 		if op := ps.operator; op != nil && op.sent.to == from {
@@ -367,7 +365,7 @@ func (m *Machine) finishKeyspaces() {
 func (m *Machine) ordersLeft(k keyspaceRecord) bool {
 	left := false
 	m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
-		ps := m.peek(d.Partition)
+		ps := m.lead.partitions.peek(d.Partition)
 		if ps == &unheard {
 			left = true
 			return false

@@ -117,13 +117,13 @@ func TestOrderDoneOfAnother(t *testing.T) {
 	for _, r := range d.Replicas {
 		f.m.OrderDone(r.Node%3+1, OrderDone{Partition: 3, Replica: r.ID})
 	}
-	if left := len(f.m.part(3).orders); left != 3 {
+	if left := len(f.m.lead.partitions.edit(3).orders); left != 3 {
 		t.Errorf("%d orders left, want 3", left)
 	}
 	for _, r := range d.Replicas {
 		f.m.OrderDone(r.Node, OrderDone{Partition: 3, Replica: r.ID, Err: "disk full"})
 	}
-	if left := len(f.m.part(3).orders); left != 3 {
+	if left := len(f.m.lead.partitions.edit(3).orders); left != 3 {
 		t.Errorf("%d orders left, want 3: none was done", left)
 	}
 	if s := f.m.status(); !slices.ContainsFunc(s.Unhealthy, func(u string) bool { return strings.Contains(u, "partition 3: disk full") }) {
@@ -132,7 +132,7 @@ func TestOrderDoneOfAnother(t *testing.T) {
 	for _, r := range d.Replicas {
 		f.m.OrderDone(r.Node, OrderDone{Partition: 3, Replica: r.ID})
 	}
-	if left := len(f.m.part(3).orders); left != 0 {
+	if left := len(f.m.lead.partitions.edit(3).orders); left != 0 {
 		t.Errorf("%d orders left, want none", left)
 	}
 }
@@ -205,7 +205,7 @@ func TestOperatorGivenUp(t *testing.T) {
 	if r := f.replies[failed]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "no room") {
 		t.Errorf("answered %v", r)
 	}
-	if until := f.m.part(2).failure.until; until <= f.m.lead.env.now {
+	if until := f.m.lead.partitions.edit(2).failure.until; until <= f.m.lead.env.now {
 		t.Error("the partition is not left alone")
 	}
 	dead := change()
@@ -237,7 +237,7 @@ func TestLeaderMoveGivenUp(t *testing.T) {
 		}
 		f.m.startOperator(&operator{partition: 2, moveTo: behind, planned: true, reason: "for the test"})
 		f.run(3 * time.Second)
-		if ps := f.m.part(2); asked != 1 || ps.operator != nil || !strings.Contains(ps.failure.why, why) {
+		if ps := f.m.lead.partitions.edit(2); asked != 1 || ps.operator != nil || !strings.Contains(ps.failure.why, why) {
 			t.Errorf("%s: asked %d times, failure %q", how, asked, ps.failure.why)
 		}
 		for _, p := range f.m.view().Partitions {
@@ -352,7 +352,7 @@ func TestNeedlessRemoval(t *testing.T) {
 	for _, planned := range []bool{true, false} {
 		o := &operator{partition: 2, remove: f.parts[2].leader%3 + 1, planned: planned}
 		f.m.startOperator(o)
-		if dropped := f.m.part(2).operator != o; dropped != planned {
+		if dropped := f.m.lead.partitions.edit(2).operator != o; dropped != planned {
 			t.Errorf("planned %v: dropped %v", planned, dropped)
 		}
 	}

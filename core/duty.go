@@ -219,7 +219,7 @@ func (m *Machine) checkDuty(r *kv.SetDuty) *kv.Error {
 	if m.liveness(r.Node) == kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, m.opts.SuspectAfter)
 	}
-	return m.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return m.peek(p).damaged })
+	return m.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return m.lead.partitions.peek(p).damaged })
 }
 
 // draining reports whether a node is to lead nothing and to get nothing: by its duty, or since it is about to stop.

@@ -103,7 +103,7 @@ func (m *Machine) event(e kv.Event) {
 
 // decided notes an event that says why a partition is where it is.
 func (m *Machine) decided(p kv.PartitionID, kind string, n kv.NodeID, text string) {
-	m.part(p).reason = text
+	m.lead.partitions.edit(p).reason = text
 	m.event(kv.Event{Kind: kind, Partition: p, Node: n, Text: text})
 }
 
@@ -111,7 +111,7 @@ func (m *Machine) decided(p kv.PartitionID, kind string, n kv.NodeID, text strin
 func (m *Machine) recallEvents() {
 	for _, e := range m.state.events {
 		if _, ok := m.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
-			m.part(e.Partition).reason = e.Text
+			m.lead.partitions.edit(e.Partition).reason = e.Text
 		}
 		switch ns := m.lead.driver.nodes[e.Node]; {
 		case ns == nil:

@@ -57,7 +57,7 @@ func TestHistoryIsWeighedAgainstLiveData(t *testing.T) {
 		{a: size{bytes: 1, history: 200 * MiB}, b: size{bytes: 30 * MiB, history: 200 * MiB}, want: 1},
 		{a: size{bytes: 1, history: 400 * MiB}, b: size{bytes: 50 * MiB}},
 	} {
-		f.m.part(3).size, f.m.part(4).size = c.a, c.b
+		f.m.lead.partitions.edit(3).size, f.m.lead.partitions.edit(4).size = c.a, c.b
 		if got := f.problems(kv.ProblemHistory); got != c.want {
 			t.Errorf("partitions of %+v and %+v: %d problems", c.a, c.b, got)
 		}

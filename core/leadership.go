@@ -19,6 +19,8 @@ type leadership struct {
 	events     eventBatch
 	planning   planning
 	policy     policyCache
+
+	partitions partitionTable
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -51,5 +53,6 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		holds:     newHolds(s.bound),
 		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
 	}
+	l.partitions = newPartitionTable()
 	return l
 }

@@ -92,11 +92,11 @@ func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 	ns.loops[r.Loop].load = *r
 	ns.loops[r.Loop].load.Partitions = nil
 	for _, x := range r.Partitions {
-		if m.peek(x.Partition).leader != from {
+		if m.lead.partitions.peek(x.Partition).leader != from {
 			continue
 		}
-		m.part(x.Partition).size.stored = x.Stored
-		p := &m.part(x.Partition).place
+		m.lead.partitions.edit(x.Partition).size.stored = x.Stored
+		p := &m.lead.partitions.edit(x.Partition).place
 		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.lead.env.now + demandLasts}
 		if x.Draws > 0 {
 			p.draws(max(m.lead.env.now, 1))
@@ -150,7 +150,7 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 		return
 	}
 	if _, ok := m.state.partition(x.Partition); ok {
-		m.part(x.Partition).place.restUntil = m.lead.env.now + leaderRest
+		m.lead.partitions.edit(x.Partition).place.restUntil = m.lead.env.now + leaderRest
 	}
 }
 

@@ -96,7 +96,7 @@ const (
 func (m *Machine) startOperator(o *operator) {
 	d, _ := m.state.partition(o.partition)
 	o.generation, o.progressAt, o.startedAt = d.Generation, m.lead.env.now, m.lead.env.now
-	m.part(o.partition).operator = o
+	m.lead.partitions.edit(o.partition).operator = o
 	m.lead.driver.operators = append(m.lead.driver.operators, o)
 	m.driveOperator(o)
 }
@@ -118,7 +118,7 @@ func (m *Machine) driveOperator(o *operator) {
 		m.endOperator(o, kv.Errorf(kv.NotFound, "partition %d was dropped", o.partition))
 		return
 	}
-	ps := m.part(o.partition)
+	ps := m.lead.partitions.edit(o.partition)
 	if o.done(d, ps.leader) {
 		m.completeOperator(o)
 		return
@@ -161,7 +161,7 @@ func (m *Machine) patience(o *operator) kv.Instant {
 // in the middle of a change names the voters of both configurations.
 func (m *Machine) needless(o *operator, d *kv.Descriptor) bool {
 	r, there := d.ReplicaOn(o.remove)
-	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.liveness(o.remove) != kv.NodeLive || slices.Contains(m.part(d.Partition).damaged, r.ID) {
+	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.liveness(o.remove) != kv.NodeLive || slices.Contains(m.lead.partitions.edit(d.Partition).damaged, r.ID) {
 		return false
 	}
 	return voters(d) <= m.state.wantedVoters(d)
@@ -191,7 +191,7 @@ func (m *Machine) orderFailed(o *operator, why string) {
 // failOperator gives an operator up. The partition is left alone for a while; after a move of its leader that concerns only
 // the node that should have led it.
 func (m *Machine) failOperator(o *operator, why string) {
-	now, ps := m.lead.env.now, m.part(o.partition)
+	now, ps := m.lead.env.now, m.lead.partitions.edit(o.partition)
 	f := &ps.failure
 	f.why, f.at, f.quiet = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
 	if o.moveTo != 0 {
@@ -210,7 +210,7 @@ func (m *Machine) failOperator(o *operator, why string) {
 
 // completeOperator ends an operator that is done.
 func (m *Machine) completeOperator(o *operator) {
-	ps := m.part(o.partition)
+	ps := m.lead.partitions.edit(o.partition)
 	ps.failure.why = ""
 	if o.add != 0 { // not after a removal, which clears up after each failed copy
 		ps.failure = failure{}
@@ -227,8 +227,8 @@ func (m *Machine) completeOperator(o *operator) {
 
 func (m *Machine) endOperator(o *operator, err *kv.Error) {
 	m.lead.driver.operators = slices.DeleteFunc(m.lead.driver.operators, func(x *operator) bool { return x == o })
-	if m.peek(o.partition).operator == o {
-		m.part(o.partition).operator = nil
+	if m.lead.partitions.peek(o.partition).operator == o {
+		m.lead.partitions.edit(o.partition).operator = nil
 	}
 	switch {
 	case o.waiter == nil:
@@ -258,7 +258,7 @@ func (m *Machine) operators() *kv.OperatorsAnswer {
 // step says what an operator waits for.
 func (m *Machine) step(o *operator) string {
 	d, ok := m.state.partition(o.partition)
-	if !ok || m.liveness(m.peek(o.partition).leader) != kv.NodeLive {
+	if !ok || m.liveness(m.lead.partitions.peek(o.partition).leader) != kv.NodeLive {
 		return "waiting for a leader"
 	}
 	switch added, has := d.ReplicaOn(o.add); {

@@ -39,17 +39,16 @@ func (t *partitionTable) delete(ps *partitionState) {
 var unheard partitionState
 
 // peek is a partition's state for reading.
-func (m *Machine) peek(p kv.PartitionID) *partitionState {
-	return cmp.Or(m.lead.driver.parts.byID[p], &unheard)
+func (t *partitionTable) peek(p kv.PartitionID) *partitionState {
+	return cmp.Or(t.byID[p], &unheard)
 }
 
-// part is a partition's state for changing, until the next snapshot.
-func (m *Machine) part(p kv.PartitionID) *partitionState {
-	t := &m.lead.driver.parts
+// edit is a partition's state for changing, until the next snapshot.
+func (t *partitionTable) edit(p kv.PartitionID) *partitionState {
 	if ps := t.byID[p]; ps != nil && (t.copied == nil || t.copied[p]) {
 		return ps
 	}
-	ps := *m.peek(p)
+	ps := *t.peek(p)
 	ps.id, t.byID[p] = p, &ps
 	t.sorted.ReplaceOrInsert(&ps)
 	if t.copied != nil {
@@ -102,3 +101,14 @@ type failure struct {
 
 // note keeps an error that is not that of an operator.
 func (f *failure) note(why string, now kv.Instant) { f.why, f.at, f.quiet = why, now, false }
+
+// info combines a descriptor with the last report of its leader. t may be nil.
+func (t *partitionTable) info(d *kv.Descriptor) kv.PartitionInfo {
+	info := kv.PartitionInfo{Descriptor: d}
+	if t != nil {
+		ps := t.peek(d.Partition)
+		info.Leader, info.Term, info.Applied = ps.leader, ps.term, ps.applied
+		info.Keys, info.Bytes, info.Garbage = ps.size.keys, ps.size.bytes, ps.size.garbage
+	}
+	return info
+}

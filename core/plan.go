@@ -44,7 +44,7 @@ func (m *Machine) TakePlan() *PlanTask {
 	}
 	t := &PlanTask{
 		view: m.limits(), now: m.lead.env.now, version: m.state.version, data: m.state.dataVoters(), system: m.state.cluster.Voters,
-		keyspaces: m.state.keyspaces.Clone(), descriptors: m.state.partitions.Clone(), parts: m.lead.driver.parts.snapshot(),
+		keyspaces: m.state.keyspaces.Clone(), descriptors: m.state.partitions.Clone(), parts: m.lead.partitions.snapshot(),
 	}
 	t.view.Round, t.view.Nodes = m.lead.planning.rounds, make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -154,7 +154,7 @@ func (m *Machine) Planned(t *PlanTask) {
 		return // of another term
 	}
 	m.lead.planning.task = nil
-	m.lead.driver.parts.release()
+	m.lead.partitions.release()
 	if len(t.steps) == 0 || t.data != m.state.dataVoters() || t.system != m.state.cluster.Voters {
 		return
 	}
@@ -200,7 +200,7 @@ func (m *Machine) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID
 	if !ok || m.state.phase(d) == phaseDropping {
 		return false
 	}
-	is := m.peek(p)
+	is := m.lead.partitions.peek(p)
 	was, _ := t.parts.Get(is) // it had a leader
 	old, _ := t.descriptors.Get(d)
 	return d == old && !is.busy(d, m.lead.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&

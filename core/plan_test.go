@@ -95,8 +95,8 @@ func TestStaleSizeSplitsNothing(t *testing.T) {
 	f.parts[2].bytes = 1500
 	f.until(5*time.Second, "a split", func() bool { return f.parts[3] != nil })
 	f.parts[2].bytes, f.parts[3].bytes = 1500, 1500
-	if f.run(8 * time.Second); len(f.parts) != 3 || f.m.peek(3).size.bytes != 750 {
-		t.Errorf("%d partitions, the new one of %d bytes", len(f.parts), f.m.peek(3).size.bytes)
+	if f.run(8 * time.Second); len(f.parts) != 3 || f.m.lead.partitions.peek(3).size.bytes != 750 {
+		t.Errorf("%d partitions, the new one of %d bytes", len(f.parts), f.m.lead.partitions.peek(3).size.bytes)
 	}
 }
 

@@ -78,7 +78,7 @@ func (m *Machine) quotas() []kv.Quota {
 		q := kv.Quota{Keyspace: id, BytesMax: m.state.quotas[id], Bytes: charged[id]}
 		k, _ := m.state.keyspace(id)
 		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
-			q.Bytes += m.peek(d.Partition).size.stored
+			q.Bytes += m.lead.partitions.peek(d.Partition).size.stored
 			if id.Revisioned() {
 				q.Partition = d.Partition
 			}
@@ -97,7 +97,7 @@ func (m *Machine) charged() map[kv.KeyspaceID]int64 {
 	}
 	sums := map[kv.KeyspaceID]int64{}
 	m.state.partitionsOf(index, func(d *kv.Descriptor) bool {
-		for _, c := range m.peek(d.Partition).size.charges {
+		for _, c := range m.lead.partitions.peek(d.Partition).size.charges {
 			sums[c.Keyspace] += c.Bytes
 		}
 		return true

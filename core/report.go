@@ -26,8 +26,8 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 	m.reportedBy(ns, r.Loop)
 	m.reportLeaders(from, ns, r)
 	for _, c := range r.Charges {
-		if m.peek(c.Partition).leader == from {
-			m.part(c.Partition).size.charges = c.Keyspaces
+		if m.lead.partitions.peek(c.Partition).leader == from {
+			m.lead.partitions.edit(c.Partition).size.charges = c.Keyspaces
 		}
 	}
 	m.reportHeld(from, r)
@@ -48,7 +48,7 @@ func (m *Machine) reportLeaders(from kv.NodeID, ns *nodeState, r *Report) {
 	}
 	for _, p := range sortedKeys(ns.leads) {
 		if _, still := named[p]; !still && r.covers(p) {
-			m.setLeader(p, m.part(p), 0)
+			m.setLeader(p, m.lead.partitions.edit(p), 0)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 		}
 		return
 	}
-	ps := m.part(r.Partition)
+	ps := m.lead.partitions.edit(r.Partition)
 	if r.Term < ps.term {
 		return // it does not know yet that it was deposed
 	}
@@ -126,8 +126,8 @@ func (m *Machine) reportHeld(from kv.NodeID, r *Report) {
 	for _, h := range r.Held {
 		switch m.classifyReplica(from, h) {
 		case replicaMember:
-			if !slices.Contains(m.peek(h.Partition).exist, h.Replica) {
-				m.markExists(m.part(h.Partition), h.Replica)
+			if !slices.Contains(m.lead.partitions.peek(h.Partition).exist, h.Replica) {
+				m.markExists(m.lead.partitions.edit(h.Partition), h.Replica)
 			}
 		case replicaOrphan:
 			if drops++; drops <= ordersPerTickMax {
@@ -182,7 +182,7 @@ func (m *Machine) dropsSeen(from kv.NodeID, r *Report) {
 		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
 			if rep, ok := d.ReplicaOn(from); ok && r.covers(d.Partition) {
 				if _, still := held[ReplicaRef{d.Partition, rep.ID}]; !still {
-					m.markGone(m.part(d.Partition), rep.ID)
+					m.markGone(m.lead.partitions.edit(d.Partition), rep.ID)
 				}
 			}
 			return true
@@ -213,8 +213,8 @@ func (m *Machine) refreshDamaged(touched []kv.PartitionID) {
 				damaged = append(damaged, r.ID)
 			}
 		}
-		if !slices.Equal(m.peek(p).damaged, damaged) {
-			m.part(p).damaged = damaged
+		if !slices.Equal(m.lead.partitions.peek(p).damaged, damaged) {
+			m.lead.partitions.edit(p).damaged = damaged
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 // as silent as its most silent loop.
 func TestReportsOfLoopsAreOneNode(t *testing.T) {
 	f := founded(t)
-	lead := func(p kv.PartitionID) kv.NodeID { return f.m.part(p).leader }
+	lead := func(p kv.PartitionID) kv.NodeID { return f.m.lead.partitions.edit(p).leader }
 	node := func() kv.NodeReport {
 		for _, n := range f.m.status().Nodes {
 			if n.Info.ID == 2 {
@@ -27,17 +27,17 @@ func TestReportsOfLoopsAreOneNode(t *testing.T) {
 	if n := node(); n.Replicas != 7 || n.Bytes != 70 || n.Leaders != 2 || !f.m.nodeState(2).draining() {
 		t.Errorf("node 2 is %+v", n)
 	}
-	if lead(1) != 2 || lead(2) != 2 || len(f.m.part(2).damaged) != 1 {
+	if lead(1) != 2 || lead(2) != 2 || len(f.m.lead.partitions.edit(2).damaged) != 1 {
 		t.Errorf("the report of loop 0 takes away what loop 1 leads (%d, %d), or heals what is damaged there", lead(1), lead(2))
 	}
 	f.m.Report(2, &Report{Loop: 1, Loops: 3, Complete: true})
-	if lead(1) != 2 || lead(2) != 0 || len(f.m.part(2).damaged) != 0 || f.m.nodeState(2).draining() {
+	if lead(1) != 2 || lead(2) != 0 || len(f.m.lead.partitions.edit(2).damaged) != 0 || f.m.nodeState(2).draining() {
 		t.Errorf("loop 1 says that it leads nothing and that all is well: leaders %d, %d", lead(1), lead(2))
 	}
 
 	f.m.Report(2, &Report{Loop: 1, Loops: 3, Damaged: []ReplicaRef{damaged}, Replicas: 9})
 	f.m.Report(2, &Report{Loop: 0, Loops: 1, Replicas: 4})
-	if n := node(); n.Replicas != 4 || len(f.m.part(2).damaged) != 0 {
+	if n := node(); n.Replicas != 4 || len(f.m.lead.partitions.edit(2).damaged) != 0 {
 		t.Errorf("another number of loops is another life: %+v", n)
 	}
 

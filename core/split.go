@@ -106,11 +106,11 @@ func (m *Machine) driveSplitRequest(w *waiting) {
 		return
 	}
 	before, d := m.state.around(w.splitAt)
-	switch running := m.peek(d.Partition).operator; {
+	switch running := m.lead.partitions.peek(d.Partition).operator; {
 	case w.operator != nil:
 	case bytes.Equal(d.Span.Start, w.splitAt):
 		w.delay = "it is split, but one of the halves has no leader yet"
-		if lower, upper := m.partitionInfo(before), m.partitionInfo(d); lower.Leader != 0 && upper.Leader != 0 {
+		if lower, upper := m.lead.partitions.info(before), m.lead.partitions.info(d); lower.Leader != 0 && upper.Leader != 0 {
 			t := &kv.Topology{ClusterID: m.state.clusterID(), Nodes: m.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
 			m.answer(w, &kv.AdminResponse{Topology: t}, nil)
 		}
@@ -178,7 +178,7 @@ func (m *Machine) cutting() (n int) {
 
 // splitApplied follows the command that has written the records of both halves.
 func (m *Machine) splitApplied(p, born kv.PartitionID) {
-	now, lower, upper := m.lead.env.now, m.part(p), m.part(born)
+	now, lower, upper := m.lead.env.now, m.lead.partitions.edit(p), m.lead.partitions.edit(born)
 	lower.split = splitHistory{cutAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
@@ -216,7 +216,7 @@ func (ps *partitionState) measured(s size, now kv.Instant) {
 func (m *Machine) finishSplits() {
 	for _, p := range sortedKeys(m.state.splits.newborn) {
 		first := func(o *order) bool { return o.replica < m.state.splits.newborn[p] }
-		if !slices.ContainsFunc(m.peek(p).orders, first) {
+		if !slices.ContainsFunc(m.lead.partitions.peek(p).orders, first) {
 			m.lead.env.propose(&partitionBorn{Partition: p})
 		}
 	}
@@ -230,17 +230,17 @@ func (m *Machine) finishSplits() {
 // sample asks a leader to look for a skew. That is no operator: nothing waits for it, and it is not repeated.
 func (m *Machine) sample(p kv.PartitionID) {
 	d, _ := m.state.partition(p)
-	ps := m.part(p)
+	ps := m.lead.partitions.edit(p)
 	ps.split.sampleEnd, ps.split.sampleAt = m.lead.env.now+sampleTakes, m.lead.env.now+splitPause
 	m.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
 }
 
 // SplitDeclined learns that a leader has found no key at which a split would help.
 func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
-	if m.lead == nil || from == 0 || m.peek(x.Partition).leader != from {
+	if m.lead == nil || from == 0 || m.lead.partitions.peek(x.Partition).leader != from {
 		return
 	}
-	now, ps := m.lead.env.now, m.part(x.Partition)
+	now, ps := m.lead.env.now, m.lead.partitions.edit(x.Partition)
 	h := &ps.split
 	sampled := x.Skew != kv.SkewLargeKey && now < h.sampleEnd
 	h.sampleEnd = 0

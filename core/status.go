@@ -13,45 +13,43 @@ import (
 // Topology is what this node knows of a keyspace ("" = all of them), its partitions and all
 // nodes; nil if there is no such keyspace. Leaders are known while leading only.
 func (m *Machine) Topology(keyspace string) *kv.Topology {
-	t := &kv.Topology{ClusterID: m.state.clusterID(), Nodes: m.state.nodeList()}
+	if m.lead == nil {
+		return m.state.topology(keyspace, nil)
+	}
+	return m.state.topology(keyspace, &m.lead.partitions)
+}
+
+// topology implements Topology. reported is nil on a node that does not lead the core.
+func (s *state) topology(keyspace string, reported *partitionTable) *kv.Topology {
+	t := &kv.Topology{ClusterID: s.clusterID(), Nodes: s.nodeList()}
 	if keyspace != "" {
-		k, ok := m.state.keyspaceNamed(keyspace)
+		k, ok := s.keyspaceNamed(keyspace)
 		if !ok {
 			return nil
 		}
 		t.Keyspaces = []kv.Keyspace{k}
-		m.addPartitions(t, k)
+		s.addPartitions(t, k, reported)
 		return t
 	}
-	t.Partitions = slices.Grow(t.Partitions, m.state.partitions.Len())
-	if d, ok := m.state.partition(kv.SystemPartition); ok {
-		t.Partitions = append(t.Partitions, m.partitionInfo(d))
+	t.Partitions = slices.Grow(t.Partitions, s.partitions.Len())
+	if d, ok := s.partition(kv.SystemPartition); ok {
+		t.Partitions = append(t.Partitions, reported.info(d))
 	}
-	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if !k.dropped() {
 			t.Keyspaces = append(t.Keyspaces, k.Keyspace)
-			m.addPartitions(t, k.Keyspace)
+			s.addPartitions(t, k.Keyspace, reported)
 		}
 		return true
 	})
 	return t
 }
 
-func (m *Machine) addPartitions(t *kv.Topology, k kv.Keyspace) {
-	m.state.partitionsOf(k, func(d *kv.Descriptor) bool {
-		t.Partitions = append(t.Partitions, m.partitionInfo(d))
+func (s *state) addPartitions(t *kv.Topology, k kv.Keyspace, reported *partitionTable) {
+	s.partitionsOf(k, func(d *kv.Descriptor) bool {
+		t.Partitions = append(t.Partitions, reported.info(d))
 		return true
 	})
-}
-
-func (m *Machine) partitionInfo(d *kv.Descriptor) kv.PartitionInfo {
-	info := kv.PartitionInfo{Descriptor: d}
-	if m.lead != nil {
-		ps := m.peek(d.Partition)
-		info.Leader, info.Term, info.Applied = ps.leader, ps.term, ps.applied
-		info.Keys, info.Bytes, info.Garbage = ps.size.keys, ps.size.bytes, ps.size.garbage
-	}
-	return info
 }
 
 func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
@@ -84,7 +82,7 @@ func (m *Machine) status() *kv.Status {
 	})
 	survey, sizes := m.survey(), map[kv.KeyspaceID]size{}
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
-		ps := m.peek(d.Partition)
+		ps := m.lead.partitions.peek(d.Partition)
 		survey.noteLeft(d, ps)
 		if !m.state.dropped(d) {
 			survey.partitionStatus(d, ps, problems)
@@ -166,7 +164,7 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 }
 
 func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
-	ps, now := s.peek(d.Partition), s.lead.env.now
+	ps, now := s.lead.partitions.peek(d.Partition), s.lead.env.now
 	var own kv.Status
 	s.partitionStatus(d, ps, &problemList{status: &own})
 	asked := ps.place.asked(now)
