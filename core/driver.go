@@ -82,7 +82,7 @@ func (m *Machine) startDriver() {
 		m.syncOrders(d)
 		return true
 	})
-	m.recallEvents()
+	m.lead.events.restore()
 }
 
 // advance moves the clocks.

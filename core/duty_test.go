@@ -158,7 +158,7 @@ func TestEventsAreBounded(t *testing.T) {
 	f := newest(t, 1, Options{})
 	for range 5 {
 		for range 1000 {
-			f.m.event(kv.Event{Kind: "split", Text: strings.Repeat("é", eventTextBytesMax)})
+			f.m.lead.events.add(kv.Event{Kind: "split", Text: strings.Repeat("é", eventTextBytesMax)})
 		}
 		f.run(time.Second)
 	}

@@ -87,33 +87,40 @@ func (s *state) sortEvents() {
 	slices.SortFunc(s.events, func(a, b kv.Event) int { return cmp.Compare(a.Seq, b.Seq) })
 }
 
-// eventBatch are the events that are not proposed yet. They are lost if leadership ends.
-type eventBatch struct {
-	events []kv.Event
-	due    kv.Instant
+// eventLog batches events and proposes them to the log. Events that have not been proposed are lost
+// when leadership ends.
+type eventLog struct {
+	machine    *Machine
+	env        *leaderEnv
+	state      *state
+	oracle     *oracle
+	partitions *partitionTable
+
+	pending []kv.Event
+	due     kv.Instant // earliest time of the next proposal
 }
 
-// event notes something that has happened now.
-func (m *Machine) event(e kv.Event) {
-	if m.state.version >= kv.VersionSplits && len(m.lead.events.events) < eventsKept {
-		e.At, e.Text = kv.MakeTimestamp(m.lead.oracle.clock, 0), shorten(e.Text, eventTextBytesMax)
-		m.lead.events.events = append(m.lead.events.events, e)
+// add notes something that has happened now.
+func (el *eventLog) add(e kv.Event) {
+	if el.state.version >= kv.VersionSplits && len(el.pending) < eventsKept {
+		e.At, e.Text = kv.MakeTimestamp(el.oracle.clock, 0), shorten(e.Text, eventTextBytesMax)
+		el.pending = append(el.pending, e)
 	}
 }
 
-// decided notes an event that says why a partition is where it is.
-func (m *Machine) decided(p kv.PartitionID, kind string, n kv.NodeID, text string) {
-	m.lead.partitions.edit(p).reason = text
-	m.event(kv.Event{Kind: kind, Partition: p, Node: n, Text: text})
+// addDecision notes an event that says why a partition is where it is.
+func (el *eventLog) addDecision(p kv.PartitionID, kind string, n kv.NodeID, text string) {
+	el.partitions.edit(p).reason = text
+	el.add(kv.Event{Kind: kind, Partition: p, Node: n, Text: text})
 }
 
-// recallEvents lets a new leader go on where the events end.
-func (m *Machine) recallEvents() {
-	for _, e := range m.state.events {
-		if _, ok := m.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
-			m.lead.partitions.edit(e.Partition).reason = e.Text
+// restore lets a new leader go on where the events end.
+func (el *eventLog) restore() {
+	for _, e := range el.state.events {
+		if _, ok := el.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
+			el.partitions.edit(e.Partition).reason = e.Text
 		}
-		switch ns := m.lead.driver.nodes[e.Node]; {
+		switch ns := el.machine.lead.driver.nodes[e.Node]; {
 		case ns == nil:
 		case e.Kind == eventNodeSilent:
 			ns.logged = kv.NodeSuspected
@@ -125,19 +132,19 @@ func (m *Machine) recallEvents() {
 	}
 }
 
-// nodeEvent notes what a command has changed about a node.
-func (m *Machine) nodeEvent(c command, res result) {
+// addNodeChange notes what a command has changed about a node.
+func (el *eventLog) addNodeChange(c command, res result) {
 	switch c := c.(type) {
 	case *join:
-		m.event(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d has joined at %s", res.node, c.Address)})
+		el.add(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d has joined at %s", res.node, c.Address)})
 	case *retireNode:
-		m.event(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d is removed: all its replicas have moved", c.Node)})
+		el.add(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d is removed: all its replicas have moved", c.Node)})
 	case *setDuty:
-		kind, duty := "node-duty", m.state.duties[c.Node]
+		kind, duty := "node-duty", el.state.duties[c.Node]
 		if duty == kv.DutyRemoved {
 			kind = eventNodeRemoved
 		}
-		m.event(kv.Event{Kind: kind, Node: c.Node, Text: fmt.Sprintf("node %d is %v: %s", c.Node, duty, reasonAdministrator)})
+		el.add(kv.Event{Kind: kind, Node: c.Node, Text: fmt.Sprintf("node %d is %v: %s", c.Node, duty, reasonAdministrator)})
 	}
 }
 
@@ -148,12 +155,12 @@ func (m *Machine) watchDeaths() {
 		case n.Replaced:
 		case ns.logged == 0 && liveness == kv.NodeSuspected:
 			ns.logged = liveness
-			m.event(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.opts.SuspectAfter)})
+			m.lead.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.opts.SuspectAfter)})
 		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
 			ns.logged = liveness
-			m.event(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.opts.DeadAfter)})
+			m.lead.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.opts.DeadAfter)})
 		case ns.logged != 0 && liveness == kv.NodeLive && ns.known():
-			m.event(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
+			m.lead.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
 			ns.logged = 0
 		}
 		return true
@@ -168,10 +175,10 @@ func shorten(s string, bytesMax int) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-func (m *Machine) proposeEvents() {
-	if len(m.lead.events.events) > 0 && m.lead.env.now >= m.lead.events.due {
-		m.lead.env.propose(&addEvents{Events: m.lead.events.events})
-		m.lead.events.events, m.lead.events.due = nil, m.lead.env.now+eventsEvery
+func (el *eventLog) flush() {
+	if len(el.pending) > 0 && el.env.now >= el.due {
+		el.env.propose(&addEvents{Events: el.pending})
+		el.pending, el.due = nil, el.env.now+eventsEvery
 	}
 }
 

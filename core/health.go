@@ -40,7 +40,7 @@ func (m *Machine) Findings(from kv.NodeID, f *Findings) {
 	for _, n := range f.Notices {
 		logged := func(e kv.Event) bool { return e.Node == from && e.Text == n.Text }
 		if !slices.Contains(ns.findings.Notices, n) && !slices.ContainsFunc(m.state.events, logged) {
-			m.event(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
+			m.lead.events.add(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
 		}
 	}
 	ns.findings = *f

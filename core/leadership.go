@@ -16,11 +16,11 @@ type leadership struct {
 	driver     driver
 	holds      holds
 	splitting  splitting
-	events     eventBatch
 	planning   planning
 	policy     policyCache
 
 	partitions partitionTable
+	events     eventLog
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -54,5 +54,6 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
 	}
 	l.partitions = newPartitionTable()
+	l.events = eventLog{machine: m, env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions}
 	return l
 }

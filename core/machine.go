@@ -63,7 +63,7 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, 
 func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed bool) {
 	if changed {
 		m.stateChanged(res)
-		m.nodeEvent(p.command, res)
+		m.lead.events.addNodeChange(p.command, res)
 		m.policyChanged(p.command)
 	}
 	if c, ok := p.command.(*forgetNode); ok && changed {
@@ -125,7 +125,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.sendOrders()
 	m.tickOperators()
 	m.tickSplitRequests()
-	m.proposeEvents()
+	m.lead.events.flush()
 	if m.lead.env.now >= m.lead.driver.planAt {
 		m.lead.driver.planAt = m.lead.env.now.Add(m.opts.PlanEvery)
 		m.finishKeyspaces()

@@ -204,7 +204,7 @@ func (m *Machine) failOperator(o *operator, why string) {
 		f.until = now.Add(m.opts.OperatorPause << min(f.count, doublings))
 		f.count, f.optional = f.count+1, o.optional()
 	}
-	m.event(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
+	m.lead.events.add(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
 	m.endOperator(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
 }
 
@@ -221,7 +221,7 @@ func (m *Machine) completeOperator(o *operator) {
 	if o.rests {
 		ps.place.restUntil = m.lead.env.now + leaderRest
 	}
-	m.decided(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
+	m.lead.events.addDecision(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
 	m.endOperator(o, nil)
 }
 

@@ -165,7 +165,7 @@ func (m *Machine) Planned(t *PlanTask) {
 	})
 	if handsOver {
 		m.lead.events.due = 0
-		m.proposeEvents()
+		m.lead.events.flush()
 	}
 	for i := range t.steps {
 		x := &t.steps[i]

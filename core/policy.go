@@ -81,11 +81,11 @@ func (s *state) policy() *kv.Policy {
 func (m *Machine) policyChanged(c command) {
 	switch c := c.(type) {
 	case *changeUser:
-		m.event(kv.Event{Kind: "user", Text: c.describe(m.state)})
+		m.lead.events.add(kv.Event{Kind: "user", Text: c.describe(m.state)})
 	case *setQuota:
-		m.event(kv.Event{Kind: "quota", Text: c.describe(m.state)})
+		m.lead.events.add(kv.Event{Kind: "quota", Text: c.describe(m.state)})
 	case *setCompaction:
-		m.event(kv.Event{Kind: "compaction", Text: c.describe(m.state)})
+		m.lead.events.add(kv.Event{Kind: "compaction", Text: c.describe(m.state)})
 	case *createKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return

@@ -103,7 +103,7 @@ func (m *Machine) noticeMove(ps *partitionState, old, d *kv.Descriptor) {
 	}
 	ps.pinnedUntil = m.lead.env.now + replicaRest
 	ps.failure = failure{optional: true, until: m.lead.env.now.Add(m.opts.OperatorPause)}
-	m.decided(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
+	m.lead.events.addDecision(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
 }
 
 // setLeader keeps nodeState.leads and partitionState.leader the same.

@@ -189,7 +189,7 @@ func (m *Machine) splitApplied(p, born kv.PartitionID) {
 		m.endOperator(o, nil)
 	}
 	d, _ := m.state.partition(born)
-	m.decided(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, m.state.quoteKey(d.Span.Start), reason))
+	m.lead.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, m.state.quoteKey(d.Span.Start), reason))
 	upper.reason = lower.reason
 	if e, ok := m.lead.splitting.early[born]; ok {
 		delete(m.lead.splitting.early, born)
@@ -256,7 +256,7 @@ func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 		m.endOperator(o, nil)
 	}
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
-		m.event(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.state.quoteKey(x.Key))})
+		m.lead.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.state.quoteKey(x.Key))})
 	}
 	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewLasts
 }
