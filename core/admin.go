@@ -159,7 +159,7 @@ func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error
 	if err := m.state.mayCreate(r.Name, count); err != nil {
 		return nil, err
 	}
-	nodes, live := m.candidates()
+	nodes, live := m.lead.members.candidates()
 	voters := min(m.state.dataVoters(), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable, "%d of %d nodes are live: the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
@@ -237,7 +237,7 @@ func (m *Machine) join(id RequestID, r *kv.JoinCluster) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Nonce == r.Nonce {
 			known = n
-		} else if n.Address == r.Address && n.Nonce != 0 && m.liveness(n.ID) == kv.NodeLive {
+		} else if n.Address == r.Address && n.Nonce != 0 && m.lead.members.liveness(n.ID) == kv.NodeLive {
 			occupant = n
 		}
 		return true
@@ -292,7 +292,7 @@ func (m *Machine) checkChange(r *kv.ChangeReplicas) *kv.Error {
 	if op := m.lead.partitions.edit(r.Partition).operator; op != nil {
 		return kv.Errorf(kv.Unavailable, "partition %d is being changed already (%v): try again", r.Partition, op)
 	}
-	if r.Add != 0 && m.liveness(r.Add) != kv.NodeLive {
+	if r.Add != 0 && m.lead.members.liveness(r.Add) != kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not in the registry, or not live", r.Add)
 	}
 	if duty := m.state.duties[r.Add]; duty != kv.DutyActive {

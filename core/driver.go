@@ -13,19 +13,30 @@ import (
 type driver struct {
 	planAt      kv.Instant
 	nextVersion nextVersion
-	founding    bool       // there was no cluster yet when this leader began, and no older program has been seen
-	growAt      kv.Instant // when more voters of the core may be proposed again
-	nodes       map[kv.NodeID]*nodeState
+	founding    bool // there was no cluster yet when this leader began, and no older program has been seen
 
 	fresh          []*order // not sent yet
 	sent           []*order // by due time; done ones are dropped when they come up
 	sendLeft       int      // orders that may be sent before the next tick
 	operators      []*operator
-	workMoves      []workMove
 	awaitingLeader map[kv.PartitionID]*waiting
 	finishing      map[kv.KeyspaceID]kv.Instant // when its keyspaceReady or forgetKeyspace was proposed
 	sealing        map[kv.KeyspaceID]*sealing
 	unresolved     map[kv.PartitionID]unresolvedAt
+}
+
+// members tracks the liveness and load of the nodes. It also decides how many voters the core
+// needs, and when a departed node is removed from the registry.
+type members struct {
+	machine    *Machine
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	events     *eventLog
+
+	nodes     map[kv.NodeID]*nodeState
+	workMoves []workMove
+	growAt    kv.Instant // earliest time of the next setVoters proposal
 }
 
 // nodeState is one node by the last reports of its loops (reported.go).
@@ -63,7 +74,6 @@ const (
 
 func newDriver() driver {
 	return driver{
-		nodes:          map[kv.NodeID]*nodeState{},
 		awaitingLeader: map[kv.PartitionID]*waiting{},
 		finishing:      map[kv.KeyspaceID]kv.Instant{},
 		sealing:        map[kv.KeyspaceID]*sealing{},
@@ -75,7 +85,7 @@ func newDriver() driver {
 func (m *Machine) startDriver() {
 	m.lead.driver.founding = m.state.cluster == nil
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		m.nodeState(n.ID)
+		m.lead.members.node(n.ID)
 		return true
 	})
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
@@ -98,44 +108,44 @@ func (m *Machine) advance(now kv.Instant) {
 	m.lead.env.now, m.lead.env.ticked = now, true
 }
 
-func (m *Machine) nodeState(n kv.NodeID) *nodeState {
-	ns := m.lead.driver.nodes[n]
+func (m *members) node(n kv.NodeID) *nodeState {
+	ns := m.nodes[n]
 	if ns == nil {
 		// A node that just joined, or a leader that just began, has not been silent yet.
-		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.lead.env.listened)}
-		m.lead.driver.nodes[n] = ns
+		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.env.listened)}
+		m.nodes[n] = ns
 	}
 	return ns
 }
 
 // liveness of a node that is not in the registry, or replaced, is dead.
-func (m *Machine) liveness(n kv.NodeID) kv.Liveness {
+func (m *members) liveness(n kv.NodeID) kv.Liveness {
 	info, ok := m.state.node(n)
 	if !ok || info.Replaced {
 		return kv.NodeDead
 	}
 	switch silent := m.silence(n); {
-	case silent >= m.opts.DeadAfter:
+	case silent >= m.env.opts.DeadAfter:
 		return kv.NodeDead
-	case silent >= m.opts.SuspectAfter:
+	case silent >= m.env.opts.SuspectAfter:
 		return kv.NodeSuspected
 	}
 	return kv.NodeLive
 }
 
-func (m *Machine) silence(n kv.NodeID) time.Duration {
-	return time.Duration(m.lead.env.listened - m.nodeState(n).heard())
+func (m *members) silence(n kv.NodeID) time.Duration {
+	return time.Duration(m.env.listened - m.node(n).heard())
 }
 
 // candidates are the nodes that may take the replicas of a new keyspace, with their loads,
 // and how many of them are live. Nodes that are silent or draining come last, but they do come: a partition that
 // lacks one replica for a while is better off than one that was made with fewer.
-func (m *Machine) candidates() (all []placement.Candidate, live int) {
+func (m *members) candidates() (all []placement.Candidate, live int) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Replaced {
 			return true
 		}
-		ns := m.nodeState(n.ID)
+		ns := m.node(n.ID)
 		isLive := m.liveness(n.ID) == kv.NodeLive
 		if isLive {
 			live++
@@ -185,7 +195,7 @@ func (m *Machine) forgetPartition(p kv.PartitionID) {
 	for _, o := range ps.orders {
 		o.done = true
 	}
-	m.setLeader(p, ps, 0)
+	m.lead.members.setLeader(p, ps, 0)
 	m.lead.partitions.delete(ps)
 }
 
@@ -268,7 +278,7 @@ func (m *Machine) sendFrom(queue *[]*order) {
 		if o.done {
 			continue
 		}
-		if m.liveness(o.to) != kv.NodeDead {
+		if m.lead.members.liveness(o.to) != kv.NodeDead {
 			m.sink.Order(o.to, o.order)
 			m.lead.driver.sendLeft--
 		}
@@ -371,7 +381,7 @@ func (m *Machine) ordersLeft(k keyspaceRecord) bool {
 			return false
 		}
 		left = slices.ContainsFunc(ps.orders, func(o *order) bool {
-			return k.Phase == phaseCreating || m.liveness(o.to) != kv.NodeDead
+			return k.Phase == phaseCreating || m.lead.members.liveness(o.to) != kv.NodeDead
 		})
 		return !left
 	})

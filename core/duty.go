@@ -216,26 +216,26 @@ func (m *Machine) checkDuty(r *kv.SetDuty) *kv.Error {
 	if n, ok := m.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {
 		return nil
 	}
-	if m.liveness(r.Node) == kv.NodeLive {
+	if m.lead.members.liveness(r.Node) == kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, m.opts.SuspectAfter)
 	}
 	return m.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return m.lead.partitions.peek(p).damaged })
 }
 
 // draining reports whether a node is to lead nothing and to get nothing: by its duty, or since it is about to stop.
-func (m *Machine) draining(n kv.NodeID) bool {
-	return m.state.duties[n] != kv.DutyActive || m.nodeState(n).draining()
+func (m *members) draining(n kv.NodeID) bool {
+	return m.state.duties[n] != kv.DutyActive || m.node(n).draining()
 }
 
 // retireNodes removes the leaving nodes that are empty. A live one deletes its data first: afterwards nobody speaks to it.
-func (m *Machine) retireNodes() {
+func (m *members) retireNodes() {
 	for _, n := range sortedKeys(m.state.duties) {
 		if m.state.duties[n] != kv.DutyLeaving || m.state.replicas[n] > 0 {
 			continue
 		}
-		deleting := m.liveness(n) == kv.NodeLive && m.nodeState(n).replicas() > 0
-		if !deleting && !slices.ContainsFunc(m.lead.driver.operators, func(o *operator) bool { return o.add == n }) {
-			m.lead.env.propose(&retireNode{Node: n})
+		deleting := m.liveness(n) == kv.NodeLive && m.node(n).replicas() > 0
+		if !deleting && !slices.ContainsFunc(m.machine.lead.driver.operators, func(o *operator) bool { return o.add == n }) {
+			m.env.propose(&retireNode{Node: n})
 		}
 	}
 }

@@ -90,11 +90,11 @@ func (s *state) sortEvents() {
 // eventLog batches events and proposes them to the log. Events that have not been proposed are lost
 // when leadership ends.
 type eventLog struct {
-	machine    *Machine
 	env        *leaderEnv
 	state      *state
 	oracle     *oracle
 	partitions *partitionTable
+	members    *members
 
 	pending []kv.Event
 	due     kv.Instant // earliest time of the next proposal
@@ -120,7 +120,7 @@ func (el *eventLog) restore() {
 		if _, ok := el.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
 			el.partitions.edit(e.Partition).reason = e.Text
 		}
-		switch ns := el.machine.lead.driver.nodes[e.Node]; {
+		switch ns := el.members.nodes[e.Node]; {
 		case ns == nil:
 		case e.Kind == eventNodeSilent:
 			ns.logged = kv.NodeSuspected
@@ -148,19 +148,19 @@ func (el *eventLog) addNodeChange(c command, res result) {
 	}
 }
 
-// watchDeaths notes the nodes that have fallen silent, died or come back.
-func (m *Machine) watchDeaths() {
+// logLivenessChanges notes the nodes that have fallen silent, died or come back.
+func (m *members) logLivenessChanges() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		switch ns, liveness := m.nodeState(n.ID), m.liveness(n.ID); {
+		switch ns, liveness := m.node(n.ID), m.liveness(n.ID); {
 		case n.Replaced:
 		case ns.logged == 0 && liveness == kv.NodeSuspected:
 			ns.logged = liveness
-			m.lead.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.opts.SuspectAfter)})
+			m.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.env.opts.SuspectAfter)})
 		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
 			ns.logged = liveness
-			m.lead.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.opts.DeadAfter)})
+			m.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.env.opts.DeadAfter)})
 		case ns.logged != 0 && liveness == kv.NodeLive && ns.known():
-			m.lead.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
+			m.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
 			ns.logged = 0
 		}
 		return true

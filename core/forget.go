@@ -25,23 +25,23 @@ func (c *forgetNode) apply(s *state) result {
 
 // forgetReplaced proposes to forget the nodes that were replaced, and silent, for long enough. Time
 // is that of the oracle, which survives leaders; and this leader must have listened for a while.
-func (m *Machine) forgetReplaced() {
+func (m *members) forgetReplaced() {
 	var old []kv.NodeID
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Replaced {
-			ns := m.nodeState(n.ID)
+			ns := m.node(n.ID)
 			since := max(m.state.replaced[n.ID], ns.heardBound)
 			age := m.state.bound.UnixMillis() - since.UnixMillis()
-			if age >= m.opts.ReplacedKeep.Milliseconds() && m.silence(n.ID) >= m.opts.DeadAfter && m.lead.env.now >= ns.forgetAt {
+			if age >= m.env.opts.ReplacedKeep.Milliseconds() && m.silence(n.ID) >= m.env.opts.DeadAfter && m.env.now >= ns.forgetAt {
 				old = append(old, n.ID)
 			}
 		}
 		return true
 	})
 	for _, n := range old {
-		if ns := m.nodeState(n); m.state.replicas[n] == 0 && len(ns.leads) == 0 {
-			ns.forgetAt = m.lead.env.now.Add(m.opts.OperatorPause)
-			m.lead.env.propose(&forgetNode{Node: n})
+		if ns := m.node(n); m.state.replicas[n] == 0 && len(ns.leads) == 0 {
+			ns.forgetAt = m.env.now.Add(m.env.opts.OperatorPause)
+			m.env.propose(&forgetNode{Node: n})
 		}
 	}
 }

@@ -41,29 +41,29 @@ func (c *setVoters) apply(s *state) result {
 // place for one more voter of the core, or for replicas that move for balance.
 const steadyIntervals = 3
 
-func (m *Machine) steady(ns *nodeState) bool {
-	return ns.steady && m.lead.env.listened >= ns.steadySince.Add(steadyIntervals*m.opts.SuspectAfter)
+func (m *members) steady(ns *nodeState) bool {
+	return ns.steady && m.env.listened >= ns.steadySince.Add(steadyIntervals*m.env.opts.SuspectAfter)
 }
 
-// growCore wants as many voters of the core as there are steady nodes for them: 1 of one or two
+// resizeCore wants as many voters of the core as there are steady nodes for them: 1 of one or two
 // nodes, 3 of three or four, 5 of more. Two nodes keep one voter: two voters need both of
 // them, so they survive nothing that one does not, and stand still when either is down. The
 // core stays at 3 voters, or returns to 3, if 5 would not survive the loss of a failure domain that
 // 3 survive (rule Z3).
-func (m *Machine) growCore() {
+func (m *members) resizeCore() {
 	if m.state.cluster == nil {
 		return
 	}
 	steady := 0
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		ns := m.nodeState(n.ID)
+		ns := m.node(n.ID)
 		duty := m.state.duties[n.ID]
 		votes := duty == kv.DutyActive || duty == kv.DutyDrained && n.Core // a drained node keeps its voter, but gets none
 		switch {
 		case m.liveness(n.ID) != kv.NodeLive || !votes || ns.draining() || ns.full():
 			ns.steady = false
 		case !ns.steady:
-			ns.steady, ns.steadySince = true, m.lead.env.listened
+			ns.steady, ns.steadySince = true, m.env.listened
 		case m.steady(ns):
 			steady++
 		}
@@ -71,19 +71,19 @@ func (m *Machine) growCore() {
 	})
 	want := max(m.state.cluster.Voters, placement.Voters(coreVotersKept, steady))
 	if want < placement.Voters(CoreVotersMax, steady) {
-		want = max(want, m.safeCoreVoters(func(n kv.NodeID) bool { return m.steady(m.nodeState(n)) }))
+		want = max(want, m.safeCoreVoters(func(n kv.NodeID) bool { return m.steady(m.node(n)) }))
 	} else if m.coreTooLarge() {
 		want = coreVotersKept
 	}
-	if want != m.state.cluster.Voters && m.lead.env.now >= m.lead.driver.growAt {
-		m.lead.driver.growAt = m.lead.env.now.Add(m.opts.OperatorPause)
-		m.lead.env.propose(&setVoters{Voters: want})
+	if want != m.state.cluster.Voters && m.env.now >= m.growAt {
+		m.growAt = m.env.now.Add(m.env.opts.OperatorPause)
+		m.env.propose(&setVoters{Voters: want})
 	}
 }
 
 // coreTooLarge reports whether the nodes suffice for the core's voters, but their failure domains
 // do not. A core that merely lost nodes keeps its size: it needs others in their place.
-func (m *Machine) coreTooLarge() bool {
+func (m *members) coreTooLarge() bool {
 	has := m.state.cluster.Voters
 	if has <= coreVotersKept || m.state.version < kv.VersionDomains {
 		return false
@@ -96,7 +96,7 @@ func (m *Machine) coreTooLarge() bool {
 
 // safeCoreVoters is how many voters the usable nodes can hold. The failure domains of the other
 // nodes count, so that the core does not grow into one zone while another zone is down.
-func (m *Machine) safeCoreVoters(usable func(kv.NodeID) bool) int {
+func (m *members) safeCoreVoters(usable func(kv.NodeID) bool) int {
 	nodes := m.state.registeredNodes()
 	for i := range nodes {
 		nodes[i].Avoid = !usable(nodes[i].Node)

@@ -33,25 +33,31 @@ const (
 
 // Findings keeps a node's problems for Status, and turns its new notices into events.
 func (m *Machine) Findings(from kv.NodeID, f *Findings) {
-	if _, ok := m.state.node(from); !ok || m.lead == nil {
+	if m.lead != nil {
+		m.lead.members.setFindings(from, f)
+	}
+}
+
+func (m *members) setFindings(from kv.NodeID, f *Findings) {
+	if _, ok := m.state.node(from); !ok {
 		return
 	}
-	ns := m.nodeState(from)
+	ns := m.node(from)
 	for _, n := range f.Notices {
 		logged := func(e kv.Event) bool { return e.Node == from && e.Text == n.Text }
 		if !slices.Contains(ns.findings.Notices, n) && !slices.ContainsFunc(m.state.events, logged) {
-			m.lead.events.add(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
+			m.events.add(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
 		}
 	}
 	ns.findings = *f
 }
 
 // findingsStatus reports what a node has found, unless it is silent: then that is out of date.
-func (m *Machine) findingsStatus(n kv.NodeInfo, problems *problemList) {
+func (m *members) findingsStatus(n kv.NodeInfo, problems *problemList) {
 	if m.liveness(n.ID) != kv.NodeLive {
 		return
 	}
-	for _, p := range m.nodeState(n.ID).findings.Problems {
+	for _, p := range m.node(n.ID).findings.Problems {
 		problems.add(p.Sort, fmt.Sprintf("node %d at %s: %s", n.ID, n.Address, p.Text))
 	}
 }

@@ -21,6 +21,7 @@ type leadership struct {
 
 	partitions partitionTable
 	events     eventLog
+	members    members
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -54,6 +55,10 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
 	}
 	l.partitions = newPartitionTable()
-	l.events = eventLog{machine: m, env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions}
+	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members}
+	l.members = members{
+		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
+		nodes: map[kv.NodeID]*nodeState{},
+	}
 	return l
 }

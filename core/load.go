@@ -82,24 +82,27 @@ type workMove struct {
 
 // LoadReport learns how much a node has to do.
 func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
-	if m.lead == nil {
-		return
+	if m.lead != nil {
+		m.lead.members.loadReport(from, r)
 	}
-	ns := m.lead.driver.nodes[from]
+}
+
+func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
+	ns := m.nodes[from]
 	if ns == nil || r.Loop >= len(ns.loops) {
 		return // its first report comes first
 	}
 	ns.loops[r.Loop].load = *r
 	ns.loops[r.Loop].load.Partitions = nil
 	for _, x := range r.Partitions {
-		if m.lead.partitions.peek(x.Partition).leader != from {
+		if m.partitions.peek(x.Partition).leader != from {
 			continue
 		}
-		m.lead.partitions.edit(x.Partition).size.stored = x.Stored
-		p := &m.lead.partitions.edit(x.Partition).place
-		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.lead.env.now + demandLasts}
+		m.partitions.edit(x.Partition).size.stored = x.Stored
+		p := &m.partitions.edit(x.Partition).place
+		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.env.now + demandLasts}
 		if x.Draws > 0 {
-			p.draws(max(m.lead.env.now, 1))
+			p.draws(max(m.env.now, 1))
 			p.writers = x.Writers
 		}
 	}
@@ -167,11 +170,11 @@ func (ns *nodeState) load() (l placement.NodeLoad) {
 	return l
 }
 
-// watchOverload looks how long each node has had too much to do.
-func (m *Machine) watchOverload() {
-	now := m.lead.env.listened
+// updateOverload looks how long each node has had too much to do.
+func (m *members) updateOverload() {
+	now := m.env.listened
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		ns := m.nodeState(n.ID)
+		ns := m.node(n.ID)
 		o, cpu := &ns.overload, ns.load().CPU
 		switch {
 		case cpu <= cpuHigh:
@@ -184,10 +187,10 @@ func (m *Machine) watchOverload() {
 	})
 }
 
-// workOf is what a node has to do, by its reports and what has moved since.
-func (m *Machine) workOf(n kv.NodeID, ns *nodeState) placement.NodeLoad {
+// estimatedLoad is what a node has to do, by its reports and what has moved since.
+func (m *members) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 	l := ns.load()
-	for _, x := range m.lead.driver.workMoves {
+	for _, x := range m.workMoves {
 		switch n {
 		case x.from:
 			l.CPU -= x.work
@@ -219,14 +222,14 @@ func (p *leaderPlace) load(now kv.Instant) placement.PartitionLoad {
 	return load
 }
 
-// moveWork notes what an operator moves along with a leader.
-func (m *Machine) moveWork(x *placement.Operator) {
+// addWorkMove notes what an operator moves along with a leader.
+func (m *members) addWorkMove(x *placement.Operator) {
 	if x.Work > 0 {
-		m.lead.driver.workMoves = append(m.lead.driver.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.lead.env.now + workSettles})
+		m.workMoves = append(m.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.env.now + workSettles})
 	}
 }
 
-// settleWork forgets the moves that the reports show by now.
-func (m *Machine) settleWork() {
-	m.lead.driver.workMoves = slices.DeleteFunc(m.lead.driver.workMoves, func(x workMove) bool { return m.lead.env.now >= x.until })
+// expireWorkMoves forgets the moves that the reports show by now.
+func (m *members) expireWorkMoves() {
+	m.workMoves = slices.DeleteFunc(m.workMoves, func(x workMove) bool { return m.env.now >= x.until })
 }

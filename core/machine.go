@@ -67,7 +67,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 		m.policyChanged(p.command)
 	}
 	if c, ok := p.command.(*forgetNode); ok && changed {
-		delete(m.lead.driver.nodes, c.Node)
+		delete(m.lead.members.nodes, c.Node)
 	}
 	if term != m.lead.env.term {
 		return
@@ -131,13 +131,13 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 		m.finishKeyspaces()
 		m.forgetResolved()
 		m.finishSplits()
-		m.retireNodes()
-		m.forgetReplaced()
-		m.growCore()
+		m.lead.members.retireNodes()
+		m.lead.members.forgetReplaced()
+		m.lead.members.resizeCore()
 		m.raise()
-		m.watchDeaths()
-		m.watchOverload()
-		m.settleWork()
+		m.lead.members.logLivenessChanges()
+		m.lead.members.updateOverload()
+		m.lead.members.expireWorkMoves()
 		m.lead.planning.due = true
 	}
 }
@@ -181,7 +181,7 @@ func (m *Machine) Nodes() []kv.NodeInfo { return m.state.nodeList() }
 // Silent are the nodes that the leader has not heard for some time, by id, but for replaced ones.
 func (m *Machine) Silent(d time.Duration) (ids []kv.NodeID) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if m.lead != nil && !n.Replaced && m.silence(n.ID) >= d {
+		if m.lead != nil && !n.Replaced && m.lead.members.silence(n.ID) >= d {
 			ids = append(ids, n.ID)
 		}
 		return true

@@ -131,13 +131,13 @@ func (m *Machine) driveOperator(o *operator) {
 		o.generation, o.progressAt, o.sent.to = d.Generation, m.lead.env.now, 0
 	}
 	switch {
-	case o.moveTo != 0 && m.liveness(o.moveTo) != kv.NodeLive:
+	case o.moveTo != 0 && m.lead.members.liveness(o.moveTo) != kv.NodeLive:
 		m.endOperator(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
 	case m.lead.env.now-o.progressAt >= m.patience(o):
 		m.failOperator(o, "it made no progress for too long")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term: // each attempt stops writes for an election timeout
 		m.failOperator(o, fmt.Sprintf("node %d did not take over", o.moveTo))
-	case o.add != 0 && m.liveness(o.add) == kv.NodeDead:
+	case o.add != 0 && m.lead.members.liveness(o.add) == kv.NodeDead:
 		m.failOperator(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
 	case o.split != nil && !m.prepareSplit(o, d):
 	case ps.leader != 0 && (o.sent.to != ps.leader || m.lead.env.now-o.sent.at >= operatorRetry):
@@ -161,7 +161,7 @@ func (m *Machine) patience(o *operator) kv.Instant {
 // in the middle of a change names the voters of both configurations.
 func (m *Machine) needless(o *operator, d *kv.Descriptor) bool {
 	r, there := d.ReplicaOn(o.remove)
-	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.liveness(o.remove) != kv.NodeLive || slices.Contains(m.lead.partitions.edit(d.Partition).damaged, r.ID) {
+	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.lead.members.liveness(o.remove) != kv.NodeLive || slices.Contains(m.lead.partitions.edit(d.Partition).damaged, r.ID) {
 		return false
 	}
 	return voters(d) <= m.state.wantedVoters(d)
@@ -258,7 +258,7 @@ func (m *Machine) operators() *kv.OperatorsAnswer {
 // step says what an operator waits for.
 func (m *Machine) step(o *operator) string {
 	d, ok := m.state.partition(o.partition)
-	if !ok || m.liveness(m.lead.partitions.peek(o.partition).leader) != kv.NodeLive {
+	if !ok || m.lead.members.liveness(m.lead.partitions.peek(o.partition).leader) != kv.NodeLive {
 		return "waiting for a leader"
 	}
 	switch added, has := d.ReplicaOn(o.add); {
@@ -270,7 +270,7 @@ func (m *Machine) step(o *operator) string {
 		return "cutting"
 	case o.moveTo != 0:
 		return "handing over"
-	case o.add != 0 && m.liveness(o.add) != kv.NodeLive:
+	case o.add != 0 && m.lead.members.liveness(o.add) != kv.NodeLive:
 		return fmt.Sprintf("waiting for node %d, which is silent", o.add)
 	case o.add != 0 && !has:
 		return "adding a learner"

@@ -48,7 +48,7 @@ func (m *Machine) TakePlan() *PlanTask {
 	}
 	t.view.Round, t.view.Nodes = m.lead.planning.rounds, make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		t.view.Nodes = append(t.view.Nodes, m.nodeView(n))
+		t.view.Nodes = append(t.view.Nodes, m.lead.members.view(n))
 		return true
 	})
 	for _, o := range m.lead.driver.operators {
@@ -74,12 +74,12 @@ func (m *Machine) limits() placement.View {
 	return v
 }
 
-func (m *Machine) nodeView(n kv.NodeInfo) placement.Node {
-	ns, duty := m.nodeState(n.ID), m.state.duties[n.ID]
+func (m *members) view(n kv.NodeInfo) placement.Node {
+	ns, duty := m.node(n.ID), m.state.duties[n.ID]
 	return placement.Node{
 		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID]}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
 		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns),
-		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: m.workOf(n.ID, ns),
+		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: m.estimatedLoad(n.ID, ns),
 	}
 }
 
@@ -169,10 +169,10 @@ func (m *Machine) Planned(t *PlanTask) {
 	}
 	for i := range t.steps {
 		x := &t.steps[i]
-		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && m.silence(x.Node) > reportsMissed {
+		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && m.lead.members.silence(x.Node) > reportsMissed {
 			continue
 		}
-		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && m.coreTooLarge() {
+		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && m.lead.members.coreTooLarge() {
 			continue // The core is about to shrink, and the new voter could move its majority to another domain.
 		}
 		if !changed[x.Node] && m.unchanged(t, x.Partition, changed) {
@@ -187,7 +187,7 @@ func (m *Machine) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 	for i := range t.view.Nodes {
 		was := &t.view.Nodes[i]
 		if info, ok := m.state.node(was.Node); ok { // one that is forgotten had nothing
-			is := m.nodeView(info)
+			is := m.lead.members.view(info)
 			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full
 		}
 	}
@@ -216,7 +216,7 @@ func (m *Machine) startStep(x *placement.Operator) {
 		o.remove = x.Node
 	case placement.MoveLeader:
 		o.moveTo, o.rests = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
-		m.moveWork(x)
+		m.lead.members.addWorkMove(x)
 	case placement.Split:
 		o.split = &splitStep{}
 	case placement.Sample:

@@ -17,7 +17,7 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 	if !ok {
 		return
 	}
-	ns := m.nodeState(from)
+	ns := m.lead.members.node(from)
 	if info.Replaced {
 		ns.heardBound = m.state.bound
 	}
@@ -48,7 +48,7 @@ func (m *Machine) reportLeaders(from kv.NodeID, ns *nodeState, r *Report) {
 	}
 	for _, p := range sortedKeys(ns.leads) {
 		if _, still := named[p]; !still && r.covers(p) {
-			m.setLeader(p, m.lead.partitions.edit(p), 0)
+			m.lead.members.setLeader(p, m.lead.partitions.edit(p), 0)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size is that of the record's span
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, m.lead.env.now)
 	}
-	m.setLeader(r.Partition, ps, from)
+	m.lead.members.setLeader(r.Partition, ps, from)
 	m.leaderHeard(r.Partition)
 	n := r.Descriptor
 	if n == nil || n.Generation <= d.Generation || n.Partition != r.Partition || n.Keyspace != d.Keyspace {
@@ -107,16 +107,16 @@ func (m *Machine) noticeMove(ps *partitionState, old, d *kv.Descriptor) {
 }
 
 // setLeader keeps nodeState.leads and partitionState.leader the same.
-func (m *Machine) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
+func (m *members) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
 	if ps.leader == n {
 		return
 	}
 	if ps.leader != 0 {
-		delete(m.nodeState(ps.leader).leads, p)
+		delete(m.node(ps.leader).leads, p)
 	}
 	ps.leader = n
 	if n != 0 {
-		m.nodeState(n).leads[p] = struct{}{}
+		m.node(n).leads[p] = struct{}{}
 	}
 }
 
@@ -208,7 +208,7 @@ func (m *Machine) refreshDamaged(touched []kv.PartitionID) {
 		}
 		var damaged []kv.ReplicaID
 		for _, r := range d.Replicas {
-			ns := m.lead.driver.nodes[r.Node]
+			ns := m.lead.members.nodes[r.Node]
 			if ns != nil && slices.Contains(ns.damaged(), ReplicaRef{p, r.ID}) {
 				damaged = append(damaged, r.ID)
 			}

@@ -76,8 +76,8 @@ func (m *Machine) status() *kv.Status {
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
 	problems := &problemList{status: s}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		m.nodeStatus(s, n, problems)
-		m.findingsStatus(n, problems)
+		m.lead.members.nodeStatus(s, n, problems)
+		m.lead.members.findingsStatus(n, problems)
 		return true
 	})
 	survey, sizes := m.survey(), map[kv.KeyspaceID]size{}
@@ -108,8 +108,8 @@ func (m *Machine) status() *kv.Status {
 	return s
 }
 
-func (m *Machine) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
-	ns := m.nodeState(n.ID)
+func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
+	ns := m.node(n.ID)
 	r := kv.NodeReport{Info: n, Liveness: m.liveness(n.ID), LastHeard: m.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
 	r.Duty, r.Disk, r.CPU = m.state.duties[n.ID], ns.disk(), ns.load().CPU
 	if r.Duty == kv.DutyRemoved { // its last report says nothing any more

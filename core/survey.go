@@ -31,7 +31,7 @@ func (m *Machine) survey() *survey {
 	s := &survey{Machine: m, nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]leftover{}}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
-		n := m.nodeView(info)
+		n := m.lead.members.view(info)
 		s.nodes[info.ID], s.all, nodes = &n, append(s.all, &n), append(nodes, n)
 		s.alive = append(s.alive, make([]bool, int(info.ID)+1-len(s.alive))...)
 		s.alive[info.ID] = n.Liveness == kv.NodeLive
@@ -128,7 +128,7 @@ func (s *survey) leftOf(n kv.NodeID) (all []string) {
 	case all != nil:
 	case duty == kv.DutyLeaving:
 		return []string{"it deletes the replicas that have moved, and is removed then"}
-	case duty == kv.DutyDrained && s.live(n) && !s.nodeState(n).known():
+	case duty == kv.DutyDrained && s.live(n) && !s.lead.members.node(n).known():
 		return []string{"the core has a new leader, which has not heard yet what the node leads"}
 	}
 	return all

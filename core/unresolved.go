@@ -109,7 +109,7 @@ func (m *Machine) sealingStatus(k keyspaceRecord, problems *problemList) {
 		return
 	}
 	why := "has unresolved transactions"
-	if m.liveness(m.lead.partitions.peek(left[0]).leader) != kv.NodeLive {
+	if m.lead.members.liveness(m.lead.partitions.peek(left[0]).leader) != kv.NodeLive {
 		why = "has no leader"
 	}
 	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q waits for %d of its partitions, of which partition %d %s: "+

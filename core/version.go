@@ -84,7 +84,7 @@ func (m *Machine) Ability(from kv.NodeID, a Ability) {
 	if n, ok := m.state.node(from); !ok || n.Replaced {
 		return
 	}
-	ns := m.nodeState(from)
+	ns := m.lead.members.node(from)
 	ns.ability, ns.reportsWithoutAbility = a, 0
 	m.sink.Advance(from, Advance{Mark: m.markVersion(), Reached: m.state.version})
 }
@@ -135,11 +135,11 @@ func (m *Machine) abilities() (speaks, marked kv.Version, behind []kv.NodeID) {
 	speaks, marked = kv.VersionNewest, kv.VersionNewest
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		a := Ability{}
-		switch m.liveness(n.ID) {
+		switch m.lead.members.liveness(n.ID) {
 		case kv.NodeDead:
 			return true
 		case kv.NodeLive:
-			a = m.nodeState(n.ID).ability
+			a = m.lead.members.node(n.ID).ability
 		}
 		if a.Speaks < kv.VersionNewest {
 			behind = append(behind, n.ID)
