@@ -170,24 +170,24 @@ func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error
 	}
 	switch {
 	case c.Scheme == kv.SchemeRevisioned:
-		return c, m.mayHave("revisioned keyspaces", kv.VersionRevisioned)
+		return c, m.lead.versions.require("revisioned keyspaces", kv.VersionRevisioned)
 	case kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own():
-		return c, m.mayHave("keys that expire", kv.VersionRevisioned)
+		return c, m.lead.versions.require("keys that expire", kv.VersionRevisioned)
 	}
 	return c, nil
 }
 
-// mayHave reports whether the cluster can have what is new in a version yet. It is Unavailable until then: a new cluster can
+// require reports whether the cluster can have what is new in a version yet. It is Unavailable until then: a new cluster can
 // within seconds, and who asks for it waits for that.
-func (m *Machine) mayHave(what string, since kv.Version) *kv.Error {
-	if m.state.version >= since {
+func (vs *versions) require(what string, since kv.Version) *kv.Error {
+	if vs.state.version >= since {
 		return nil
 	}
-	why := m.upgrade()
+	why := vs.upgradeStatus()
 	if why == "" {
 		why = "all nodes must run a kvd that speaks it first"
 	}
-	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, since, m.state.version, why)
+	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, since, vs.state.version, why)
 }
 
 // requestApplied goes on with a request whose command is applied.

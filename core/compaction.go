@@ -67,5 +67,5 @@ func (m *Machine) planCompaction(r *kv.SetAutoCompaction) (*setCompaction, *kv.E
 	if err := r.Keep.Check(); err != nil {
 		return nil, err
 	}
-	return &setCompaction{Keyspace: k.ID, Keep: r.Keep}, m.mayHave("automatic compactions", kv.VersionUpkeep)
+	return &setCompaction{Keyspace: k.ID, Keep: r.Keep}, m.lead.versions.require("automatic compactions", kv.VersionUpkeep)
 }

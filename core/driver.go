@@ -11,9 +11,7 @@ import (
 // driver is what the leader knows of nodes and partitions from their reports, and the orders
 // and operators that are under way.
 type driver struct {
-	planAt      kv.Instant
-	nextVersion nextVersion
-	founding    bool // there was no cluster yet when this leader began, and no older program has been seen
+	planAt kv.Instant
 
 	fresh          []*order // not sent yet
 	sent           []*order // by due time; done ones are dropped when they come up
@@ -83,7 +81,7 @@ func newDriver() driver {
 
 // startDriver orders what was under way when leadership changed. Silence counts from here.
 func (m *Machine) startDriver() {
-	m.lead.driver.founding = m.state.cluster == nil
+	m.lead.versions.founding = m.state.cluster == nil
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.node(n.ID)
 		return true

@@ -210,7 +210,7 @@ func (m *Machine) checkDuty(r *kv.SetDuty) *kv.Error {
 	if r.Duty > kv.DutyRemoved {
 		return kv.Errorf(kv.Invalid, "there is no duty %d: a node is active, drained, leaving or removed", r.Duty)
 	}
-	if err := m.mayHave("drains and removals of nodes", kv.VersionSplits); err != nil {
+	if err := m.lead.versions.require("drains and removals of nodes", kv.VersionSplits); err != nil {
 		return err
 	}
 	if n, ok := m.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {

@@ -22,6 +22,7 @@ type leadership struct {
 	partitions partitionTable
 	events     eventLog
 	members    members
+	versions   versions
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -60,5 +61,6 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
 		nodes: map[kv.NodeID]*nodeState{},
 	}
+	l.versions = versions{env: &l.env, state: s, members: &l.members}
 	return l
 }

@@ -134,7 +134,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 		m.lead.members.retireNodes()
 		m.lead.members.forgetReplaced()
 		m.lead.members.resizeCore()
-		m.raise()
+		m.lead.versions.maybeRaise()
 		m.lead.members.logLivenessChanges()
 		m.lead.members.updateOverload()
 		m.lead.members.expireWorkMoves()

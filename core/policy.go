@@ -39,7 +39,7 @@ func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
 		m.sink.Reply(id, m.policyAnswer(r.Known), nil)
 		return
 	}
-	if err = cmp.Or(err, m.mayHave("users and quotas", kv.VersionUsers)); err != nil {
+	if err = cmp.Or(err, m.lead.versions.require("users and quotas", kv.VersionUsers)); err != nil {
 		m.sink.Reply(id, nil, err)
 		return
 	}

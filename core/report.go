@@ -23,7 +23,7 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 	}
 	was := ns.damaged()
 	ns.report(m.lead.env.listened, r)
-	m.reportedBy(ns, r.Loop)
+	m.lead.versions.countReport(ns, r.Loop)
 	m.reportLeaders(from, ns, r)
 	for _, c := range r.Charges {
 		if m.lead.partitions.peek(c.Partition).leader == from {

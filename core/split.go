@@ -68,7 +68,7 @@ func (m *Machine) split(id RequestID, r *kv.Split) {
 	case len(r.Key) == 0:
 		err = kv.Errorf(kv.Invalid, "the split key is empty: name the first key of the new partition")
 	default:
-		err = cmp.Or(checkSplitAt([][]byte{r.Key}), m.mayHave("splits", kv.VersionSplits))
+		err = cmp.Or(checkSplitAt([][]byte{r.Key}), m.lead.versions.require("splits", kv.VersionSplits))
 	}
 	if err != nil {
 		m.sink.Reply(id, nil, err)

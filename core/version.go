@@ -67,6 +67,18 @@ func (m *Machine) InitVersion(v kv.Version) {
 	}
 }
 
+// versions raises the cluster version once all nodes support a newer one.
+type versions struct {
+	env     *leaderEnv
+	state   *state
+	members *members
+
+	next nextVersion
+	// founding is set if the cluster did not exist when this leadership began, and no node has been
+	// seen to run an older release.
+	founding bool
+}
+
 // nextVersion is the version that the cluster is about to get.
 type nextVersion struct {
 	to     kv.Version // 0 = none
@@ -78,68 +90,71 @@ const abilityReports = 4
 
 // Ability learns what a node speaks, and tells it how far the cluster is.
 func (m *Machine) Ability(from kv.NodeID, a Ability) {
-	if m.lead == nil {
-		return
+	if m.lead != nil {
+		m.lead.versions.setAbility(from, a)
 	}
-	if n, ok := m.state.node(from); !ok || n.Replaced {
-		return
-	}
-	ns := m.lead.members.node(from)
-	ns.ability, ns.reportsWithoutAbility = a, 0
-	m.sink.Advance(from, Advance{Mark: m.markVersion(), Reached: m.state.version})
 }
 
-// reportedBy notes a report of a node without an Ability.
-func (m *Machine) reportedBy(ns *nodeState, loop int) {
+func (vs *versions) setAbility(from kv.NodeID, a Ability) {
+	if n, ok := vs.state.node(from); !ok || n.Replaced {
+		return
+	}
+	ns := vs.members.node(from)
+	ns.ability, ns.reportsWithoutAbility = a, 0
+	vs.env.sink.Advance(from, Advance{Mark: vs.markVersion(), Reached: vs.state.version})
+}
+
+// countReport notes a report of a node without an Ability.
+func (vs *versions) countReport(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
 	}
 	if ns.reportsWithoutAbility++; ns.reportsWithoutAbility > abilityReports {
-		ns.ability, m.lead.driver.founding = Ability{}, false
+		ns.ability, vs.founding = Ability{}, false
 	}
 }
 
 // markVersion is the version that stores are to be marked for, 0 if there is none.
-func (m *Machine) markVersion() kv.Version {
-	r := &m.lead.driver.nextVersion
-	if r.to == 0 || m.lead.env.listened < r.markAt {
+func (vs *versions) markVersion() kv.Version {
+	r := &vs.next
+	if r.to == 0 || vs.env.listened < r.markAt {
 		return 0
 	}
 	return r.to
 }
 
-// raise looks whether the cluster can go to a newer version.
-func (m *Machine) raise() {
-	if m.state.cluster == nil {
+// maybeRaise looks whether the cluster can go to a newer version.
+func (vs *versions) maybeRaise() {
+	if vs.state.cluster == nil {
 		return
 	}
-	now := m.state.version
-	speaks, marked, _ := m.abilities()
+	now := vs.state.version
+	speaks, marked, _ := vs.abilities()
 	switch {
 	case speaks <= now:
-		m.lead.driver.nextVersion = nextVersion{}
-	case speaks != m.lead.driver.nextVersion.to:
-		m.lead.driver.nextVersion = nextVersion{to: speaks, markAt: m.lead.env.listened}
-		if !m.lead.driver.founding { // a new cluster has nothing to go back to
-			m.lead.driver.nextVersion.markAt = m.lead.env.listened.Add(m.opts.SuspectAfter)
+		vs.next = nextVersion{}
+	case speaks != vs.next.to:
+		vs.next = nextVersion{to: speaks, markAt: vs.env.listened}
+		if !vs.founding { // a new cluster has nothing to go back to
+			vs.next.markAt = vs.env.listened.Add(vs.env.opts.SuspectAfter)
 		}
 	case marked >= speaks:
-		m.lead.env.propose(&raiseVersion{Version: speaks})
+		vs.env.propose(&raiseVersion{Version: speaks})
 	}
 }
 
 // abilities are what all nodes speak and have marked, and which ones the cluster waits for. It waits for a node that
 // was silent for a moment, too: it may come back with another program.
-func (m *Machine) abilities() (speaks, marked kv.Version, behind []kv.NodeID) {
-	now := m.state.version
+func (vs *versions) abilities() (speaks, marked kv.Version, behind []kv.NodeID) {
+	now := vs.state.version
 	speaks, marked = kv.VersionNewest, kv.VersionNewest
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		a := Ability{}
-		switch m.lead.members.liveness(n.ID) {
+		switch vs.members.liveness(n.ID) {
 		case kv.NodeDead:
 			return true
 		case kv.NodeLive:
-			a = m.lead.members.node(n.ID).ability
+			a = vs.members.node(n.ID).ability
 		}
 		if a.Speaks < kv.VersionNewest {
 			behind = append(behind, n.ID)
@@ -150,11 +165,11 @@ func (m *Machine) abilities() (speaks, marked kv.Version, behind []kv.NodeID) {
 	return speaks, marked, behind
 }
 
-// upgrade says in a sentence what the next version waits for, nothing if there is none to come.
-func (m *Machine) upgrade() string {
-	_, _, behind := m.abilities()
-	n := m.state.nodes.Len()
-	if m.state.version == kv.VersionNewest || len(behind) == n {
+// upgradeStatus says in a sentence what the next version waits for, nothing if there is none to come.
+func (vs *versions) upgradeStatus() string {
+	_, _, behind := vs.abilities()
+	n := vs.state.nodes.Len()
+	if vs.state.version == kv.VersionNewest || len(behind) == n {
 		return ""
 	}
 	if len(behind) == 0 {

@@ -53,7 +53,7 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	u.programs[1], u.programs[2] = kv.VersionNewest, kv.VersionNewest
 	u.live(30 * time.Second)
 	u.want(0, kv.VersionOldest, "with one old program")
-	if s := u.m.upgrade(); !strings.Contains(s, "too: 3;") {
+	if s := u.m.lead.versions.upgradeStatus(); !strings.Contains(s, "too: 3;") {
 		t.Errorf("the operator is told %q", s)
 	}
 	u.programs[3] = kv.VersionNewest
@@ -63,7 +63,7 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	u.markable = true
 	u.live(10 * time.Second)
 	u.want(3, kv.VersionNewest, "with new programs")
-	if s := u.m.upgrade(); s != "" {
+	if s := u.m.lead.versions.upgradeStatus(); s != "" {
 		t.Errorf("in the end the operator is told %q", s)
 	}
 	again := loaded(t, u.opts, u, u.keys)
@@ -180,7 +180,7 @@ func TestUnknownCommandsNeedANewerProgram(t *testing.T) {
 // TestNewClustersBeginWithTheNewestVersion: nobody can want to go back with a store that was just made.
 func TestNewClustersBeginWithTheNewestVersion(t *testing.T) {
 	u := newUpgrading(t)
-	u.m.lead.driver.founding = true // as it is for the leader that has seen the cluster begin
+	u.m.lead.versions.founding = true // as it is for the leader that has seen the cluster begin
 	for n := range u.nodes {
 		u.programs[n] = kv.VersionNewest
 		u.m.lead.members.node(n).reportsWithoutAbility = 0
