@@ -202,7 +202,7 @@ func (m *Machine) requestApplied(w *waiting, res result) {
 			m.lead.driver.awaitingLeader[p] = w
 		}
 	case w.policy:
-		a := m.policyAnswer(0)
+		a := m.lead.policies.response(0)
 		a.Topology = &kv.Topology{Nodes: m.state.nodeList()} // who is to be told
 		m.answer(w, a, nil)
 	case res.node != 0:

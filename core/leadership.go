@@ -17,12 +17,12 @@ type leadership struct {
 	holds      holds
 	splitting  splitting
 	planning   planning
-	policy     policyCache
 
 	partitions partitionTable
 	events     eventLog
 	members    members
 	versions   versions
+	policies   policies
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -62,5 +62,6 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		nodes: map[kv.NodeID]*nodeState{},
 	}
 	l.versions = versions{env: &l.env, state: s, members: &l.members}
+	l.policies = policies{env: &l.env, state: s, partitions: &l.partitions, events: &l.events}
 	return l
 }

@@ -64,7 +64,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	if changed {
 		m.stateChanged(res)
 		m.lead.events.addNodeChange(p.command, res)
-		m.policyChanged(p.command)
+		m.lead.policies.commandApplied(p.command)
 	}
 	if c, ok := p.command.(*forgetNode); ok && changed {
 		delete(m.lead.members.nodes, c.Node)

@@ -18,6 +18,16 @@ func newPolicyRecords() policyRecords {
 	return policyRecords{users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{}}
 }
 
+// policies serves users, grants and quota usage to the nodes, which enforce them.
+type policies struct {
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	events     *eventLog
+
+	cache policyCache
+}
+
 // policyCache has the leader's answer ready: every node asks for it once a second.
 type policyCache struct {
 	policy      *kv.Policy // nil: it has changed
@@ -36,7 +46,7 @@ func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
 	case r.Compaction != nil:
 		c, err = m.planCompaction(r.Compaction)
 	default:
-		m.sink.Reply(id, m.policyAnswer(r.Known), nil)
+		m.sink.Reply(id, m.lead.policies.response(r.Known), nil)
 		return
 	}
 	if err = cmp.Or(err, m.lead.versions.require("users and quotas", kv.VersionUsers)); err != nil {
@@ -46,13 +56,13 @@ func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
 	m.proposeFor(m.await(&waiting{id: id, what: "the change of a user, a quota or a compaction", policy: true}), c)
 }
 
-// policyAnswer has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).
-func (m *Machine) policyAnswer(known uint64) *kv.AdminResponse {
-	c := &m.lead.policy
+// response has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).
+func (pol *policies) response(known uint64) *kv.AdminResponse {
+	c := &pol.cache
 	if c.policy == nil {
-		c.policy = m.state.policy()
+		c.policy = pol.state.policy()
 	}
-	a := &kv.PolicyAnswer{Quotas: m.quotas(), Compactions: m.state.compactionList()}
+	a := &kv.PolicyAnswer{Quotas: pol.quotas(), Compactions: pol.state.compactionList()}
 	if c.policy.Serial > known {
 		a.Policy = c.policy
 	}
@@ -77,18 +87,18 @@ func (s *state) policy() *kv.Policy {
 	return p
 }
 
-// policyChanged follows each command that has changed something.
-func (m *Machine) policyChanged(c command) {
+// commandApplied follows each command that has changed something.
+func (pol *policies) commandApplied(c command) {
 	switch c := c.(type) {
 	case *changeUser:
-		m.lead.events.add(kv.Event{Kind: "user", Text: c.describe(m.state)})
+		pol.events.add(kv.Event{Kind: "user", Text: c.describe(pol.state)})
 	case *setQuota:
-		m.lead.events.add(kv.Event{Kind: "quota", Text: c.describe(m.state)})
+		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})
 	case *setCompaction:
-		m.lead.events.add(kv.Event{Kind: "compaction", Text: c.describe(m.state)})
+		pol.events.add(kv.Event{Kind: "compaction", Text: c.describe(pol.state)})
 	case *createKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return
 	}
-	m.lead.policy = policyCache{}
+	pol.cache = policyCache{}
 }

@@ -66,19 +66,19 @@ func (s *state) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
 }
 
 // quotas is how full the keyspaces with a quota are, by what their leaders have reported.
-func (m *Machine) quotas() []kv.Quota {
+func (pol *policies) quotas() []kv.Quota {
 	const sumEvery = kv.Instant(200 * time.Millisecond)
-	c := &m.lead.policy
-	if m.lead.env.now < c.quotasUntil {
+	c := &pol.cache
+	if pol.env.now < c.quotasUntil {
 		return c.quotas
 	}
-	c.quotas, c.quotasUntil = nil, m.lead.env.now+sumEvery
-	charged := m.charged()
-	for _, id := range sortedKeys(m.state.quotas) {
-		q := kv.Quota{Keyspace: id, BytesMax: m.state.quotas[id], Bytes: charged[id]}
-		k, _ := m.state.keyspace(id)
-		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
-			q.Bytes += m.lead.partitions.peek(d.Partition).size.stored
+	c.quotas, c.quotasUntil = nil, pol.env.now+sumEvery
+	charged := pol.expiryBytes()
+	for _, id := range sortedKeys(pol.state.quotas) {
+		q := kv.Quota{Keyspace: id, BytesMax: pol.state.quotas[id], Bytes: charged[id]}
+		k, _ := pol.state.keyspace(id)
+		pol.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
+			q.Bytes += pol.partitions.peek(d.Partition).size.stored
 			if id.Revisioned() {
 				q.Partition = d.Partition
 			}
@@ -89,15 +89,15 @@ func (m *Machine) quotas() []kv.Quota {
 	return c.quotas
 }
 
-// charged returns the bytes that each keyspace has in the expiry index.
-func (m *Machine) charged() map[kv.KeyspaceID]int64 {
-	index, ok := m.state.keyspaceNamed(kv.KeyspaceExpiry)
-	if !ok || len(m.state.quotas) == 0 {
+// expiryBytes returns the bytes that each keyspace has in the expiry index.
+func (pol *policies) expiryBytes() map[kv.KeyspaceID]int64 {
+	index, ok := pol.state.keyspaceNamed(kv.KeyspaceExpiry)
+	if !ok || len(pol.state.quotas) == 0 {
 		return nil
 	}
 	sums := map[kv.KeyspaceID]int64{}
-	m.state.partitionsOf(index, func(d *kv.Descriptor) bool {
-		for _, c := range m.lead.partitions.peek(d.Partition).size.charges {
+	pol.state.partitionsOf(index, func(d *kv.Descriptor) bool {
+		for _, c := range pol.partitions.peek(d.Partition).size.charges {
 			sums[c.Keyspace] += c.Bytes
 		}
 		return true
@@ -105,9 +105,9 @@ func (m *Machine) charged() map[kv.KeyspaceID]int64 {
 	return sums
 }
 
-func (m *Machine) quotaStatus(problems *problemList) {
-	for _, q := range m.quotas() {
-		if k, _ := m.state.keyspace(q.Keyspace); q.Full() {
+func (pol *policies) quotaStatus(problems *problemList) {
+	for _, q := range pol.quotas() {
+		if k, _ := pol.state.keyspace(q.Keyspace); q.Full() {
 			problems.add(kv.ProblemQuotas, fmt.Sprintf("keyspace %q has reached its quota of %s, and takes only deletions: kvcli keyspace set --quota raises it", k.Name, kv.FormatBytes(q.BytesMax)))
 		}
 	}

@@ -96,7 +96,7 @@ func (m *Machine) status() *kv.Status {
 	for i := range s.Nodes {
 		s.Nodes[i].Left = survey.leftOf(s.Nodes[i].Info.ID)
 	}
-	m.quotaStatus(problems)
+	m.lead.policies.quotaStatus(problems)
 	m.timeStatus(problems)
 	m.transactionStatus(problems)
 	for _, o := range m.lead.driver.operators {
