@@ -13,12 +13,8 @@ import (
 type driver struct {
 	planAt kv.Instant
 
-	fresh          []*order // not sent yet
-	sent           []*order // by due time; done ones are dropped when they come up
-	sendLeft       int      // orders that may be sent before the next tick
 	operators      []*operator
 	awaitingLeader map[kv.PartitionID]*waiting
-	finishing      map[kv.KeyspaceID]kv.Instant // when its keyspaceReady or forgetKeyspace was proposed
 	sealing        map[kv.KeyspaceID]*sealing
 	unresolved     map[kv.PartitionID]unresolvedAt
 }
@@ -56,6 +52,21 @@ type nodeState struct {
 	forgetAt    kv.Instant   // of a replaced node: when its forgetting may be proposed again
 }
 
+// orders sends the orders that create and drop replicas, and repeats them until they are done.
+type orders struct {
+	machine    *Machine
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	members    *members
+
+	fresh    []*order // not sent yet
+	sent     []*order // sorted by due time; completed orders are skipped
+	sendLeft int      // number of orders that may still be sent in this tick
+	// finishing holds the time at which keyspaceReady or forgetKeyspace was last proposed.
+	finishing map[kv.KeyspaceID]kv.Instant
+}
+
 // order is one that is repeated until it is done.
 type order struct {
 	to      kv.NodeID
@@ -73,7 +84,6 @@ const (
 func newDriver() driver {
 	return driver{
 		awaitingLeader: map[kv.PartitionID]*waiting{},
-		finishing:      map[kv.KeyspaceID]kv.Instant{},
 		sealing:        map[kv.KeyspaceID]*sealing{},
 		unresolved:     map[kv.PartitionID]unresolvedAt{},
 	}
@@ -87,7 +97,7 @@ func (m *Machine) startDriver() {
 		return true
 	})
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
-		m.syncOrders(d)
+		m.lead.orders.sync(d)
 		return true
 	})
 	m.lead.events.restore()
@@ -165,9 +175,9 @@ func (m *Machine) stateChanged(res result) {
 			m.stopAwaiting(p)
 		}
 		if ok {
-			m.syncOrders(d)
+			m.lead.orders.sync(d)
 		} else {
-			m.forgetPartition(p)
+			m.lead.orders.forgetPartition(p)
 		}
 	}
 	if res.born != 0 {
@@ -177,7 +187,7 @@ func (m *Machine) stateChanged(res result) {
 		m.driveSealing(k)
 	}
 	m.refreshDamaged(res.touched)
-	m.sendOrders()
+	m.lead.orders.send()
 }
 
 // stopAwaiting answers a CreateKeyspace whose keyspace was dropped meanwhile.
@@ -188,23 +198,23 @@ func (m *Machine) stopAwaiting(p kv.PartitionID) {
 }
 
 // forgetPartition drops what is known of a partition whose record is gone.
-func (m *Machine) forgetPartition(p kv.PartitionID) {
-	ps := m.lead.partitions.edit(p)
+func (ord *orders) forgetPartition(p kv.PartitionID) {
+	ps := ord.partitions.edit(p)
 	for _, o := range ps.orders {
 		o.done = true
 	}
-	m.lead.members.setLeader(p, ps, 0)
-	m.lead.partitions.delete(ps)
+	ord.members.setLeader(p, ps, 0)
+	ord.partitions.delete(ps)
 }
 
-// syncOrders makes the orders of a partition those that its descriptor and its keyspace's
+// sync makes the orders of a partition those that its descriptor and its keyspace's
 // phase ask for. An order that was sent already and is still right goes on.
-func (m *Machine) syncOrders(d *kv.Descriptor) {
-	wanted := m.wantedOrders(d, m.lead.partitions.peek(d.Partition))
-	if len(wanted) == 0 && m.lead.partitions.peek(d.Partition) == &unheard {
+func (ord *orders) sync(d *kv.Descriptor) {
+	wanted := ord.wanted(d, ord.partitions.peek(d.Partition))
+	if len(wanted) == 0 && ord.partitions.peek(d.Partition) == &unheard {
 		return
 	}
-	ps := m.lead.partitions.edit(d.Partition)
+	ps := ord.partitions.edit(d.Partition)
 	isMember := func(r kv.ReplicaID) bool { return d.NodeOf(r) != 0 }
 	ps.exist = slices.DeleteFunc(ps.exist, func(r kv.ReplicaID) bool { return !isMember(r) })
 	ps.gone = slices.DeleteFunc(ps.gone, func(r kv.ReplicaID) bool { return !isMember(r) })
@@ -217,7 +227,7 @@ func (m *Machine) syncOrders(d *kv.Descriptor) {
 			continue
 		}
 		ps.orders = append(ps.orders, o)
-		m.lead.driver.fresh = append(m.lead.driver.fresh, o)
+		ord.fresh = append(ord.fresh, o)
 	}
 	for _, o := range old {
 		o.done = true
@@ -232,9 +242,9 @@ func (o *order) same(p *order) bool {
 		(o.order.Join == nil || o.order.Join.Descriptor == p.order.Join.Descriptor)
 }
 
-// wantedOrders are those for the replicas that are still to be made or dropped.
-func (m *Machine) wantedOrders(d *kv.Descriptor, ps *partitionState) []*order {
-	phase := m.state.phase(d)
+// wanted are those for the replicas that are still to be made or dropped.
+func (ord *orders) wanted(d *kv.Descriptor, ps *partitionState) []*order {
+	phase := ord.state.phase(d)
 	var wanted []*order
 	for _, r := range d.Replicas {
 		o := &order{to: r.Node, replica: r.ID}
@@ -245,7 +255,7 @@ func (m *Machine) wantedOrders(d *kv.Descriptor, ps *partitionState) []*order {
 			continue
 		case phase == phaseCreating && d.Generation == 1:
 			o.order.Create = d
-		case phase == phaseCreating || r.Role == kv.RoleLearner || r.ID < m.state.splits.newborn[d.Partition]:
+		case phase == phaseCreating || r.Role == kv.RoleLearner || r.ID < ord.state.splits.newborn[d.Partition]:
 			// Also a first replica that was not made before the partition changed: it cannot start
 			// from the first configuration any more. Nor can one whose node got a snapshot instead of the split.
 			o.order.Join = &JoinOrder{Descriptor: d, Replica: r.ID}
@@ -257,78 +267,81 @@ func (m *Machine) wantedOrders(d *kv.Descriptor, ps *partitionState) []*order {
 	return wanted
 }
 
-// sendOrders sends new orders, and again those that are not done in time, up to a limit
+// send sends new orders, and again those that are not done in time, up to a limit
 // per tick. Nodes that will not answer are passed over, and asked again when they are back.
-func (m *Machine) sendOrders() {
-	if !m.lead.env.ticked {
+func (ord *orders) send() {
+	if !ord.env.ticked {
 		return // the time is not known yet
 	}
-	m.sendFrom(&m.lead.driver.fresh)
-	m.sendFrom(&m.lead.driver.sent)
-	m.sendSeals()
+	ord.sendFrom(&ord.fresh)
+	ord.sendFrom(&ord.sent)
+	ord.machine.sendSeals()
 }
 
 // sendFrom sends what is due at the head of a queue.
-func (m *Machine) sendFrom(queue *[]*order) {
-	for len(*queue) > 0 && (*queue)[0].due <= m.lead.env.now && m.lead.driver.sendLeft > 0 {
+func (ord *orders) sendFrom(queue *[]*order) {
+	for len(*queue) > 0 && (*queue)[0].due <= ord.env.now && ord.sendLeft > 0 {
 		o := (*queue)[0]
 		*queue = (*queue)[1:]
 		if o.done {
 			continue
 		}
-		if m.lead.members.liveness(o.to) != kv.NodeDead {
-			m.sink.Order(o.to, o.order)
-			m.lead.driver.sendLeft--
+		if ord.members.liveness(o.to) != kv.NodeDead {
+			ord.env.sink.Order(o.to, o.order)
+			ord.sendLeft--
 		}
-		o.due = m.lead.env.now.Add(m.opts.OrderRetry)
-		m.lead.driver.sent = append(m.lead.driver.sent, o)
+		o.due = ord.env.now.Add(ord.env.opts.OrderRetry)
+		ord.sent = append(ord.sent, o)
 	}
 }
 
 // OrderDone learns that a node has done an order, or why it cannot.
 func (m *Machine) OrderDone(from kv.NodeID, done OrderDone) {
-	if m.lead == nil {
-		return
+	if m.lead != nil {
+		m.lead.orders.handleDone(from, done)
 	}
-	d, ok := m.state.partition(done.Partition)
+}
+
+func (ord *orders) handleDone(from kv.NodeID, done OrderDone) {
+	d, ok := ord.state.partition(done.Partition)
 	if !ok {
 		return
 	}
-	ps := m.lead.partitions.edit(done.Partition)
+	ps := ord.partitions.edit(done.Partition)
 	switch {
 	case done.Err != "" && done.Replica == 0:
 		if op := ps.operator; op != nil && op.sent.to == from {
-			m.orderFailed(op, done.Err)
+			ord.machine.orderFailed(op, done.Err)
 		}
 		return
 	case done.Replica == 0: // a leader goes on with its change of replicas
 		if op := ps.operator; op != nil && op.sent.to == from {
-			op.progressAt = m.lead.env.now
+			op.progressAt = ord.env.now
 		}
 		return
 	case d.NodeOf(done.Replica) != from:
 		return // of a replica that is no member any more
-	case done.Err != "" && done.Replica < m.state.splits.newborn[done.Partition]:
+	case done.Err != "" && done.Replica < ord.state.splits.newborn[done.Partition]:
 		return // the node has not applied the split yet
 	case done.Err != "":
-		ps.failure.note(done.Err, m.lead.env.now)
+		ps.failure.note(done.Err, ord.env.now)
 		return
 	case done.Dropped:
-		m.markGone(ps, done.Replica)
+		ord.markGone(ps, done.Replica)
 	default:
-		m.markExists(ps, done.Replica)
+		ord.markExists(ps, done.Replica)
 	}
 	ps.failure.why = ""
 }
 
-func (m *Machine) markExists(ps *partitionState, r kv.ReplicaID) {
+func (ord *orders) markExists(ps *partitionState, r kv.ReplicaID) {
 	if !slices.Contains(ps.exist, r) {
 		ps.exist = append(ps.exist, r)
 	}
 	ps.finish(func(o *order) bool { return o.replica == r && o.order.Drop == nil })
 }
 
-func (m *Machine) markGone(ps *partitionState, r kv.ReplicaID) {
+func (ord *orders) markGone(ps *partitionState, r kv.ReplicaID) {
 	if !slices.Contains(ps.gone, r) {
 		ps.gone = append(ps.gone, r)
 	}
@@ -345,41 +358,41 @@ func (ps *partitionState) finish(is func(*order) bool) {
 // finishKeyspaces drives sealings, ends creations whose replicas all exist, and forgets dropped keyspaces
 // whose replicas are all gone, but for those on dead nodes: should one of these come back, its report names
 // replicas that have no record, and they are dropped then.
-func (m *Machine) finishKeyspaces() {
-	f := m.lead.driver.finishing
-	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+func (ord *orders) finishKeyspaces() {
+	f := ord.finishing
+	ord.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Sealing {
-			m.driveSealing(k)
+			ord.machine.driveSealing(k)
 		}
-		if at, ok := f[k.ID]; k.Phase == phaseReady || ok && m.lead.env.now-at < proposalRetry || m.ordersLeft(k) {
+		if at, ok := f[k.ID]; k.Phase == phaseReady || ok && ord.env.now-at < proposalRetry || ord.outstanding(k) {
 			return true
 		}
-		f[k.ID] = m.lead.env.now
+		f[k.ID] = ord.env.now
 		if k.Phase == phaseCreating {
-			m.lead.env.propose(&keyspaceReady{Keyspace: k.ID})
+			ord.env.propose(&keyspaceReady{Keyspace: k.ID})
 		} else {
-			m.lead.env.propose(&forgetKeyspace{Keyspace: k.ID})
+			ord.env.propose(&forgetKeyspace{Keyspace: k.ID})
 		}
 		return true
 	})
 	for _, id := range sortedKeys(f) {
-		if k, ok := m.state.keyspace(id); !ok || k.Phase == phaseReady {
+		if k, ok := ord.state.keyspace(id); !ok || k.Phase == phaseReady {
 			delete(f, id)
 		}
 	}
 }
 
-// ordersLeft reports whether the keyspace's phase still waits for orders to be done.
-func (m *Machine) ordersLeft(k keyspaceRecord) bool {
+// outstanding reports whether the keyspace's phase still waits for orders to be done.
+func (ord *orders) outstanding(k keyspaceRecord) bool {
 	left := false
-	m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
-		ps := m.lead.partitions.peek(d.Partition)
+	ord.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
+		ps := ord.partitions.peek(d.Partition)
 		if ps == &unheard {
 			left = true
 			return false
 		}
 		left = slices.ContainsFunc(ps.orders, func(o *order) bool {
-			return k.Phase == phaseCreating || m.lead.members.liveness(o.to) != kv.NodeDead
+			return k.Phase == phaseCreating || ord.members.liveness(o.to) != kv.NodeDead
 		})
 		return !left
 	})

@@ -181,11 +181,11 @@ func (m *Machine) sendSeals() {
 			delete(m.lead.driver.sealing, id)
 			continue
 		}
-		for x := m.lead.driver.sealing[id]; len(x.unasked) > 0 && m.lead.driver.sendLeft > 0; x.unasked = x.unasked[1:] {
+		for x := m.lead.driver.sealing[id]; len(x.unasked) > 0 && m.lead.orders.sendLeft > 0; x.unasked = x.unasked[1:] {
 			p, _ := m.state.partition(x.unasked[0])
 			if leader := m.lead.partitions.peek(p.Partition).leader; leader != 0 {
 				m.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
-				m.lead.driver.sendLeft--
+				m.lead.orders.sendLeft--
 			}
 		}
 	}

@@ -23,6 +23,7 @@ type leadership struct {
 	members    members
 	versions   versions
 	policies   policies
+	orders     orders
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -63,5 +64,9 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.versions = versions{env: &l.env, state: s, members: &l.members}
 	l.policies = policies{env: &l.env, state: s, partitions: &l.partitions, events: &l.events}
+	l.orders = orders{
+		machine: m, env: &l.env, state: s, partitions: &l.partitions, members: &l.members,
+		finishing: map[kv.KeyspaceID]kv.Instant{},
+	}
 	return l
 }

@@ -120,15 +120,15 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 		return
 	}
 	m.advance(now)
-	m.lead.driver.sendLeft = ordersPerTickMax
+	m.lead.orders.sendLeft = ordersPerTickMax
 	m.keepTime()
-	m.sendOrders()
+	m.lead.orders.send()
 	m.tickOperators()
 	m.tickSplitRequests()
 	m.lead.events.flush()
 	if m.lead.env.now >= m.lead.driver.planAt {
 		m.lead.driver.planAt = m.lead.env.now.Add(m.opts.PlanEvery)
-		m.finishKeyspaces()
+		m.lead.orders.finishKeyspaces()
 		m.forgetResolved()
 		m.finishSplits()
 		m.lead.members.retireNodes()

@@ -127,7 +127,7 @@ func (m *Machine) reportHeld(from kv.NodeID, r *Report) {
 		switch m.classifyReplica(from, h) {
 		case replicaMember:
 			if !slices.Contains(m.lead.partitions.peek(h.Partition).exist, h.Replica) {
-				m.markExists(m.lead.partitions.edit(h.Partition), h.Replica)
+				m.lead.orders.markExists(m.lead.partitions.edit(h.Partition), h.Replica)
 			}
 		case replicaOrphan:
 			if drops++; drops <= ordersPerTickMax {
@@ -182,7 +182,7 @@ func (m *Machine) dropsSeen(from kv.NodeID, r *Report) {
 		m.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
 			if rep, ok := d.ReplicaOn(from); ok && r.covers(d.Partition) {
 				if _, still := held[ReplicaRef{d.Partition, rep.ID}]; !still {
-					m.markGone(m.lead.partitions.edit(d.Partition), rep.ID)
+					m.lead.orders.markGone(m.lead.partitions.edit(d.Partition), rep.ID)
 				}
 			}
 			return true
