@@ -15,8 +15,6 @@ type driver struct {
 
 	operators      []*operator
 	awaitingLeader map[kv.PartitionID]*waiting
-	sealing        map[kv.KeyspaceID]*sealing
-	unresolved     map[kv.PartitionID]unresolvedAt
 }
 
 // members tracks the liveness and load of the nodes. It also decides how many voters the core
@@ -59,6 +57,7 @@ type orders struct {
 	state      *state
 	partitions *partitionTable
 	members    *members
+	drops      *drops
 
 	fresh    []*order // not sent yet
 	sent     []*order // sorted by due time; completed orders are skipped
@@ -84,8 +83,6 @@ const (
 func newDriver() driver {
 	return driver{
 		awaitingLeader: map[kv.PartitionID]*waiting{},
-		sealing:        map[kv.KeyspaceID]*sealing{},
-		unresolved:     map[kv.PartitionID]unresolvedAt{},
 	}
 }
 
@@ -184,7 +181,7 @@ func (m *Machine) stateChanged(res result) {
 		m.splitApplied(res.touched[0], res.born)
 	}
 	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
-		m.driveSealing(k)
+		m.lead.drops.driveSealing(k)
 	}
 	m.refreshDamaged(res.touched)
 	m.lead.orders.send()
@@ -275,7 +272,7 @@ func (ord *orders) send() {
 	}
 	ord.sendFrom(&ord.fresh)
 	ord.sendFrom(&ord.sent)
-	ord.machine.sendSeals()
+	ord.drops.sendSeals()
 }
 
 // sendFrom sends what is due at the head of a queue.
@@ -362,7 +359,7 @@ func (ord *orders) finishKeyspaces() {
 	f := ord.finishing
 	ord.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Sealing {
-			ord.machine.driveSealing(k)
+			ord.drops.driveSealing(k)
 		}
 		if at, ok := f[k.ID]; k.Phase == phaseReady || ok && ord.env.now-at < proposalRetry || ord.outstanding(k) {
 			return true

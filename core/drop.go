@@ -106,6 +106,19 @@ func (s *state) loadDrops(d *kv.Decoder) {
 	s.drops.lastLost, s.drops.drained = d.Uvarint(math.MaxUint64), d.KeyspaceIDs()
 }
 
+// drops waits for the partitions of dropped keyspaces to drain, and settles the transactions that
+// depend on deleted keyspaces (docs/design/drops.md).
+type drops struct {
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	members    *members
+	orders     *orders
+
+	sealing    map[kv.KeyspaceID]*sealing
+	unresolved map[kv.PartitionID]unresolvedAt
+}
+
 // sealing is the leader's progress with one keyspace. A new leader asks all partitions again.
 type sealing struct {
 	since   kv.Instant // on the listened clock
@@ -156,44 +169,44 @@ func (m *Machine) forceDrop(id RequestID, name string) {
 
 // driveSealing begins a round of orders to the partitions of a sealing keyspace that have not
 // drained, or ends the sealing if there are none (rule Q3).
-func (m *Machine) driveSealing(k keyspaceRecord) {
-	x := m.lead.driver.sealing[k.ID]
+func (dr *drops) driveSealing(k keyspaceRecord) {
+	x := dr.sealing[k.ID]
 	if x == nil {
-		x = &sealing{since: m.lead.env.listened, drained: map[kv.PartitionID]bool{}}
-		m.lead.driver.sealing[k.ID] = x
+		x = &sealing{since: dr.env.listened, drained: map[kv.PartitionID]bool{}}
+		dr.sealing[k.ID] = x
 	}
 	if len(x.unasked) > 0 {
 		return
 	}
-	if x.unasked = m.undrained(k, x); len(x.unasked) == 0 {
-		m.lead.env.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
+	if x.unasked = dr.undrained(k, x); len(x.unasked) == 0 {
+		dr.env.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
 	}
 }
 
-func (m *Machine) undrained(k keyspaceRecord, x *sealing) []kv.PartitionID {
-	return slices.DeleteFunc(m.state.idsOf(k.Keyspace), func(p kv.PartitionID) bool { return x.drained[p] })
+func (dr *drops) undrained(k keyspaceRecord, x *sealing) []kv.PartitionID {
+	return slices.DeleteFunc(dr.state.idsOf(k.Keyspace), func(p kv.PartitionID) bool { return x.drained[p] })
 }
 
 // sendSeals continues the rounds of orders, within the limit of one tick.
-func (m *Machine) sendSeals() {
-	for _, id := range sortedKeys(m.lead.driver.sealing) {
-		if k, _ := m.state.keyspace(id); !k.Sealing {
-			delete(m.lead.driver.sealing, id)
+func (dr *drops) sendSeals() {
+	for _, id := range sortedKeys(dr.sealing) {
+		if k, _ := dr.state.keyspace(id); !k.Sealing {
+			delete(dr.sealing, id)
 			continue
 		}
-		for x := m.lead.driver.sealing[id]; len(x.unasked) > 0 && m.lead.orders.sendLeft > 0; x.unasked = x.unasked[1:] {
-			p, _ := m.state.partition(x.unasked[0])
-			if leader := m.lead.partitions.peek(p.Partition).leader; leader != 0 {
-				m.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
-				m.lead.orders.sendLeft--
+		for x := dr.sealing[id]; len(x.unasked) > 0 && dr.orders.sendLeft > 0; x.unasked = x.unasked[1:] {
+			p, _ := dr.state.partition(x.unasked[0])
+			if leader := dr.partitions.peek(p.Partition).leader; leader != 0 {
+				dr.env.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
+				dr.orders.sendLeft--
 			}
 		}
 	}
 }
 
 // markDrained notes that a partition has drained. That is final, whichever leader says it.
-func (m *Machine) markDrained(p kv.PartitionID) {
-	if d, ok := m.state.partition(p); ok && m.lead.driver.sealing[d.Keyspace] != nil {
-		m.lead.driver.sealing[d.Keyspace].drained[p] = true
+func (dr *drops) markDrained(p kv.PartitionID) {
+	if d, ok := dr.state.partition(p); ok && dr.sealing[d.Keyspace] != nil {
+		dr.sealing[d.Keyspace].drained[p] = true
 	}
 }

@@ -24,6 +24,7 @@ type leadership struct {
 	versions   versions
 	policies   policies
 	orders     orders
+	drops      drops
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -66,7 +67,12 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.policies = policies{env: &l.env, state: s, partitions: &l.partitions, events: &l.events}
 	l.orders = orders{
 		machine: m, env: &l.env, state: s, partitions: &l.partitions, members: &l.members,
+		drops:     &l.drops,
 		finishing: map[kv.KeyspaceID]kv.Instant{},
+	}
+	l.drops = drops{
+		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, orders: &l.orders,
+		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedAt{},
 	}
 	return l
 }

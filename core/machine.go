@@ -129,7 +129,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	if m.lead.env.now >= m.lead.driver.planAt {
 		m.lead.driver.planAt = m.lead.env.now.Add(m.opts.PlanEvery)
 		m.lead.orders.finishKeyspaces()
-		m.forgetResolved()
+		m.lead.drops.expireReports()
 		m.finishSplits()
 		m.lead.members.retireNodes()
 		m.lead.members.forgetReplaced()

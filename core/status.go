@@ -98,7 +98,7 @@ func (m *Machine) status() *kv.Status {
 	}
 	m.lead.policies.quotaStatus(problems)
 	m.timeStatus(problems)
-	m.transactionStatus(problems)
+	m.lead.drops.transactionStatus(problems)
 	for _, o := range m.lead.driver.operators {
 		if o.moveTo == 0 && !o.optional() {
 			problems.add(kv.ProblemRepairs, fmt.Sprintf("partition %d: %v", o.partition, o))

@@ -33,27 +33,33 @@ type unresolvedAt struct {
 
 // TransactionReport learns which partitions have drained, and which have unresolved transactions.
 func (m *Machine) TransactionReport(from kv.NodeID, r *TransactionReport) {
-	if m.lead == nil || m.state.version < kv.VersionSeals {
+	if m.lead != nil {
+		m.lead.drops.handleReport(from, r)
+	}
+}
+
+func (dr *drops) handleReport(from kv.NodeID, r *TransactionReport) {
+	if dr.state.version < kv.VersionSeals {
 		return
 	}
-	m.markDrained(r.Drained)
+	dr.markDrained(r.Drained)
 	for i := range r.Unresolved {
 		u := &r.Unresolved[i]
-		if d, ok := m.state.partition(u.Partition); ok && m.state.phase(d) != phaseDropping {
-			m.lead.driver.unresolved[u.Partition] = unresolvedAt{u.Count, u.Age, m.lead.env.now + unresolvedLasts}
-			m.settle(from, u)
+		if d, ok := dr.state.partition(u.Partition); ok && dr.state.phase(d) != phaseDropping {
+			dr.unresolved[u.Partition] = unresolvedAt{u.Count, u.Age, dr.env.now + unresolvedLasts}
+			dr.settle(from, u)
 		}
 	}
 }
 
 // settle tells a partition's leader which of the keyspaces that it waits for are gone (rule Q5). A
 // lost write is confirmed when it is reported again after it was saved (rule Q6).
-func (m *Machine) settle(leader kv.NodeID, u *kv.Unresolved) {
+func (dr *drops) settle(leader kv.NodeID, u *kv.Unresolved) {
 	s := &kv.Settlement{Partition: u.Partition}
 	for _, k := range u.Keyspaces {
 		switch {
-		case !m.state.gone(k):
-		case slices.Contains(m.state.drops.drained, k):
+		case !dr.state.gone(k):
+		case slices.Contains(dr.state.drops.drained, k):
 			s.Drained = append(s.Drained, k)
 		default:
 			s.Undrained = append(s.Undrained, k)
@@ -61,28 +67,28 @@ func (m *Machine) settle(leader kv.NodeID, u *kv.Unresolved) {
 	}
 	var unsaved []kv.LostWrite
 	for _, w := range u.Lost {
-		if m.state.drops.isLost[nameOf(&w)] || m.state.harmless(&w) {
+		if dr.state.drops.isLost[nameOf(&w)] || dr.state.harmless(&w) {
 			s.Saved = append(s.Saved, kv.LostWrite{ID: w.ID, Key: w.Key})
 		} else {
 			unsaved = append(unsaved, w)
 		}
 	}
-	if len(unsaved) > 0 && !m.state.drops.full() {
-		m.lead.env.propose(&saveLost{Writes: unsaved})
+	if len(unsaved) > 0 && !dr.state.drops.full() {
+		dr.env.propose(&saveLost{Writes: unsaved})
 	}
 	if len(s.Drained)+len(s.Undrained) > 0 {
-		m.sink.Order(leader, Order{Settle: s})
+		dr.env.sink.Order(leader, Order{Settle: s})
 	}
 }
 
-// forgetResolved drops the reports that were not repeated.
-func (m *Machine) forgetResolved() {
-	maps.DeleteFunc(m.lead.driver.unresolved, func(_ kv.PartitionID, u unresolvedAt) bool { return m.lead.env.now >= u.until })
+// expireReports drops the reports that were not repeated.
+func (dr *drops) expireReports() {
+	maps.DeleteFunc(dr.unresolved, func(_ kv.PartitionID, u unresolvedAt) bool { return dr.env.now >= u.until })
 }
 
 // transactionStatus reports lost writes, and the drops and transactions that take too long.
-func (m *Machine) transactionStatus(problems *problemList) {
-	if r := &m.state.drops; len(r.lost) > 0 {
+func (dr *drops) transactionStatus(problems *problemList) {
+	if r := &dr.state.drops; len(r.lost) > 0 {
 		text := fmt.Sprintf("transactions may be applied in part, because their outcome was lost with a dropped keyspace: "+
 			"check their saved writes (%d) with kvcli keyspace lost-writes, then dismiss them", len(r.lost))
 		if r.full() {
@@ -90,26 +96,26 @@ func (m *Machine) transactionStatus(problems *problemList) {
 		}
 		problems.add(kv.ProblemUnresolved, text)
 	}
-	for _, id := range sortedKeys(m.lead.driver.sealing) {
-		if k, _ := m.state.keyspace(id); k.Sealing && time.Duration(m.lead.env.listened-m.lead.driver.sealing[id].since) >= unresolvedMax {
-			m.sealingStatus(k, problems)
+	for _, id := range sortedKeys(dr.sealing) {
+		if k, _ := dr.state.keyspace(id); k.Sealing && time.Duration(dr.env.listened-dr.sealing[id].since) >= unresolvedMax {
+			dr.sealingStatus(k, problems)
 		}
 	}
-	for _, p := range sortedKeys(m.lead.driver.unresolved) {
-		if u := m.lead.driver.unresolved[p]; u.age >= unresolvedMax {
+	for _, p := range sortedKeys(dr.unresolved) {
+		if u := dr.unresolved[p]; u.age >= unresolvedMax {
 			problems.add(kv.ProblemUnresolved, fmt.Sprintf("partition %d has had unresolved transactions for %v, %d at present: kvcli txs shows which partitions they wait for",
 				p, u.age.Round(time.Second), u.count))
 		}
 	}
 }
 
-func (m *Machine) sealingStatus(k keyspaceRecord, problems *problemList) {
-	left := m.undrained(k, m.lead.driver.sealing[k.ID])
+func (dr *drops) sealingStatus(k keyspaceRecord, problems *problemList) {
+	left := dr.undrained(k, dr.sealing[k.ID])
 	if len(left) == 0 {
 		return
 	}
 	why := "has unresolved transactions"
-	if m.lead.members.liveness(m.lead.partitions.peek(left[0]).leader) != kv.NodeLive {
+	if dr.members.liveness(dr.partitions.peek(left[0]).leader) != kv.NodeLive {
 		why = "has no leader"
 	}
 	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q waits for %d of its partitions, of which partition %d %s: "+
