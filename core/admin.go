@@ -53,7 +53,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Join != nil:
 		m.join(id, req.Join)
 	case req.Status != nil && req.Status.Operators:
-		m.sink.Reply(id, &kv.AdminResponse{Operators: m.operators()}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Operators: m.lead.operators.list()}, nil)
 	case req.Status != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Status: m.status()}, nil)
 	case req.ChangeReplicas != nil:
@@ -278,7 +278,7 @@ func (m *Machine) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 	}
 	w := m.await(&waiting{id: id, what: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
 	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, cause: placement.ForBalance, reason: reasonAdministrator, waiter: w}
-	m.startOperator(w.operator)
+	m.lead.operators.start(w.operator)
 }
 
 func (m *Machine) checkChange(r *kv.ChangeReplicas) *kv.Error {

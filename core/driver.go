@@ -13,18 +13,17 @@ import (
 type driver struct {
 	planAt kv.Instant
 
-	operators      []*operator
 	awaitingLeader map[kv.PartitionID]*waiting
 }
 
 // members tracks the liveness and load of the nodes. It also decides how many voters the core
 // needs, and when a departed node is removed from the registry.
 type members struct {
-	machine    *Machine
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
+	operators  *operators
 
 	nodes     map[kv.NodeID]*nodeState
 	workMoves []workMove
@@ -52,12 +51,12 @@ type nodeState struct {
 
 // orders sends the orders that create and drop replicas, and repeats them until they are done.
 type orders struct {
-	machine    *Machine
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
 	members    *members
 	drops      *drops
+	operators  *operators
 
 	fresh    []*order // not sent yet
 	sent     []*order // sorted by due time; completed orders are skipped
@@ -106,7 +105,7 @@ func (m *Machine) advance(now kv.Instant) {
 		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
 	} else {
 		m.lead.driver.planAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
-		for _, o := range m.lead.driver.operators {
+		for _, o := range m.lead.operators.running {
 			o.progressAt, o.startedAt = now, now
 		}
 	}
@@ -308,7 +307,7 @@ func (ord *orders) handleDone(from kv.NodeID, done OrderDone) {
 	switch {
 	case done.Err != "" && done.Replica == 0:
 		if op := ps.operator; op != nil && op.sent.to == from {
-			ord.machine.orderFailed(op, done.Err)
+			ord.operators.orderFailed(op, done.Err)
 		}
 		return
 	case done.Replica == 0: // a leader goes on with its change of replicas

@@ -235,7 +235,7 @@ func TestLeaderMoveGivenUp(t *testing.T) {
 			asked++
 			return true
 		}
-		f.m.startOperator(&operator{partition: 2, moveTo: behind, planned: true, reason: "for the test"})
+		f.m.lead.operators.start(&operator{partition: 2, moveTo: behind, planned: true, reason: "for the test"})
 		f.run(3 * time.Second)
 		if ps := f.m.lead.partitions.edit(2); asked != 1 || ps.operator != nil || !strings.Contains(ps.failure.why, why) {
 			t.Errorf("%s: asked %d times, failure %q", how, asked, ps.failure.why)
@@ -351,7 +351,7 @@ func TestNeedlessRemoval(t *testing.T) {
 	f.m.Tick(f.now, f.wall)
 	for _, planned := range []bool{true, false} {
 		o := &operator{partition: 2, remove: f.parts[2].leader%3 + 1, planned: planned}
-		f.m.startOperator(o)
+		f.m.lead.operators.start(o)
 		if dropped := f.m.lead.partitions.edit(2).operator != o; dropped != planned {
 			t.Errorf("planned %v: dropped %v", planned, dropped)
 		}

@@ -234,7 +234,7 @@ func (m *members) retireNodes() {
 			continue
 		}
 		deleting := m.liveness(n) == kv.NodeLive && m.node(n).replicas() > 0
-		if !deleting && !slices.ContainsFunc(m.machine.lead.driver.operators, func(o *operator) bool { return o.add == n }) {
+		if !deleting && !slices.ContainsFunc(m.operators.running, func(o *operator) bool { return o.add == n }) {
 			m.env.propose(&retireNode{Node: n})
 		}
 	}

@@ -25,6 +25,7 @@ type leadership struct {
 	policies   policies
 	orders     orders
 	drops      drops
+	operators  operators
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -60,19 +61,23 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.partitions = newPartitionTable()
 	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members}
 	l.members = members{
-		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, operators: &l.operators,
 		nodes: map[kv.NodeID]*nodeState{},
 	}
 	l.versions = versions{env: &l.env, state: s, members: &l.members}
 	l.policies = policies{env: &l.env, state: s, partitions: &l.partitions, events: &l.events}
 	l.orders = orders{
-		machine: m, env: &l.env, state: s, partitions: &l.partitions, members: &l.members,
-		drops:     &l.drops,
+		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, drops: &l.drops,
+		operators: &l.operators,
 		finishing: map[kv.KeyspaceID]kv.Instant{},
 	}
 	l.drops = drops{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, orders: &l.orders,
 		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedAt{},
+	}
+	l.operators = operators{
+		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
+		members: &l.members,
 	}
 	return l
 }

@@ -123,7 +123,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.lead.orders.sendLeft = ordersPerTickMax
 	m.keepTime()
 	m.lead.orders.send()
-	m.tickOperators()
+	m.lead.operators.tick()
 	m.tickSplitRequests()
 	m.lead.events.flush()
 	if m.lead.env.now >= m.lead.driver.planAt {

@@ -10,6 +10,18 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
+// operators runs the steps that change the replicas, the leader or the span of a partition.
+type operators struct {
+	machine    *Machine
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	events     *eventLog
+	members    *members
+
+	running []*operator // oldest first
+}
+
 // operator is one step that a partition's leader was asked for. It is repeated until the
 // partition's descriptor, or its leader, is as wanted.
 type operator struct {
@@ -93,85 +105,85 @@ const (
 	doublingsMax, doublingsUrgentMax = 5, 3
 )
 
-func (m *Machine) startOperator(o *operator) {
-	d, _ := m.state.partition(o.partition)
-	o.generation, o.progressAt, o.startedAt = d.Generation, m.lead.env.now, m.lead.env.now
-	m.lead.partitions.edit(o.partition).operator = o
-	m.lead.driver.operators = append(m.lead.driver.operators, o)
-	m.driveOperator(o)
+func (ops *operators) start(o *operator) {
+	d, _ := ops.state.partition(o.partition)
+	o.generation, o.progressAt, o.startedAt = d.Generation, ops.env.now, ops.env.now
+	ops.partitions.edit(o.partition).operator = o
+	ops.running = append(ops.running, o)
+	ops.drive(o)
 }
 
-// tickOperators goes on with every operator, oldest first.
-func (m *Machine) tickOperators() {
-	for _, o := range slices.Clone(m.lead.driver.operators) {
-		m.driveOperator(o)
+// tick goes on with every operator, oldest first.
+func (ops *operators) tick() {
+	for _, o := range slices.Clone(ops.running) {
+		ops.drive(o)
 	}
 }
 
-// driveOperator ends an operator that is done or hopeless, and repeats its order otherwise.
-func (m *Machine) driveOperator(o *operator) {
-	if !m.lead.env.ticked {
+// drive ends an operator that is done or hopeless, and repeats its order otherwise.
+func (ops *operators) drive(o *operator) {
+	if !ops.env.ticked {
 		return // the time is not known yet
 	}
-	d, ok := m.state.partition(o.partition)
-	if !ok || m.state.phase(d) == phaseDropping {
-		m.endOperator(o, kv.Errorf(kv.NotFound, "partition %d was dropped", o.partition))
+	d, ok := ops.state.partition(o.partition)
+	if !ok || ops.state.phase(d) == phaseDropping {
+		ops.end(o, kv.Errorf(kv.NotFound, "partition %d was dropped", o.partition))
 		return
 	}
-	ps := m.lead.partitions.edit(o.partition)
+	ps := ops.partitions.edit(o.partition)
 	if o.done(d, ps.leader) {
-		m.completeOperator(o)
+		ops.complete(o)
 		return
 	}
-	if m.needless(o, d) {
-		m.endOperator(o, nil)
+	if ops.obsolete(o, d) {
+		ops.end(o, nil)
 		return
 	}
 	if d.Generation != o.generation {
-		o.generation, o.progressAt, o.sent.to = d.Generation, m.lead.env.now, 0
+		o.generation, o.progressAt, o.sent.to = d.Generation, ops.env.now, 0
 	}
 	switch {
-	case o.moveTo != 0 && m.lead.members.liveness(o.moveTo) != kv.NodeLive:
-		m.endOperator(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
-	case m.lead.env.now-o.progressAt >= m.patience(o):
-		m.failOperator(o, "it made no progress for too long")
+	case o.moveTo != 0 && ops.members.liveness(o.moveTo) != kv.NodeLive:
+		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
+	case ops.env.now-o.progressAt >= ops.timeout(o):
+		ops.fail(o, "it made no progress for too long")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term: // each attempt stops writes for an election timeout
-		m.failOperator(o, fmt.Sprintf("node %d did not take over", o.moveTo))
-	case o.add != 0 && m.lead.members.liveness(o.add) == kv.NodeDead:
-		m.failOperator(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
-	case o.split != nil && !m.prepareSplit(o, d):
-	case ps.leader != 0 && (o.sent.to != ps.leader || m.lead.env.now-o.sent.at >= operatorRetry):
-		o.sent = sentOrder{ps.leader, m.lead.env.now, ps.term}
-		m.sink.Order(ps.leader, m.orderOf(o))
+		ops.fail(o, fmt.Sprintf("node %d did not take over", o.moveTo))
+	case o.add != 0 && ops.members.liveness(o.add) == kv.NodeDead:
+		ops.fail(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
+	case o.split != nil && !ops.machine.prepareSplit(o, d):
+	case ps.leader != 0 && (o.sent.to != ps.leader || ops.env.now-o.sent.at >= operatorRetry):
+		o.sent = sentOrder{ps.leader, ops.env.now, ps.term}
+		ops.env.sink.Order(ps.leader, ops.orderOf(o))
 	}
 }
 
-// patience is how long an operator may go without progress.
-func (m *Machine) patience(o *operator) kv.Instant {
+// timeout is how long an operator may go without progress.
+func (ops *operators) timeout(o *operator) kv.Instant {
 	switch {
 	case o.moveTo != 0:
 		return leaderMoveMax
 	case o.split != nil:
 		return splitMax
 	}
-	return kv.Instant(m.opts.OperatorMax)
+	return kv.Instant(ops.env.opts.OperatorMax)
 }
 
-// needless reports whether a sound voter was to be removed as one too many, and is none. A descriptor that was reported
+// obsolete reports whether a sound voter was to be removed as one too many, and is none. A descriptor that was reported
 // in the middle of a change names the voters of both configurations.
-func (m *Machine) needless(o *operator, d *kv.Descriptor) bool {
+func (ops *operators) obsolete(o *operator, d *kv.Descriptor) bool {
 	r, there := d.ReplicaOn(o.remove)
-	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || m.lead.members.liveness(o.remove) != kv.NodeLive || slices.Contains(m.lead.partitions.edit(d.Partition).damaged, r.ID) {
+	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || ops.members.liveness(o.remove) != kv.NodeLive || slices.Contains(ops.partitions.edit(d.Partition).damaged, r.ID) {
 		return false
 	}
-	return voters(d) <= m.state.wantedVoters(d)
+	return voters(d) <= ops.state.wantedVoters(d)
 }
 
-func (m *Machine) orderOf(o *operator) Order {
+func (ops *operators) orderOf(o *operator) Order {
 	p, reason := o.partition, shorten(o.reason, kv.LocalityBytesMax)
 	switch {
 	case o.split != nil:
-		return Order{Split: &SplitOrder{Partition: p, Generation: o.generation, New: m.state.splits.next[p], At: o.split.at, ByLoad: o.cause == placement.ForLoad}}
+		return Order{Split: &SplitOrder{Partition: p, Generation: o.generation, New: ops.state.splits.next[p], At: o.split.at, ByLoad: o.cause == placement.ForLoad}}
 	case o.moveTo != 0:
 		return Order{MoveLeader: &LeaderMove{Partition: p, To: o.moveTo, Reason: reason}}
 	}
@@ -180,72 +192,72 @@ func (m *Machine) orderOf(o *operator) Order {
 
 // orderFailed learns of an error from the leader that had the order. A leader ends its change of replicas with one when it hands
 // over, as it must if its own replica goes. The next leader goes on with the copy that is there.
-func (m *Machine) orderFailed(o *operator, why string) {
+func (ops *operators) orderFailed(o *operator, why string) {
 	if (o.planned && o.add != 0 || o.sent.to == o.remove) && o.setbacks < setbacksMax {
 		o.setbacks++
 		return
 	}
-	m.failOperator(o, why)
+	ops.fail(o, why)
 }
 
-// failOperator gives an operator up. The partition is left alone for a while; after a move of its leader that concerns only
+// fail gives an operator up. The partition is left alone for a while; after a move of its leader that concerns only
 // the node that should have led it.
-func (m *Machine) failOperator(o *operator, why string) {
-	now, ps := m.lead.env.now, m.lead.partitions.edit(o.partition)
+func (ops *operators) fail(o *operator, why string) {
+	now, ps := ops.env.now, ops.partitions.edit(o.partition)
 	f := &ps.failure
 	f.why, f.at, f.quiet = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
 	if o.moveTo != 0 {
-		ps.place.refuse(o.moveTo, now, m.opts.OperatorPause)
+		ps.place.refuse(o.moveTo, now, ops.env.opts.OperatorPause)
 	} else {
 		doublings := doublingsUrgentMax
 		if o.cause == placement.ForBalance {
 			doublings = doublingsMax
 		}
-		f.until = now.Add(m.opts.OperatorPause << min(f.count, doublings))
+		f.until = now.Add(ops.env.opts.OperatorPause << min(f.count, doublings))
 		f.count, f.optional = f.count+1, o.optional()
 	}
-	m.lead.events.add(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
-	m.endOperator(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
+	ops.events.add(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
+	ops.end(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
 }
 
-// completeOperator ends an operator that is done.
-func (m *Machine) completeOperator(o *operator) {
-	ps := m.lead.partitions.edit(o.partition)
+// complete ends an operator that is done.
+func (ops *operators) complete(o *operator) {
+	ps := ops.partitions.edit(o.partition)
 	ps.failure.why = ""
 	if o.add != 0 { // not after a removal, which clears up after each failed copy
 		ps.failure = failure{}
 	}
 	if !o.planned {
-		ps.pinnedUntil = m.lead.env.now + replicaRest
+		ps.pinnedUntil = ops.env.now + replicaRest
 	}
 	if o.rests {
-		ps.place.restUntil = m.lead.env.now + leaderRest
+		ps.place.restUntil = ops.env.now + leaderRest
 	}
-	m.lead.events.addDecision(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
-	m.endOperator(o, nil)
+	ops.events.addDecision(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
+	ops.end(o, nil)
 }
 
-func (m *Machine) endOperator(o *operator, err *kv.Error) {
-	m.lead.driver.operators = slices.DeleteFunc(m.lead.driver.operators, func(x *operator) bool { return x == o })
-	if m.lead.partitions.peek(o.partition).operator == o {
-		m.lead.partitions.edit(o.partition).operator = nil
+func (ops *operators) end(o *operator, err *kv.Error) {
+	ops.running = slices.DeleteFunc(ops.running, func(x *operator) bool { return x == o })
+	if ops.partitions.peek(o.partition).operator == o {
+		ops.partitions.edit(o.partition).operator = nil
 	}
 	switch {
 	case o.waiter == nil:
 	case err != nil:
-		m.answer(o.waiter, nil, err)
+		ops.machine.answer(o.waiter, nil, err)
 	case o.split != nil:
 		o.waiter.operator = nil // driveSplitRequest looks what is left to do
 	default:
-		m.answer(o.waiter, &kv.AdminResponse{}, nil)
+		ops.machine.answer(o.waiter, &kv.AdminResponse{}, nil)
 	}
 }
 
-func (m *Machine) operators() *kv.OperatorsAnswer {
+func (ops *operators) list() *kv.OperatorsAnswer {
 	a := &kv.OperatorsAnswer{}
-	for _, o := range m.lead.driver.operators {
+	for _, o := range ops.running {
 		s := kv.OperatorStatus{
-			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: m.step(o), Age: time.Duration(m.lead.env.now - o.startedAt),
+			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: ops.describeStep(o), Age: time.Duration(ops.env.now - o.startedAt),
 		}
 		if o.moveTo != 0 {
 			s.From, s.To = o.sent.to, o.moveTo
@@ -255,14 +267,14 @@ func (m *Machine) operators() *kv.OperatorsAnswer {
 	return a
 }
 
-// step says what an operator waits for.
-func (m *Machine) step(o *operator) string {
-	d, ok := m.state.partition(o.partition)
-	if !ok || m.lead.members.liveness(m.lead.partitions.peek(o.partition).leader) != kv.NodeLive {
+// describeStep says what an operator waits for.
+func (ops *operators) describeStep(o *operator) string {
+	d, ok := ops.state.partition(o.partition)
+	if !ok || ops.members.liveness(ops.partitions.peek(o.partition).leader) != kv.NodeLive {
 		return "waiting for a leader"
 	}
 	switch added, has := d.ReplicaOn(o.add); {
-	case o.split != nil && m.state.splits.next[o.partition] == 0:
+	case o.split != nil && ops.state.splits.next[o.partition] == 0:
 		return "reserving an id"
 	case o.split != nil && o.split.turnUntil == 0:
 		return "waiting for other splits"
@@ -270,7 +282,7 @@ func (m *Machine) step(o *operator) string {
 		return "cutting"
 	case o.moveTo != 0:
 		return "handing over"
-	case o.add != 0 && m.lead.members.liveness(o.add) != kv.NodeLive:
+	case o.add != 0 && ops.members.liveness(o.add) != kv.NodeLive:
 		return fmt.Sprintf("waiting for node %d, which is silent", o.add)
 	case o.add != 0 && !has:
 		return "adding a learner"

@@ -51,7 +51,7 @@ func (m *Machine) TakePlan() *PlanTask {
 		t.view.Nodes = append(t.view.Nodes, m.lead.members.view(n))
 		return true
 	})
-	for _, o := range m.lead.driver.operators {
+	for _, o := range m.lead.operators.running {
 		t.view.Running = append(t.view.Running, o.view())
 	}
 	m.lead.planning.due, m.lead.planning.task = false, t
@@ -223,5 +223,5 @@ func (m *Machine) startStep(x *placement.Operator) {
 		m.sample(x.Partition)
 		return
 	}
-	m.startOperator(o)
+	m.lead.operators.start(o)
 }

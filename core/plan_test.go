@@ -16,7 +16,7 @@ func (f *fakeCluster) even() bool {
 	for _, n := range f.m.status().Nodes {
 		replicas, leaders = append(replicas, n.Replicas), append(leaders, n.Leaders)
 	}
-	return len(f.m.lead.driver.operators) == 0 && slices.Max(replicas)-slices.Min(replicas) <= 2 && slices.Max(leaders)-slices.Min(leaders) <= 2
+	return len(f.m.lead.operators.running) == 0 && slices.Max(replicas)-slices.Min(replicas) <= 2 && slices.Max(leaders)-slices.Min(leaders) <= 2
 }
 
 func (f *fakeCluster) detail() *kv.PartitionDetail {
@@ -33,7 +33,7 @@ func TestThreeNodesBecomeFive(t *testing.T) {
 		if len(f.m.CoreVoters()) == 5 {
 			f.wantHealthy()
 		}
-		for _, o := range f.m.operators().Operators {
+		for _, o := range f.m.lead.operators.list().Operators {
 			steps[o.Kind+": "+o.Step] = true
 		}
 		return f.even()

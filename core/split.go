@@ -121,7 +121,7 @@ func (m *Machine) driveSplitRequest(w *waiting) {
 	default:
 		w.delay = "it was ordered: look whether it is done"
 		w.operator = &operator{partition: d.Partition, split: &splitStep{at: w.splitAt}, reason: reasonAdministrator, waiter: w}
-		m.startOperator(w.operator)
+		m.lead.operators.start(w.operator)
 	}
 }
 
@@ -147,9 +147,9 @@ func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
 	now := m.lead.env.now
 	switch err := m.state.roomForSplit(o.partition); {
 	case err != nil:
-		m.endOperator(o, err)
+		m.lead.operators.end(o, err)
 	case hasLearner(d): // the partition is free for the operator that ends this change
-		m.endOperator(o, nil)
+		m.lead.operators.end(o, nil)
 	case m.state.splits.next[o.partition] == 0:
 		if now >= o.split.reserveAt {
 			o.split.reserveAt = now + proposalRetry
@@ -168,7 +168,7 @@ func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
 
 // cutting counts the splits whose turn it is.
 func (m *Machine) cutting() (n int) {
-	for _, o := range m.lead.driver.operators {
+	for _, o := range m.lead.operators.running {
 		if o.split != nil && m.lead.env.now < o.split.turnUntil {
 			n++
 		}
@@ -186,7 +186,7 @@ func (m *Machine) splitApplied(p, born kv.PartitionID) {
 	reason := "it was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
-		m.endOperator(o, nil)
+		m.lead.operators.end(o, nil)
 	}
 	d, _ := m.state.partition(born)
 	m.lead.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, m.state.quoteKey(d.Span.Start), reason))
@@ -253,7 +253,7 @@ func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 		default:
 			h.sizeAfter = now + splitPause
 		}
-		m.endOperator(o, nil)
+		m.lead.operators.end(o, nil)
 	}
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
 		m.lead.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.state.quoteKey(x.Key))})

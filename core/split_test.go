@@ -69,7 +69,7 @@ func (f *fakeCluster) until(limit time.Duration, what string, so func() bool) ti
 	begun := f.now
 	for !so() {
 		if f.step(); f.now > begun.Add(limit) {
-			f.t.Fatalf("not in %v: %s\n%s\n%+v", limit, what, statusString(f.m.status()), f.m.operators())
+			f.t.Fatalf("not in %v: %s\n%s\n%+v", limit, what, statusString(f.m.status()), f.m.lead.operators.list())
 		}
 	}
 	return time.Duration(f.now - begun)

@@ -99,7 +99,7 @@ func (m *Machine) status() *kv.Status {
 	m.lead.policies.quotaStatus(problems)
 	m.timeStatus(problems)
 	m.lead.drops.transactionStatus(problems)
-	for _, o := range m.lead.driver.operators {
+	for _, o := range m.lead.operators.running {
 		if o.moveTo == 0 && !o.optional() {
 			problems.add(kv.ProblemRepairs, fmt.Sprintf("partition %d: %v", o.partition, o))
 		}

@@ -38,7 +38,7 @@ func (m *Machine) survey() *survey {
 		return true
 	})
 	s.exposure = placement.NewExposure(nodes, s.data)
-	s.repairing = slices.ContainsFunc(m.lead.driver.operators, func(o *operator) bool { return o.moveTo == 0 && !o.optional() })
+	s.repairing = slices.ContainsFunc(m.lead.operators.running, func(o *operator) bool { return o.moveTo == 0 && !o.optional() })
 	return s
 }
 
