@@ -59,7 +59,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.ChangeReplicas != nil:
 		m.changeReplicas(id, req.ChangeReplicas)
 	case req.Split != nil:
-		m.split(id, req.Split)
+		m.lead.splits.request(id, req.Split)
 	case req.SetDuty != nil:
 		m.setDuty(id, req.SetDuty)
 	case req.Policy != nil:

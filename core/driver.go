@@ -177,7 +177,7 @@ func (m *Machine) stateChanged(res result) {
 		}
 	}
 	if res.born != 0 {
-		m.splitApplied(res.touched[0], res.born)
+		m.lead.splits.applied(res.touched[0], res.born)
 	}
 	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
 		m.lead.drops.driveSealing(k)

@@ -15,7 +15,6 @@ type leadership struct {
 	waiting    map[RequestID]*waiting
 	driver     driver
 	holds      holds
-	splitting  splitting
 	planning   planning
 
 	partitions partitionTable
@@ -26,6 +25,7 @@ type leadership struct {
 	orders     orders
 	drops      drops
 	operators  operators
+	splits     splits
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -56,7 +56,6 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		waiting:   map[RequestID]*waiting{},
 		driver:    newDriver(),
 		holds:     newHolds(s.bound),
-		splitting: splitting{early: map[kv.PartitionID]earlyReport{}},
 	}
 	l.partitions = newPartitionTable()
 	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members}
@@ -77,7 +76,12 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.operators = operators{
 		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
-		members: &l.members,
+		members: &l.members, splits: &l.splits,
+	}
+	l.splits = splits{
+		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
+		versions: &l.versions, operators: &l.operators,
+		early: map[kv.PartitionID]earlyReport{},
 	}
 	return l
 }

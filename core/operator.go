@@ -18,6 +18,7 @@ type operators struct {
 	partitions *partitionTable
 	events     *eventLog
 	members    *members
+	splits     *splits
 
 	running []*operator // oldest first
 }
@@ -151,7 +152,7 @@ func (ops *operators) drive(o *operator) {
 		ops.fail(o, fmt.Sprintf("node %d did not take over", o.moveTo))
 	case o.add != 0 && ops.members.liveness(o.add) == kv.NodeDead:
 		ops.fail(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
-	case o.split != nil && !ops.machine.prepareSplit(o, d):
+	case o.split != nil && !ops.splits.prepare(o, d):
 	case ps.leader != 0 && (o.sent.to != ps.leader || ops.env.now-o.sent.at >= operatorRetry):
 		o.sent = sentOrder{ps.leader, ops.env.now, ps.term}
 		ops.env.sink.Order(ps.leader, ops.orderOf(o))

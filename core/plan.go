@@ -220,7 +220,7 @@ func (m *Machine) startStep(x *placement.Operator) {
 	case placement.Split:
 		o.split = &splitStep{}
 	case placement.Sample:
-		m.sample(x.Partition)
+		m.lead.splits.sample(x.Partition)
 		return
 	}
 	m.lead.operators.start(o)

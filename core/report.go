@@ -57,7 +57,7 @@ func (m *Machine) reportLeader(from kv.NodeID, r *LeaderReport) {
 	d, ok := m.state.partition(r.Partition)
 	if !ok {
 		if m.state.splits.reserved[r.Partition] {
-			m.lead.splitting.keepEarly(from, *r)
+			m.lead.splits.keepEarly(from, *r)
 		}
 		return
 	}

@@ -23,10 +23,19 @@ const (
 	partitionsPerCut = 128
 )
 
-// splitting is what the leader knows of splits beyond their operators.
-type splitting struct {
-	requests []*waiting                     // of administrators, the oldest first
-	early    map[kv.PartitionID]earlyReport // by reserved id
+// splits handles split requests, and the steps that precede and follow the order of a split
+// operator.
+type splits struct {
+	machine    *Machine
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	events     *eventLog
+	versions   *versions
+	operators  *operators
+
+	requests []*waiting                     // admin requests, oldest first
+	early    map[kv.PartitionID]earlyReport // by reserved partition ID
 }
 
 // earlyReport is from the leader of a partition that has no record yet.
@@ -55,8 +64,8 @@ type splitHistory struct {
 	skewUntil kv.Instant
 }
 
-func (m *Machine) split(id RequestID, r *kv.Split) {
-	k, ok := m.state.keyspaceNamed(r.Keyspace)
+func (sp *splits) request(id RequestID, r *kv.Split) {
+	k, ok := sp.state.keyspaceNamed(r.Keyspace)
 	var err *kv.Error
 	switch {
 	case !ok:
@@ -68,16 +77,16 @@ func (m *Machine) split(id RequestID, r *kv.Split) {
 	case len(r.Key) == 0:
 		err = kv.Errorf(kv.Invalid, "the split key is empty: name the first key of the new partition")
 	default:
-		err = cmp.Or(checkSplitAt([][]byte{r.Key}), m.lead.versions.require("splits", kv.VersionSplits))
+		err = cmp.Or(checkSplitAt([][]byte{r.Key}), sp.versions.require("splits", kv.VersionSplits))
 	}
 	if err != nil {
-		m.sink.Reply(id, nil, err)
+		sp.env.sink.Reply(id, nil, err)
 		return
 	}
 	at := k.FullKey(r.Key)
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, m.state.quoteKey(at)), splitAt: at})
-	m.lead.splitting.requests = append(m.lead.splitting.requests, w)
-	m.driveSplitRequest(w)
+	w := sp.machine.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)), splitAt: at})
+	sp.requests = append(sp.requests, w)
+	sp.driveRequest(w)
 }
 
 // quoteKey is the user's part of a key for a sentence.
@@ -91,37 +100,37 @@ func (s *state) quoteKey(key kv.Key) string {
 	return fmt.Sprintf("%q", user)
 }
 
-func (m *Machine) tickSplitRequests() {
-	m.lead.splitting.requests = slices.DeleteFunc(m.lead.splitting.requests, func(w *waiting) bool { return m.lead.waiting[w.id] != w })
-	for _, w := range m.lead.splitting.requests {
-		m.driveSplitRequest(w)
+func (sp *splits) tick() {
+	sp.requests = slices.DeleteFunc(sp.requests, func(w *waiting) bool { return sp.machine.lead.waiting[w.id] != w })
+	for _, w := range sp.requests {
+		sp.driveRequest(w)
 	}
 }
 
-// driveSplitRequest looks the key up anew each time: other splits may have come first.
-func (m *Machine) driveSplitRequest(w *waiting) {
-	k, ok := m.state.keyspace(w.splitAt.Keyspace())
+// driveRequest looks the key up anew each time: other splits may have come first.
+func (sp *splits) driveRequest(w *waiting) {
+	k, ok := sp.state.keyspace(w.splitAt.Keyspace())
 	if !ok || k.dropped() {
-		m.answer(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.what))
+		sp.machine.answer(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.what))
 		return
 	}
-	before, d := m.state.around(w.splitAt)
-	switch running := m.lead.partitions.peek(d.Partition).operator; {
+	before, d := sp.state.around(w.splitAt)
+	switch running := sp.partitions.peek(d.Partition).operator; {
 	case w.operator != nil:
 	case bytes.Equal(d.Span.Start, w.splitAt):
 		w.delay = "it is split, but one of the halves has no leader yet"
-		if lower, upper := m.lead.partitions.info(before), m.lead.partitions.info(d); lower.Leader != 0 && upper.Leader != 0 {
-			t := &kv.Topology{ClusterID: m.state.clusterID(), Nodes: m.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
-			m.answer(w, &kv.AdminResponse{Topology: t}, nil)
+		if lower, upper := sp.partitions.info(before), sp.partitions.info(d); lower.Leader != 0 && upper.Leader != 0 {
+			t := &kv.Topology{ClusterID: sp.state.clusterID(), Nodes: sp.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
+			sp.machine.answer(w, &kv.AdminResponse{Topology: t}, nil)
 		}
-	case !k.established(m.state.version):
+	case !k.established(sp.state.version):
 		w.delay = "nothing was done, since not all first replicas of the keyspace exist yet: try again when all its nodes are live"
 	case running != nil || hasLearner(d):
 		w.delay = "nothing was done, since the partition is being changed: try again when kvcli operators shows that to have ended"
 	default:
 		w.delay = "it was ordered: look whether it is done"
 		w.operator = &operator{partition: d.Partition, split: &splitStep{at: w.splitAt}, reason: reasonAdministrator, waiter: w}
-		m.lead.operators.start(w.operator)
+		sp.operators.start(w.operator)
 	}
 }
 
@@ -142,22 +151,22 @@ func hasLearner(d *kv.Descriptor) bool {
 	return slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleLearner })
 }
 
-// prepareSplit does what comes before the order, and reports whether that may be sent.
-func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
-	now := m.lead.env.now
-	switch err := m.state.roomForSplit(o.partition); {
+// prepare does what comes before the order, and reports whether that may be sent.
+func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
+	now := sp.env.now
+	switch err := sp.state.roomForSplit(o.partition); {
 	case err != nil:
-		m.lead.operators.end(o, err)
+		sp.operators.end(o, err)
 	case hasLearner(d): // the partition is free for the operator that ends this change
-		m.lead.operators.end(o, nil)
-	case m.state.splits.next[o.partition] == 0:
+		sp.operators.end(o, nil)
+	case sp.state.splits.next[o.partition] == 0:
 		if now >= o.split.reserveAt {
 			o.split.reserveAt = now + proposalRetry
-			m.lead.env.propose(&reserveSplit{Partition: o.partition})
+			sp.env.propose(&reserveSplit{Partition: o.partition})
 		}
 	case o.split.turnUntil != 0:
 		return true
-	case o.planned && m.cutting() > m.state.partitions.Len()/partitionsPerCut:
+	case o.planned && sp.active() > sp.state.partitions.Len()/partitionsPerCut:
 		o.progressAt = now
 	default:
 		o.split.turnUntil = now + splitTurn
@@ -166,19 +175,19 @@ func (m *Machine) prepareSplit(o *operator, d *kv.Descriptor) bool {
 	return false
 }
 
-// cutting counts the splits whose turn it is.
-func (m *Machine) cutting() (n int) {
-	for _, o := range m.lead.operators.running {
-		if o.split != nil && m.lead.env.now < o.split.turnUntil {
+// active counts the splits whose turn it is.
+func (sp *splits) active() (n int) {
+	for _, o := range sp.operators.running {
+		if o.split != nil && sp.env.now < o.split.turnUntil {
 			n++
 		}
 	}
 	return n
 }
 
-// splitApplied follows the command that has written the records of both halves.
-func (m *Machine) splitApplied(p, born kv.PartitionID) {
-	now, lower, upper := m.lead.env.now, m.lead.partitions.edit(p), m.lead.partitions.edit(born)
+// applied follows the command that has written the records of both halves.
+func (sp *splits) applied(p, born kv.PartitionID) {
+	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(born)
 	lower.split = splitHistory{cutAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
@@ -186,22 +195,22 @@ func (m *Machine) splitApplied(p, born kv.PartitionID) {
 	reason := "it was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
-		m.lead.operators.end(o, nil)
+		sp.operators.end(o, nil)
 	}
-	d, _ := m.state.partition(born)
-	m.lead.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, m.state.quoteKey(d.Span.Start), reason))
+	d, _ := sp.state.partition(born)
+	sp.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, sp.state.quoteKey(d.Span.Start), reason))
 	upper.reason = lower.reason
-	if e, ok := m.lead.splitting.early[born]; ok {
-		delete(m.lead.splitting.early, born)
-		m.reportLeader(e.from, &e.report)
+	if e, ok := sp.early[born]; ok {
+		delete(sp.early, born)
+		sp.machine.reportLeader(e.from, &e.report)
 	}
 }
 
 // keepEarly keeps a report until its partition has a record: the next one may be seconds away.
-func (s *splitting) keepEarly(from kv.NodeID, r LeaderReport) {
-	if old := s.early[r.Partition].report; r.Term >= old.Term {
+func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
+	if old := sp.early[r.Partition].report; r.Term >= old.Term {
 		r.Descriptor = cmp.Or(r.Descriptor, old.Descriptor)
-		s.early[r.Partition] = earlyReport{from, r}
+		sp.early[r.Partition] = earlyReport{from, r}
 	}
 }
 
@@ -212,35 +221,41 @@ func (ps *partitionState) measured(s size, now kv.Instant) {
 	}
 }
 
-// finishSplits ends the births whose replicas all exist.
-func (m *Machine) finishSplits() {
-	for _, p := range sortedKeys(m.state.splits.newborn) {
-		first := func(o *order) bool { return o.replica < m.state.splits.newborn[p] }
-		if !slices.ContainsFunc(m.lead.partitions.peek(p).orders, first) {
-			m.lead.env.propose(&partitionBorn{Partition: p})
+// finish ends the births whose replicas all exist.
+func (sp *splits) finish() {
+	for _, p := range sortedKeys(sp.state.splits.newborn) {
+		first := func(o *order) bool { return o.replica < sp.state.splits.newborn[p] }
+		if !slices.ContainsFunc(sp.partitions.peek(p).orders, first) {
+			sp.env.propose(&partitionBorn{Partition: p})
 		}
 	}
-	for _, p := range sortedKeys(m.lead.splitting.early) {
-		if !m.state.splits.reserved[p] { // its keyspace is gone
-			delete(m.lead.splitting.early, p)
+	for _, p := range sortedKeys(sp.early) {
+		if !sp.state.splits.reserved[p] { // its keyspace is gone
+			delete(sp.early, p)
 		}
 	}
 }
 
 // sample asks a leader to look for a skew. That is no operator: nothing waits for it, and it is not repeated.
-func (m *Machine) sample(p kv.PartitionID) {
-	d, _ := m.state.partition(p)
-	ps := m.lead.partitions.edit(p)
-	ps.split.sampleEnd, ps.split.sampleAt = m.lead.env.now+sampleTakes, m.lead.env.now+splitPause
-	m.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
+func (sp *splits) sample(p kv.PartitionID) {
+	d, _ := sp.state.partition(p)
+	ps := sp.partitions.edit(p)
+	ps.split.sampleEnd, ps.split.sampleAt = sp.env.now+sampleTakes, sp.env.now+splitPause
+	sp.env.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
 }
 
 // SplitDeclined learns that a leader has found no key at which a split would help.
 func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
-	if m.lead == nil || from == 0 || m.lead.partitions.peek(x.Partition).leader != from {
+	if m.lead != nil {
+		m.lead.splits.declined(from, x)
+	}
+}
+
+func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
+	if from == 0 || sp.partitions.peek(x.Partition).leader != from {
 		return
 	}
-	now, ps := m.lead.env.now, m.lead.partitions.edit(x.Partition)
+	now, ps := sp.env.now, sp.partitions.edit(x.Partition)
 	h := &ps.split
 	sampled := x.Skew != kv.SkewLargeKey && now < h.sampleEnd
 	h.sampleEnd = 0
@@ -253,10 +268,10 @@ func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 		default:
 			h.sizeAfter = now + splitPause
 		}
-		m.lead.operators.end(o, nil)
+		sp.operators.end(o, nil)
 	}
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
-		m.lead.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, m.state.quoteKey(x.Key))})
+		sp.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, sp.state.quoteKey(x.Key))})
 	}
 	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewLasts
 }
