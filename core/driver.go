@@ -11,8 +11,6 @@ import (
 // driver is what the leader knows of nodes and partitions from their reports, and the orders
 // and operators that are under way.
 type driver struct {
-	planAt kv.Instant
-
 	awaitingLeader map[kv.PartitionID]*waiting
 }
 
@@ -104,7 +102,7 @@ func (m *Machine) advance(now kv.Instant) {
 	if m.lead.env.ticked {
 		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
 	} else {
-		m.lead.driver.planAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
+		m.lead.plans.nextAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
 		for _, o := range m.lead.operators.running {
 			o.progressAt, o.startedAt = now, now
 		}

@@ -252,7 +252,7 @@ func (f *fakeCluster) plan() {
 
 // view is what a plan would see now.
 func (m *Machine) view() *placement.View {
-	m.lead.planning.due = true
+	m.lead.plans.due = true
 	t := m.TakePlan()
 	defer m.Planned(t)
 	return t.wholeView()

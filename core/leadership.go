@@ -15,7 +15,6 @@ type leadership struct {
 	waiting    map[RequestID]*waiting
 	driver     driver
 	holds      holds
-	planning   planning
 
 	partitions partitionTable
 	events     eventLog
@@ -26,6 +25,7 @@ type leadership struct {
 	drops      drops
 	operators  operators
 	splits     splits
+	plans      plans
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -82,6 +82,10 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
 		versions: &l.versions, operators: &l.operators,
 		early: map[kv.PartitionID]earlyReport{},
+	}
+	l.plans = plans{
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		operators: &l.operators, splits: &l.splits,
 	}
 	return l
 }

@@ -126,8 +126,8 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.lead.operators.tick()
 	m.lead.splits.tick()
 	m.lead.events.flush()
-	if m.lead.env.now >= m.lead.driver.planAt {
-		m.lead.driver.planAt = m.lead.env.now.Add(m.opts.PlanEvery)
+	if m.lead.env.now >= m.lead.plans.nextAt {
+		m.lead.plans.nextAt = m.lead.env.now.Add(m.opts.PlanEvery)
 		m.lead.orders.finishKeyspaces()
 		m.lead.drops.expireReports()
 		m.lead.splits.finish()
@@ -138,7 +138,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 		m.lead.members.logLivenessChanges()
 		m.lead.members.updateOverload()
 		m.lead.members.expireWorkMoves()
-		m.lead.planning.due = true
+		m.lead.plans.due = true
 	}
 }
 

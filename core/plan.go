@@ -18,11 +18,20 @@ const splitsMax = 32
 // nothing any more, which would draw leaders to it.
 const reportsMissed = time.Second
 
-// planning is the leader's side of plans.
-type planning struct {
-	due    bool
-	task   *PlanTask // that is out
-	rounds int
+// plans hands snapshots of the cluster to the planner, and starts the operators that it returns.
+type plans struct {
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	events     *eventLog
+	members    *members
+	operators  *operators
+	splits     *splits
+
+	nextAt kv.Instant // when the next round of periodic work is due
+	due    bool       // TakePlan should return a task
+	task   *PlanTask  // the task in progress, or nil
+	rounds int        // number of tasks handed out
 }
 
 // PlanTask is one plan to be made off the loop, from snapshots that cost the same for any number of partitions.
@@ -39,36 +48,43 @@ type PlanTask struct {
 
 // TakePlan hands out the plan that is due, nil if none is. The next one of a term comes only after Planned.
 func (m *Machine) TakePlan() *PlanTask {
-	if m.lead == nil || m.state.cluster == nil || !m.lead.planning.due || m.lead.planning.task != nil {
+	if m.lead == nil {
+		return nil
+	}
+	return m.lead.plans.take()
+}
+
+func (pl *plans) take() *PlanTask {
+	if pl.state.cluster == nil || !pl.due || pl.task != nil {
 		return nil
 	}
 	t := &PlanTask{
-		view: m.limits(), now: m.lead.env.now, version: m.state.version, data: m.state.dataVoters(), system: m.state.cluster.Voters,
-		keyspaces: m.state.keyspaces.Clone(), descriptors: m.state.partitions.Clone(), parts: m.lead.partitions.snapshot(),
+		view: pl.limits(), now: pl.env.now, version: pl.state.version, data: pl.state.dataVoters(), system: pl.state.cluster.Voters,
+		keyspaces: pl.state.keyspaces.Clone(), descriptors: pl.state.partitions.Clone(), parts: pl.partitions.snapshot(),
 	}
-	t.view.Round, t.view.Nodes = m.lead.planning.rounds, make([]placement.Node, 0, m.state.nodes.Len())
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		t.view.Nodes = append(t.view.Nodes, m.lead.members.view(n))
+	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
+	pl.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		t.view.Nodes = append(t.view.Nodes, pl.members.view(n))
 		return true
 	})
-	for _, o := range m.lead.operators.running {
+	for _, o := range pl.operators.running {
 		t.view.Running = append(t.view.Running, o.view())
 	}
-	m.lead.planning.due, m.lead.planning.task = false, t
-	m.lead.planning.rounds++
+	pl.due, pl.task = false, t
+	pl.rounds++
 	return t
 }
 
 // limits is a view that has nothing else yet.
-func (m *Machine) limits() placement.View {
-	o, nodes := &m.opts, m.state.registered()
-	leaders := min(m.state.partitions.Len()/32, splitsMax) // both halves of a split are led by one node: balance has to keep up
+func (pl *plans) limits() placement.View {
+	o, nodes := &pl.env.opts, pl.state.registered()
+	leaders := min(pl.state.partitions.Len()/32, splitsMax) // both halves of a split are led by one node: balance has to keep up
 	v := placement.View{
 		RepairsMax: cmp.Or(o.RepairsMax, max(4, nodes)), DrainMovesMax: o.DrainMovesMax,
 		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
 		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
 	}
-	if m.state.version >= kv.VersionSplits { // older programs cut their logs under a copy, and report no disks
+	if pl.state.version >= kv.VersionSplits { // older programs cut their logs under a copy, and report no disks
 		v.ReplicaMovesMax = cmp.Or(o.ReplicaMovesMax, 2*nodes)
 	}
 	return v
@@ -150,44 +166,50 @@ func (ps *partitionState) busy(d *kv.Descriptor, now kv.Instant) bool {
 
 // Planned starts the steps of a plan that has run, but for those whose premises have changed meanwhile.
 func (m *Machine) Planned(t *PlanTask) {
-	if m.lead == nil || m.lead.planning.task != t {
+	if m.lead != nil {
+		m.lead.plans.finish(t)
+	}
+}
+
+func (pl *plans) finish(t *PlanTask) {
+	if pl.task != t {
 		return // of another term
 	}
-	m.lead.planning.task = nil
-	m.lead.partitions.release()
-	if len(t.steps) == 0 || t.data != m.state.dataVoters() || t.system != m.state.cluster.Voters {
+	pl.task = nil
+	pl.partitions.release()
+	if len(t.steps) == 0 || t.data != pl.state.dataVoters() || t.system != pl.state.cluster.Voters {
 		return
 	}
-	changed := m.changedNodes(t)
+	changed := pl.changedNodes(t)
 	// Operators and events that are not proposed yet end with this leadership: moves of replicas are left to the next leader.
 	handsOver := slices.ContainsFunc(t.steps, func(x placement.Operator) bool {
 		return x.Kind == placement.MoveLeader && x.Partition == kv.SystemPartition
 	})
 	if handsOver {
-		m.lead.events.due = 0
-		m.lead.events.flush()
+		pl.events.due = 0
+		pl.events.flush()
 	}
 	for i := range t.steps {
 		x := &t.steps[i]
-		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && m.lead.members.silence(x.Node) > reportsMissed {
+		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && pl.members.silence(x.Node) > reportsMissed {
 			continue
 		}
-		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && m.lead.members.coreTooLarge() {
+		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && pl.members.coreTooLarge() {
 			continue // The core is about to shrink, and the new voter could move its majority to another domain.
 		}
-		if !changed[x.Node] && m.unchanged(t, x.Partition, changed) {
-			m.startStep(x)
+		if !changed[x.Node] && pl.unchanged(t, x.Partition, changed) {
+			pl.startStep(x)
 		}
 	}
 }
 
 // changedNodes are those that are not fit for the same as when a plan began.
-func (m *Machine) changedNodes(t *PlanTask) map[kv.NodeID]bool {
+func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 	changed := map[kv.NodeID]bool{}
 	for i := range t.view.Nodes {
 		was := &t.view.Nodes[i]
-		if info, ok := m.state.node(was.Node); ok { // one that is forgotten had nothing
-			is := m.lead.members.view(info)
+		if info, ok := pl.state.node(was.Node); ok { // one that is forgotten had nothing
+			is := pl.members.view(info)
 			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full
 		}
 	}
@@ -195,19 +217,19 @@ func (m *Machine) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 }
 
 // unchanged reports whether a partition and its nodes are as a plan saw them.
-func (m *Machine) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]bool) bool {
-	d, ok := m.state.partition(p)
-	if !ok || m.state.phase(d) == phaseDropping {
+func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]bool) bool {
+	d, ok := pl.state.partition(p)
+	if !ok || pl.state.phase(d) == phaseDropping {
 		return false
 	}
-	is := m.lead.partitions.peek(p)
+	is := pl.partitions.peek(p)
 	was, _ := t.parts.Get(is) // it had a leader
 	old, _ := t.descriptors.Get(d)
-	return d == old && !is.busy(d, m.lead.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
+	return d == old && !is.busy(d, pl.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
 		is.place.restUntil == was.place.restUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
 }
 
-func (m *Machine) startStep(x *placement.Operator) {
+func (pl *plans) startStep(x *placement.Operator) {
 	o := &operator{partition: x.Partition, cause: x.Cause, reason: x.Reason, planned: true}
 	switch x.Kind {
 	case placement.AddReplica, placement.ReplaceReplica:
@@ -216,12 +238,12 @@ func (m *Machine) startStep(x *placement.Operator) {
 		o.remove = x.Node
 	case placement.MoveLeader:
 		o.moveTo, o.rests = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
-		m.lead.members.addWorkMove(x)
+		pl.members.addWorkMove(x)
 	case placement.Split:
 		o.split = &splitStep{}
 	case placement.Sample:
-		m.lead.splits.sample(x.Partition)
+		pl.splits.sample(x.Partition)
 		return
 	}
-	m.lead.operators.start(o)
+	pl.operators.start(o)
 }

@@ -176,9 +176,9 @@ func TestPlanIsOvertaken(t *testing.T) {
 		"dropped":          func(f *fakeCluster) { f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: DefaultKeyspace}}) },
 	} {
 		f := newest(t, 4, Options{DeadAfter: 5 * time.Second})
-		f.m.lead.planning.task, f.nodes[3].alive = &PlanTask{}, false // no plan while the node dies
+		f.m.lead.plans.task, f.nodes[3].alive = &PlanTask{}, false // no plan while the node dies
 		f.run(7 * time.Second)
-		f.m.lead.planning.task = nil
+		f.m.lead.plans.task = nil
 		task, done := f.m.TakePlan(), make(chan bool)
 		before := task.wholeView()
 		go func() {
