@@ -49,7 +49,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.SetKeyspace != nil:
 		m.setKeyspace(id, req.SetKeyspace)
 	case req.Hold != nil:
-		m.hold(id, req.Hold)
+		m.lead.holds.request(id, req.Hold)
 	case req.Join != nil:
 		m.join(id, req.Join)
 	case req.Status != nil && req.Status.Operators:

@@ -135,7 +135,7 @@ func TestStepForward(t *testing.T) {
 	}
 	for range 10 {
 		w.run(time.Minute)
-		if c := w.m.ceiling(); c > before {
+		if c := w.m.lead.holds.advanceCeiling(); c > before {
 			t.Fatalf("the ceiling %v has passed the hold at %v", c, before)
 		}
 		w.m.Admin(RequestID(w.now), &kv.AdminRequest{Hold: &kv.Hold{Timestamp: before}})

@@ -18,6 +18,11 @@ import (
 //   - A hold is accepted only at or above every ceiling sent before, so a ceiling is a promise for ever.
 //   - A new leader sends no ceiling before all clients had the time to renew the holds of earlier leaders.
 type holds struct {
+	machine *Machine
+	env     *leaderEnv
+	state   *state
+	oracle  *oracle
+
 	since   kv.Timestamp // when this leadership began, or cluster time last stepped
 	open    []hold       // rising in both fields: one that came later and is lower hides those before
 	ceiling kv.Timestamp // the highest one sent
@@ -44,8 +49,6 @@ const (
 	// holdSlack is how young a snapshot may be and need no hold. Nothing is collected sooner anyway.
 	holdSlack = kv.RetentionMin
 )
-
-func newHolds(bound kv.Timestamp) holds { return holds{since: bound} }
 
 // restart begins all waits again after cluster time has jumped to now: clients have had no time to
 // renew or to ask for their holds (rule T9).
@@ -93,52 +96,52 @@ func (h *holds) until(limit kv.Timestamp) kv.Timestamp {
 	return later(h.open[0].from, holdLapse)
 }
 
-// ceiling is up to where partitions may collect.
-func (m *Machine) ceiling() kv.Timestamp {
-	h, limit := &m.lead.holds, m.lead.oracle.limit
+// advanceCeiling is up to where partitions may collect.
+func (h *holds) advanceCeiling() kv.Timestamp {
+	limit := h.oracle.limit
 	if limit == 0 || limit < later(h.since, holdLapse) {
 		return 0
 	}
 	c := later(limit, -holdSlack)
 	if at := h.lowest(limit); at != 0 {
-		stepped := (&kv.ClusterTime{Steps: m.state.time.steps}).SteppedSince(at)
-		c = min(c, max(at, later(later(limit, -stepped), -m.opts.HoldMax)))
+		stepped := (&kv.ClusterTime{Steps: h.state.time.steps}).SteppedSince(at)
+		c = min(c, max(at, later(later(limit, -stepped), -h.env.opts.HoldMax)))
 	}
 	h.ceiling = max(h.ceiling, c)
 	return h.ceiling
 }
 
-// hold accepts a hold, which counts at once. Its answer proves that this leader still led when the request came: so
+// request accepts a hold, which counts at once. Its answer proves that this leader still led when the request came: so
 // the client's next renewal reaches a later leader in time.
-func (m *Machine) hold(id RequestID, r *kv.Hold) {
-	h, o := &m.lead.holds, m.lead.oracle
+func (h *holds) request(id RequestID, r *kv.Hold) {
+	o := h.oracle
 	switch {
 	case r.Timestamp == 0:
-		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must name the timestamp that is to stay readable"))
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must name the timestamp that is to stay readable"))
 		return
-	case r.Timestamp > m.state.bound:
-		m.sink.Reply(id, nil, kv.Errorf(kv.Future, "timestamp %v was never granted: nothing is held for it", r.Timestamp))
+	case r.Timestamp > h.state.bound:
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "timestamp %v was never granted: nothing is held for it", r.Timestamp))
 		return
 	}
 	if len(h.waiting) >= AdminWaitingMax { // there are fewer requests than that: some were given up
-		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return m.lead.waiting[x.request.id] != x.request })
+		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.machine.lead.waiting[x.request.id] != x.request })
 	}
-	w := m.await(&waiting{id: id, what: "hold of " + r.Timestamp.String(), holds: true})
+	w := h.machine.await(&waiting{id: id, what: "hold of " + r.Timestamp.String(), holds: true})
 	h.waiting = append(h.waiting, waitingHold{request: w, above: max(o.limit, o.asked)})
 	h.add(max(o.limit, h.since), max(r.Timestamp, h.ceiling))
 }
 
-// answerHolds follows an extension of the bound that this leader has proposed in its term.
-func (m *Machine) answerHolds() {
-	h, limit := &m.lead.holds, m.lead.oracle.limit
+// replyConfirmed follows an extension of the bound that this leader has proposed in its term.
+func (h *holds) replyConfirmed() {
+	limit := h.oracle.limit
 	kept := h.waiting[:0]
 	for _, w := range h.waiting {
 		switch {
-		case m.lead.waiting[w.request.id] != w.request: // it was given up
+		case h.machine.lead.waiting[w.request.id] != w.request: // it was given up
 		case limit <= w.above:
 			kept = append(kept, w)
 		default:
-			m.answer(w.request, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
+			h.machine.answer(w.request, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
 		}
 	}
 	clear(h.waiting[len(kept):])

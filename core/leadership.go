@@ -14,7 +14,6 @@ type leadership struct {
 	lastNumber uint64
 	waiting    map[RequestID]*waiting
 	driver     driver
-	holds      holds
 
 	partitions partitionTable
 	events     eventLog
@@ -26,6 +25,7 @@ type leadership struct {
 	operators  operators
 	splits     splits
 	plans      plans
+	holds      holds
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -55,7 +55,6 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		proposals: map[uint64]*waiting{},
 		waiting:   map[RequestID]*waiting{},
 		driver:    newDriver(),
-		holds:     newHolds(s.bound),
 	}
 	l.partitions = newPartitionTable()
 	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members}
@@ -86,6 +85,10 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.plans = plans{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		operators: &l.operators, splits: &l.splits,
+	}
+	l.holds = holds{
+		machine: m, env: &l.env, state: s, oracle: l.oracle,
+		since: s.bound,
 	}
 	return l
 }

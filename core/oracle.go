@@ -168,7 +168,7 @@ func (m *Machine) Draw(from kv.NodeID, d Draw) {
 // boundApplied follows an extension that this leader proposed.
 func (m *Machine) boundApplied() {
 	m.lead.oracle.extended(m.state.bound)
-	m.answerHolds()
+	m.lead.holds.replyConfirmed()
 	m.serve()
 }
 

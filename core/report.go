@@ -33,7 +33,7 @@ func (m *Machine) Report(from kv.NodeID, r *Report) {
 	m.reportHeld(from, r)
 	m.reportDamaged(was, ns.damaged())
 	if r.Complete {
-		m.sink.Retain(from, m.retain(r.Loop))
+		m.sink.Retain(from, m.lead.holds.retain(r.Loop))
 	}
 }
 

@@ -85,20 +85,20 @@ type KeyspaceRetention struct {
 	Retention time.Duration
 }
 
-func (m *Machine) retain(loop int) Retain {
-	k := Retain{Loop: loop, Ceiling: m.ceiling(), Revision: m.state.revision}
-	m.state.keyspaces.Ascend(func(r keyspaceRecord) bool {
+func (h *holds) retain(loop int) Retain {
+	k := Retain{Loop: loop, Ceiling: h.advanceCeiling(), Revision: h.state.revision}
+	h.state.keyspaces.Ascend(func(r keyspaceRecord) bool {
 		if r.Retention != 0 {
 			k.Retentions = append(k.Retentions, KeyspaceRetention{r.ID, r.Retention})
 		}
 		return true
 	})
-	if _, ok := m.state.partition(kv.SystemPartition); !ok || m.state.version < kv.VersionUpkeep {
+	if _, ok := h.state.partition(kv.SystemPartition); !ok || h.state.version < kv.VersionUpkeep {
 		return k
 	}
-	k.Quotas, k.Compactions = len(m.state.quotas) > 0, m.state.compactionList()
-	k.CoreVoters = m.state.coreVoters()
-	if index, ok := m.state.keyspaceNamed(kv.KeyspaceExpiry); ok && index.Own() {
+	k.Quotas, k.Compactions = len(h.state.quotas) > 0, h.state.compactionList()
+	k.CoreVoters = h.state.coreVoters()
+	if index, ok := h.state.keyspaceNamed(kv.KeyspaceExpiry); ok && index.Own() {
 		k.Expiry = index.ID
 	}
 	return k
