@@ -180,7 +180,7 @@ func (m *Machine) stateChanged(res result) {
 	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
 		m.lead.drops.driveSealing(k)
 	}
-	m.refreshDamaged(res.touched)
+	m.lead.reports.refreshDamaged(res.touched)
 	m.lead.orders.send()
 }
 

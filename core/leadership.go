@@ -26,6 +26,7 @@ type leadership struct {
 	splits     splits
 	plans      plans
 	holds      holds
+	reports    reports
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -79,7 +80,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.splits = splits{
 		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
-		versions: &l.versions, operators: &l.operators,
+		versions: &l.versions, operators: &l.operators, reports: &l.reports,
 		early: map[kv.PartitionID]earlyReport{},
 	}
 	l.plans = plans{
@@ -89,6 +90,11 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.holds = holds{
 		machine: m, env: &l.env, state: s, oracle: l.oracle,
 		since: s.bound,
+	}
+	l.reports = reports{
+		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
+		members: &l.members, versions: &l.versions, orders: &l.orders, splits: &l.splits,
+		holds: &l.holds,
 	}
 	return l
 }

@@ -33,6 +33,7 @@ type splits struct {
 	events     *eventLog
 	versions   *versions
 	operators  *operators
+	reports    *reports
 
 	requests []*waiting                     // admin requests, oldest first
 	early    map[kv.PartitionID]earlyReport // by reserved partition ID
@@ -202,7 +203,7 @@ func (sp *splits) applied(p, born kv.PartitionID) {
 	upper.reason = lower.reason
 	if e, ok := sp.early[born]; ok {
 		delete(sp.early, born)
-		sp.machine.reportLeader(e.from, &e.report)
+		sp.reports.handleLeader(e.from, &e.report)
 	}
 }
 
