@@ -7,6 +7,24 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
+// adminRequests validates admin requests, proposes their commands, and tracks each request until it
+// has a reply.
+type adminRequests struct {
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	members    *members
+	versions   *versions
+	policies   *policies
+	operators  *operators
+
+	waiting    map[RequestID]*waiting
+	proposals  map[uint64]*waiting // by number, until the command is applied
+	lastNumber uint64              // number of the last proposal
+	// awaitingLeader holds the CreateKeyspace request that waits for each new partition to be led.
+	awaitingLeader map[kv.PartitionID]*waiting
+}
+
 // waiting is an admin request that is not answered yet.
 type waiting struct {
 	id     RequestID
@@ -33,7 +51,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.sink.Reply(id, nil, kv.Errorf(kv.NotLeader, "this node does not lead the core"))
 		return
 	}
-	if err := m.mayWait(id); err != nil {
+	if err := m.lead.admin.admit(id); err != nil {
 		m.sink.Reply(id, nil, err)
 		return
 	}
@@ -41,29 +59,29 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case m.state.cluster == nil:
 		m.sink.Reply(id, nil, notInitialized())
 	case req.CreateKeyspace != nil:
-		m.createKeyspace(id, req.CreateKeyspace)
+		m.lead.admin.createKeyspace(id, req.CreateKeyspace)
 	case req.DropKeyspace != nil:
-		m.dropKeyspace(id, req.DropKeyspace)
+		m.lead.admin.dropKeyspace(id, req.DropKeyspace)
 	case req.Transactions != nil && req.Transactions.Lost:
 		m.sink.Reply(id, &kv.AdminResponse{Transactions: m.lostWrites(req.Transactions.LostAfter)}, nil)
 	case req.SetKeyspace != nil:
-		m.setKeyspace(id, req.SetKeyspace)
+		m.lead.admin.setKeyspace(id, req.SetKeyspace)
 	case req.Hold != nil:
 		m.lead.holds.request(id, req.Hold)
 	case req.Join != nil:
-		m.join(id, req.Join)
+		m.lead.admin.join(id, req.Join)
 	case req.Status != nil && req.Status.Operators:
 		m.sink.Reply(id, &kv.AdminResponse{Operators: m.lead.operators.list()}, nil)
 	case req.Status != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Status: m.status()}, nil)
 	case req.ChangeReplicas != nil:
-		m.changeReplicas(id, req.ChangeReplicas)
+		m.lead.admin.changeReplicas(id, req.ChangeReplicas)
 	case req.Split != nil:
 		m.lead.splits.request(id, req.Split)
 	case req.SetDuty != nil:
-		m.setDuty(id, req.SetDuty)
+		m.lead.admin.setDuty(id, req.SetDuty)
 	case req.Policy != nil:
-		m.askPolicy(id, req.Policy)
+		m.lead.admin.policy(id, req.Policy)
 	case req.Events != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Events: m.Events(req.Events)}, nil)
 	default:
@@ -71,11 +89,11 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	}
 }
 
-func (m *Machine) mayWait(id RequestID) *kv.Error {
-	if len(m.lead.waiting) >= AdminWaitingMax {
+func (ar *adminRequests) admit(id RequestID) *kv.Error {
+	if len(ar.waiting) >= AdminWaitingMax {
 		return kv.Errorf(kv.Unavailable, "%d admin requests wait already, which is the limit: try again", AdminWaitingMax)
 	}
-	if m.lead.waiting[id] != nil {
+	if ar.waiting[id] != nil {
 		return kv.Errorf(kv.Internal, "admin request %d waits already", id)
 	}
 	return nil
@@ -86,63 +104,69 @@ func (m *Machine) Waiting() (requests, draws int) {
 	if m.lead == nil {
 		return 0, 0
 	}
-	return len(m.lead.waiting), len(m.lead.oracle.waiting)
+	return len(m.lead.admin.waiting), len(m.lead.oracle.waiting)
 }
 
 // Cancel gives up a waiting admin request: it is answered with Timeout, which says what is missing.
 // What it has begun goes on.
 func (m *Machine) Cancel(id RequestID) {
-	if m.lead == nil || m.lead.waiting[id] == nil {
+	if m.lead != nil {
+		m.lead.admin.cancel(id)
+	}
+}
+
+func (ar *adminRequests) cancel(id RequestID) {
+	if ar.waiting[id] == nil {
 		return
 	}
-	w := m.lead.waiting[id]
+	w := ar.waiting[id]
 	why := "it is proposed, but not committed yet"
 	switch {
 	case w.operator != nil:
 		why = "the change is ordered, but not done yet"
 	case w.splitAt != nil:
-		m.answer(w, nil, kv.Errorf(kv.Timeout, "%s: %s", w.what, w.delay))
+		ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s", w.what, w.delay))
 		return
 	case w.holds:
 		why = "the core has not shown yet that it can write to its log"
 	case w.number == 0:
 		why = fmt.Sprintf("it is committed, but %d of its partitions have no leader yet", len(w.leaders))
 	}
-	m.answer(w, nil, kv.Errorf(kv.Timeout, "%s: %s, and goes on", w.what, why))
+	ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s, and goes on", w.what, why))
 }
 
-// answer ends the waiting of a request.
-func (m *Machine) answer(w *waiting, resp *kv.AdminResponse, err *kv.Error) {
-	delete(m.lead.waiting, w.id)
+// reply ends the waiting of a request.
+func (ar *adminRequests) reply(w *waiting, resp *kv.AdminResponse, err *kv.Error) {
+	delete(ar.waiting, w.id)
 	if w.number != 0 {
-		delete(m.lead.proposals, w.number)
+		delete(ar.proposals, w.number)
 	}
 	if w.operator != nil {
 		w.operator.waiter = nil
 	}
 	for p := range w.leaders {
-		delete(m.lead.driver.awaitingLeader, p)
+		delete(ar.awaitingLeader, p)
 	}
-	m.sink.Reply(w.id, resp, err)
+	ar.env.sink.Reply(w.id, resp, err)
 }
 
-func (m *Machine) await(w *waiting) *waiting {
-	m.lead.waiting[w.id] = w
+func (ar *adminRequests) await(w *waiting) *waiting {
+	ar.waiting[w.id] = w
 	return w
 }
 
-func (m *Machine) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
-	c, err := m.planKeyspace(r)
+func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
+	c, err := ar.planKeyspace(r)
 	if err != nil {
-		m.sink.Reply(id, nil, err)
+		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("create keyspace %q", r.Name), keyspace: r.Name})
-	m.proposeFor(w, c)
+	w := ar.await(&waiting{id: id, what: fmt.Sprintf("create keyspace %q", r.Name), keyspace: r.Name})
+	ar.proposeFor(w, c)
 }
 
 // planKeyspace decides where the partitions of a new keyspace go.
-func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error) {
+func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error) {
 	count := r.Partitions
 	switch r.Scheme {
 	case kv.SchemeRange:
@@ -156,11 +180,11 @@ func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error
 	if err := checkName(r.Name, r.Scheme); err != nil {
 		return nil, err
 	}
-	if err := m.state.mayCreate(r.Name, count); err != nil {
+	if err := ar.state.mayCreate(r.Name, count); err != nil {
 		return nil, err
 	}
-	nodes, live := m.lead.members.candidates()
-	voters := min(m.state.dataVoters(), len(nodes))
+	nodes, live := ar.members.candidates()
+	voters := min(ar.state.dataVoters(), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable, "%d of %d nodes are live: the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
 	}
@@ -170,9 +194,9 @@ func (m *Machine) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error
 	}
 	switch {
 	case c.Scheme == kv.SchemeRevisioned:
-		return c, m.lead.versions.require("revisioned keyspaces", kv.VersionRevisioned)
+		return c, ar.versions.require("revisioned keyspaces", kv.VersionRevisioned)
 	case kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own():
-		return c, m.lead.versions.require("keys that expire", kv.VersionRevisioned)
+		return c, ar.versions.require("keys that expire", kv.VersionRevisioned)
 	}
 	return c, nil
 }
@@ -190,70 +214,76 @@ func (vs *versions) require(what string, since kv.Version) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, since, vs.state.version, why)
 }
 
-// requestApplied goes on with a request whose command is applied.
-func (m *Machine) requestApplied(w *waiting, res result) {
+// commandApplied goes on with a request whose command is applied.
+func (ar *adminRequests) commandApplied(number uint64, res result) {
+	w := ar.proposals[number]
+	if w == nil || number == 0 {
+		return
+	}
+	delete(ar.proposals, number)
+	w.number = 0
 	switch {
 	case res.err != nil:
-		m.answer(w, nil, res.err)
+		ar.reply(w, nil, res.err)
 	case w.keyspace != "":
 		w.leaders = map[kv.PartitionID]struct{}{}
 		for _, p := range res.touched {
 			w.leaders[p] = struct{}{}
-			m.lead.driver.awaitingLeader[p] = w
+			ar.awaitingLeader[p] = w
 		}
 	case w.policy:
-		a := m.lead.policies.response(0)
-		a.Topology = &kv.Topology{Nodes: m.state.nodeList()} // who is to be told
-		m.answer(w, a, nil)
+		a := ar.policies.response(0)
+		a.Topology = &kv.Topology{Nodes: ar.state.nodeList()} // who is to be told
+		ar.reply(w, a, nil)
 	case res.node != 0:
-		m.answer(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: res.node, Nodes: m.state.nodeList()}}, nil)
+		ar.reply(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: ar.state.cluster.ID, Node: res.node, Nodes: ar.state.nodeList()}}, nil)
 	default:
-		m.answer(w, &kv.AdminResponse{}, nil)
+		ar.reply(w, &kv.AdminResponse{}, nil)
 	}
 }
 
-// leaderHeard goes on with a CreateKeyspace that waits for the partition to be led.
-func (m *Machine) leaderHeard(p kv.PartitionID) {
-	w := m.lead.driver.awaitingLeader[p]
+// leaderReported goes on with a CreateKeyspace that waits for the partition to be led.
+func (ar *adminRequests) leaderReported(p kv.PartitionID) {
+	w := ar.awaitingLeader[p]
 	if w == nil {
 		return
 	}
-	delete(m.lead.driver.awaitingLeader, p)
+	delete(ar.awaitingLeader, p)
 	delete(w.leaders, p)
 	if len(w.leaders) == 0 {
-		m.answer(w, &kv.AdminResponse{Topology: m.state.topology(w.keyspace, &m.lead.partitions)}, nil)
+		ar.reply(w, &kv.AdminResponse{Topology: ar.state.topology(w.keyspace, ar.partitions)}, nil)
 	}
 }
 
 // join registers a node. A new nonce at the address of a node that is heard right now is more
 // likely a wrong address than a wiped disk: that has to wait until the other falls silent. While nodes
 // change places several may be listed at one address.
-func (m *Machine) join(id RequestID, r *kv.JoinCluster) {
+func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 	if err := checkJoin(r); err != nil {
-		m.sink.Reply(id, nil, err)
+		ar.env.sink.Reply(id, nil, err)
 		return
 	}
 	var known, occupant kv.NodeInfo
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+	ar.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Nonce == r.Nonce {
 			known = n
-		} else if n.Address == r.Address && n.Nonce != 0 && m.lead.members.liveness(n.ID) == kv.NodeLive {
+		} else if n.Address == r.Address && n.Nonce != 0 && ar.members.liveness(n.ID) == kv.NodeLive {
 			occupant = n
 		}
 		return true
 	})
 	switch {
 	case known.ID != 0 && !known.Replaced && known.Address == r.Address && known.Locality == r.Locality:
-		m.sink.Reply(id, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: m.state.cluster.ID, Node: known.ID, Nodes: m.state.nodeList()}}, nil)
+		ar.env.sink.Reply(id, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: ar.state.cluster.ID, Node: known.ID, Nodes: ar.state.nodeList()}}, nil)
 		return
 	case known.ID == 0 && occupant.ID != 0:
-		m.sink.Reply(id, nil, kv.Errorf(kv.Unavailable,
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Unavailable,
 			"node %d at the address %s is live: if this is that node with a new disk, try again in %v; if not, give it an address of its own",
-			occupant.ID, r.Address, m.opts.SuspectAfter))
+			occupant.ID, r.Address, ar.env.opts.SuspectAfter))
 		return
 	}
-	w := m.await(&waiting{id: id, what: "join of " + r.Address})
-	m.proposeFor(w, &join{Address: r.Address, Locality: r.Locality, Nonce: r.Nonce})
+	w := ar.await(&waiting{id: id, what: "join of " + r.Address})
+	ar.proposeFor(w, &join{Address: r.Address, Locality: r.Locality, Nonce: r.Nonce})
 }
 
 func checkJoin(r *kv.JoinCluster) *kv.Error {
@@ -271,31 +301,31 @@ func checkJoin(r *kv.JoinCluster) *kv.Error {
 }
 
 // changeReplicas makes an operator of an administrator's wish.
-func (m *Machine) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
-	if err := m.checkChange(r); err != nil {
-		m.sink.Reply(id, nil, err)
+func (ar *adminRequests) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
+	if err := ar.checkChange(r); err != nil {
+		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
+	w := ar.await(&waiting{id: id, what: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
 	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, cause: placement.ForBalance, reason: reasonAdministrator, waiter: w}
-	m.lead.operators.start(w.operator)
+	ar.operators.start(w.operator)
 }
 
-func (m *Machine) checkChange(r *kv.ChangeReplicas) *kv.Error {
-	d, ok := m.state.partition(r.Partition)
-	if !ok || m.state.phase(d) == phaseDropping {
+func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
+	d, ok := ar.state.partition(r.Partition)
+	if !ok || ar.state.phase(d) == phaseDropping {
 		return kv.Errorf(kv.NotFound, "partition %d does not exist", r.Partition)
 	}
 	if r.Add == r.Remove {
 		return kv.Errorf(kv.Invalid, "name a node to add, or a node to remove, or two different ones")
 	}
-	if op := m.lead.partitions.edit(r.Partition).operator; op != nil {
+	if op := ar.partitions.edit(r.Partition).operator; op != nil {
 		return kv.Errorf(kv.Unavailable, "partition %d is being changed already (%v): try again", r.Partition, op)
 	}
-	if r.Add != 0 && m.lead.members.liveness(r.Add) != kv.NodeLive {
+	if r.Add != 0 && ar.members.liveness(r.Add) != kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not in the registry, or not live", r.Add)
 	}
-	if duty := m.state.duties[r.Add]; duty != kv.DutyActive {
+	if duty := ar.state.duties[r.Add]; duty != kv.DutyActive {
 		return kv.Errorf(kv.Invalid, "node %d is %v and takes no replica: make it active first, or choose another one", r.Add, duty)
 	}
 	if _, has := d.ReplicaOn(r.Remove); r.Remove != 0 && !has {
@@ -305,4 +335,19 @@ func (m *Machine) checkChange(r *kv.ChangeReplicas) *kv.Error {
 		return kv.Errorf(kv.Invalid, "partition %d has no other replica than that on node %d: add one first", r.Partition, r.Remove)
 	}
 	return nil
+}
+
+// partitionDropped answers a CreateKeyspace whose keyspace was dropped meanwhile.
+func (ar *adminRequests) partitionDropped(p kv.PartitionID) {
+	if w := ar.awaitingLeader[p]; w != nil {
+		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: it was dropped before its partitions had leaders", w.what))
+	}
+}
+
+// proposeFor sends a command whose result w waits for.
+func (ar *adminRequests) proposeFor(w *waiting, c command) {
+	ar.lastNumber++
+	w.number = ar.lastNumber
+	ar.proposals[w.number] = w
+	ar.env.sink.Propose(encodeCommand(proposed{number: w.number, command: c}))
 }

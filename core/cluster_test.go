@@ -286,8 +286,8 @@ func (c *mayhem) checkVolatile(t *testing.T) {
 			t.Errorf("node %d leads %d partitions, counted as %d", n, led[n], len(c.m.lead.members.nodes[n].leads))
 		}
 	}
-	if len(c.m.lead.operators.running) != 0 || len(c.m.lead.proposals) != 0 {
-		t.Errorf("%d operators and %d proposals are left", len(c.m.lead.operators.running), len(c.m.lead.proposals))
+	if len(c.m.lead.operators.running) != 0 || len(c.m.lead.admin.proposals) != 0 {
+		t.Errorf("%d operators and %d proposals are left", len(c.m.lead.operators.running), len(c.m.lead.admin.proposals))
 	}
 }
 

@@ -54,8 +54,8 @@ func (s *state) compactionList() (all []kv.KeyspaceCompaction) {
 	return all
 }
 
-func (m *Machine) planCompaction(r *kv.SetAutoCompaction) (*setCompaction, *kv.Error) {
-	k, ok := m.state.keyspaceNamed(r.Keyspace)
+func (ar *adminRequests) planCompaction(r *kv.SetAutoCompaction) (*setCompaction, *kv.Error) {
+	k, ok := ar.state.keyspaceNamed(r.Keyspace)
 	switch {
 	case !ok:
 		return nil, noKeyspace(r.Keyspace)
@@ -67,5 +67,5 @@ func (m *Machine) planCompaction(r *kv.SetAutoCompaction) (*setCompaction, *kv.E
 	if err := r.Keep.Check(); err != nil {
 		return nil, err
 	}
-	return &setCompaction{Keyspace: k.ID, Keep: r.Keep}, m.lead.versions.require("automatic compactions", kv.VersionUpkeep)
+	return &setCompaction{Keyspace: k.ID, Keep: r.Keep}, ar.versions.require("automatic compactions", kv.VersionUpkeep)
 }

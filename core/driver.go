@@ -8,12 +8,6 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// driver is what the leader knows of nodes and partitions from their reports, and the orders
-// and operators that are under way.
-type driver struct {
-	awaitingLeader map[kv.PartitionID]*waiting
-}
-
 // members tracks the liveness and load of the nodes. It also decides how many voters the core
 // needs, and when a departed node is removed from the registry.
 type members struct {
@@ -76,12 +70,6 @@ const (
 	listenGapMax  = kv.Instant(200 * time.Millisecond) // a longer time between two ticks was a pause of our own
 	proposalRetry = kv.Instant(2 * time.Second)        // then a command that changed nothing yet is proposed again
 )
-
-func newDriver() driver {
-	return driver{
-		awaitingLeader: map[kv.PartitionID]*waiting{},
-	}
-}
 
 // startDriver orders what was under way when leadership changed. Silence counts from here.
 func (m *Machine) startDriver() {
@@ -166,7 +154,7 @@ func (m *Machine) stateChanged(res result) {
 	for _, p := range res.touched {
 		d, ok := m.state.partition(p)
 		if !ok || m.state.dropped(d) {
-			m.stopAwaiting(p)
+			m.lead.admin.partitionDropped(p)
 		}
 		if ok {
 			m.lead.orders.sync(d)
@@ -182,13 +170,6 @@ func (m *Machine) stateChanged(res result) {
 	}
 	m.lead.reports.refreshDamaged(res.touched)
 	m.lead.orders.send()
-}
-
-// stopAwaiting answers a CreateKeyspace whose keyspace was dropped meanwhile.
-func (m *Machine) stopAwaiting(p kv.PartitionID) {
-	if w := m.lead.driver.awaitingLeader[p]; w != nil {
-		m.answer(w, nil, kv.Errorf(kv.NotFound, "%s: it was dropped before its partitions had leaders", w.what))
-	}
 }
 
 // forgetPartition drops what is known of a partition whose record is gone.

@@ -126,45 +126,45 @@ type sealing struct {
 	unasked []kv.PartitionID // of the present round of orders
 }
 
-func (m *Machine) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
+func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 	switch *r {
 	case kv.DropKeyspace{Name: r.Name}:
-		m.beginDrop(id, r.Name)
+		ar.beginDrop(id, r.Name)
 	case kv.DropKeyspace{Force: r.Force}:
-		m.forceDrop(id, r.Force)
+		ar.forceDrop(id, r.Force)
 	case kv.DropKeyspace{DismissThrough: r.DismissThrough}:
-		m.dismissLost(id, r.DismissThrough)
+		ar.dismissLost(id, r.DismissThrough)
 	default:
-		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request may drop a keyspace, force a drop or dismiss lost writes, but only one of them"))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request may drop a keyspace, force a drop or dismiss lost writes, but only one of them"))
 	}
 }
 
-func (m *Machine) beginDrop(id RequestID, name string) {
-	k, ok := m.state.keyspaceNamed(name)
+func (ar *adminRequests) beginDrop(id RequestID, name string) {
+	k, ok := ar.state.keyspaceNamed(name)
 	if !ok {
-		m.sink.Reply(id, nil, noKeyspace(name))
+		ar.env.sink.Reply(id, nil, noKeyspace(name))
 		return
 	}
 	var c command = &sealKeyspace{dropKeyspace{Keyspace: k.ID}}
-	if m.state.version < kv.VersionSeals || k.ID.Revisioned() { // no transaction includes a revisioned keyspace
+	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() { // no transaction includes a revisioned keyspace
 		c = &dropKeyspace{Keyspace: k.ID}
 	}
-	m.proposeFor(m.await(&waiting{id: id, what: fmt.Sprintf("drop keyspace %q", name)}), c)
+	ar.proposeFor(ar.await(&waiting{id: id, what: fmt.Sprintf("drop keyspace %q", name)}), c)
 }
 
-func (m *Machine) forceDrop(id RequestID, name string) {
+func (ar *adminRequests) forceDrop(id RequestID, name string) {
 	c := &endSealing{}
-	m.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+	ar.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Sealing && k.Name == name {
 			c.Keyspaces = append(c.Keyspaces, k.ID)
 		}
 		return true
 	})
 	if len(c.Keyspaces) == 0 {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is waiting: it has finished, or was not begun with kvcli keyspace drop", name))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is waiting: it has finished, or was not begun with kvcli keyspace drop", name))
 		return
 	}
-	m.proposeFor(m.await(&waiting{id: id, what: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
+	ar.proposeFor(ar.await(&waiting{id: id, what: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
 }
 
 // driveSealing begins a round of orders to the partitions of a sealing keyspace that have not

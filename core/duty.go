@@ -196,30 +196,30 @@ func (s *state) verifyDuties() error {
 	return nil
 }
 
-func (m *Machine) setDuty(id RequestID, r *kv.SetDuty) {
-	if err := m.checkDuty(r); err != nil {
-		m.sink.Reply(id, nil, err)
+func (ar *adminRequests) setDuty(id RequestID, r *kv.SetDuty) {
+	if err := ar.checkDuty(r); err != nil {
+		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("mark node %d as %v", r.Node, r.Duty)})
-	m.proposeFor(w, &setDuty{Node: r.Node, Duty: r.Duty})
+	w := ar.await(&waiting{id: id, what: fmt.Sprintf("mark node %d as %v", r.Node, r.Duty)})
+	ar.proposeFor(w, &setDuty{Node: r.Node, Duty: r.Duty})
 }
 
 // checkDuty checks what the applied state cannot tell.
-func (m *Machine) checkDuty(r *kv.SetDuty) *kv.Error {
+func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if r.Duty > kv.DutyRemoved {
 		return kv.Errorf(kv.Invalid, "there is no duty %d: a node is active, drained, leaving or removed", r.Duty)
 	}
-	if err := m.lead.versions.require("drains and removals of nodes", kv.VersionSplits); err != nil {
+	if err := ar.versions.require("drains and removals of nodes", kv.VersionSplits); err != nil {
 		return err
 	}
-	if n, ok := m.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {
+	if n, ok := ar.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {
 		return nil
 	}
-	if m.lead.members.liveness(r.Node) == kv.NodeLive {
-		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, m.opts.SuspectAfter)
+	if ar.members.liveness(r.Node) == kv.NodeLive {
+		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, ar.env.opts.SuspectAfter)
 	}
-	return m.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return m.lead.partitions.peek(p).damaged })
+	return ar.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
 }
 
 // draining reports whether a node is to lead nothing and to get nothing: by its duty, or since it is about to stop.

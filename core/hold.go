@@ -18,10 +18,10 @@ import (
 //   - A hold is accepted only at or above every ceiling sent before, so a ceiling is a promise for ever.
 //   - A new leader sends no ceiling before all clients had the time to renew the holds of earlier leaders.
 type holds struct {
-	machine *Machine
-	env     *leaderEnv
-	state   *state
-	oracle  *oracle
+	env    *leaderEnv
+	state  *state
+	oracle *oracle
+	admin  *adminRequests
 
 	since   kv.Timestamp // when this leadership began, or cluster time last stepped
 	open    []hold       // rising in both fields: one that came later and is lower hides those before
@@ -124,9 +124,9 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		return
 	}
 	if len(h.waiting) >= AdminWaitingMax { // there are fewer requests than that: some were given up
-		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.machine.lead.waiting[x.request.id] != x.request })
+		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
 	}
-	w := h.machine.await(&waiting{id: id, what: "hold of " + r.Timestamp.String(), holds: true})
+	w := h.admin.await(&waiting{id: id, what: "hold of " + r.Timestamp.String(), holds: true})
 	h.waiting = append(h.waiting, waitingHold{request: w, above: max(o.limit, o.asked)})
 	h.add(max(o.limit, h.since), max(r.Timestamp, h.ceiling))
 }
@@ -137,11 +137,11 @@ func (h *holds) replyConfirmed() {
 	kept := h.waiting[:0]
 	for _, w := range h.waiting {
 		switch {
-		case h.machine.lead.waiting[w.request.id] != w.request: // it was given up
+		case h.admin.waiting[w.request.id] != w.request: // it was given up
 		case limit <= w.above:
 			kept = append(kept, w)
 		default:
-			h.machine.answer(w.request, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
+			h.admin.reply(w.request, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
 		}
 	}
 	clear(h.waiting[len(kept):])

@@ -7,13 +7,9 @@ import (
 // leadership holds the volatile state of the core's leader, from Lead to Unlead. Each part owns its
 // state and has a named field for every other part that it uses.
 type leadership struct {
-	env        leaderEnv
-	oracle     *oracle
-	time       timeKeeping
-	proposals  map[uint64]*waiting // by number; commands not applied yet that a request waits for
-	lastNumber uint64
-	waiting    map[RequestID]*waiting
-	driver     driver
+	env    leaderEnv
+	oracle *oracle
+	time   timeKeeping
 
 	partitions partitionTable
 	events     eventLog
@@ -27,6 +23,7 @@ type leadership struct {
 	plans      plans
 	holds      holds
 	reports    reports
+	admin      adminRequests
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -50,12 +47,9 @@ func (e *leaderEnv) propose(c command) { e.sink.Propose(encodeCommand(proposed{c
 func (m *Machine) newLeadership(term kv.Term) *leadership {
 	s := m.state
 	l := &leadership{
-		env:       leaderEnv{opts: m.opts, sink: m.sink, term: term},
-		oracle:    newOracle(s.bound),
-		time:      timeKeeping{founder: s.bound == 0},
-		proposals: map[uint64]*waiting{},
-		waiting:   map[RequestID]*waiting{},
-		driver:    newDriver(),
+		env:    leaderEnv{opts: m.opts, sink: m.sink, term: term},
+		oracle: newOracle(s.bound),
+		time:   timeKeeping{founder: s.bound == 0},
 	}
 	l.partitions = newPartitionTable()
 	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members}
@@ -75,12 +69,12 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedAt{},
 	}
 	l.operators = operators{
-		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
-		members: &l.members, splits: &l.splits,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		splits: &l.splits, admin: &l.admin,
 	}
 	l.splits = splits{
-		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
-		versions: &l.versions, operators: &l.operators, reports: &l.reports,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, versions: &l.versions,
+		operators: &l.operators, reports: &l.reports, admin: &l.admin,
 		early: map[kv.PartitionID]earlyReport{},
 	}
 	l.plans = plans{
@@ -88,13 +82,18 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		operators: &l.operators, splits: &l.splits,
 	}
 	l.holds = holds{
-		machine: m, env: &l.env, state: s, oracle: l.oracle,
+		env: &l.env, state: s, oracle: l.oracle, admin: &l.admin,
 		since: s.bound,
 	}
 	l.reports = reports{
-		machine: m, env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
-		members: &l.members, versions: &l.versions, orders: &l.orders, splits: &l.splits,
-		holds: &l.holds,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
+	}
+	l.admin = adminRequests{
+		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
+		policies: &l.policies, operators: &l.operators,
+		waiting: map[RequestID]*waiting{}, proposals: map[uint64]*waiting{},
+		awaitingLeader: map[kv.PartitionID]*waiting{},
 	}
 	return l
 }

@@ -87,13 +87,13 @@ func (c *dismissLost) apply(s *state) result {
 
 // dismissLost refuses a Seq that was never assigned: a retry of that request could delete writes
 // which nobody has seen. It also keeps the command out of clusters at earlier versions.
-func (m *Machine) dismissLost(id RequestID, through uint64) {
-	if through > m.state.drops.lastLost {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no lost write has the number %d: kvcli keyspace lost-writes lists them", through))
+func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
+	if through > ar.state.drops.lastLost {
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no lost write has the number %d: kvcli keyspace lost-writes lists them", through))
 		return
 	}
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("dismiss the lost writes through %d", through)})
-	m.proposeFor(w, &dismissLost{Through: through})
+	w := ar.await(&waiting{id: id, what: fmt.Sprintf("dismiss the lost writes through %d", through)})
+	ar.proposeFor(w, &dismissLost{Through: through})
 }
 
 // lostWrites is one page of the saved writes.

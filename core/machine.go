@@ -80,11 +80,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	case *recordTime:
 		m.timeRecorded(c)
 	}
-	if w := m.lead.proposals[p.number]; w != nil && p.number != 0 {
-		delete(m.lead.proposals, p.number)
-		w.number = 0
-		m.requestApplied(w, res)
-	}
+	m.lead.admin.commandApplied(p.number, res)
 }
 
 // Lead begins leadership: this node leads the system partition in term, and has applied an
@@ -103,8 +99,8 @@ func (m *Machine) Unlead() {
 	}
 	l := m.lead
 	m.lead = nil
-	for _, id := range sortedKeys(l.waiting) {
-		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed meanwhile; look whether it is done", l.waiting[id].what))
+	for _, id := range sortedKeys(l.admin.waiting) {
+		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed meanwhile; look whether it is done", l.admin.waiting[id].what))
 	}
 }
 
@@ -205,14 +201,6 @@ func (m *Machine) Keyspace(name string) (kv.Keyspace, bool) { return m.state.key
 
 // CoreVoters are the nodes that vote in the system partition, by replica id.
 func (m *Machine) CoreVoters() []kv.NodeID { return m.state.coreVoters() }
-
-// proposeFor sends a command whose result w waits for.
-func (m *Machine) proposeFor(w *waiting, c command) {
-	m.lead.lastNumber++
-	w.number = m.lead.lastNumber
-	m.lead.proposals[w.number] = w
-	m.sink.Propose(encodeCommand(proposed{number: w.number, command: c}))
-}
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
 	keys := make([]K, 0, len(m))

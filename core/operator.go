@@ -12,13 +12,13 @@ import (
 
 // operators runs the steps that change the replicas, the leader or the span of a partition.
 type operators struct {
-	machine    *Machine
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
 	members    *members
 	splits     *splits
+	admin      *adminRequests
 
 	running []*operator // oldest first
 }
@@ -246,11 +246,11 @@ func (ops *operators) end(o *operator, err *kv.Error) {
 	switch {
 	case o.waiter == nil:
 	case err != nil:
-		ops.machine.answer(o.waiter, nil, err)
+		ops.admin.reply(o.waiter, nil, err)
 	case o.split != nil:
 		o.waiter.operator = nil // driveSplitRequest looks what is left to do
 	default:
-		ops.machine.answer(o.waiter, &kv.AdminResponse{}, nil)
+		ops.admin.reply(o.waiter, &kv.AdminResponse{}, nil)
 	}
 }
 

@@ -35,25 +35,25 @@ type policyCache struct {
 	quotasUntil kv.Instant
 }
 
-func (m *Machine) askPolicy(id RequestID, r *kv.PolicyRequest) {
+func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 	var c command
 	var err *kv.Error
 	switch {
 	case r.User != nil:
-		c, err = m.state.planUserChange(r.User)
+		c, err = ar.state.planUserChange(r.User)
 	case r.Quota != nil:
-		c, err = m.state.planQuota(r.Quota)
+		c, err = ar.state.planQuota(r.Quota)
 	case r.Compaction != nil:
-		c, err = m.planCompaction(r.Compaction)
+		c, err = ar.planCompaction(r.Compaction)
 	default:
-		m.sink.Reply(id, m.lead.policies.response(r.Known), nil)
+		ar.env.sink.Reply(id, ar.policies.response(r.Known), nil)
 		return
 	}
-	if err = cmp.Or(err, m.lead.versions.require("users and quotas", kv.VersionUsers)); err != nil {
-		m.sink.Reply(id, nil, err)
+	if err = cmp.Or(err, ar.versions.require("users and quotas", kv.VersionUsers)); err != nil {
+		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	m.proposeFor(m.await(&waiting{id: id, what: "the change of a user, a quota or a compaction", policy: true}), c)
+	ar.proposeFor(ar.await(&waiting{id: id, what: "the change of a user, a quota or a compaction", policy: true}), c)
 }
 
 // response has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).

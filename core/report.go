@@ -10,7 +10,6 @@ import (
 
 // reports applies the periodic reports of the nodes to the other parts of the leader.
 type reports struct {
-	machine    *Machine
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
@@ -20,6 +19,7 @@ type reports struct {
 	orders     *orders
 	splits     *splits
 	holds      *holds
+	admin      *adminRequests
 }
 
 // Report learns what a node says of itself, and that it lives.
@@ -87,7 +87,7 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, rp.env.now)
 	}
 	rp.members.setLeader(r.Partition, ps, from)
-	rp.machine.leaderHeard(r.Partition)
+	rp.admin.leaderReported(r.Partition)
 	n := r.Descriptor
 	if n == nil || n.Generation <= d.Generation || n.Partition != r.Partition || n.Keyspace != d.Keyspace {
 		return

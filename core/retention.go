@@ -47,18 +47,18 @@ func checkRetention(scheme kv.Scheme, d time.Duration) *kv.Error {
 	return kv.CheckRetention(d)
 }
 
-func (m *Machine) setKeyspace(id RequestID, r *kv.SetKeyspace) {
-	k, ok := m.state.keyspaceNamed(r.Name)
+func (ar *adminRequests) setKeyspace(id RequestID, r *kv.SetKeyspace) {
+	k, ok := ar.state.keyspaceNamed(r.Name)
 	if !ok {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: kvcli keyspace list shows those that do", r.Name))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist: kvcli keyspace list shows those that do", r.Name))
 		return
 	}
 	if err := checkRetention(k.Scheme, r.Retention); err != nil {
-		m.sink.Reply(id, nil, err)
+		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := m.await(&waiting{id: id, what: fmt.Sprintf("set keyspace %q", r.Name)})
-	m.proposeFor(w, &setKeyspace{Keyspace: k.ID, Retention: r.Retention})
+	w := ar.await(&waiting{id: id, what: fmt.Sprintf("set keyspace %q", r.Name)})
+	ar.proposeFor(w, &setKeyspace{Keyspace: k.ID, Retention: r.Retention})
 }
 
 // Retain is what the core's leader answers to a complete Report: how far the loop may let partitions

@@ -26,7 +26,6 @@ const (
 // splits handles split requests, and the steps that precede and follow the order of a split
 // operator.
 type splits struct {
-	machine    *Machine
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
@@ -34,6 +33,7 @@ type splits struct {
 	versions   *versions
 	operators  *operators
 	reports    *reports
+	admin      *adminRequests
 
 	requests []*waiting                     // admin requests, oldest first
 	early    map[kv.PartitionID]earlyReport // by reserved partition ID
@@ -85,7 +85,7 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 		return
 	}
 	at := k.FullKey(r.Key)
-	w := sp.machine.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)), splitAt: at})
+	w := sp.admin.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)), splitAt: at})
 	sp.requests = append(sp.requests, w)
 	sp.driveRequest(w)
 }
@@ -102,7 +102,7 @@ func (s *state) quoteKey(key kv.Key) string {
 }
 
 func (sp *splits) tick() {
-	sp.requests = slices.DeleteFunc(sp.requests, func(w *waiting) bool { return sp.machine.lead.waiting[w.id] != w })
+	sp.requests = slices.DeleteFunc(sp.requests, func(w *waiting) bool { return sp.admin.waiting[w.id] != w })
 	for _, w := range sp.requests {
 		sp.driveRequest(w)
 	}
@@ -112,7 +112,7 @@ func (sp *splits) tick() {
 func (sp *splits) driveRequest(w *waiting) {
 	k, ok := sp.state.keyspace(w.splitAt.Keyspace())
 	if !ok || k.dropped() {
-		sp.machine.answer(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.what))
+		sp.admin.reply(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.what))
 		return
 	}
 	before, d := sp.state.around(w.splitAt)
@@ -122,7 +122,7 @@ func (sp *splits) driveRequest(w *waiting) {
 		w.delay = "it is split, but one of the halves has no leader yet"
 		if lower, upper := sp.partitions.info(before), sp.partitions.info(d); lower.Leader != 0 && upper.Leader != 0 {
 			t := &kv.Topology{ClusterID: sp.state.clusterID(), Nodes: sp.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
-			sp.machine.answer(w, &kv.AdminResponse{Topology: t}, nil)
+			sp.admin.reply(w, &kv.AdminResponse{Topology: t}, nil)
 		}
 	case !k.established(sp.state.version):
 		w.delay = "nothing was done, since not all first replicas of the keyspace exist yet: try again when all its nodes are live"
