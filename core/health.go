@@ -95,7 +95,7 @@ func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *pr
 	}
 	remedy := "replicas move as soon as other nodes can take them"
 	switch {
-	case s.lead.env.now < ps.pinnedUntil:
+	case s.env.now < ps.pinnedUntil:
 		remedy = "an administrator has moved a replica; move it back with kvcli move-replica, or wait an hour"
 	case d.Partition == kv.SystemPartition && s.state.version < kv.VersionDomains:
 		remedy = fmt.Sprintf("the core can give up voters from cluster version %d on", kv.VersionDomains)

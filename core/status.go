@@ -134,17 +134,17 @@ func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 }
 
 func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems *problemList) {
-	counts, now := &problems.status.Partitions, s.lead.env.now
+	counts, now := &problems.status.Partitions, s.env.now
 	counts.Total++
 	// The first election of a new half is part of the split.
-	led := s.live(ps.leader) || ps.term == 0 && ps.split.cutAt != 0 && now < ps.split.cutAt.Add(s.opts.SuspectAfter)
+	led := s.live(ps.leader) || ps.term == 0 && ps.split.cutAt != 0 && now < ps.split.cutAt.Add(s.env.opts.SuspectAfter)
 	sound := 0
 	for _, r := range d.Replicas {
 		if s.sound(ps, r) {
 			sound++
 		}
 	}
-	switch young := time.Duration(s.lead.env.listened) < s.opts.SuspectAfter; {
+	switch young := time.Duration(s.env.listened) < s.env.opts.SuspectAfter; {
 	case !led && young:
 		counts.Unknown++
 	case !led:
@@ -158,13 +158,13 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 	for _, r := range ps.damaged {
 		problems.add(kv.ProblemDamaged, fmt.Sprintf("replica %d of partition %d on node %d is damaged", r, d.Partition, d.NodeOf(r)))
 	}
-	if ps.failure.why != "" && !ps.failure.quiet && now < ps.failure.at.Add(s.opts.OperatorPause) {
+	if ps.failure.why != "" && !ps.failure.quiet && now < ps.failure.at.Add(s.env.opts.OperatorPause) {
 		problems.add(kv.ProblemTroubles, fmt.Sprintf("partition %d: %s", d.Partition, ps.failure.why))
 	}
 }
 
 func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
-	ps, now := s.lead.partitions.peek(d.Partition), s.lead.env.now
+	ps, now := s.partitions.peek(d.Partition), s.env.now
 	var own kv.Status
 	s.partitionStatus(d, ps, &problemList{status: &own})
 	asked := ps.place.asked(now)

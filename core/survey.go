@@ -10,7 +10,11 @@ import (
 
 // survey is the cluster's nodes at one moment, for an answer that goes through all partitions.
 type survey struct {
-	*Machine
+	env        *leaderEnv
+	state      *state
+	partitions *partitionTable
+	members    *members
+
 	nodes     map[kv.NodeID]*placement.Node
 	all       []*placement.Node // by id
 	alive     []bool            // indexed by id: a status looks up every replica, and timestamps wait meanwhile
@@ -28,7 +32,10 @@ type leftover struct {
 }
 
 func (m *Machine) survey() *survey {
-	s := &survey{Machine: m, nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]leftover{}}
+	s := &survey{
+		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, members: &m.lead.members,
+		nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]leftover{},
+	}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
 		n := m.lead.members.view(info)
@@ -84,7 +91,7 @@ func (s *survey) whyLed(d *kv.Descriptor, ps *partitionState) string {
 		return "no other replica can lead it: that needs a node that is live, active and has room on its disk"
 	case ps.operator != nil && ps.operator.moveTo == 0:
 		return "its leader moves when the running operator has ended"
-	case ps.operator == nil && len(ps.place.refusedBy(s.lead.env.now)) > 0:
+	case ps.operator == nil && len(ps.place.refusedBy(s.env.now)) > 0:
 		return "another node did not take over; it is tried again (kvcli events says why)"
 	}
 	return "its leader is moving"
@@ -102,7 +109,7 @@ func (s *survey) whyHeld(d *kv.Descriptor, ps *partitionState, n kv.NodeID) stri
 		return "its replica is moving"
 	case len(d.Replicas) <= s.wanted(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
 		return "no other node can take it: start one"
-	case s.lead.env.now < ps.failure.until:
+	case s.env.now < ps.failure.until:
 		return "a step has failed; it is tried again (kvcli events says why)"
 	case lost:
 	case !s.live(n):
@@ -128,7 +135,7 @@ func (s *survey) leftOf(n kv.NodeID) (all []string) {
 	case all != nil:
 	case duty == kv.DutyLeaving:
 		return []string{"it deletes the replicas that have moved, and is removed then"}
-	case duty == kv.DutyDrained && s.live(n) && !s.lead.members.node(n).known():
+	case duty == kv.DutyDrained && s.live(n) && !s.members.node(n).known():
 		return []string{"the core has a new leader, which has not heard yet what the node leads"}
 	}
 	return all
