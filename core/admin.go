@@ -201,19 +201,6 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	return c, nil
 }
 
-// require reports whether the cluster can have what is new in a version yet. It is Unavailable until then: a new cluster can
-// within seconds, and who asks for it waits for that.
-func (vs *versions) require(what string, since kv.Version) *kv.Error {
-	if vs.state.version >= since {
-		return nil
-	}
-	why := vs.upgradeStatus()
-	if why == "" {
-		why = "all nodes must run a kvd that speaks it first"
-	}
-	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, since, vs.state.version, why)
-}
-
 // commandApplied goes on with a request whose command is applied.
 func (ar *adminRequests) commandApplied(number uint64, res result) {
 	w := ar.proposals[number]

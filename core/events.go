@@ -148,25 +148,6 @@ func (el *eventLog) addNodeChange(c command, res result) {
 	}
 }
 
-// logLivenessChanges notes the nodes that have fallen silent, died or come back.
-func (m *members) logLivenessChanges() {
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		switch ns, liveness := m.node(n.ID), m.liveness(n.ID); {
-		case n.Replaced:
-		case ns.logged == 0 && liveness == kv.NodeSuspected:
-			ns.logged = liveness
-			m.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.env.opts.SuspectAfter)})
-		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
-			ns.logged = liveness
-			m.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.env.opts.DeadAfter)})
-		case ns.logged != 0 && liveness == kv.NodeLive && ns.known():
-			m.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
-			ns.logged = 0
-		}
-		return true
-	})
-}
-
 // shorten cuts a text to so many bytes of valid UTF-8.
 func shorten(s string, bytesMax int) string {
 	if len(s) > bytesMax {

@@ -1,6 +1,8 @@
 package core
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -96,4 +98,59 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		awaitingLeader: map[kv.PartitionID]*waiting{},
 	}
 	return l
+}
+
+const (
+	listenGapMax  = kv.Instant(200 * time.Millisecond) // a longer time between two ticks was a pause of our own
+	proposalRetry = kv.Instant(2 * time.Second)        // then a command that changed nothing yet is proposed again
+)
+
+// startDriver orders what was under way when leadership changed. Silence counts from here.
+func (m *Machine) startDriver() {
+	m.lead.versions.founding = m.state.cluster == nil
+	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		m.lead.members.node(n.ID)
+		return true
+	})
+	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
+		m.lead.orders.sync(d)
+		return true
+	})
+	m.lead.events.restore()
+}
+
+// advance moves the clocks.
+func (m *Machine) advance(now kv.Instant) {
+	if m.lead.env.ticked {
+		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
+	} else {
+		m.lead.plans.nextAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
+		for _, o := range m.lead.operators.running {
+			o.progressAt, o.startedAt = now, now
+		}
+	}
+	m.lead.env.now, m.lead.env.ticked = now, true
+}
+
+// stateChanged follows a change of the applied state.
+func (m *Machine) stateChanged(res result) {
+	for _, p := range res.touched {
+		d, ok := m.state.partition(p)
+		if !ok || m.state.dropped(d) {
+			m.lead.admin.partitionDropped(p)
+		}
+		if ok {
+			m.lead.orders.sync(d)
+		} else {
+			m.lead.orders.forgetPartition(p)
+		}
+	}
+	if res.born != 0 {
+		m.lead.splits.applied(res.touched[0], res.born)
+	}
+	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
+		m.lead.drops.driveSealing(k)
+	}
+	m.lead.reports.refreshDamaged(res.touched)
+	m.lead.orders.send()
 }

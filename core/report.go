@@ -123,20 +123,6 @@ func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
 	rp.events.addDecision(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
 }
 
-// setLeader keeps nodeState.leads and partitionState.leader the same.
-func (m *members) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
-	if ps.leader == n {
-		return
-	}
-	if ps.leader != 0 {
-		delete(m.node(ps.leader).leads, p)
-	}
-	ps.leader = n
-	if n != 0 {
-		m.node(n).leads[p] = struct{}{}
-	}
-}
-
 // handleHeld learns which ordered replicas exist, and orders those away that nothing knows.
 func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 	drops := 0

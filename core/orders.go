@@ -2,44 +2,9 @@ package core
 
 import (
 	"slices"
-	"time"
 
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/placement"
 )
-
-// members tracks the liveness and load of the nodes. It also decides how many voters the core
-// needs, and when a departed node is removed from the registry.
-type members struct {
-	env        *leaderEnv
-	state      *state
-	partitions *partitionTable
-	events     *eventLog
-	operators  *operators
-
-	nodes     map[kv.NodeID]*nodeState
-	workMoves []workMove
-	growAt    kv.Instant // earliest time of the next setVoters proposal
-}
-
-// nodeState is one node by the last reports of its loops (reported.go).
-type nodeState struct {
-	leads map[kv.PartitionID]struct{}
-	loops []loopState // one at least
-
-	overload overload
-	logged   kv.Liveness // by the newest event about it; 0: live
-	findings Findings
-
-	ability               Ability // what it speaks, if that is newer than the cluster's version
-	reportsWithoutAbility int     // since the last Ability
-
-	// These decide whether the node counts for the size of the core, or may be forgotten.
-	steady      bool         // it was live whenever growCore looked
-	steadySince kv.Instant   // on the listened clock
-	heardBound  kv.Timestamp // of a replaced node: the oracle's bound at its last report; 0 = none
-	forgetAt    kv.Instant   // of a replaced node: when its forgetting may be proposed again
-}
 
 // orders sends the orders that create and drop replicas, and repeats them until they are done.
 type orders struct {
@@ -64,112 +29,6 @@ type order struct {
 	replica kv.ReplicaID
 	due     kv.Instant // 0 = at once
 	done    bool
-}
-
-const (
-	listenGapMax  = kv.Instant(200 * time.Millisecond) // a longer time between two ticks was a pause of our own
-	proposalRetry = kv.Instant(2 * time.Second)        // then a command that changed nothing yet is proposed again
-)
-
-// startDriver orders what was under way when leadership changed. Silence counts from here.
-func (m *Machine) startDriver() {
-	m.lead.versions.founding = m.state.cluster == nil
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		m.lead.members.node(n.ID)
-		return true
-	})
-	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
-		m.lead.orders.sync(d)
-		return true
-	})
-	m.lead.events.restore()
-}
-
-// advance moves the clocks.
-func (m *Machine) advance(now kv.Instant) {
-	if m.lead.env.ticked {
-		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
-	} else {
-		m.lead.plans.nextAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
-		for _, o := range m.lead.operators.running {
-			o.progressAt, o.startedAt = now, now
-		}
-	}
-	m.lead.env.now, m.lead.env.ticked = now, true
-}
-
-func (m *members) node(n kv.NodeID) *nodeState {
-	ns := m.nodes[n]
-	if ns == nil {
-		// A node that just joined, or a leader that just began, has not been silent yet.
-		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.env.listened)}
-		m.nodes[n] = ns
-	}
-	return ns
-}
-
-// liveness of a node that is not in the registry, or replaced, is dead.
-func (m *members) liveness(n kv.NodeID) kv.Liveness {
-	info, ok := m.state.node(n)
-	if !ok || info.Replaced {
-		return kv.NodeDead
-	}
-	switch silent := m.silence(n); {
-	case silent >= m.env.opts.DeadAfter:
-		return kv.NodeDead
-	case silent >= m.env.opts.SuspectAfter:
-		return kv.NodeSuspected
-	}
-	return kv.NodeLive
-}
-
-func (m *members) silence(n kv.NodeID) time.Duration {
-	return time.Duration(m.env.listened - m.node(n).heard())
-}
-
-// candidates are the nodes that may take the replicas of a new keyspace, with their loads,
-// and how many of them are live. Nodes that are silent or draining come last, but they do come: a partition that
-// lacks one replica for a while is better off than one that was made with fewer.
-func (m *members) candidates() (all []placement.Candidate, live int) {
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if n.Replaced {
-			return true
-		}
-		ns := m.node(n.ID)
-		isLive := m.liveness(n.ID) == kv.NodeLive
-		if isLive {
-			live++
-		}
-		all = append(all, placement.Candidate{
-			Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
-			Avoid: !isLive || m.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
-		})
-		return true
-	})
-	return all, live
-}
-
-// stateChanged follows a change of the applied state.
-func (m *Machine) stateChanged(res result) {
-	for _, p := range res.touched {
-		d, ok := m.state.partition(p)
-		if !ok || m.state.dropped(d) {
-			m.lead.admin.partitionDropped(p)
-		}
-		if ok {
-			m.lead.orders.sync(d)
-		} else {
-			m.lead.orders.forgetPartition(p)
-		}
-	}
-	if res.born != 0 {
-		m.lead.splits.applied(res.touched[0], res.born)
-	}
-	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
-		m.lead.drops.driveSealing(k)
-	}
-	m.lead.reports.refreshDamaged(res.touched)
-	m.lead.orders.send()
 }
 
 // forgetPartition drops what is known of a partition whose record is gone.
