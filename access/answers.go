@@ -30,7 +30,7 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	q := p.Request
 	switch refusal := r.Recheck(p); {
 	case refusal == nil:
-	case !Writes(q):
+	case !q.Writes():
 		return nil, refusal
 	case q.Commit == nil || err != nil || len(a.Sums) > 0: // else it only says that the commit has happened
 		return nil, Unsure(refusal)
@@ -46,10 +46,10 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	return a, nil
 }
 
-// Writes reports whether a request may change something.
-func Writes(q *kv.Request) bool {
-	return q.Commit != nil && len(q.Commit.Writes) > 0 || q.Revised != nil && q.Revised.Writes()
-}
+// Writes reports whether a request may change data.
+//
+// Deprecated: Use kv.Request.Writes.
+func Writes(q *kv.Request) bool { return q.Writes() }
 
 // Unsure is the refusal of a write that may have been executed while it was allowed.
 func Unsure(refusal *kv.Error) *kv.Error {

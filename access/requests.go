@@ -6,7 +6,7 @@ import "github.com/kvd-db/kvd/kv"
 // these name no key.
 func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 	switch {
-	case q.Revised != nil && q.Revised.UsesID() && !r.node:
+	case q.UsesWriteID() && !r.node:
 		return r.refuse("act as a node", "only nodes give writes an ID or ask for receipts")
 	case r.all:
 		return nil

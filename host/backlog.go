@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -18,7 +17,7 @@ func (r *running) behind() bool {
 
 // refuseWrite is the answer to a request that would add to what waits.
 func (r *running) refuseWrite(q *kv.Request) *kv.Error {
-	if memory.WrittenBytes(q) == 0 {
+	if q.WriteBytes() == 0 {
 		return nil
 	}
 	return kv.Errorf(kv.Unavailable, "more than %d MiB wait for the disk of this node: try again a little later", r.backlogBytesMax>>20)

@@ -157,7 +157,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 	b.mu.Lock()
 	closed := b.closed
 	for i, s := range batch {
-		bytes := memory.WrittenBytes(s.Request)
+		bytes := int64(s.Request.WriteBytes())
 		var id uint64
 		ok := !closed
 		if ok {

@@ -419,13 +419,12 @@ func (l *loop) endRequests() {
 // others by now: to say that nothing was done would have it done twice.
 func stoppedUnder(s *kv.Submission) *kv.Error {
 	switch {
-	case s == nil:
-	case s.Request.Commit != nil && len(s.Request.Commit.Writes) > 0:
+	case s == nil || !s.Request.Writes():
+		return errStopping
+	case s.Request.Commit != nil:
 		err := kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of commit %v was known: ask another node for it", s.Request.Commit.ID)
 		err.ID = s.Request.Commit.ID
 		return err
-	case s.Request.Revised != nil && s.Request.Revised.Writes():
-		return kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of a write was known: read what became of it")
 	}
-	return errStopping
+	return kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of a write was known: read what became of it")
 }

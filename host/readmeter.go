@@ -82,7 +82,7 @@ func (m *readMeter) cover(total int64) *kv.Error {
 func (m *readMeter) end(x *readWork) bool {
 	res := x.read.Result
 	// The response to a write with an ID may be that of a commit, which must not be refused.
-	if x.request != nil && res.Response != nil && x.read.Task.Known == nil && !usesID(x.request.submission.Request) {
+	if x.request != nil && res.Response != nil && x.read.Task.Known == nil && !x.request.submission.Request.UsesWriteID() {
 		if err := m.cover(memory.ResponseCost(res.Response)); err != nil {
 			x.read.Result = view.Failed(err)
 		}
@@ -104,8 +104,6 @@ func (t *requestTable) prepareRead(w *readWork) {
 	r.charge.Release()
 	w.credit, _ = r.submission.Caller.(memory.Credited)
 }
-
-func usesID(q *kv.Request) bool { return q.Revised != nil && q.Revised.UsesID() }
 
 // readWaitMax is how long a read waits for memory. The node that forwarded it may hold memory that
 // this node's holders wait for; the refusal makes it give that up.

@@ -40,7 +40,7 @@ func kindOf(q *kv.Request) requestKind {
 	case q.Read != nil:
 		return kindGet
 	case q.IsDraw():
-	case q.Scan != nil && q.Scan.Feed != nil, r != nil && r.Changes != nil:
+	case q.IsWatch():
 		return kindWatch
 	case q.Scan != nil:
 		return kindScan

@@ -55,7 +55,7 @@ func (l *slowLog) all() []kv.SlowRequest {
 }
 
 func slowRequest(q *kv.Request, elapsed time.Duration, t *kv.Timing, failed kv.Kind) kv.SlowRequest {
-	key := firstKey(q)
+	key := q.FirstKey()
 	s := kv.SlowRequest{
 		UnixNanos: time.Now().UnixNano(), Request: requestKindNames[kindOf(q)], Partition: q.Partition, Elapsed: elapsed, Error: failed,
 		Key: slices.Clone(key[:min(len(key), slowKeyBytesMax)]),
@@ -67,30 +67,4 @@ func slowRequest(q *kv.Request, elapsed time.Duration, t *kv.Timing, failed kv.K
 		}
 	}
 	return s
-}
-
-func firstKey(q *kv.Request) kv.Key {
-	switch r := q.Revised; {
-	case q.Read != nil && len(q.Read.Keys) > 0:
-		return q.Read.Keys[0]
-	case q.Scan != nil:
-		return q.Scan.Span.Start
-	case q.Commit != nil && len(q.Commit.Writes) > 0:
-		return q.Commit.Writes[0].Key
-	case q.Outcome != nil:
-		return q.Outcome.Anchor
-	case r == nil:
-	case r.Range != nil:
-		return r.Range.Key
-	case r.Transaction != nil:
-		for _, o := range r.Transaction.Then {
-			if o.Put != nil {
-				return o.Put.Key
-			}
-			if o.Delete != nil {
-				return o.Delete.Key
-			}
-		}
-	}
-	return nil
 }

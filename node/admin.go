@@ -36,15 +36,15 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 	case req.NodeStatus != nil:
 		a.reply(id, &kv.AdminResponse{Node: a.status()}, nil)
 	case req.MoveLeader != nil:
-		a.withLeader(id, req, req.MoveLeader.Partition, a.moveLeader)
+		a.withLeader(id, req, req.Partition(), a.moveLeader)
 	case req.Check != nil:
-		a.withLeader(id, req, req.Check.Partition, a.check)
+		a.withLeader(id, req, req.Partition(), a.check)
 	case req.ChangeReplicas != nil:
-		a.withLeader(id, req, req.ChangeReplicas.Partition, func(r *replica, id RequestID, req *kv.AdminRequest) {
+		a.withLeader(id, req, req.Partition(), func(r *replica, id RequestID, req *kv.AdminRequest) {
 			a.changes.begin(r, changeRequester{request: id}, req.ChangeReplicas.Add, req.ChangeReplicas.Remove)
 		})
 	case req.Transactions != nil && !req.Transactions.Lost:
-		a.withLeader(id, req, req.Transactions.Partition, a.transactions)
+		a.withLeader(id, req, req.Partition(), a.transactions)
 	case req.Topology != nil && req.Topology.Local && a.locator.isMember() && a.core.topology(req.Topology.Keyspace) != nil:
 		a.reply(id, &kv.AdminResponse{Topology: a.core.topology(req.Topology.Keyspace)}, nil)
 	default:

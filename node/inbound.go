@@ -35,7 +35,7 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	switch q := c.Request; {
 	case c.Find != 0:
 		b.respond(w, nil, b.locate(c.Find, c.Key))
-	case q == nil || q.Prepare == nil && q.Stage == nil && q.Resolve == nil && q.Outcome == nil:
+	case q == nil || !q.AllowedBetweenPartitions():
 		b.respond(w, nil, kv.Errorf(kv.Invalid, "a call of node %d asks neither for a prepare, nor a stage, nor a resolve, nor an outcome", from))
 	case len(b.open) >= inboundMax:
 		b.respond(w, nil, kv.Errorf(kv.Unavailable, "node %d works on %d calls of other partitions, the most that may be: try again", b.loop.id.Node, inboundMax))

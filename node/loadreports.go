@@ -82,7 +82,7 @@ func (d *demand) request(q *kv.Request) {
 	if q.Prepare != nil {
 		d.draws.count++ // who coordinates the transaction draws, and waits for this; once, whether a Stage follows or not
 	}
-	if q.Commit != nil && len(q.Commit.Writes) > 0 || q.Revised != nil && q.Revised.Writes() {
+	if q.Writes() {
 		d.writes.count++
 		if q.Locality != "" {
 			d.writers.add(q.Locality)

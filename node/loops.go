@@ -51,14 +51,8 @@ func AdminLoop(req *kv.AdminRequest, loops int) int {
 	switch {
 	case req.NodeStatus != nil && loops > 1:
 		return EveryLoop
-	case req.MoveLeader != nil:
-		return req.MoveLeader.Partition.Loop(loops)
-	case req.Check != nil:
-		return req.Check.Partition.Loop(loops)
-	case req.ChangeReplicas != nil:
-		return req.ChangeReplicas.Partition.Loop(loops)
-	case req.Transactions != nil && !req.Transactions.Lost:
-		return req.Transactions.Partition.Loop(loops)
+	case req.Partition() != 0:
+		return req.Partition().Loop(loops)
 	}
 	return 0
 }

@@ -30,7 +30,7 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 		q.reply(id, nil, q.wrongPartition(req.Partition))
 	case q.health.draining && !r.leading:
 		q.reply(id, nil, notLeader(r.group))
-	case r.leading && q.health.full() && (req.Commit != nil || req.Prepare != nil || req.Revised != nil && req.Revised.Writes()):
+	case r.leading && q.health.full() && req.NeedsDiskSpace():
 		q.reply(id, nil, kv.Errorf(kv.DiskFull, "the disk of %s on node %d, which leads partition %d, is full: free some space there; nothing was done", q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
 	case r.leading && req.Revised != nil && req.Revised.MakesGap() && q.loop.id.Version() < kv.VersionGaps:
 		q.reply(id, nil, kv.Errorf(kv.Unavailable, "a gap in the revisions needs version %d of the cluster: upgrade all nodes first", kv.VersionGaps))
@@ -57,7 +57,7 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request) {
 	if x := r.split; x != nil && x.phase == splitSampling {
 		x.sample.add(req, q.loop.rng)
 	}
-	if req.Commit != nil || req.Prepare != nil || req.Stage != nil || req.Resolve != nil {
+	if req.IsCommitStep() {
 		r.wrote = max(r.wrote, q.loop.observed, 1)
 	}
 	r.server.Request(id, req)

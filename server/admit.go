@@ -66,7 +66,7 @@ func (s *Server) callerOfBatch(e entrance, batch []byte) (access.Caller, *kv.Err
 // permit checks a request. Its answer must pass Rights.Review.
 func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *kv.Error) {
 	p := access.Permit{Rights: rights, Request: q}
-	if rights.Node() || rights.All() && (q.Revised == nil || !q.Revised.UsesID()) {
+	if rights.Node() || rights.All() && !q.UsesWriteID() {
 		return p, nil
 	}
 	if q.Revised != nil {

@@ -94,7 +94,7 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 		return nil
 	}
 	cost += requestBytes
-	if waitsForChange(o.Request) {
+	if o.Request.IsLongPoll() {
 		c.body = b.Open(memory.Standing)
 		return c.body.Grow(cost)
 	}

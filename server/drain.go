@@ -64,12 +64,6 @@ func (s *Server) Drain(ctx context.Context) {
 	}
 }
 
-// waitsForChange reports whether a request is the long poll of a watch, a feed or a lock.
-func waitsForChange(q *kv.Request) bool {
-	return q.Scan != nil && q.Scan.Feed != nil && q.Scan.Feed.Wait > 0 ||
-		q.Revised != nil && q.Revised.Changes != nil && q.Revised.Changes.Wait > 0
-}
-
 // idle reports whether the client has been sent a reply to every admitted request.
 func (s *stream) idle() bool {
 	s.mu.Lock()

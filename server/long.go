@@ -3,7 +3,6 @@ package server
 import (
 	"slices"
 
-	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -59,8 +58,7 @@ func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
 // tooLong replaces a response that cannot be sent. The request was executed, so a write must not
 // get Limit, which says that it had no effect.
 func tooLong(q *kv.Request, limit, length int) *kv.Error {
-	readOnly := q.Revised != nil && q.Revised.Transaction != nil && q.Revised.Transaction.WriteBytes() == 0
-	if readOnly || !access.Writes(q) {
+	if !q.Writes() || q.IsReadOnlyTransaction() {
 		return kv.LimitError("bytes of one answer", int64(limit), int64(length), "ask for less at once")
 	}
 	return kv.Errorf(kv.Ambiguous, "the request was executed, but its response has %d bytes and this client takes %d: read what it changed before you repeat it", length, limit)

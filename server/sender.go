@@ -132,9 +132,9 @@ func (s *stream) expire(now time.Time, rights *access.Rights) {
 		var err *kv.Error
 		if now.After(o.deadline) {
 			err = kv.Errorf(kv.Timeout, "the deadline passed before the answer was there")
-		} else if waitsForChange(o.Request) && s.server.drain.hasBegun() {
+		} else if o.Request.IsLongPoll() && s.server.drain.hasBegun() {
 			err = errDraining
-		} else if !access.Writes(o.permit.Request) {
+		} else if !o.permit.Request.Writes() {
 			err = rights.Recheck(o.permit)
 		}
 		if err != nil {

@@ -166,7 +166,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			return a, nil
 		}
 		next = address
-		if p := partitionOf(q); p != 0 && address == "" && err.Kind == kv.WrongPartition {
+		if p := q.Partition(); p != 0 && address == "" && err.Kind == kv.WrongPartition {
 			if next, err = r.replicaAddress(ctx, p, failures, err); err.Kind == kv.NotFound {
 				return nil, err
 			}
@@ -185,7 +185,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			}
 			return nil, err
 		}
-		if maybeDone && !repeatable(q) {
+		if maybeDone && !q.Idempotent() {
 			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "it may or may not have been done, look before you try again: " + err.Message}
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
@@ -204,22 +204,6 @@ func (r *Router) AskNode(ctx context.Context, address string, q *kv.AdminRequest
 
 // Addresses returns the addresses of the nodes in the map, and the seeds.
 func (r *Router) Addresses() []string { return r.addresses() }
-
-// partitionOf returns the partition whose leader must handle the request, or 0 if the request is
-// not specific to a partition.
-func partitionOf(q *kv.AdminRequest) kv.PartitionID {
-	switch {
-	case q.MoveLeader != nil:
-		return q.MoveLeader.Partition
-	case q.Check != nil:
-		return q.Check.Partition
-	case q.ChangeReplicas != nil:
-		return q.ChangeReplicas.Partition
-	case q.Transactions != nil:
-		return q.Transactions.Partition
-	}
-	return 0
-}
 
 // replicaAddress returns the address of a node with a replica of p, preferably the leader. It is
 // called after another node reported that it has no such replica. It returns err unchanged, or
@@ -243,14 +227,6 @@ func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures 
 }
 
 func errNoAddresses() *kv.Error { return kv.Errorf(kv.Invalid, "no address of any node is known") }
-
-// repeatable reports whether it is safe to execute the request twice.
-func repeatable(q *kv.AdminRequest) bool {
-	if q.Policy != nil { // a delayed grant could undo a revocation
-		return q.Policy.User == nil && q.Policy.Quota == nil && q.Policy.Compaction == nil
-	}
-	return q.ChangeReplicas == nil && (q.MoveLeader == nil || q.MoveLeader.To != 0)
-}
 
 // causedByEarlierAttempt reports whether an error of kind k is the result of an earlier attempt of
 // the same request, which succeeded but whose response was lost.

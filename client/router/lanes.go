@@ -21,7 +21,7 @@ const (
 
 func laneOf(q *kv.Request) lane {
 	switch {
-	case memory.WrittenBytes(q) > memory.LongBodyBytes-frameOverhead:
+	case q.WriteBytes() > memory.LongBodyBytes-frameOverhead:
 		return laneUpload
 	case isBulk(q):
 		return laneDownload

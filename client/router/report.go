@@ -76,16 +76,10 @@ func partBytes(p *kv.Part) (n int) {
 
 func method(q *kv.Request) string {
 	switch {
-	case q.Read != nil:
-		return "read"
 	case q.IsDraw():
 		return "draw"
-	case q.Scan != nil:
-		return "scan"
-	case q.Commit != nil:
-		return "commit"
 	case q.Revised != nil:
 		return revisedMethod(q.Revised)
 	}
-	return "outcome"
+	return q.Kind().String()
 }

@@ -242,7 +242,7 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 
 // reads reports whether the request changes nothing, as far as it was sent.
 func (c *Retrier) reads() bool {
-	return c.req == nil || !once(&c.op.Request) && (c.req.Commit == nil || len(c.req.Commit.Writes) == 0)
+	return c.req == nil || !once(&c.op.Request) && !c.req.Writes()
 }
 
 // end is the end by an error that is not about the name: if a copy may have been executed,

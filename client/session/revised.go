@@ -5,7 +5,7 @@ import "github.com/kvd-db/kvd/kv"
 // once reports whether a second copy of a request might execute it a second time. It is sent again
 // only if the previous copy was certainly not executed. If a response is lost, a write with an ID
 // asks for its receipt (writeid.go), and any other ends as Ambiguous at once.
-func once(q *kv.Request) bool { return q.Revised != nil && q.Revised.Writes() }
+func once(q *kv.Request) bool { return q.Revised != nil && q.Writes() }
 
 // Once reports whether the request is such that it may be sent again only if it was surely not done.
 func (c *Retrier) Once() bool { return once(&c.op.Request) }

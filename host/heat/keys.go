@@ -6,12 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// writes reports whether a request may change keys.
-func writes(q *kv.Request) bool {
+// writesKeys reports whether a request may change keys.
+func writesKeys(q *kv.Request) bool {
 	if q.Revised != nil {
 		return q.Revised.Transaction != nil && operationKey(q.Revised.Transaction, true, 0) != nil
 	}
-	return q.Commit != nil && len(q.Commit.Writes) > 0
+	return q.Writes()
 }
 
 // reads reports whether a request reads keys. A watch does not: it waits.
@@ -34,7 +34,7 @@ func anyKey(q *kv.Request) kv.Key {
 	case q.Revised.Range != nil:
 		return q.Revised.Range.Key
 	}
-	return operationKey(q.Revised.Transaction, writes(q), int(rand.Int32()))
+	return operationKey(q.Revised.Transaction, writesKeys(q), int(rand.Int32()))
 }
 
 func anyWrite(c *kv.Commit) kv.Key {

@@ -59,7 +59,7 @@ type Sampler struct {
 // Add counts a request, unless it has nothing to do with keys.
 func (s *Sampler) Add(unixNanos int64, q *kv.Request) {
 	rings := &s.reads
-	if writes(q) {
+	if writesKeys(q) {
 		rings = &s.writes
 	} else if !reads(q) {
 		return

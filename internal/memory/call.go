@@ -63,7 +63,7 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wrote = c.wrote || WrittenBytes(q) > 0 || q.Revised != nil && q.Revised.Transaction == nil && q.Revised.Writes()
+	c.wrote = c.wrote || q.WriteBytes() > 0 || q.Writes() && !q.IsReadOnlyTransaction()
 	cost, rest := ResponseCost(a), int64(0)
 	if a != nil && a.Revised != nil && q.Revised != nil && q.Revised.Range != nil {
 		cost, rest = listingCost(q.Revised.Range, &a.Revised.Result)
