@@ -15,7 +15,7 @@ var entryKeyBytes = func() int {
 	return kv.KeyspacePrefixBytes + len(key)
 }()
 
-func (r *Rights) inIndex(k kv.Key) bool {
+func (r *Rights) inExpiryIndex(k kv.Key) bool {
 	return r.table != nil && r.table.expiry != 0 && k.Keyspace() == r.table.expiry
 }
 
@@ -25,7 +25,7 @@ func (r *Rights) entry(w *kv.Write) *kv.Error {
 		if w.Kind == kv.WriteDelete && r.writer {
 			return nil
 		}
-		if e, ok := wellFormed(w); ok {
+		if e, ok := decodeCanonicalEntry(w); ok {
 			if err := r.Key(kv.VerbWrite, e.Key); err != nil || r.removable(e.Key) {
 				return err
 			}
@@ -36,7 +36,7 @@ func (r *Rights) entry(w *kv.Write) *kv.Error {
 
 // wellFormed decodes an entry that is just as a client makes it. With another one the sweeper could fail again and again, and
 // others' keys would stay.
-func wellFormed(w *kv.Write) (kv.Expiry, bool) {
+func decodeCanonicalEntry(w *kv.Write) (kv.Expiry, bool) {
 	given := w.Key[kv.KeyspacePrefixBytes:]
 	e, err := kv.DecodeExpiry(given, w.Value, 0)
 	if err != nil || w.Kind != kv.WritePut || e.Shard >= kv.ExpiryShards || e.Lease != 0 && (e.TTL != 0 || e.Version != 0) {

@@ -57,17 +57,17 @@ type Caller struct {
 
 // The rights that no policy changes.
 var (
-	ofNode  = &Rights{user: "(node)", all: true, node: true}
-	ofPlain = &Rights{user: "(plain connection)", all: true, node: true}
-	ofAdmin = &Rights{user: kv.UserAdmin, all: true}
+	nodeRights  = &Rights{user: "(node)", all: true, node: true}
+	plainRights = &Rights{user: "(plain connection)", all: true, node: true}
+	adminRights = &Rights{user: kv.UserAdmin, all: true}
 
-	ofPlainToken = stranger("", "a token is not taken over a plain connection: connect with TLS, and replace the token, which others may have read")
-	ofPlainPeer  = stranger("", "this node takes encrypted connections only: give --certs")
-	ofAnonymous  = stranger("", "neither a client certificate nor a token was shown: give --certs with a certificate, or --token")
-	ofTooEarly   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node does not know the users yet: try again")}
+	plainTokenRights = unauthenticated("", "a token is not taken over a plain connection: connect with TLS, and replace the token, which others may have read")
+	plainPeerRights  = unauthenticated("", "this node takes encrypted connections only: give --certs")
+	anonymousRights  = unauthenticated("", "neither a client certificate nor a token was shown: give --certs with a certificate, or --token")
+	noPolicyRights   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node does not know the users yet: try again")}
 )
 
-func stranger(name, why string) *Rights {
+func unauthenticated(name, why string) *Rights {
 	return &Rights{user: name, unknown: &kv.Error{Kind: kv.Denied, Message: why}}
 }
 
@@ -75,21 +75,21 @@ func stranger(name, why string) *Rights {
 func (g *Guard) Caller(peer certs.Peer, user, token string) Caller {
 	switch {
 	case g == nil:
-		return Caller{fixed: ofPlain}
+		return Caller{fixed: plainRights}
 	case token != "" && !peer.Encrypted:
-		return Caller{fixed: ofPlainToken}
+		return Caller{fixed: plainTokenRights}
 	case token != "":
 		return Caller{guard: g, name: user, token: kv.HashToken(token), hasToken: true}
 	case !peer.Encrypted && g.plain:
-		return Caller{fixed: ofPlain}
+		return Caller{fixed: plainRights}
 	case !peer.Encrypted:
-		return Caller{fixed: ofPlainPeer}
+		return Caller{fixed: plainPeerRights}
 	case peer.Node:
-		return Caller{fixed: ofNode}
+		return Caller{fixed: nodeRights}
 	case peer.Name == kv.UserAdmin:
-		return Caller{fixed: ofAdmin}
+		return Caller{fixed: adminRights}
 	case peer.Name == "":
-		return Caller{fixed: ofAnonymous}
+		return Caller{fixed: anonymousRights}
 	}
 	return Caller{guard: g, name: peer.Name}
 }
@@ -98,7 +98,7 @@ func (g *Guard) Caller(peer certs.Peer, user, token string) Caller {
 func (g *Guard) CallerOf(ctx context.Context) Caller {
 	user, token, err := wire.TokenOfCall(ctx)
 	if err != nil && g != nil {
-		return Caller{fixed: stranger("", err.Message)}
+		return Caller{fixed: unauthenticated("", err.Message)}
 	}
 	return g.Caller(certs.PeerOfCall(ctx), user, token)
 }
@@ -113,7 +113,7 @@ func (c Caller) Rights() *Rights {
 	}
 	t := c.guard.table.Load()
 	if t.users == nil {
-		return ofTooEarly
+		return noPolicyRights
 	}
 	if c.hasToken {
 		if r := t.tokens[c.token]; r != nil && (c.name == "" || c.name == r.user) {
@@ -122,21 +122,21 @@ func (c Caller) Rights() *Rights {
 	} else if r := t.users[c.name]; r != nil {
 		return r
 	}
-	r := c.strangerTo(t)
+	r := c.unauthenticatedBy(t)
 	r.table = t // for the names of keyspaces
 	return r
 }
 
 // strangerTo says why a policy does not know the caller.
-func (c Caller) strangerTo(t *table) *Rights {
+func (c Caller) unauthenticatedBy(t *table) *Rights {
 	const wrongToken = "the token is wrong, was taken away, or is another user's: an admin makes one with kvcli user token"
 	switch {
 	case !c.hasToken:
-		return stranger(c.name, fmt.Sprintf("the cluster has no user %q: an admin adds one with kvcli user add", c.name))
+		return unauthenticated(c.name, fmt.Sprintf("the cluster has no user %q: an admin adds one with kvcli user add", c.name))
 	case t.users[c.name] == nil: // it may be a token in the wrong place, which no error may show
-		return stranger("", wrongToken)
+		return unauthenticated("", wrongToken)
 	}
-	return stranger(c.name, wrongToken)
+	return unauthenticated(c.name, wrongToken)
 }
 
 // Changed is closed when Rights that are fetched after this call are out of date.

@@ -51,7 +51,7 @@ func (r *Rights) attachesToOthers(t *kv.Transaction) bool {
 
 // Lease checks the use of a lease of a keyspace: to look at it is a read, all else a write.
 func (r *Rights) Lease(v kv.Verb, id kv.KeyspaceID, l kv.LeaseID) *kv.Error {
-	if err := r.uses(v, id); err != nil || r.owns(l) || r.scoped || r.mayWhole(v, id) {
+	if err := r.checkAnyGrant(v, id); err != nil || r.owns(l) || r.scoped || r.mayWhole(v, id) {
 		return err
 	}
 	return r.refuseIn(id, v, fmt.Sprintf("lease %d", l), "another user's lease, or one with a chosen id, needs a grant without a prefix")
@@ -71,7 +71,7 @@ func (r *Rights) leaseRequest(q *kv.LeaseRequest, id kv.KeyspaceID) *kv.Error {
 			return err
 		}
 	}
-	return r.uses(kv.VerbRead, id) // of a list Review leaves out what is not the caller's
+	return r.checkAnyGrant(kv.VerbRead, id) // of a list Review leaves out what is not the caller's
 }
 
 // sharesLeases reports whether a keyspace is kv.KeyspaceLeases, and the caller may have leases there without a grant: whoever
@@ -81,7 +81,7 @@ func (r *Rights) sharesLeases(id kv.KeyspaceID) bool {
 }
 
 // uses is Some, with the exception of sharesLeases.
-func (r *Rights) uses(v kv.Verb, id kv.KeyspaceID) *kv.Error {
+func (r *Rights) checkAnyGrant(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	if r.sharesLeases(id) {
 		return nil
 	}

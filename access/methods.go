@@ -108,7 +108,7 @@ func (r *Rights) Message(message any) *kv.Error {
 			return r.Admin("the detail of partitions, which names hot keys,")
 		}
 	case *kvpb.CreateKeyspaceRequest:
-		if !makesOwnKeyspace(m) {
+		if !createsInternalKeyspace(m) {
 			return r.Admin(fmt.Sprintf("creating keyspace %.128q", m.GetName()))
 		}
 	}
@@ -116,7 +116,7 @@ func (r *Rights) Message(message any) *kv.Error {
 }
 
 // makesOwnKeyspace reports whether a message is what a client sends when it first needs one of kvd's own keyspaces.
-func makesOwnKeyspace(m *kvpb.CreateKeyspaceRequest) bool {
+func createsInternalKeyspace(m *kvpb.CreateKeyspaceRequest) bool {
 	is := func(name string, s kv.Scheme, partitions uint32, splitAt [][]byte) bool {
 		return m.GetName() == name && m.GetScheme() == uint32(s) && m.GetPartitions() == partitions && m.GetRetentionNanos() == 0 &&
 			slices.EqualFunc(m.GetSplitAt(), splitAt, bytes.Equal)

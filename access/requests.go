@@ -72,7 +72,7 @@ func (r *Rights) part(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *
 }
 
 func (r *Rights) write(w *kv.Write) *kv.Error {
-	if r.inIndex(w.Key) {
+	if r.inExpiryIndex(w.Key) {
 		return r.entry(w)
 	}
 	return r.Key(kv.VerbWrite, w.Key)
@@ -80,7 +80,7 @@ func (r *Rights) write(w *kv.Write) *kv.Error {
 
 // anchor checks the key at which an outcome is decided. Asking for it can abort the commit, so it counts as a write.
 func (r *Rights) anchor(k kv.Key) *kv.Error {
-	if r.writer && r.inIndex(k) {
+	if r.writer && r.inExpiryIndex(k) {
 		return nil
 	}
 	return r.Key(kv.VerbWrite, k)

@@ -28,8 +28,8 @@ func TestEveryMethodHasRule(t *testing.T) {
 		}
 	}
 	expect(t, "a user at an unknown service", rightsWith().Method("/other.Service/Get"), kv.Denied)
-	expect(t, "an admin there", ofAdmin.Method("/other.Service/Get"), allowed)
-	expect(t, "an admin at Join, spelt otherwise", ofAdmin.Method("kvd.v1.Admin/Join"), kv.Denied)
+	expect(t, "an admin there", adminRights.Method("/other.Service/Get"), allowed)
+	expect(t, "an admin at Join, spelt otherwise", adminRights.Method("kvd.v1.Admin/Join"), kv.Denied)
 }
 
 const (
@@ -154,7 +154,7 @@ func TestOnlyNodesUseWriteIDs(t *testing.T) {
 		"a query":            {Receipt: &kv.ReceiptQuery{ID: id, Write: &kv.Revised{Transaction: put}}},
 	} {
 		expect(t, name+" of a user", rightsWith(writes(etcd, "")).Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
-		expect(t, name+" of an admin", ofAdmin.Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
-		expect(t, name+" of a node", ofNode.Request(&kv.Request{Revised: q}, etcd.ID), allowed)
+		expect(t, name+" of an admin", adminRights.Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
+		expect(t, name+" of a node", nodeRights.Request(&kv.Request{Revised: q}, etcd.ID), allowed)
 	}
 }

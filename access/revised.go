@@ -18,7 +18,7 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 		if err := r.transaction(q.Transaction, id); err != nil {
 			return err
 		}
-		return r.uses(kv.VerbRead, id) // it may name no key
+		return r.checkAnyGrant(kv.VerbRead, id) // it may name no key
 	case q.Lease != nil:
 		return r.leaseRequest(q.Lease, id)
 	case q.Compact != nil && r.sharesLeases(id): // clients take turns at it, and none of them needs old revisions
@@ -28,7 +28,7 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 	case q.Digest != nil:
 		return r.whole(kv.VerbRead, id, "a digest")
 	case q.State != nil && *q.State == kv.StateQuery{Gaps: q.State.Gaps}:
-		return r.uses(kv.VerbRead, id)
+		return r.checkAnyGrant(kv.VerbRead, id)
 	}
 	return r.Admin("this request to keyspace " + r.keyspace(id).Name)
 }
@@ -44,7 +44,7 @@ func (r *Rights) keysIn(id kv.KeyspaceID, v kv.Verb, k kv.Keys) *kv.Error {
 	if err := r.Keys(v, k); err != nil {
 		return err
 	}
-	return r.uses(v, id) // the range may be empty
+	return r.checkAnyGrant(v, id) // the range may be empty
 }
 
 // transaction checks both branches, whichever is taken.

@@ -18,8 +18,8 @@ type Rights struct {
 	node      bool      // and what nodes ask of each other
 	writer    bool      // it may write some key
 	leaseTag  kv.LeaseID
-	scoped    bool      // the leader checks the use of others' leases, by a kv.LeaseScope
-	keyspaces []granted // by id
+	scoped    bool             // the leader checks the use of others' leases, by a kv.LeaseScope
+	keyspaces []keyspaceGrants // by id
 }
 
 // User is the caller's name, for the log.
@@ -110,7 +110,7 @@ func (r *Rights) mayWhole(v kv.Verb, id kv.KeyspaceID) bool {
 }
 
 // in is what is granted in a keyspace; nil: nothing.
-func (r *Rights) in(id kv.KeyspaceID) *granted {
+func (r *Rights) in(id kv.KeyspaceID) *keyspaceGrants {
 	i := sort.Search(len(r.keyspaces), func(i int) bool { return r.keyspaces[i].id >= id })
 	if i == len(r.keyspaces) || r.keyspaces[i].id != id {
 		return nil

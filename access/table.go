@@ -58,22 +58,22 @@ func (t *table) rightsOf(u kv.User) *Rights {
 	}
 	for _, id := range slices.Sorted(maps.Keys(grants)) {
 		k := t.keyspaces[id]
-		r.keyspaces = append(r.keyspaces, granted{
-			id: id, headBytes: len(k.FullKey(nil)), span: k.Span(), read: spansOf(grants[id], kv.VerbRead), write: spansOf(grants[id], kv.VerbWrite),
+		r.keyspaces = append(r.keyspaces, keyspaceGrants{
+			id: id, prefixBytes: len(k.FullKey(nil)), span: k.Span(), read: spansOf(grants[id], kv.VerbRead), write: spansOf(grants[id], kv.VerbWrite),
 		})
 	}
 	return r
 }
 
 // granted is what a user may do in one keyspace.
-type granted struct {
+type keyspaceGrants struct {
 	id          kv.KeyspaceID
-	headBytes   int     // of a full key, before the user key
+	prefixBytes int     // of a full key, before the user key
 	span        kv.Span // all full keys
 	read, write spans
 }
 
-func (g *granted) spans(v kv.Verb) spans {
+func (g *keyspaceGrants) spans(v kv.Verb) spans {
 	switch {
 	case g == nil:
 		return nil
@@ -83,24 +83,24 @@ func (g *granted) spans(v kv.Verb) spans {
 	return g.write
 }
 
-func (g *granted) hasKey(v kv.Verb, k kv.Key) bool {
+func (g *keyspaceGrants) hasKey(v kv.Verb, k kv.Key) bool {
 	all := g.spans(v)
-	return all.whole() || len(all) > 0 && len(k) >= g.headBytes && all.nearest(k[g.headBytes:]).Contains(k[g.headBytes:])
+	return all.whole() || len(all) > 0 && len(k) >= g.prefixBytes && all.nearest(k[g.prefixBytes:]).Contains(k[g.prefixBytes:])
 }
 
 // hasSpan is for a span that begins in the keyspace. With a grant on less than all keys it must stay in its bucket: between a
 // prefix in one bucket and the same prefix in the next lie other keys.
-func (g *granted) hasSpan(v kv.Verb, s kv.Span) bool {
+func (g *keyspaceGrants) hasSpan(v kv.Verb, s kv.Span) bool {
 	all := g.spans(v)
 	switch {
 	case all.whole():
 		return g.span.ContainsSpan(s)
-	case len(all) == 0 || len(s.Start) < g.headBytes || len(s.End) == 0:
+	case len(all) == 0 || len(s.Start) < g.prefixBytes || len(s.End) == 0:
 		return false
 	}
-	head, user := s.Start[:g.headBytes], kv.Span{Start: s.Start[g.headBytes:]}
+	head, user := s.Start[:g.prefixBytes], kv.Span{Start: s.Start[g.prefixBytes:]}
 	if bytes.HasPrefix(s.End, head) {
-		user.End = s.End[g.headBytes:]
+		user.End = s.End[g.prefixBytes:]
 	} else if !bytes.Equal(s.End, kv.PrefixEnd(head)) {
 		return false
 	}

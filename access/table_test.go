@@ -114,7 +114,7 @@ func TestAllowingAllocatesNothing(t *testing.T) {
 
 func BenchmarkKey(b *testing.B) {
 	k := key(shop, "orders/000000001")
-	for name, r := range map[string]*Rights{"admin": ofAdmin, "keyspace": rightsWith(reads(shop, "")), "prefix": rightsWith(reads(shop, "orders/"))} {
+	for name, r := range map[string]*Rights{"admin": adminRights, "keyspace": rightsWith(reads(shop, "")), "prefix": rightsWith(reads(shop, "orders/"))} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				if err := r.Key(kv.VerbRead, k); err != nil {

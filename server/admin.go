@@ -18,13 +18,13 @@ import (
 )
 
 // local is the backend as the server's router uses it: within the limits, and with questions passed on.
-type local struct {
+type localBackend struct {
 	router.Backend
 	server *Server
 }
 
 // Version forwards the cluster version of a backend that knows it, as a host does.
-func (l local) Version() kv.Version {
+func (l localBackend) Version() kv.Version {
 	if b, ok := l.Backend.(router.Versioned); ok {
 		return b.Version()
 	}
@@ -32,7 +32,7 @@ func (l local) Version() kv.Version {
 }
 
 // Submit hands over those requests that are within the limits.
-func (l local) Submit(batch []*kv.Submission) {
+func (l localBackend) Submit(batch []*kv.Submission) {
 	within := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
 		if err := checkLimits(s.Request); err != nil {
@@ -47,7 +47,7 @@ func (l local) Submit(batch []*kv.Submission) {
 }
 
 // Admin asks whoever leads what the question is about.
-func (l local) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	return l.server.admin(ctx, q)
 }
 

@@ -16,7 +16,7 @@ type adminService struct {
 }
 
 // ask answers one call: pick takes the answer out of an AdminResponse, nil if it is not there.
-func ask[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest, pick func(*kv.AdminResponse) *T) (*T, error) {
+func callAdmin[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest, pick func(*kv.AdminResponse) *T) (*T, error) {
 	a, err := svc.server.admin(ctx, q)
 	if err != nil {
 		return nil, wire.Status(kv.AsError(err))
@@ -29,10 +29,10 @@ func ask[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest, pick
 }
 
 // done is the pick of a call whose answer is empty.
-func done[T any](*kv.AdminResponse) *T { return new(T) }
+func pickEmpty[T any](*kv.AdminResponse) *T { return new(T) }
 
 // part is the pick of an answer that has one part.
-func part[A, M any](get func(*kv.AdminResponse) *A, message func(*A) *M) func(*kv.AdminResponse) *M {
+func pickField[A, M any](get func(*kv.AdminResponse) *A, message func(*A) *M) func(*kv.AdminResponse) *M {
 	return func(r *kv.AdminResponse) *M {
 		if a := get(r); a != nil {
 			return message(a)
@@ -44,25 +44,25 @@ func part[A, M any](get func(*kv.AdminResponse) *A, message func(*A) *M) func(*k
 // CreateKeyspace implements kvpb.AdminServer.
 func (svc *adminService) CreateKeyspace(ctx context.Context, m *kvpb.CreateKeyspaceRequest) (*kvpb.CreateKeyspaceResponse, error) {
 	q := &kv.AdminRequest{CreateKeyspace: wire.CreateKeyspaceOf(m)}
-	return ask(ctx, svc, q, done[kvpb.CreateKeyspaceResponse])
+	return callAdmin(ctx, svc, q, pickEmpty[kvpb.CreateKeyspaceResponse])
 }
 
 // DropKeyspace implements kvpb.AdminServer.
 func (svc *adminService) DropKeyspace(ctx context.Context, m *kvpb.DropKeyspaceRequest) (*kvpb.DropKeyspaceResponse, error) {
 	q := &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: m.GetName(), Force: m.GetForce(), DismissThrough: m.GetDismissThrough()}}
-	return ask(ctx, svc, q, done[kvpb.DropKeyspaceResponse])
+	return callAdmin(ctx, svc, q, pickEmpty[kvpb.DropKeyspaceResponse])
 }
 
 // SetKeyspace implements kvpb.AdminServer.
 func (svc *adminService) SetKeyspace(ctx context.Context, m *kvpb.SetKeyspaceRequest) (*kvpb.SetKeyspaceResponse, error) {
 	q := &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: m.GetName(), Retention: time.Duration(m.GetRetentionNanos())}}
-	return ask(ctx, svc, q, done[kvpb.SetKeyspaceResponse])
+	return callAdmin(ctx, svc, q, pickEmpty[kvpb.SetKeyspaceResponse])
 }
 
 // Hold implements kvpb.AdminServer.
 func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.HoldResponse, error) {
 	q := &kv.AdminRequest{Hold: &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp())}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.HoldAnswer { return r.Hold }, func(a *kv.HoldAnswer) *kvpb.HoldResponse {
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.HoldAnswer { return r.Hold }, func(a *kv.HoldAnswer) *kvpb.HoldResponse {
 		return &kvpb.HoldResponse{Oldest: uint64(a.Oldest)}
 	}))
 }
@@ -70,37 +70,37 @@ func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.H
 // Topology implements kvpb.AdminServer.
 func (svc *adminService) Topology(ctx context.Context, m *kvpb.TopologyRequest) (*kvpb.TopologyResponse, error) {
 	q := &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: m.GetKeyspace(), Local: m.GetLocal(), Detail: m.GetDetail(), Time: m.GetTime()}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
 }
 
 // Join implements kvpb.AdminServer.
 func (svc *adminService) Join(ctx context.Context, m *kvpb.JoinRequest) (*kvpb.JoinResponse, error) {
 	q := &kv.AdminRequest{Join: &kv.JoinCluster{Address: m.GetAddress(), Locality: m.GetLocality(), Nonce: m.GetNonce()}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.JoinAnswer { return r.Join }, wire.JoinMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.JoinAnswer { return r.Join }, wire.JoinMessage))
 }
 
 // Status implements kvpb.AdminServer.
 func (svc *adminService) Status(ctx context.Context, m *kvpb.StatusRequest) (*kvpb.StatusResponse, error) {
 	q := &kv.AdminRequest{Status: &kv.StatusQuery{Local: m.GetLocal()}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Status { return r.Status }, wire.StatusMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.Status { return r.Status }, wire.StatusMessage))
 }
 
 // NodeStatus implements kvpb.AdminServer.
 func (svc *adminService) NodeStatus(ctx context.Context, m *kvpb.NodeStatusRequest) (*kvpb.NodeStatusResponse, error) {
 	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Slow: m.GetSlow()}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, wire.NodeStatusMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, wire.NodeStatusMessage))
 }
 
 // MoveLeader implements kvpb.AdminServer.
 func (svc *adminService) MoveLeader(ctx context.Context, m *kvpb.MoveLeaderRequest) (*kvpb.MoveLeaderResponse, error) {
 	q := &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: kv.PartitionID(m.GetPartition()), To: kv.NodeID(m.GetTo())}}
-	return ask(ctx, svc, q, done[kvpb.MoveLeaderResponse])
+	return callAdmin(ctx, svc, q, pickEmpty[kvpb.MoveLeaderResponse])
 }
 
 // Check implements kvpb.AdminServer.
 func (svc *adminService) Check(ctx context.Context, m *kvpb.CheckRequest) (*kvpb.CheckResponse, error) {
 	q := &kv.AdminRequest{Check: &kv.CheckQuery{Partition: kv.PartitionID(m.GetPartition())}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.CheckAnswer { return r.Check }, wire.CheckMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.CheckAnswer { return r.Check }, wire.CheckMessage))
 }
 
 // ChangeReplicas implements kvpb.AdminServer.
@@ -108,44 +108,44 @@ func (svc *adminService) ChangeReplicas(ctx context.Context, m *kvpb.ChangeRepli
 	q := &kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{
 		Partition: kv.PartitionID(m.GetPartition()), Add: kv.NodeID(m.GetAdd()), Remove: kv.NodeID(m.GetRemove()),
 	}}
-	return ask(ctx, svc, q, done[kvpb.ChangeReplicasResponse])
+	return callAdmin(ctx, svc, q, pickEmpty[kvpb.ChangeReplicasResponse])
 }
 
 // Transactions implements kvpb.AdminServer.
 func (svc *adminService) Transactions(ctx context.Context, m *kvpb.TransactionsRequest) (*kvpb.TransactionsResponse, error) {
 	q := &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.PartitionID(m.GetPartition()), Lost: m.GetLost(), LostAfter: m.GetLostAfter()}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.TransactionsAnswer { return r.Transactions }, wire.TransactionsMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.TransactionsAnswer { return r.Transactions }, wire.TransactionsMessage))
 }
 
 // Split implements kvpb.AdminServer.
 func (svc *adminService) Split(ctx context.Context, m *kvpb.SplitRequest) (*kvpb.TopologyResponse, error) {
 	q := &kv.AdminRequest{Split: &kv.Split{Keyspace: m.GetKeyspace(), Key: m.GetKey()}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
 }
 
 // SetDuty implements kvpb.AdminServer.
 func (svc *adminService) SetDuty(ctx context.Context, m *kvpb.SetDutyRequest) (*kvpb.SetDutyResponse, error) {
 	q := &kv.AdminRequest{SetDuty: &kv.SetDuty{Node: kv.NodeID(m.GetNode()), Duty: wire.DutyOf(m.GetDuty())}}
-	return ask(ctx, svc, q, done[kvpb.SetDutyResponse])
+	return callAdmin(ctx, svc, q, pickEmpty[kvpb.SetDutyResponse])
 }
 
 // Operators implements kvpb.AdminServer.
 func (svc *adminService) Operators(ctx context.Context, _ *kvpb.OperatorsRequest) (*kvpb.OperatorsResponse, error) {
 	q := &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.OperatorsAnswer { return r.Operators }, wire.OperatorsMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.OperatorsAnswer { return r.Operators }, wire.OperatorsMessage))
 }
 
 // Events implements kvpb.AdminServer.
 func (svc *adminService) Events(ctx context.Context, m *kvpb.EventsRequest) (*kvpb.EventsResponse, error) {
 	q := &kv.AdminRequest{Events: &kv.EventsQuery{After: m.GetAfter(), Limit: int(m.GetLimit())}}
-	return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.EventsAnswer { return r.Events }, wire.EventsMessage))
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.EventsAnswer { return r.Events }, wire.EventsMessage))
 }
 
 // Policy implements kvpb.AdminServer.
 func (svc *adminService) Policy(ctx context.Context, m *kvpb.PolicyRequest) (*kvpb.PolicyResponse, error) {
 	if m.GetEnforce() == 0 {
 		q := &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: m.GetKnown()}}
-		return ask(ctx, svc, q, part(func(r *kv.AdminResponse) *kv.PolicyAnswer { return r.Policy }, wire.PolicyMessage))
+		return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.PolicyAnswer { return r.Policy }, wire.PolicyMessage))
 	}
 	if err := svc.server.policies.await(ctx, m.GetEnforce()); err != nil {
 		return nil, wire.Status(err)
@@ -176,7 +176,7 @@ func (svc *adminService) changePolicy(ctx context.Context, r *kv.PolicyRequest) 
 		return nil, wire.Status(kv.AsError(err))
 	}
 	if a.Topology != nil { // only in the answer of this node's own core
-		a.Policy.Behind = svc.server.spreadPolicy(ctx, a.Policy.Policy.Serial, a.Topology.Nodes)
+		a.Policy.Behind = svc.server.propagatePolicy(ctx, a.Policy.Policy.Serial, a.Topology.Nodes)
 	}
 	return wire.PolicyMessage(a.Policy), nil
 }

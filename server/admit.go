@@ -15,7 +15,7 @@ import (
 )
 
 // unknownMax is how long a stream lasts whose caller is not known yet, or not any more.
-const unknownMax = 5 * time.Second
+const unauthenticatedTimeout = 5 * time.Second
 
 // guardOf is the guard of a backend that has users, as a host does; else nil, which checks nobody.
 func guardOf(b router.Backend) *access.Guard {
@@ -26,14 +26,14 @@ func guardOf(b router.Backend) *access.Guard {
 }
 
 // entrance is who has opened a stream.
-type entrance struct {
+type streamOrigin struct {
 	peer   certs.Peer
 	caller access.Caller
 	first  []byte // the first batch, if it had to be read to know the caller
 }
 
 // admitPipe lets a known caller in. If the certificate does not make it known, the first batch must.
-func (s *Server) admitPipe(conn net.Conn) (e entrance, err *kv.Error) {
+func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 	e.peer = certs.PeerOfConn(conn)
 	e.caller = s.guard.Caller(e.peer, "", "")
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
@@ -55,7 +55,7 @@ func (s *Server) admitPipe(conn net.Conn) (e entrance, err *kv.Error) {
 }
 
 // callerOfBatch is the caller of a stream after its first batch, which may have a token.
-func (s *Server) callerOfBatch(e entrance, batch []byte) (access.Caller, *kv.Error) {
+func (s *Server) callerOfBatch(e streamOrigin, batch []byte) (access.Caller, *kv.Error) {
 	user, token, err := wire.TokenOfBatch(batch)
 	if err != nil || token == "" {
 		return e.caller, err

@@ -33,7 +33,7 @@ func TestWaitingReadAfterRevocation(t *testing.T) {
 		g.SetPolicy(&kv.Policy{Keyspaces: shop, Users: []kv.User{{Name: "app", Grants: []kv.Grant{{Verb: kv.VerbRead, Keyspace: shop[0].ID}}}}})
 		over := &recorded{oneBatch: oneBatch{wire.AppendRequest(wire.AppendHead(nil, 0), 1, time.Hour, q)}}
 		caller := g.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")
-		s := newStream(&Server{port: portOf(nil), backend: b, guard: g}, over, entrance{caller: caller})
+		s := newStream(&Server{port: portOf(nil), backend: b, guard: g}, over, streamOrigin{caller: caller})
 		if err := s.receive(meter{s, t.Context()}); err != nil {
 			t.Fatal(err)
 		}
@@ -58,8 +58,8 @@ func TestStreamOfDroppedUserEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := access.NewGuard(false)
 		g.SetPolicy(&kv.Policy{})
-		s := newStream(&Server{port: portOf(nil), backend: &fake{}}, &oneBatch{}, entrance{caller: g.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*unknownMax)
+		s := newStream(&Server{port: portOf(nil), backend: &fake{}}, &oneBatch{}, streamOrigin{caller: g.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*unauthenticatedTimeout)
 		defer cancel()
 		if err := s.send(nil, ctx.Done()); err.Kind != kv.Denied {
 			t.Errorf("it ends with %v", err)

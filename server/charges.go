@@ -81,9 +81,9 @@ func (m meter) Stalled(bytes int, took time.Duration) bool {
 }
 
 // overPipe are the batches of a pipe.
-type overPipe struct{ *wire.Pipe }
+type pipeTransport struct{ *wire.Pipe }
 
-func (p overPipe) Recv(m meter) ([]byte, error) { return p.RecvMetered(memory.LongBodyBytes, m) }
+func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.RecvMetered(memory.LongBodyBytes, m) }
 
 // charge charges a request whose body has n bytes.
 func (s *stream) charge(o *streamRequest, n int) *kv.Error {

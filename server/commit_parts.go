@@ -59,7 +59,7 @@ func (svc *kvService) sums(ctx context.Context, writes []kv.Write, a *kv.Respons
 
 // validateApart is a commit without writes whose reads lie in several partitions. Each validates its own up to a timestamp that
 // it draws, so all were valid at the least of these.
-func (svc *kvService) validateApart(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
+func (svc *kvService) validateByPartition(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
 	valid := &kv.Response{}
 	for len(left.Reads)+len(left.Spans) > 0 {
 		key := firstRead(&left)
@@ -67,7 +67,7 @@ func (svc *kvService) validateApart(ctx context.Context, left kv.Commit) (*kv.Re
 		if err != nil {
 			return nil, err
 		}
-		here, rest := partReads(&left, location.Descriptor.Span)
+		here, rest := splitReads(&left, location.Descriptor.Span)
 		c := svc.server.router.NewCall()
 		c.Op = session.Op{Key: key, Request: kv.Request{Commit: &here}}
 		a, err := c.Do(ctx)
@@ -90,7 +90,7 @@ func firstRead(q *kv.Commit) kv.Key {
 }
 
 // partReads takes from a commit the keys that lie in a partition, and of the spans that begin there what lies in it.
-func partReads(q *kv.Commit, partition kv.Span) (here, rest kv.Commit) {
+func splitReads(q *kv.Commit, partition kv.Span) (here, rest kv.Commit) {
 	here.Start, rest.Start = q.Start, q.Start
 	for _, r := range q.Reads {
 		if partition.Contains(r.Key) {

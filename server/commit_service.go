@@ -15,17 +15,17 @@ import (
 
 // Put sets a key.
 func (svc *kvService) Put(ctx context.Context, m *kvpb.PutRequest) (*kvpb.CommitResponse, error) {
-	return svc.one(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WritePut, Value: m.GetValue()})
+	return svc.commitOne(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WritePut, Value: m.GetValue()})
 }
 
 // Delete removes a key.
 func (svc *kvService) Delete(ctx context.Context, m *kvpb.DeleteRequest) (*kvpb.CommitResponse, error) {
-	return svc.one(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WriteDelete})
+	return svc.commitOne(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WriteDelete})
 }
 
 // Add adds to a number.
 func (svc *kvService) Add(ctx context.Context, m *kvpb.AddRequest) (*kvpb.CommitResponse, error) {
-	return svc.one(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WriteAdd, Delta: m.GetDelta()})
+	return svc.commitOne(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WriteAdd, Delta: m.GetDelta()})
 }
 
 // CompareAndSet sets a key that is as expected.
@@ -37,7 +37,7 @@ func (svc *kvService) CompareAndSet(ctx context.Context, m *kvpb.CompareAndSetRe
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	return svc.one(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WritePut, Value: m.GetValue(), Expect: e})
+	return svc.commitOne(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WritePut, Value: m.GetValue(), Expect: e})
 }
 
 func expectOf(m *kvpb.Expectation) (kv.Expect, *kv.Error) {
@@ -57,7 +57,7 @@ func expectOf(m *kvpb.Expectation) (kv.Expect, *kv.Error) {
 }
 
 // one is a transaction of one write.
-func (svc *kvService) one(ctx context.Context, keyspace string, name *kvpb.CommitName, key []byte, w kv.Write) (*kvpb.CommitResponse, error) {
+func (svc *kvService) commitOne(ctx context.Context, keyspace string, name *kvpb.CommitName, key []byte, w kv.Write) (*kvpb.CommitResponse, error) {
 	ks, err := svc.keyspace(ctx, keyspace, key)
 	if err != nil {
 		return nil, wire.Status(err)
@@ -227,7 +227,7 @@ func (svc *kvService) execute(ctx context.Context, c *router.ClientCall, wantsSu
 	q := c.Op.Request.Commit
 	a, err := c.Do(ctx)
 	if err != nil && err.Kind == kv.WrongPartition && len(q.Writes) == 0 {
-		a, err = svc.validateApart(ctx, *q)
+		a, err = svc.validateByPartition(ctx, *q)
 	}
 	if err == nil && wantsSums {
 		a = &kv.Response{Timestamp: a.Timestamp, Sums: svc.sums(ctx, q.Writes, a)}

@@ -20,8 +20,8 @@ type kvService struct {
 
 // Stream is the hot path of clients that speak gRPC.
 func (svc *kvService) Stream(s kvpb.KV_StreamServer) error {
-	e := entrance{peer: certs.PeerOfCall(s.Context()), caller: svc.server.guard.CallerOf(s.Context())}
-	_, err := serve(svc.server, &overGRPC{stream: s}, e) // gRPC ends its Recv when this handler has returned
+	e := streamOrigin{peer: certs.PeerOfCall(s.Context()), caller: svc.server.guard.CallerOf(s.Context())}
+	_, err := serve(svc.server, &grpcTransport{stream: s}, e) // gRPC ends its Recv when this handler has returned
 	if err != nil {
 		return wire.Status(err)
 	}
@@ -29,12 +29,12 @@ func (svc *kvService) Stream(s kvpb.KV_StreamServer) error {
 }
 
 // overGRPC are the batches of a KV.Stream.
-type overGRPC struct {
+type grpcTransport struct {
 	stream kvpb.KV_StreamServer
 	reply  kvpb.ReplyBatch
 }
 
-func (g *overGRPC) Recv(m meter) ([]byte, error) {
+func (g *grpcTransport) Recv(m meter) ([]byte, error) {
 	port := m.stream.server.port
 	if port.Budget == nil {
 		batch, err := g.stream.Recv()
@@ -54,7 +54,7 @@ func (g *overGRPC) Recv(m meter) ([]byte, error) {
 	return batch.GetFrames(), err
 }
 
-func (g *overGRPC) Send(batch []byte) error {
+func (g *grpcTransport) Send(batch []byte) error {
 	g.reply.Frames = batch // encoded before Send returns
 	return g.stream.Send(&g.reply)
 }
@@ -85,13 +85,13 @@ func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetRes
 }
 
 // bounded is a message that says which state it asks for.
-type bounded interface {
+type readOptions interface {
 	GetTimestamp() uint64
 	GetFollower() bool
 	GetNotBefore() uint64
 }
 
-func from(m bounded) router.From {
+func from(m readOptions) router.From {
 	return router.From{
 		At:    kv.Timestamp(m.GetTimestamp()),
 		Stale: kv.Stale{Follower: m.GetFollower(), NotBefore: kv.Timestamp(m.GetNotBefore())},

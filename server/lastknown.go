@@ -10,16 +10,16 @@ import (
 
 const (
 	// trackEvery is the shortest interval at which a node fetches the status and the map.
-	trackEvery = 2 * time.Second
+	trackIntervalMin = 2 * time.Second
 	// trackPerPartition stretches the interval in large clusters, so that the core's leader lists
 	// at most 1,000 partitions a second for all nodes together.
 	trackPerPartition = time.Millisecond
 	// trackFirst is the interval until the first fetch has succeeded.
-	trackFirst = 250 * time.Millisecond
+	trackIntervalFirst = 250 * time.Millisecond
 )
 
 // rememberer is a backend that keeps the last answers of the core's leader for outages.
-type rememberer interface {
+type lastKnownStore interface {
 	Remember(*kv.Status, *kv.Topology)
 }
 
@@ -28,17 +28,17 @@ type tracker struct{ stop func() }
 
 // trackCluster keeps the backend supplied with the status and the map until stop is called.
 func (s *Server) trackCluster() *tracker {
-	to, ok := s.backend.(rememberer)
+	to, ok := s.backend.(lastKnownStore)
 	if !ok {
 		return &tracker{stop: func() {}}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	group.Go(func() {
-		for pause := trackFirst; s.router.Wait(ctx, pause); {
+		for pause := trackIntervalFirst; s.router.Wait(ctx, pause); {
 			if status, t := s.fetchCluster(ctx); t != nil {
 				to.Remember(status, t)
-				pause = max(trackEvery, trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
+				pause = max(trackIntervalMin, trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
 			}
 		}
 	})

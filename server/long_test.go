@@ -37,7 +37,7 @@ func (p heldPipe) Send(b []byte) error {
 
 func TestLongRepliesShareTheStream(t *testing.T) {
 	r, p := newRig(t, openPipe), heldPipe{make(chan []byte), make(chan []byte)}
-	s := newStream(r.server, p, entrance{caller: r.server.guard.CallerOf(t.Context())})
+	s := newStream(r.server, p, streamOrigin{caller: r.server.guard.CallerOf(t.Context())})
 	received := make(chan *kv.Error, 1)
 	go func() { received <- s.receive(meter{s, t.Context()}) }()
 	go func() { _ = s.send(received, nil); close(p.out) }()

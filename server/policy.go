@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	policyEvery = time.Second
-	policyRetry = 100 * time.Millisecond
+	policyInterval = time.Second
+	policyRetry    = 100 * time.Millisecond
 	// spreadTimeout is how long a change waits for nodes that do not answer.
-	spreadTimeout = 3 * time.Second
+	propagateTimeout = 3 * time.Second
 )
 
 // enforcer is a backend that goes by users and quotas.
@@ -55,7 +55,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
 		case <-f.wake:
 		case <-time.After(pause):
 		}
-		pause = policyEvery
+		pause = policyInterval
 		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // the first release has no users
 			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
 			pause = policyRetry
@@ -64,7 +64,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
 }
 
 func (f *policyFollower) fetch(ctx context.Context, s *Server, to enforcer) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*policyEvery)
+	ctx, cancel := context.WithTimeout(ctx, 2*policyInterval)
 	defer cancel()
 	known, _ := f.current()
 	a, err := s.admin(ctx, &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: known}})
@@ -107,8 +107,8 @@ func (f *policyFollower) await(ctx context.Context, wanted uint64) *kv.Error {
 }
 
 // spreadPolicy has all nodes fetch the policy, and returns those that have not confirmed the serial in time (rule U3).
-func (s *Server) spreadPolicy(ctx context.Context, serial uint64, nodes []kv.NodeInfo) (behind []kv.NodeID) {
-	timeout := spreadTimeout
+func (s *Server) propagatePolicy(ctx context.Context, serial uint64, nodes []kv.NodeInfo) (behind []kv.NodeID) {
+	timeout := propagateTimeout
 	if deadline, ok := ctx.Deadline(); ok { // the caller is to hear that the change is made
 		timeout = min(timeout, time.Until(deadline)/2)
 	}

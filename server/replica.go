@@ -26,7 +26,7 @@ func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.E
 	done := make(replyChannel, 1)
 	call := memory.CallOf(ctx)
 	submission := &kv.Submission{Request: q, Caller: call.Credit(done)}
-	local{s.backend, s}.Submit([]*kv.Submission{submission})
+	localBackend{s.backend, s}.Submit([]*kv.Submission{submission})
 	select {
 	case r := <-done:
 		if err := call.Receive(q, r.response); err != nil {

@@ -145,7 +145,7 @@ func (c *revisedCheck) operation(o *kv.Operation, depth int) *kv.Error {
 }
 
 // answerBytes is what the answer to a request may take, beyond a few keys.
-func answerBytes(q *kv.Request) int {
+func responseReservation(q *kv.Request) int {
 	page := func(bytes int) int {
 		if bytes > 0 {
 			return bytes

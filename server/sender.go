@@ -39,7 +39,7 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			now, rights := time.Now(), s.caller.Load().Rights()
 			if unknown := rights.Known(); unknown == nil {
 				s.sender.known = now
-			} else if now.Sub(s.sender.known) > unknownMax {
+			} else if now.Sub(s.sender.known) > unauthenticatedTimeout {
 				return unknown
 			}
 			s.expire(now, rights)
@@ -144,7 +144,7 @@ func (s *stream) expire(now time.Time, rights *access.Rights) {
 	}
 	s.mu.Unlock()
 	for o, err := range over {
-		s.answerAt(o.id, err)
+		s.replyWithError(o.id, err)
 		s.backend.Cancel(&o.Submission)
 	}
 }

@@ -78,7 +78,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
-	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: local{b, s}})
+	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: localBackend{b, s}})
 	kvpb.RegisterKVServer(s.port.Registrar(g), &kvService{server: s})
 	kvpb.RegisterAdminServer(s.port.Registrar(g), &adminService{server: s})
 	s.policies = s.followPolicy()
@@ -118,7 +118,7 @@ func (s *Server) servePipe(conn net.Conn) {
 	}
 	defer s.drain.pipes.Done()
 	p := wire.NewPipe(conn, wire.ReadSilenceMax)
-	received, err := serve(s, overPipe{p}, e)
+	received, err := serve(s, pipeTransport{p}, e)
 	if err != nil {
 		_ = p.Send(wire.AppendError(wire.AppendHead(nil, 0), 0, err)) // whoever has gone needs no reason
 	}

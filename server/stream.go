@@ -69,14 +69,14 @@ type inFlight struct {
 
 // receiver is what only the receiving goroutine touches.
 type receiver struct {
-	entrance entrance
-	slab     []streamRequest
-	upload   upload
-	now      time.Time      // when the present message came
-	rights   *access.Rights // of the caller then
-	locality string         // of the client, if it has said
-	in       []*kv.Submission
-	group    *streamRequest // the first of those that are answered together, while more are to come
+	streamOrigin streamOrigin
+	slab         []streamRequest
+	upload       upload
+	now          time.Time      // when the present message came
+	rights       *access.Rights // of the caller then
+	locality     string         // of the client, if it has said
+	in           []*kv.Submission
+	group        *streamRequest // the first of those that are answered together, while more are to come
 }
 
 // sender is what only the sending goroutine touches.
@@ -93,10 +93,10 @@ type transport interface {
 	Send(batch []byte) error
 }
 
-func newStream(server *Server, over transport, e entrance) *stream {
+func newStream(server *Server, over transport, e streamOrigin) *stream {
 	s := &stream{
 		server: server, backend: server.backend, transport: over, wake: make(chan struct{}, 1),
-		inFlight: inFlight{waiting: map[uint64]*streamRequest{}}, receiver: receiver{entrance: e}, sender: sender{known: time.Now()},
+		inFlight: inFlight{waiting: map[uint64]*streamRequest{}}, receiver: receiver{streamOrigin: e}, sender: sender{known: time.Now()},
 	}
 	s.caller.Store(&e.caller)
 	return s
@@ -105,7 +105,7 @@ func newStream(server *Server, over transport, e entrance) *stream {
 // serve is the life of a stream: this goroutine sends. It ends when the client or the
 // connection does, or the server closes; Recv must end then, and received is closed once it has and all
 // that was left is cancelled.
-func serve(server *Server, over transport, e entrance) (received <-chan struct{}, err *kv.Error) {
+func serve(server *Server, over transport, e streamOrigin) (received <-chan struct{}, err *kv.Error) {
 	s := newStream(server, over, e)
 	ended := make(chan *kv.Error, 1)
 	left := make(chan []*streamRequest, 1)
@@ -148,7 +148,7 @@ func (s *stream) end() []*streamRequest {
 // says what cannot be understood.
 func (s *stream) receive(meter meter) (bad *kv.Error) {
 	defer s.receiver.upload.end()
-	e := s.receiver.entrance
+	e := s.receiver.streamOrigin
 	m, err := e.first, error(nil)
 	if m == nil {
 		m, err = s.transport.Recv(meter)
@@ -160,7 +160,7 @@ func (s *stream) receive(meter meter) (bad *kv.Error) {
 		s.caller.Store(&e.caller)
 	}
 	for first := true; err == nil; first = false {
-		if bad = s.takeBatch(m, first); bad != nil {
+		if bad = s.handleBatch(m, first); bad != nil {
 			return bad
 		}
 		m, err = s.transport.Recv(meter)
@@ -170,7 +170,7 @@ func (s *stream) receive(meter meter) (bad *kv.Error) {
 }
 
 // takeBatch handles the frames of a batch, which may be the first of the stream.
-func (s *stream) takeBatch(m []byte, first bool) *kv.Error {
+func (s *stream) handleBatch(m []byte, first bool) *kv.Error {
 	b, bad := wire.OpenBatch(m)
 	if bad != nil {
 		return bad
@@ -184,7 +184,7 @@ func (s *stream) takeBatch(m []byte, first bool) *kv.Error {
 			s.receiver.group = nil
 			return b.Err()
 		case f.Type != wire.FrameToken:
-			s.take(f)
+			s.handleFrame(f)
 		case !first:
 			return kv.Errorf(kv.Invalid, "a token must be the first frame of a stream")
 		}
@@ -192,7 +192,7 @@ func (s *stream) takeBatch(m []byte, first bool) *kv.Error {
 }
 
 // take handles one frame. Requests are gathered for submit.
-func (s *stream) take(f wire.Frame) {
+func (s *stream) handleFrame(f wire.Frame) {
 	switch f.Type {
 	case wire.FrameRequest, wire.FrameTogether:
 		o := s.newRequest(f.ID)
@@ -227,11 +227,11 @@ func (s *stream) take(f wire.Frame) {
 		}
 		s.submit() // it may be in the same batch
 		s.cancelLong(f.ID)
-		if o := s.forget(f.ID); o != nil {
+		if o := s.removeWaiting(f.ID); o != nil {
 			s.backend.Cancel(&o.Submission)
 		}
 	default:
-		s.answerAt(f.ID, kv.Errorf(kv.Invalid, "a client sends no frame of type %d", f.Type))
+		s.replyWithError(f.ID, kv.Errorf(kv.Invalid, "a client sends no frame of type %d", f.Type))
 	}
 }
 
@@ -267,7 +267,7 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 		timeout = kv.RequestTimeoutDefault
 	}
 	o.deadline = s.receiver.now.Add(timeout)
-	o.reserved = n + answerBytes(&o.frame.Request)
+	o.reserved = n + responseReservation(&o.frame.Request)
 	s.mu.Lock()
 	switch {
 	case bad != nil:
@@ -292,7 +292,7 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 	}
 	s.mu.Unlock()
 	if bad != nil {
-		s.answerAt(o.id, bad)
+		s.replyWithError(o.id, bad)
 	}
 	return bad
 }
@@ -308,7 +308,7 @@ func (s *stream) submit() {
 }
 
 // forget takes a request out of those that the client waits for.
-func (s *stream) forget(id uint64) *streamRequest {
+func (s *stream) removeWaiting(id uint64) *streamRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.inFlight.waiting[id]
@@ -347,7 +347,7 @@ func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 }
 
 // answerAt answers a request that the backend never saw.
-func (s *stream) answerAt(id uint64, err *kv.Error) {
+func (s *stream) replyWithError(id uint64, err *kv.Error) {
 	s.mu.Lock()
 	s.inFlight.active++ // until it is sent
 	s.inFlight.ready = append(s.inFlight.ready, reply{id: id, err: err})

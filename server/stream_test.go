@@ -315,7 +315,7 @@ func testStreamRefuses(t *testing.T, r *rig) {
 			continue
 		}
 		var own refusal // this node's clients of etcd ask without the wire
-		local{Backend: r.backend}.Submit([]*kv.Submission{{Request: x.q, Caller: &own}})
+		localBackend{Backend: r.backend}.Submit([]*kv.Submission{{Request: x.q, Caller: &own}})
 		if own.err == nil || own.err.Kind != x.want {
 			t.Errorf("%d, asked by this node: %v", i, own.err)
 		}

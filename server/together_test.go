@@ -26,7 +26,7 @@ func (b *oneBatch) Send([]byte) error { return nil }
 // streamOf is a plain stream on which one batch comes.
 func streamOf(b *fake, batch []byte) *stream {
 	s := &Server{port: portOf(nil), backend: b}
-	return newStream(s, &oneBatch{batch}, entrance{caller: s.guard.Caller(certs.Peer{}, "", "")})
+	return newStream(s, &oneBatch{batch}, streamOrigin{caller: s.guard.Caller(certs.Peer{}, "", "")})
 }
 
 // TestTogether: the sender hears of answers that are needed together when the last of them is there, or

@@ -88,7 +88,7 @@ func AppendCall(b []byte, q *kv.Request) []byte { return appendRequest(b, q) }
 // DecodeRequest, which knows fewer parts. The request aliases b.
 func DecodeCall(b []byte) (*kv.Request, *kv.Error) {
 	op, r := new(Op), newReader(b)
-	if err := op.decode(&r, partsOfNodes); err != nil {
+	if err := op.decode(&r, lastNodePart); err != nil {
 		return nil, err
 	}
 	return &op.Request, nil

@@ -16,10 +16,10 @@ const (
 
 // The flags of a change.
 const (
-	fedDeleted  = 1
-	fedID       = 2 // 16 bytes follow
-	fedPrevious = 4 // a version and a value follow
-	fedFlagsAll = fedDeleted | fedID | fedPrevious
+	feedChangeDeleted  = 1
+	feedChangeID       = 2 // 16 bytes follow
+	feedChangePrevious = 4 // a version and a value follow
+	feedChangeFlagsAll = feedChangeDeleted | feedChangeID | feedChangePrevious
 )
 
 func appendFeed(b []byte, q *kv.Scan) []byte {
@@ -47,7 +47,7 @@ func appendFeedChanges(b []byte, all []kv.Changed, long *LongResponse) []byte {
 	b = binary.AppendUvarint(b, uint64(len(all)))
 	for i := range all {
 		c := &all[i]
-		b = append(b, flag(c.Deleted, fedDeleted)|flag(!c.ID.IsZero(), fedID)|flag(c.Previous != nil, fedPrevious))
+		b = append(b, flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|flag(c.Previous != nil, feedChangePrevious))
 		b = appendTimestamp(b, c.Version)
 		b = kv.AppendBytes(b, c.Key)
 		if !c.Deleted {
@@ -67,16 +67,16 @@ func decodeFeedChanges(r *reader) []kv.Changed {
 	n := r.count()
 	all := make([]kv.Changed, 0, n)
 	for range n {
-		flags := r.flags(fedFlagsAll)
-		c := kv.Changed{Deleted: flags&fedDeleted != 0}
+		flags := r.flags(feedChangeFlagsAll)
+		c := kv.Changed{Deleted: flags&feedChangeDeleted != 0}
 		c.Version, c.Key = r.timestamp(), r.Bytes()
 		if !c.Deleted {
 			c.Value = r.Bytes()
 		}
-		if flags&fedID != 0 {
+		if flags&feedChangeID != 0 {
 			c.ID = r.id()
 		}
-		if flags&fedPrevious != 0 {
+		if flags&feedChangePrevious != 0 {
 			c.Previous = &kv.Row{Key: c.Key, Version: r.timestamp(), Value: r.Bytes()}
 		}
 		all = append(all, c)

@@ -36,10 +36,10 @@ func ResponseBytes(a *kv.Response) int {
 type sizes struct{ copied, aliased int }
 
 // aroundItem bounds the lengths and numbers that accompany one key.
-const aroundItem = 6 * binary.MaxVarintLen64
+const itemOverheadBytes = 6 * binary.MaxVarintLen64
 
 func (n *sizes) add(key, value []byte) {
-	n.copied += aroundItem + len(key)
+	n.copied += itemOverheadBytes + len(key)
 	if len(value) < aliasBytesMin {
 		n.copied += len(value)
 	} else {

@@ -17,18 +17,18 @@ const (
 	partReadStamped = 5
 	partTransaction = 6 // a commit with Age, Parts or both
 	partReadStale   = 7 // a read with a claim or anything of kv.Stale
-	partsOfClients  = partReadStale
+	lastSharedPart  = partReadStale
 	partAsk         = 8 // the parts from here on come from nodes only
 	partPrepare     = 9
 	partResolve     = 10
 	partLock        = 11 // a Prepare in memory
 	partStage       = 12
-	partsOfNodes    = partStage
+	lastNodePart    = partStage
 	// The parts from here on come from clients only. The first release does not know them, and refuses the request.
-	partAhead        = 13 // a copy of a Prepare
-	partRevised      = 14
-	partFeed         = 15 // a scan of changes
-	partsOfClientsTo = partFeed
+	partAhead          = 13 // a copy of a Prepare
+	partRevised        = 14
+	partFeed           = 15 // a scan of changes
+	lastClientOnlyPart = partFeed
 
 	partTraced = 0x80 // beside any part: the answer is to have its timing
 )
@@ -241,7 +241,7 @@ func appendOutcome(b []byte, q *kv.OutcomeOf) []byte {
 func DecodeRequest(body []byte, op *Op) *kv.Error {
 	r := newReader(body)
 	op.Timeout = time.Duration(min(r.Uvarint(), uint64(TimeoutMax/time.Millisecond))) * time.Millisecond
-	return op.decode(&r, partsOfClients)
+	return op.decode(&r, lastSharedPart)
 }
 
 // decode reads a request whose part is one of the first so many.
@@ -251,7 +251,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	part := r.Byte()
 	op.Request.Trace = part&partTraced != 0
 	part &^= partTraced
-	if part > parts && (parts != partsOfClients || part < partAhead || part > partsOfClientsTo) {
+	if part > parts && (parts != lastSharedPart || part < partAhead || part > lastClientOnlyPart) {
 		return invalid("a request with part %d: the parts here are 1 to %d", part, parts)
 	}
 	switch part {
@@ -366,7 +366,7 @@ func (op *Op) decodeTransaction(r *reader) {
 }
 
 // decodeBody reads what appendBody wrote; the writes go to room if there is enough of it.
-func decodeBody(r *reader, room []kv.Write) (reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) {
+func decodeBody(r *reader, prealloc []kv.Write) (reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) {
 	if n := r.count(); n > 0 {
 		reads = make([]kv.ReadMark, 0, n)
 		for range n {
@@ -380,8 +380,8 @@ func decodeBody(r *reader, room []kv.Write) (reads []kv.ReadMark, spans []kv.Spa
 		}
 	}
 	n := r.count()
-	writes = room
-	if n > cap(room) {
+	writes = prealloc
+	if n > cap(prealloc) {
 		writes = make([]kv.Write, 0, n)
 	}
 	for range n {

@@ -383,14 +383,14 @@ func (r *reader) keyRange(q *kv.Range) {
 }
 
 // transaction takes a transaction that is so many deep. room, if it is not nil, is used for its parts.
-func (r *reader) transaction(q *kv.Transaction, room *smallTransaction, depth int) {
+func (r *reader) transaction(q *kv.Transaction, prealloc *smallTransaction, depth int) {
 	if depth > kv.TransactionDepthMax {
 		r.fail()
 		return
 	}
 	if n := r.Count(compareBytesMin); n > 0 {
-		if n == 1 && room != nil {
-			q.Compares = room.compare[:0]
+		if n == 1 && prealloc != nil {
+			q.Compares = prealloc.compare[:0]
 		} else {
 			q.Compares = make([]kv.Compare, 0, n)
 		}
@@ -398,7 +398,7 @@ func (r *reader) transaction(q *kv.Transaction, room *smallTransaction, depth in
 			q.Compares = append(q.Compares, r.compare())
 		}
 	}
-	q.Then = r.operations(room, depth)
+	q.Then = r.operations(prealloc, depth)
 	q.Else = r.operations(nil, depth)
 }
 
@@ -415,31 +415,31 @@ func (r *reader) compare() kv.Compare {
 	return c
 }
 
-func (r *reader) operations(room *smallTransaction, depth int) []kv.Operation {
+func (r *reader) operations(prealloc *smallTransaction, depth int) []kv.Operation {
 	n := r.Count(operationBytesMin)
 	if n == 0 {
 		return nil
 	}
 	var all []kv.Operation
-	if n == 1 && room != nil {
-		all = room.operation[:0]
+	if n == 1 && prealloc != nil {
+		all = prealloc.operation[:0]
 	} else {
-		all, room = make([]kv.Operation, 0, n), nil
+		all, prealloc = make([]kv.Operation, 0, n), nil
 	}
 	for range n {
-		all = append(all, r.operation(room, depth))
+		all = append(all, r.operation(prealloc, depth))
 	}
 	return all
 }
 
-func (r *reader) operation(room *smallTransaction, depth int) (o kv.Operation) {
+func (r *reader) operation(prealloc *smallTransaction, depth int) (o kv.Operation) {
 	switch r.Byte() {
 	case operationRange:
 		o.Range = new(kv.Range)
 		r.keyRange(o.Range)
 	case operationPut:
-		if room != nil {
-			o.Put = &room.put
+		if prealloc != nil {
+			o.Put = &prealloc.put
 		} else {
 			o.Put = new(kv.RevisionPut)
 		}

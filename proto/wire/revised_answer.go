@@ -249,28 +249,28 @@ func (r *reader) state() *kv.KeyspaceState {
 }
 
 // results takes the results of a transaction that is so many deep. room, if it is not nil, is used for a single one.
-func (r *reader) results(room *smallAnswer, depth int) []kv.Result {
+func (r *reader) results(prealloc *smallAnswer, depth int) []kv.Result {
 	n := r.count()
 	if n == 0 {
 		return nil
 	}
 	var all []kv.Result
-	if n == 1 && room != nil {
-		all = room.result[:0]
+	if n == 1 && prealloc != nil {
+		all = prealloc.result[:0]
 	} else {
-		all, room = make([]kv.Result, 0, n), nil
+		all, prealloc = make([]kv.Result, 0, n), nil
 	}
 	for range n {
-		all = append(all, r.result(room, depth))
+		all = append(all, r.result(prealloc, depth))
 	}
 	return all
 }
 
-func (r *reader) result(room *smallAnswer, depth int) (a kv.Result) {
+func (r *reader) result(prealloc *smallAnswer, depth int) (a kv.Result) {
 	has := r.flags(resultFlagsAll)
 	a.More = has&resultMore != 0
 	if has&resultRows != 0 {
-		a.Rows = r.keyValues(room)
+		a.Rows = r.keyValues(prealloc)
 	}
 	if has&resultCount != 0 {
 		a.Count = r.int63()
@@ -289,11 +289,11 @@ func (r *reader) result(room *smallAnswer, depth int) (a kv.Result) {
 	return a
 }
 
-func (r *reader) keyValues(room *smallAnswer) []kv.KeyValue {
+func (r *reader) keyValues(prealloc *smallAnswer) []kv.KeyValue {
 	n := r.Count(keyValueBytesMin)
-	if n == 1 && room != nil {
-		room.row[0] = r.keyValue()
-		return room.row[:]
+	if n == 1 && prealloc != nil {
+		prealloc.row[0] = r.keyValue()
+		return prealloc.row[:]
 	}
 	if n == 0 {
 		return nil
