@@ -18,7 +18,7 @@ import (
 
 // forUsers are the methods that every known user may call; the others are for admins. What they ask of the store is checked by
 // guardedStore. Watches and renewals, which share their questions with other callers, check for themselves.
-var forUsers = map[string]bool{
+var userMethods = map[string]bool{
 	pb.KV_Range_FullMethodName: true, pb.KV_RangeStream_FullMethodName: true, pb.KV_Put_FullMethodName: true,
 	pb.KV_DeleteRange_FullMethodName: true, pb.KV_Txn_FullMethodName: true, pb.KV_Compact_FullMethodName: true,
 
@@ -55,7 +55,7 @@ func userCallOf(ctx context.Context) *userCall {
 func asNode(ctx context.Context) context.Context { return context.WithValue(ctx, userCallKey{}, nil) }
 
 func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
-	if forUsers[c.method] {
+	if userMethods[c.method] {
 		return r.Known()
 	}
 	return r.Admin(fmt.Sprintf("the call %.64q", path.Base(c.method)))
@@ -147,7 +147,7 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 
 // mayRenew checks one renewal of a stream. Whether a user may renew a lease that it does not own is for
 // the leader to say, in a request of its own: renewals are batched without their users.
-func (s *Server) mayRenew(ctx context.Context, l kv.LeaseID) error {
+func (s *Server) authorizeRenewal(ctx context.Context, l kv.LeaseID) error {
 	if c := userCallOf(ctx); c == nil || c.Rights().Lease(kv.VerbWrite, s.options.Keyspace, l) == nil {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (s *Server) mayRenew(ctx context.Context, l kv.LeaseID) error {
 }
 
 // mayWatch checks the keys of a new watcher.
-func (s *watchStream) mayWatch(k kv.Keys) error {
+func (s *watchStream) authorizeWatch(k kv.Keys) error {
 	if s.user == nil {
 		return nil
 	}
@@ -164,7 +164,7 @@ func (s *watchStream) mayWatch(k kv.Keys) error {
 }
 
 // mayHear checks events just before they are sent. It does not depend on how soon endWithGrant runs.
-func (s *watchStream) mayHear(events []*event) error {
+func (s *watchStream) authorizeEvents(events []*event) error {
 	if s.user == nil {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (s *watchStream) mayHear(events []*event) error {
 }
 
 // endWithGrant ends the stream once its user may not have one of its watchers. It returns when the stream ends.
-func (s *watchStream) endWithGrant() {
+func (s *watchStream) closeOnRevocation() {
 	err := s.user.Await(s.grpc.Context(), func(r *access.Rights) *kv.Error {
 		s.server.hub.mu.Lock()
 		defer s.server.hub.mu.Unlock()

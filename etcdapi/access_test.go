@@ -110,9 +110,9 @@ func TestEveryMethodHasRule(t *testing.T) {
 			if _, err := call[emptypb.Empty](t, g.ctx, stranger, name, &emptypb.Empty{}); grpcstatus.Code(err) != codes.PermissionDenied {
 				t.Errorf("%s for an unknown user: %v", name, err)
 			}
-			if slices.Contains(forAdmins, m.Name) || service == pb.Auth_ServiceDesc.ServiceName && !forUsers[name] {
+			if slices.Contains(forAdmins, m.Name) || service == pb.Auth_ServiceDesc.ServiceName && !userMethods[name] {
 				g.denied(call[emptypb.Empty](t, g.ctx, g.app, name, &emptypb.Empty{}))
-			} else if !forUsers[name] {
+			} else if !userMethods[name] {
 				t.Errorf("%s has no rule", name)
 			}
 		}
@@ -181,7 +181,7 @@ func TestWatchEndsWithGrant(t *testing.T) {
 
 	// An event that overtakes the end of its stream is not sent.
 	late := &watchStream{server: g.server, user: &userCall{Caller: g.server.options.Guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")}}
-	g.denied(nil, late.say(&notice{events: []*event{{key: kv.MakeKey(9, []byte("a/2"))}}}))
+	g.denied(nil, late.sendSplit(&notice{events: []*event{{key: kv.MakeKey(9, []byte("a/2"))}}}))
 }
 
 func TestWaitForLockEndsWithGrant(t *testing.T) {

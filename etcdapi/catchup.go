@@ -66,7 +66,7 @@ func (s *watchStream) fetch() {
 		s.behind = s.behind[1:]
 		s.mu.Unlock()
 		if err := s.catchUp(w); err != nil {
-			s.missed(w, err)
+			s.handleFetchError(w, err)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	events, upTo, ok := h.catchUp(w, c)
 	if ok {
 		c.settle(sizeOfEvents(events))
-		s.sayFetched(w, events, upTo, false)
+		s.sendFetched(w, events, upTo, false)
 	}
 	s.sending.Unlock()
 	if ok {
@@ -112,7 +112,7 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 		w.needs = sizeOfEvents(events)
 	default:
 		c.settle(sizeOfEvents(events))
-		s.sayRead(w, events, a.Revision)
+		s.sendRead(w, events, a.Revision)
 	}
 	if err == nil {
 		s.readFor(w)
@@ -128,22 +128,22 @@ func (s *watchStream) othersBehind() bool {
 }
 
 // sayRead sends events from the store, unless the client has canceled their watcher.
-func (s *watchStream) sayRead(w *watcher, events []*event, upTo kv.Revision) {
+func (s *watchStream) sendRead(w *watcher, events []*event, upTo kv.Revision) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
 	if s.server.hub.advance(w, upTo, len(events) == 0) {
-		s.sayFetched(w, events, upTo, false)
+		s.sendFetched(w, events, upTo, false)
 	}
 }
 
 // sayFetched sends events that nobody else has a slice of, under sending. An error ends the stream.
-func (s *watchStream) sayFetched(w *watcher, events []*event, upTo kv.Revision, fragment bool) {
+func (s *watchStream) sendFetched(w *watcher, events []*event, upTo kv.Revision, fragment bool) {
 	if len(events) == 0 {
 		return
 	}
 	n := s.events(w, events, upTo)
 	n.own, n.fragment, n.oldest = true, fragment, kv.Revision(s.server.newest.compacted.Load())
-	if err := s.say(n); err != nil {
+	if err := s.sendSplit(n); err != nil {
 		s.end(err)
 	}
 	s.page = min(2*s.page, pageBytesMax)
@@ -177,14 +177,14 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 		}
 		if w.fragment && size >= fragmentsBytes && rest != nil {
 			if fits {
-				s.sayInFragments(w, c, events, rest)
+				s.sendFragments(w, c, events, rest)
 				return nil
 			}
 			break
 		}
 	}
 	if fits {
-		s.sayRead(w, inOrder(events), w.next)
+		s.sendRead(w, inOrder(events), w.next)
 	} else {
 		w.needs = size
 	}
@@ -192,11 +192,11 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 }
 
 // errFragmentsCut makes a client watch again: only that lets it discard the fragments that it has.
-var errFragmentsCut = grpcstatus.Error(codes.Unavailable, "etcdserver: the rest of a fragmented revision could not be read: watch again")
+var errFragmentsAborted = grpcstatus.Error(codes.Unavailable, "etcdserver: the rest of a fragmented revision could not be read: watch again")
 
 // sayInFragments sends the events that begin revision w.next, and the rest while it is read. No
 // other message may come between the fragments.
-func (s *watchStream) sayInFragments(w *watcher, c *claim, events []*event, rest *kv.Keys) {
+func (s *watchStream) sendFragments(w *watcher, c *claim, events []*event, rest *kv.Keys) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
 	h, revision := s.server.hub, w.next
@@ -206,15 +206,15 @@ func (s *watchStream) sayInFragments(w *watcher, c *claim, events []*event, rest
 	for rest != nil {
 		piece, next, err := s.readPiece(w, *rest)
 		if rest = next; err == nil && len(piece) > 0 { // the last fragment must have events
-			s.sayFetched(w, inOrder(events), revision, true)
+			s.sendFetched(w, inOrder(events), revision, true)
 			events, err = piece, c.cover(sizeOfEvents(piece))
 		}
 		if err != nil {
-			s.end(errFragmentsCut)
+			s.end(errFragmentsAborted)
 			return
 		}
 	}
-	s.sayFetched(w, inOrder(events), revision, false)
+	s.sendFetched(w, inOrder(events), revision, false)
 	h.advance(w, revision, false)
 }
 
@@ -281,7 +281,7 @@ func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.Re
 
 // missed does what follows when the next page of a watcher cannot be read. If it never will be,
 // that watcher alone is canceled.
-func (s *watchStream) missed(w *watcher, err *kv.Error) {
+func (s *watchStream) handleFetchError(w *watcher, err *kv.Error) {
 	switch {
 	case err.Kind == kv.Denied:
 		s.end(status(err))

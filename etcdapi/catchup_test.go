@@ -322,7 +322,7 @@ func TestSlowStreamKeepsPosition(t *testing.T) {
 	l := listen(t, p.dial(grpc.WithStaticStreamWindowSize(64<<10)))
 	l.create(bigKeys(&pb.WatchCreateRequest{}))
 	keys := p.fill(60, 50<<10)
-	l.askProgress()
+	l.requestProgress()
 	p.await("the watcher is behind", func() bool {
 		_, _, behind := p.server.hub.counts()
 		return behind == 1

@@ -45,7 +45,7 @@ func (s *Server) state(ctx context.Context) (*kv.Response, *kv.KeyspaceState, er
 		return nil, nil, err
 	}
 	if a.Revised.State == nil {
-		return nil, nil, status(errNoPart)
+		return nil, nil, status(errIncompleteResponse)
 	}
 	return a, a.Revised.State, nil
 }
@@ -91,21 +91,21 @@ func refused(what, instead string) error {
 	return grpcstatus.Errorf(codes.Unimplemented, "etcdserver: kvd does not %s by etcd's API: %s", what, instead)
 }
 
-const nodesComeBy = "a node comes by kvd start --join, and goes by its end"
+const membershipAdvice = "a node comes by kvd start --join, and goes by its end"
 
 // MemberAdd implements pb.ClusterServer.
 func (s *clusterService) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	return nil, refused("add members", nodesComeBy)
+	return nil, refused("add members", membershipAdvice)
 }
 
 // MemberRemove implements pb.ClusterServer.
 func (s *clusterService) MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
-	return nil, refused("remove members", nodesComeBy)
+	return nil, refused("remove members", membershipAdvice)
 }
 
 // MemberUpdate implements pb.ClusterServer.
 func (s *clusterService) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	return nil, refused("change members", nodesComeBy)
+	return nil, refused("change members", membershipAdvice)
 }
 
 // MemberPromote implements pb.ClusterServer.

@@ -21,9 +21,9 @@ type electionService struct {
 
 // Errors of elections, in etcd's words.
 var (
-	errNoLeaderKey = grpcstatus.Error(codes.Unknown, `"leader" field must be provided`)
-	errNotElected  = grpcstatus.Error(codes.Unknown, "election: not leader")
-	errNobody      = grpcstatus.Error(codes.Unknown, "election: no leader")
+	errNoLeaderKey      = grpcstatus.Error(codes.Unknown, `"leader" field must be provided`)
+	errNotElected       = grpcstatus.Error(codes.Unknown, "election: not leader")
+	errNoElectionLeader = grpcstatus.Error(codes.Unknown, "election: no leader")
 )
 
 // Campaign implements recipespb.ElectionServer.
@@ -76,7 +76,7 @@ func checkLeader(l *recipespb.LeaderKey) error {
 	if l == nil {
 		return errNoLeaderKey
 	}
-	return checkPlace(l.Key)
+	return checkEntryKey(l.Key)
 }
 
 // Proclaim implements recipespb.ElectionServer.
@@ -120,7 +120,7 @@ func (s *electionService) Leader(ctx context.Context, r *recipespb.LeaderRequest
 		return nil, err
 	}
 	if x == nil {
-		return nil, errNobody
+		return nil, errNoElectionLeader
 	}
 	return s.leader(a, x), nil
 }
@@ -161,7 +161,7 @@ func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyVa
 		if err := s.server.awaitEvent(ctx, &watcher{keys: keys, next: after + 1}); err != nil {
 			return err
 		}
-		a, err := s.server.askForQueue(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bytes: queuePageBytes}})
+		a, err := s.server.readQueue(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bytes: queuePageBytes}})
 		if err != nil {
 			return err
 		}

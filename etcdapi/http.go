@@ -41,8 +41,8 @@ func ProtocolsOf(server func() *Server) mux.Protocols {
 
 func (s *Server) newHTTP() *http.Server {
 	m := http.NewServeMux()
-	m.HandleFunc("GET /version", s.sayVersion)
-	m.HandleFunc("GET /health", s.sayHealth)
+	m.HandleFunc("GET /version", s.serveVersion)
+	m.HandleFunc("GET /health", s.serveHealth)
 	m.HandleFunc("GET /livez", s.check("serializable_read"))
 	m.HandleFunc("GET /readyz", s.check("serializable_read", "linearizable_read"))
 	m.Handle("GET /metrics", s.metrics())
@@ -51,8 +51,8 @@ func (s *Server) newHTTP() *http.Server {
 
 // serveHTTP serves one connection until it ends. Its first bytes were read already.
 func (s *Server) serveHTTP(c net.Conn) {
-	one := &lone{Conn: c, from: io.MultiReader(strings.NewReader(httpMagic), c), closed: make(chan struct{})}
-	l := &loneListener{conn: one, closed: make(chan struct{})}
+	one := &singleConn{Conn: c, from: io.MultiReader(strings.NewReader(httpMagic), c), closed: make(chan struct{})}
+	l := &singleConnListener{conn: one, closed: make(chan struct{})}
 	_ = s.http.Serve(l) // it ends with the connection, or when the server shuts down
 	if l.accepted {
 		<-one.closed // a request may be in flight
@@ -60,30 +60,30 @@ func (s *Server) serveHTTP(c net.Conn) {
 }
 
 // lone is a connection that is accepted alone.
-type lone struct {
+type singleConn struct {
 	net.Conn
 	from    io.Reader
 	closed  chan struct{}
 	closing sync.Once
 }
 
-func (c *lone) Read(b []byte) (int, error) { return c.from.Read(b) }
+func (c *singleConn) Read(b []byte) (int, error) { return c.from.Read(b) }
 
 // Close implements net.Conn.
-func (c *lone) Close() error {
+func (c *singleConn) Close() error {
 	c.closing.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
 // loneListener lets one connection in, and ends with it.
-type loneListener struct {
-	conn     *lone
+type singleConnListener struct {
+	conn     *singleConn
 	accepted bool
 	closed   chan struct{}
 }
 
 // Accept implements net.Listener.
-func (l *loneListener) Accept() (net.Conn, error) {
+func (l *singleConnListener) Accept() (net.Conn, error) {
 	if !l.accepted {
 		l.accepted = true
 		return l.conn, nil
@@ -96,13 +96,13 @@ func (l *loneListener) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener. net/http calls it once.
-func (l *loneListener) Close() error {
+func (l *singleConnListener) Close() error {
 	close(l.closed)
 	return nil
 }
 
 // Addr implements net.Listener.
-func (l *loneListener) Addr() net.Addr { return l.conn.LocalAddr() }
+func (l *singleConnListener) Addr() net.Addr { return l.conn.LocalAddr() }
 
 // clusterVersion is the version of etcd's cluster that kvd behaves as.
 func clusterVersion() string {
@@ -110,8 +110,8 @@ func clusterVersion() string {
 	return minor + ".0"
 }
 
-func (s *Server) sayVersion(w http.ResponseWriter, _ *http.Request) {
-	sayJSON(w, http.StatusOK, version.Versions{Server: version.Version, Cluster: clusterVersion(), Storage: clusterVersion()})
+func (s *Server) serveVersion(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, http.StatusOK, version.Versions{Server: version.Version, Cluster: clusterVersion(), Storage: clusterVersion()})
 }
 
 // health is the answer to /health.
@@ -120,15 +120,15 @@ type health struct {
 	Reason string `json:"reason"`
 }
 
-func (s *Server) sayHealth(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	if err := s.tryRead(r.Context(), r.URL.Query().Get("serializable") == "true"); err != nil {
-		sayJSON(w, http.StatusServiceUnavailable, health{"false", "RANGE ERROR:" + err.Message})
+		writeJSON(w, http.StatusServiceUnavailable, health{"false", "RANGE ERROR:" + err.Message})
 		return
 	}
-	sayJSON(w, http.StatusOK, health{Health: "true"})
+	writeJSON(w, http.StatusOK, health{Health: "true"})
 }
 
-func sayJSON(w http.ResponseWriter, code int, v any) {
+func writeJSON(w http.ResponseWriter, code int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -141,8 +141,8 @@ func sayJSON(w http.ResponseWriter, code int, v any) {
 
 // tryRead reads a key: from this node's own replica, or so that a quorum has to be there.
 func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
-	const patience = 5 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	const timeout = 5 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q := &kv.Revised{Range: &kv.Range{}, Local: local}
 	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte("health"), KeysOnly: true})
@@ -157,20 +157,20 @@ func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 // check answers a probe: with a line for each check that was made if one failed, or the client wants to see them.
 func (s *Server) check(checks ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		var said strings.Builder
+		var report strings.Builder
 		code := http.StatusOK
 		for _, name := range checks {
 			if err := s.tryRead(r.Context(), name == "serializable_read"); err != nil {
-				said.WriteString("[-]" + name + " failed: " + err.Message + "\n")
+				report.WriteString("[-]" + name + " failed: " + err.Message + "\n")
 				code = http.StatusServiceUnavailable
 			} else {
-				said.WriteString("[+]" + name + " ok\n")
+				report.WriteString("[+]" + name + " ok\n")
 			}
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(code)
 		if code != http.StatusOK || r.URL.Query().Has("verbose") {
-			_, _ = io.WriteString(w, said.String())
+			_, _ = io.WriteString(w, report.String())
 		}
 		if code == http.StatusOK {
 			_, _ = io.WriteString(w, "ok\n")

@@ -30,14 +30,14 @@ type hub struct {
 
 	queueReads chan struct{} // one element for each read of askForQueue in flight
 
-	mu          sync.Mutex
-	streams     map[*watchStream]struct{}
-	connections map[string]*connection // of the streams, by the client's address
-	polling     bool
-	ready       chan struct{} // closed once told is known
-	told        kv.Revision
-	live        index
-	asking      map[*watchStream]kv.Revision // streams that await a progress notification at a revision; see askProgress
+	mu             sync.Mutex
+	streams        map[*watchStream]struct{}
+	connections    map[string]*connection // of the streams, by the client's address
+	polling        bool
+	ready          chan struct{} // closed once told is known
+	dispatched     kv.Revision
+	live           index
+	progressWanted map[*watchStream]kv.Revision // streams that await a progress notification at a revision; see askProgress
 
 	waiters   map[*watcher]struct{} // calls that wait for an event; they are in live too
 	previous  int                   // watchers, live or not, that want previous values
@@ -52,7 +52,7 @@ const (
 	// pollWait is how long the store waits for a change before it says that there was none.
 	pollWait = time.Second
 	// pollPatience is what an answer may take beyond that.
-	pollPatience = time.Second
+	pollGrace = time.Second
 	// pollRetry is the pause after an error.
 	pollRetry = 20 * time.Millisecond
 	// recentBytesDefault bounds what is kept for watchers that are a little behind, and queueBytesDefault the events that wait for one
@@ -63,7 +63,7 @@ const (
 
 func newHub(s *Server, stop context.Context) *hub {
 	h := &hub{
-		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, asking: map[*watchStream]kv.Revision{},
+		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, progressWanted: map[*watchStream]kv.Revision{},
 		connections: map[string]*connection{}, waiters: map[*watcher]struct{}{},
 		memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
 		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
@@ -102,7 +102,7 @@ func (h *hub) close(s *watchStream) {
 	if s.connection.streams--; s.connection.streams == 0 {
 		delete(h.connections, s.connection.address)
 	}
-	delete(h.asking, s)
+	delete(h.progressWanted, s)
 	for _, w := range s.watchers {
 		h.remove(w)
 	}
@@ -125,7 +125,7 @@ func (h *hub) remove(w *watcher) {
 func (h *hub) poll() {
 	h.health.polled(nil)
 	for started := false; h.wanted(); {
-		ctx, cancel := context.WithTimeout(h.stop, pollWait+pollPatience)
+		ctx, cancel := context.WithTimeout(h.stop, pollWait+pollGrace)
 		var err *kv.Error
 		if started {
 			err = h.follow(ctx, cancel)
@@ -186,7 +186,7 @@ func (h *hub) wanted() bool {
 		return true
 	}
 	h.polling = false
-	h.recent.restart(h.told)
+	h.recent.restart(h.dispatched)
 	h.health.stopped()
 	return false
 }
@@ -200,10 +200,10 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 	h.server.newest.note(a)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.told = a.Revised.Revision
-	h.recent.restart(h.told)
+	h.dispatched = a.Revised.Revision
+	h.recent.restart(h.dispatched)
 	for w := range h.waiters {
-		if w.next <= h.told {
+		if w.next <= h.dispatched {
 			h.wake(w)
 		}
 	}
@@ -214,7 +214,7 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 // follow asks for what comes next, and spreads it.
 func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
-	q := &kv.Changes{Keys: all, After: h.told, Wait: pollWait, Bounded: h.server.hasPieces()}
+	q := &kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: h.server.hasPieces()}
 	h.mu.Lock()
 	if q.Previous, h.interrupt = h.previous > 0, nil; !q.Previous {
 		h.interrupt = interrupt
@@ -225,10 +225,10 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 		return err
 	}
 	h.server.newest.note(a)
-	if a.Revised.Revision <= h.told && h.server.leader.absent.signal().Err() != nil {
+	if a.Revised.Revision <= h.dispatched && h.server.leader.absent.signal().Err() != nil {
 		return errNothingNew
 	}
-	if skips(h.told, a.Revised) {
+	if skips(h.dispatched, a.Revised) {
 		return errSkipped
 	}
 	events := make([]*event, len(a.Revised.Changes))
@@ -237,20 +237,20 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.told = max(h.told, a.Revised.Revision)
+	h.dispatched = max(h.dispatched, a.Revised.Revision)
 	if omitted := a.Revised.Omitted; omitted != nil {
-		events = []*event{{revision: h.told, omitted: omitted}}
-		h.passOver(*omitted)
+		events = []*event{{revision: h.dispatched, omitted: omitted}}
+		h.skipOmitted(*omitted)
 	} else {
-		h.spread(events, q.Previous)
+		h.dispatch(events, q.Previous)
 	}
 	if h.recent.add(events, q.Previous, h.recentBytesMax, h.memory) {
 		for s := range h.streams {
 			s.rewind(h.recent.from)
 		}
 	}
-	for s := range h.asking {
-		h.tellProgress(s)
+	for s := range h.progressWanted {
+		h.sendProgress(s)
 	}
 	return nil
 }
@@ -280,7 +280,7 @@ func skips(after kv.Revision, a *kv.RevisedAnswer) bool {
 }
 
 // spread gives events to those who watch their keys. They are all that there was up to told.
-func (h *hub) spread(events []*event, previous bool) {
+func (h *hub) dispatch(events []*event, previous bool) {
 	var touched []*group
 	for _, e := range events {
 		h.live.each(e.key, func(g *group) {
@@ -295,7 +295,7 @@ func (h *hub) spread(events []*event, previous bool) {
 		g.events = nil
 		for w := range g.watchers {
 			chosen := w.choose(found)
-			if len(chosen) > 0 && (w.stream == nil || w.previous && !previous || !w.stream.deliver(w, chosen, h.told)) {
+			if len(chosen) > 0 && (w.stream == nil || w.previous && !previous || !w.stream.deliver(w, chosen, h.dispatched)) {
 				h.leaveBehind(w, chosen[0].revision)
 			}
 		}
@@ -303,10 +303,10 @@ func (h *hub) spread(events []*event, previous bool) {
 }
 
 // passOver leaves the watchers of a span behind at revision told, whose changes are omitted.
-func (h *hub) passOver(span kv.Span) {
+func (h *hub) skipOmitted(span kv.Span) {
 	h.eachLive(func(w *watcher) {
-		if w.next <= h.told && w.keys.Span().Overlaps(span) {
-			h.leaveBehind(w, h.told)
+		if w.next <= h.dispatched && w.keys.Span().Overlaps(span) {
+			h.leaveBehind(w, h.dispatched)
 		}
 	})
 }
@@ -316,8 +316,8 @@ func (h *hub) fallBehind() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ready = make(chan struct{})
-	h.recent.restart(h.told)
-	h.eachLive(func(w *watcher) { h.leaveBehind(w, max(w.next, h.told+1)) })
+	h.recent.restart(h.dispatched)
+	h.eachLive(func(w *watcher) { h.leaveBehind(w, max(w.next, h.dispatched+1)) })
 }
 
 func (h *hub) eachLive(f func(*watcher)) {
@@ -356,7 +356,7 @@ func (h *hub) counts() (streams, watchers, behind int) {
 
 // now is the newest revision that this node knows of: what has it, its clients may have seen.
 func (h *hub) now() kv.Revision {
-	return max(h.told, kv.Revision(h.server.newest.revision.Load()))
+	return max(h.dispatched, kv.Revision(h.server.newest.revision.Load()))
 }
 
 // admit takes in a watcher, whose stream tells the client so before anything else. It waits until the hub knows where it is.
@@ -380,7 +380,7 @@ func (h *hub) admit(ctx context.Context, w *watcher) bool {
 				}
 			}
 			w.stream.created(w, h.now())
-			if w.next > h.told {
+			if w.next > h.dispatched {
 				h.live.add(w)
 			} else {
 				w.past = true
@@ -432,12 +432,12 @@ func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if w.gone {
-		return nil, h.told, true
+		return nil, h.dispatched, true
 	}
 	if !h.isReady() || uint64(w.next) < h.server.newest.compacted.Load() {
 		return nil, 0, false
 	}
-	if events, upTo, ok = h.recent.read(w, h.told, c.bytes); !ok {
+	if events, upTo, ok = h.recent.read(w, h.dispatched, c.bytes); !ok {
 		return nil, 0, false
 	}
 	if size := sizeOfEvents(events); c.cover(size) != nil {
@@ -447,9 +447,9 @@ func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, 
 	}
 	w.next = max(w.next, upTo+1)
 	w.quiet = w.quiet && len(events) == 0
-	if w.next > h.told {
+	if w.next > h.dispatched {
 		h.live.add(w)
-		h.tellProgress(w.stream)
+		h.sendProgress(w.stream)
 	} else {
 		w.stream.readFor(w)
 	}

@@ -27,10 +27,10 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if response, err := s.short(ctx, r); response != nil || err != nil {
 		return response, err
 	}
-	var answer *rangeAnswer
+	var answer *rangeResponse
 	head, more, err := s.pages(ctx, r, 0, func(page *kv.Result) error {
 		if answer == nil {
-			answer = newRangeAnswer(page)
+			answer = newRangeResponse(page)
 		} else {
 			answer.response.Kvs = appendRows(answer.response.Kvs, page.Rows)
 		}
@@ -39,7 +39,7 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) {
 		answer = nil // frees the pages that were read
 		if head, err = s.whole(ctx, r); err == nil {
-			answer, more = newRangeAnswer(&head.Revised.Results[0]), head.Revised.Results[0].More
+			answer, more = newRangeResponse(&head.Revised.Results[0]), head.Revised.Results[0].More
 		}
 	}
 	if grpcstatus.Code(err) == codes.PermissionDenied && string(r.Key) == "health" {
@@ -85,7 +85,7 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 }
 
 // writeQuestion is a transaction of one operation, in one piece of memory.
-type writeQuestion struct {
+type writeRequest struct {
 	kv.Revised
 	transaction kv.Transaction
 	operations  [1]kv.Operation
@@ -93,7 +93,7 @@ type writeQuestion struct {
 
 // write does one operation.
 func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *kv.Result, error) {
-	q := &writeQuestion{operations: [1]kv.Operation{o}}
+	q := &writeRequest{operations: [1]kv.Operation{o}}
 	q.transaction.Then = q.operations[:]
 	q.Transaction = &q.transaction
 	a, err := s.change(ctx, &q.Revised)
@@ -114,7 +114,7 @@ func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, er
 		s.server.newest.note(a)
 		return a, nil
 	case err == nil:
-		return nil, status(errNoPart)
+		return nil, status(errIncompleteResponse)
 	case err.Kind == kv.NotFound:
 		return nil, rpctypes.ErrGRPCKeyNotFound
 	}
@@ -135,7 +135,7 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	if err != nil {
 		return nil, err
 	}
-	m := newPutAnswer(result)
+	m := newPutResponse(result)
 	s.server.fill(&m.header, a)
 	return &m.response, nil
 }
@@ -149,7 +149,7 @@ func (s *kvService) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (
 	if err != nil {
 		return nil, err
 	}
-	m := newDeleteAnswer(result)
+	m := newDeleteResponse(result)
 	s.server.fill(m.Header, a)
 	return m, nil
 }
@@ -159,7 +159,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	if err := checkTxn(r, txnOpsMax); err != nil {
 		return nil, err
 	}
-	if err := checkTwice(r); err != nil {
+	if err := checkDuplicateKeys(r); err != nil {
 		return nil, err
 	}
 	if err := checkSize(r); err != nil {
@@ -174,7 +174,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	}
 	var a *kv.Response
 	if q := (&kv.Revised{Transaction: t}); serializable(r) {
-		a, err = s.server.noted(s.server.replicaFirst(ctx, q))
+		a, err = s.server.observeResponse(s.server.replicaFirst(ctx, q))
 	} else {
 		a, err = s.change(ctx, q)
 	}
@@ -182,7 +182,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		return nil, err
 	}
 	x := a.Revised
-	ops := newTxnAnswers(x.Revision, r, x.Succeeded, x.Results)
+	ops := newTxnResponses(x.Revision, r, x.Succeeded, x.Results)
 	return &pb.TxnResponse{Header: s.server.header(a), Succeeded: x.Succeeded, Responses: ops.list(r, x.Succeeded, x.Results)}, nil
 }
 

@@ -38,7 +38,7 @@ func (s *leaseService) askOne(ctx context.Context, q *kv.LeaseRequest) (*pb.Resp
 		return nil, nil, err
 	}
 	if len(leases) != 1 {
-		return nil, nil, status(errNoPart)
+		return nil, nil, status(errIncompleteResponse)
 	}
 	return s.server.header(a), &leases[0], nil
 }
@@ -150,7 +150,7 @@ func (x *leaseStream) receive(r *renewals) {
 	for {
 		m, err := x.grpc.Recv()
 		if err == nil {
-			err = r.server.mayRenew(x.grpc.Context(), kv.LeaseID(m.ID))
+			err = r.server.authorizeRenewal(x.grpc.Context(), kv.LeaseID(m.ID))
 		}
 		if errors.Is(err, io.EOF) {
 			for range renewalsOpenMax { // all are answered when there is room for so many

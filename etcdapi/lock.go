@@ -55,7 +55,7 @@ func (s *lockService) Lock(ctx context.Context, r *recipespb.LockRequest) (*reci
 
 // Unlock implements recipespb.LockServer.
 func (s *lockService) Unlock(ctx context.Context, r *recipespb.UnlockRequest) (*recipespb.UnlockResponse, error) {
-	if err := checkPlace(r.Key); err != nil {
+	if err := checkEntryKey(r.Key); err != nil {
 		return nil, err
 	}
 	o := kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: s.server.space.full(r.Key)}}}

@@ -70,8 +70,8 @@ func hash32(digest uint64) uint32 { return uint32(digest>>32) ^ uint32(digest) }
 
 // digest is that of this node's own replica, if it has one. It may have to come to a revision first that clients have seen already.
 func (s *maintenanceService) digest(ctx context.Context, at kv.Revision) (*kv.Response, error) {
-	const again, patience = 10 * time.Millisecond, 5 * time.Second
-	for end := time.Now().Add(patience); ; {
+	const again, timeout = 10 * time.Millisecond, 5 * time.Second
+	for end := time.Now().Add(timeout); ; {
 		a, err := s.server.ask(ctx, &kv.Revised{Digest: &kv.RevisionDigest{Revision: at}, Local: true})
 		if !errors.Is(err, rpctypes.ErrGRPCFutureRev) || uint64(at) > s.server.newest.revision.Load() || time.Now().After(end) {
 			return a, err

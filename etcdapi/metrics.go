@@ -35,7 +35,7 @@ func newCalls() *calls {
 }
 
 // know prepares the counters of all methods of a server.
-func (c *calls) know(g *grpc.Server) {
+func (c *calls) register(g *grpc.Server) {
 	for service, info := range g.GetServiceInfo() {
 		for _, m := range info.Methods {
 			kind := "unary"
@@ -83,18 +83,18 @@ func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	say := func(kind prometheus.ValueType, name, help string, value float64) {
+	emit := func(kind prometheus.ValueType, name, help string, value float64) {
 		out <- prometheus.MustNewConstMetric(prometheus.NewDesc("etcd_"+name, help, nil, nil), kind, value)
 	}
-	gauge := func(name, help string, value float64) { say(prometheus.GaugeValue, name, help, value) }
-	total := func(name, help string, value float64) { say(prometheus.CounterValue, name, help, value) }
+	gauge := func(name, help string, value float64) { emit(prometheus.GaugeValue, name, help, value) }
+	total := func(name, help string, value float64) { emit(prometheus.CounterValue, name, help, value) }
 	total("server_leader_changes_seen_total", "Terms of leaders, up to the newest that this node has seen.", float64(c.server.newest.term.Load()))
 	streams, watchers, slow := c.server.hub.counts()
 	gauge("debugging_mvcc_watch_stream_total", "Open streams of watches.", float64(streams))
 	gauge("debugging_mvcc_watcher_total", "Watchers.", float64(watchers))
 	gauge("debugging_mvcc_slow_watcher_total", "Watchers that are behind.", float64(slow))
-	const patience = 2 * time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	const timeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	a, s, err := c.server.knownState(ctx)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // rangeQuestion is a question with its range in one piece of memory.
-type rangeQuestion struct {
+type rangeRequest struct {
 	kv.Revised
 	keys kv.Range
 }
@@ -22,7 +22,7 @@ type rangeQuestion struct {
 func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, each func(*kv.Result) error) (head *kv.Response, more bool, err error) {
 	left, found := r.Limit, int64(0)
 	for at := (kv.Range{}); ; {
-		q := &rangeQuestion{} // a new one for each page: the node may still read the last one
+		q := &rangeRequest{} // a new one for each page: the node may still read the last one
 		if head == nil {
 			s.server.space.fillRange(&q.keys, r)
 			q.keys.Bytes = bytes
@@ -74,7 +74,7 @@ func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if len(r.RangeEnd) == 0 || r.Limit > 0 || r.CountOnly {
 		return nil, nil
 	}
-	q := &rangeQuestion{}
+	q := &rangeRequest{}
 	k := &q.keys
 	if s.server.space.fillRange(k, r); !q.plain() {
 		return nil, nil
@@ -88,13 +88,13 @@ func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if err != nil {
 		return nil, err
 	}
-	answer := newRangeAnswer(&a.Revised.Result)
+	answer := newRangeResponse(&a.Revised.Result)
 	s.server.fill(&answer.header, a)
 	return &answer.response, nil
 }
 
 // plain reports whether the keys are wanted in their own order, without filters.
-func (q *rangeQuestion) plain() bool {
+func (q *rangeRequest) plain() bool {
 	k := &q.keys
 	return k.Sort == kv.SortKey && k.ModMin|k.ModMax|k.CreateMin|k.CreateMax == 0
 }
@@ -109,30 +109,30 @@ func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response
 	if r.Serializable {
 		ask = s.server.replicaFirst
 	}
-	a, err := s.server.noted(ask(ctx, q))
+	a, err := s.server.observeResponse(ask(ctx, q))
 	if err == nil && len(a.Revised.Results) != 1 {
-		return nil, status(errNoPart)
+		return nil, status(errIncompleteResponse)
 	}
 	return a, err
 }
 
 // nearPageMin is from how many keys on it pays to ask for the rows and for their count apart.
-const nearPageMin = 100
+const localPageKeysMin = 100
 
 // near reports whether the rows may come from any replica: those of a named revision never change.
-func (q *rangeQuestion) near() bool {
+func (q *rangeRequest) canReadLocally() bool {
 	k := &q.keys
-	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit >= nearPageMin) && q.plain()
+	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit >= localPageKeysMin) && q.plain()
 }
 
 // page asks for one page. If it can, it takes the rows from this node's replica, which spares them the way from the leader. The leader says
 // whether the revision can be read, how many keys there are, and which revision is the newest: unless it has said so for an earlier page
 // of the same request.
-func (s *kvService) page(ctx context.Context, q *rangeQuestion, said bool) (*kv.Response, error) {
-	if !q.near() {
+func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*kv.Response, error) {
+	if !q.canReadLocally() {
 		return s.server.ask(ctx, &q.Revised)
 	}
-	rows := &rangeQuestion{keys: q.keys}
+	rows := &rangeRequest{keys: q.keys}
 	rows.Range, rows.Local, rows.keys.Uncounted = &rows.keys, true, true
 	var here *kv.Response
 	var missing *kv.Error
@@ -140,8 +140,8 @@ func (s *kvService) page(ctx context.Context, q *rangeQuestion, said bool) (*kv.
 	reading.Go(func() { here, missing = s.server.options.Store.Ask(ctx, &rows.Revised) })
 	var a *kv.Response
 	var err error
-	if !said {
-		count := &rangeQuestion{keys: q.keys}
+	if !checked {
+		count := &rangeRequest{keys: q.keys}
 		count.Range, count.keys.CountOnly = &count.keys, true
 		a, err = s.server.ask(ctx, &count.Revised)
 	}
@@ -151,7 +151,7 @@ func (s *kvService) page(ctx context.Context, q *rangeQuestion, said bool) (*kv.
 		return nil, err
 	case missing != nil || here.Revised == nil: // this replica does not have the revision yet, or there is none here
 		return s.server.ask(ctx, &q.Revised)
-	case said:
+	case checked:
 		return here, nil
 	}
 	answer := *a.Revised

@@ -21,7 +21,7 @@ const fieldKVs, fieldMore, fieldCount = 2, 3, 4
 // answers stay as they are.
 func inPieces(answer any) any {
 	r, _ := answer.(*pb.RangeResponse)
-	if rows := r.GetKvs(); len(rows) < nearPageMin && (len(rows) < 2 || proto.Size(r) < memory.SmallBytesMax) {
+	if rows := r.GetKvs(); len(rows) < localPageKeysMin && (len(rows) < 2 || proto.Size(r) < memory.SmallBytesMax) {
 		return answer
 	}
 	b, err := proto.Marshal(&pb.RangeResponse{Header: r.Header})

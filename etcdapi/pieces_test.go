@@ -18,7 +18,7 @@ func TestPiecesAreTheMessage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for round := range int64(20) {
 		r := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: round}, More: round%2 == 0, Count: round}
-		for i := range nearPageMin + round {
+		for i := range localPageKeysMin + round {
 			r.Kvs = append(r.Kvs, &mvccpb.KeyValue{
 				Key: fmt.Append(nil, i), Value: bytes.Repeat([]byte{byte(i)}, rng.IntN(4)*pieceBytesMin/2),
 				CreateRevision: i, ModRevision: rng.Int64(), Version: i, Lease: rng.Int64N(3) - 1,

@@ -25,27 +25,27 @@ func (s *Server) queue(name []byte) queue {
 }
 
 // leaseOfCalls is how long the lease lasts that a call gets which names none.
-const leaseOfCalls = time.Minute
+const implicitLeaseTTL = time.Minute
 
 // place is one place in a queue.
-type place struct {
-	key      []byte
-	value    []byte
-	lease    kv.LeaseID
-	revision kv.Revision // at which it was made
-	lone     bool        // the lease was made for this call: nobody else renews it
-	answer   *kv.Response
+type queueEntry struct {
+	key       []byte
+	value     []byte
+	lease     kv.LeaseID
+	revision  kv.Revision // at which it was made
+	ownsLease bool        // the lease was made for this call: nobody else renews it
+	answer    *kv.Response
 }
 
 // enter takes a place. Whoever has one under the same lease keeps it, with its value.
-func (q queue) enter(ctx context.Context, lease int64, value []byte) (*place, error) {
-	p := &place{lease: kv.LeaseID(lease), value: value}
+func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntry, error) {
+	p := &queueEntry{lease: kv.LeaseID(lease), value: value}
 	if lease == 0 {
-		a, err := q.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: leaseOfCalls}}})
+		a, err := q.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: implicitLeaseTTL}}})
 		if err != nil {
 			return nil, err
 		}
-		p.lease, p.lone = a.Revised.Leases[0].ID, true
+		p.lease, p.ownsLease = a.Revised.Leases[0].ID, true
 	}
 	p.key = strconv.AppendInt(slices.Clone(q.prefix), int64(p.lease), 16)
 	key := kv.Keys{Key: q.server.space.full(p.key)}
@@ -78,7 +78,7 @@ func (q queue) first(ctx context.Context) (*kv.Response, *kv.KeyValue, error) {
 
 func (q queue) one(ctx context.Context, r *kv.Range) (*kv.Response, *kv.KeyValue, error) {
 	r.Bytes = queuePageBytes
-	a, err := q.server.askForQueue(ctx, &kv.Revised{Range: r})
+	a, err := q.server.readQueue(ctx, &kv.Revised{Range: r})
 	if err != nil || len(a.Revised.Result.Rows) == 0 {
 		return a, nil, err
 	}
@@ -86,25 +86,25 @@ func (q queue) one(ctx context.Context, r *kv.Range) (*kv.Response, *kv.KeyValue
 }
 
 // await waits until nobody is before a place. If the caller gives up, it is given up as well.
-func (q queue) await(ctx context.Context, p *place) error {
-	if p.lone {
+func (q queue) await(ctx context.Context, p *queueEntry) error {
+	if p.ownsLease {
 		waits, stop := context.WithCancel(ctx)
 		defer stop()
 		q.server.group.Go(func() { q.server.keep(waits, p.lease) })
 	}
 	err := q.awaitTurn(ctx, p)
 	if err != nil {
-		beyond, release := until(asNode(context.WithoutCancel(ctx)), q.server.leader.lost.signal())
+		cleanup, release := until(asNode(context.WithoutCancel(ctx)), q.server.leader.lost.signal())
 		defer release()
-		const patience = 5 * time.Second
-		beyond, cancel := context.WithTimeout(beyond, patience)
+		const timeout = 5 * time.Second
+		cleanup, cancel := context.WithTimeout(cleanup, timeout)
 		defer cancel()
-		_, _ = q.server.leave(beyond, p.key, p.revision) // else it goes with its lease
+		_, _ = q.server.leave(cleanup, p.key, p.revision) // else it goes with its lease
 	}
 	return err
 }
 
-func (q queue) awaitTurn(ctx context.Context, p *place) error {
+func (q queue) awaitTurn(ctx context.Context, p *queueEntry) error {
 	for {
 		a, before, err := q.one(ctx, &kv.Range{Keys: q.all(), Sort: kv.SortCreateRevision, Descending: true, Limit: 1, CreateMax: p.revision - 1})
 		if err != nil || before == nil {
@@ -121,7 +121,7 @@ func (q queue) awaitTurn(ctx context.Context, p *place) error {
 
 // keep renews a lease until ctx ends.
 func (s *Server) keep(ctx context.Context, lease kv.LeaseID) {
-	every := time.NewTicker(leaseOfCalls / 4)
+	every := time.NewTicker(implicitLeaseTTL / 4)
 	defer every.Stop()
 	for {
 		select {
@@ -134,7 +134,7 @@ func (s *Server) keep(ctx context.Context, lease kv.LeaseID) {
 }
 
 // held reads a place whose turn it is; nil: it has gone with its lease meanwhile.
-func (q queue) held(ctx context.Context, p *place) (*kv.Response, *kv.KeyValue, error) {
+func (q queue) held(ctx context.Context, p *queueEntry) (*kv.Response, *kv.KeyValue, error) {
 	a, mine, err := q.one(ctx, &kv.Range{Keys: kv.Keys{Key: q.server.space.full(p.key)}})
 	if mine != nil && mine.CreateRevision != p.revision {
 		mine = nil
@@ -151,7 +151,7 @@ const (
 
 // askForQueue sends a read. Without a deadline it outlasts an outage for as long as a write does,
 // so that Lock and Campaign do not fail between their writes.
-func (s *Server) askForQueue(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
+func (s *Server) readQueue(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, kv.ReceiptWindow)
@@ -182,7 +182,7 @@ func (s *Server) recipeHeader(a *kv.Response) *recipespb.Header {
 }
 
 // checkPlace refuses a place's key that is empty, as KV does, or too long.
-func checkPlace(key []byte) error {
+func checkEntryKey(key []byte) error {
 	if len(key) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
 	}

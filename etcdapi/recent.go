@@ -66,7 +66,7 @@ func (r *recent) add(events []*event, previous bool, bytesMax int, m *watchMemor
 
 // read returns a watcher's next events, and the revision up to which they are complete. They fit
 // into bytesMax unless they are of one revision. It is false if its next revision is not here.
-func (r *recent) read(w *watcher, told kv.Revision, bytesMax int) (events []*event, upTo kv.Revision, ok bool) {
+func (r *recent) read(w *watcher, dispatched kv.Revision, bytesMax int) (events []*event, upTo kv.Revision, ok bool) {
 	if w.next <= r.from || w.previous && w.next <= r.bare {
 		return nil, 0, false
 	}
@@ -89,5 +89,5 @@ func (r *recent) read(w *watcher, told kv.Revision, bytesMax int) (events []*eve
 			events = append(events, e)
 		}
 	}
-	return events, told, true
+	return events, dispatched, true
 }

@@ -91,7 +91,7 @@ func TestElection(t *testing.T) {
 	_, c := serve(t, m)
 	const service = "/v3electionpb.Election/"
 	ask := &recipespb.LeaderRequest{Name: []byte("e")}
-	if _, err := call[recipespb.LeaderResponse](t, t.Context(), c, service+"Leader", ask); fmt.Sprint(err) != errNobody.Error() {
+	if _, err := call[recipespb.LeaderResponse](t, t.Context(), c, service+"Leader", ask); fmt.Sprint(err) != errNoElectionLeader.Error() {
 		t.Errorf("nobody is elected: %v", err)
 	}
 	watch, err := c.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, service+"Observe")
@@ -183,7 +183,7 @@ func TestLongCampaign(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		time.Sleep(3 * leaseOfCalls)
+		time.Sleep(3 * implicitLeaseTTL)
 		if n := m.renewals(); n < 6 {
 			t.Errorf("%d renewals in the time of three leases", n)
 		}

@@ -28,8 +28,8 @@ const (
 	// renewalPause is how long renewals gather.
 	renewalPause = 5 * time.Millisecond
 	// renewalTry is how long one question for them may take. It doubles with each renewalTries in a row that were too short.
-	renewalTry   = 500 * time.Millisecond
-	renewalTries = 4
+	renewalTimeout      = 500 * time.Millisecond
+	timeoutsPerDoubling = 4
 )
 
 // renewal is one lease that a client wants to keep.
@@ -62,7 +62,7 @@ func (r *renewals) run() {
 		if len(all) == 0 {
 			return
 		}
-		if r.bring(all, renewalTry<<min(late/renewalTries, 4)) {
+		if r.renewBatch(all, renewalTimeout<<min(late/timeoutsPerDoubling, 4)) {
 			late = 0
 		} else {
 			late++
@@ -87,17 +87,17 @@ func (r *renewals) take() []renewal {
 }
 
 // bring renews leases, and tells their streams. They have room for that. False: there was no answer in time, and those that can wait do so.
-func (r *renewals) bring(all []renewal, patience time.Duration) bool {
+func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 	ids := make([]kv.LeaseID, len(all))
 	for i := range all {
 		ids[i] = all[i].id
 	}
-	ctx, cancel := context.WithTimeout(r.stop, patience)
+	ctx, cancel := context.WithTimeout(r.stop, timeout)
 	defer cancel()
 	a, err := r.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: ids}})
 	switch {
 	case err == nil && len(a.Revised.Leases) != len(ids):
-		err = status(errNoPart)
+		err = status(errIncompleteResponse)
 	case err != nil && ctx.Err() != nil && r.stop.Err() == nil:
 		r.fail(r.again(all), rpctypes.ErrGRPCNoLeader)
 		return false

@@ -87,10 +87,10 @@ func (s *Server) knownState(ctx context.Context) (*kv.Response, *kv.KeyspaceStat
 			return s.state(ctx)
 		}
 	}
-	if a, err := s.noted(a, err); err != nil {
+	if a, err := s.observeResponse(a, err); err != nil {
 		return nil, nil, err
 	} else if a.Revised.State == nil {
-		return nil, nil, status(errNoPart)
+		return nil, nil, status(errIncompleteResponse)
 	}
 	state := *a.Revised.State
 	if hasReplica || s.leader.lost.signal().Err() != nil {

@@ -95,7 +95,7 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	registerRecipes(services, s)
 	pb.RegisterLeaseServer(services, &leaseService{server: s, renewals: renewals{server: s, stop: ctx}})
 	pb.RegisterWatchServer(services, &watchService{server: s})
-	s.calls.know(s.grpc)
+	s.calls.register(s.grpc)
 	s.group.Go(func() { s.announce(ctx) })
 	s.group.Go(func() { s.leader.run(ctx, &s.options) })
 	return s
@@ -159,24 +159,24 @@ func raise(a *atomic.Uint64, to uint64) {
 // ask puts a question to the store. Its error is a status for clients.
 func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if q.Local {
-		return s.noted(s.replicaFirst(ctx, q))
+		return s.observeResponse(s.replicaFirst(ctx, q))
 	}
-	return s.noted(s.options.Store.Ask(ctx, q))
+	return s.observeResponse(s.options.Store.Ask(ctx, q))
 }
 
 // noted takes note of a response's revision and term, or translates the error into a status.
-func (s *Server) noted(a *kv.Response, err *kv.Error) (*kv.Response, error) {
+func (s *Server) observeResponse(a *kv.Response, err *kv.Error) (*kv.Response, error) {
 	if err != nil {
 		return nil, status(err)
 	}
 	if a.Revised == nil {
-		return nil, status(errNoPart)
+		return nil, status(errIncompleteResponse)
 	}
 	s.newest.note(a)
 	return a, nil
 }
 
-var errNoPart = kv.Errorf(kv.Internal, "an answer without its part for revisioned keyspaces")
+var errIncompleteResponse = kv.Errorf(kv.Internal, "an answer without its part for revisioned keyspaces")
 
 // fill fills in the header of an answer.
 func (s *Server) fill(h *pb.ResponseHeader, a *kv.Response) {

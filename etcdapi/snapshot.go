@@ -139,7 +139,7 @@ func (x snapshotSource) ask(ctx context.Context, q *kv.Revised) (*kv.Response, e
 	case err != nil:
 		return nil, err
 	case a.Revised == nil:
-		return nil, errNoPart
+		return nil, errIncompleteResponse
 	}
 	return a, nil
 }

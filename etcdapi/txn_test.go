@@ -74,7 +74,7 @@ func TestTwiceIsSomeWay(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		txn := &pb.TxnRequest{Success: randomOps(r, 2)}
 		twice := slices.ContainsFunc(ways(txn.Success), changesTwice)
-		if err := checkTwice(txn); (err != nil) != twice {
+		if err := checkDuplicateKeys(txn); (err != nil) != twice {
 			t.Fatalf("seed %d: %v, but a way on which a key changes twice: %v\n%v", seed, err, twice, txn)
 		}
 		if twice {

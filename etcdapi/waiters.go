@@ -11,10 +11,10 @@ import (
 // caller reads the store in any case.
 func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 	w.woken = make(chan struct{})
-	if !s.hub.enlist(w) {
+	if !s.hub.addWaiter(w) {
 		return nil
 	}
-	defer s.hub.dismiss(w)
+	defer s.hub.removeWaiter(w)
 	for c := userCallOf(ctx); ; {
 		var changed <-chan struct{}
 		if c != nil {
@@ -33,11 +33,11 @@ func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 }
 
 // enlist registers a waiting call; false: it may have an event already.
-func (h *hub) enlist(w *watcher) bool {
+func (h *hub) addWaiter(w *watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.start(); h.isReady() && w.next <= h.told { // otherwise begin looks at it
-		if events, upTo, ok := h.recent.read(w, h.told, 0); !ok || len(events) > 0 || upTo < h.told {
+	if h.start(); h.isReady() && w.next <= h.dispatched { // otherwise begin looks at it
+		if events, upTo, ok := h.recent.read(w, h.dispatched, 0); !ok || len(events) > 0 || upTo < h.dispatched {
 			return false
 		}
 	}
@@ -46,7 +46,7 @@ func (h *hub) enlist(w *watcher) bool {
 	return true
 }
 
-func (h *hub) dismiss(w *watcher) {
+func (h *hub) removeWaiter(w *watcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.wake(w)

@@ -34,7 +34,7 @@ func (s *watchService) Watch(g pb.Watch_WatchServer) error {
 	defer w.end(rpctypes.ErrGRPCWatchCanceled)
 	s.server.group.Go(w.receive)
 	if w.user != nil {
-		s.server.group.Go(w.endWithGrant)
+		s.server.group.Go(w.closeOnRevocation)
 	}
 	return w.send()
 }
@@ -47,8 +47,8 @@ const (
 
 // Reasons why there is no watcher, in etcd's words.
 const (
-	reasonEmpty = "mvcc: watcher range is empty"
-	reasonTwice = "mvcc: duplicate watch ID provided on the WatchStream"
+	reasonEmpty       = "mvcc: watcher range is empty"
+	reasonDuplicateID = "mvcc: duplicate watch ID provided on the WatchStream"
 )
 
 // receive does what the client asks for until it goes.
@@ -71,7 +71,7 @@ func (s *watchStream) receive() {
 				s.server.hub.leave(w)
 			}
 		case *pb.WatchRequest_ProgressRequest:
-			s.server.hub.askProgress(s)
+			s.server.hub.requestProgress(s)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 		key = []byte{0} // the smallest one
 	}
 	id, keys, reason := r.WatchId, s.server.space.keys(key, end), ""
-	denied := s.mayWatch(keys)
+	denied := s.authorizeWatch(keys)
 	switch open := len(end) == 1 && end[0] == 0; {
 	case denied != nil:
 		reason = denied.Error()
@@ -100,7 +100,7 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 		id = s.nextID
 		s.nextID++
 	case s.watchers[id] != nil:
-		reason = reasonTwice
+		reason = reasonDuplicateID
 	}
 	if reason != "" {
 		s.refuse(reason)

@@ -51,7 +51,7 @@ func (l listener) cancel(id int64) {
 	}
 }
 
-func (l listener) askProgress() {
+func (l listener) requestProgress() {
 	l.t.Helper()
 	if err := l.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}); err != nil {
 		l.t.Fatal(err)
@@ -256,19 +256,19 @@ func TestWatchFilters(t *testing.T) {
 func TestProgress(t *testing.T) {
 	_, conn := serve(t, newModel())
 	c, l := pb.NewKVClient(conn), listen(t, conn)
-	l.askProgress() // nobody watches: no answer
+	l.requestProgress() // nobody watches: no answer
 	l.create(&pb.WatchCreateRequest{Key: []byte("a")})
 	for i := range 20 {
 		put(t, c, "a", "x")
 		put(t, c, "b", "x")
-		l.askProgress()
+		l.requestProgress()
 		l.hear(fmt.Sprintf("0 a=x@%d", 2*i+2))
 		if a := l.next(); a.WatchId != -1 || a.Header.Revision != int64(2*i+3) || len(a.Events) > 0 {
 			t.Fatalf("round %d: %v", i, a)
 		}
 	}
 	l.create(&pb.WatchCreateRequest{Key: []byte("c"), StartRevision: 1000})
-	l.askProgress() // no answer, since one watcher is to begin later
+	l.requestProgress() // no answer, since one watcher is to begin later
 	put(t, c, "a", "y")
 	l.hear("0 a=y@42")
 }
@@ -303,8 +303,8 @@ func TestProgressIsNotOlderThanAnEvent(t *testing.T) {
 	}
 	s.hub.mu.Lock()
 	for stream := range s.hub.streams {
-		s.hub.asking[stream] = 1 // as if it had asked before the put
-		s.hub.tellProgress(stream)
+		s.hub.progressWanted[stream] = 1 // as if it had asked before the put
+		s.hub.sendProgress(stream)
 	}
 	s.hub.mu.Unlock()
 	close(m.release)

@@ -85,7 +85,7 @@ func (x *index) add(w *watcher) {
 			x.single[string(w.keys.Key)] = g
 		} else {
 			before, after := x.ranges.split(w.keys)
-			x.ranges = before.join((&node{group: g, weight: rand.Uint64()}).summed()).join(after)
+			x.ranges = before.join((&node{group: g, weight: rand.Uint64()}).updateLast()).join(after)
 		}
 	}
 	w.group = g
@@ -148,7 +148,7 @@ func compareKeys(a, b kv.Keys) int {
 	return cmp.Or(bytes.Compare(a.Key, b.Key), bytes.Compare(a.End, b.End))
 }
 
-func (n *node) summed() *node {
+func (n *node) updateLast() *node {
 	n.last = n.group.keys.End
 	for _, below := range [...]*node{n.left, n.right} {
 		if below != nil && bytes.Compare(below.last, n.last) > 0 {
@@ -165,10 +165,10 @@ func (n *node) split(k kv.Keys) (before, after *node) {
 	}
 	if compareKeys(n.group.keys, k) < 0 {
 		n.right, after = n.right.split(k)
-		return n.summed(), after
+		return n.updateLast(), after
 	}
 	before, n.left = n.left.split(k)
-	return before, n.summed()
+	return before, n.updateLast()
 }
 
 // join puts two trees together; all ranges of the other one come later.
@@ -180,10 +180,10 @@ func (n *node) join(later *node) *node {
 		return n
 	case n.weight > later.weight:
 		n.right = n.right.join(later)
-		return n.summed()
+		return n.updateLast()
 	}
 	later.left = n.join(later.left)
-	return later.summed()
+	return later.updateLast()
 }
 
 func (n *node) without(k kv.Keys) *node {
@@ -198,7 +198,7 @@ func (n *node) without(k kv.Keys) *node {
 	default:
 		n.right = n.right.without(k)
 	}
-	return n.summed()
+	return n.updateLast()
 }
 
 func (n *node) each(key kv.Key, f func(*group)) {

@@ -54,7 +54,7 @@ func newWatchMemory(node *memory.Budget) *watchMemory {
 }
 
 // modestBytes is how much standing memory one connection may hold while there is little left.
-const modestBytes = 1 << 20
+const connectionAllowanceBytes = 1 << 20
 
 // crowded reports whether the standing memory beyond its floor is used up. The floor is kept for
 // modest connections, so that one client's waiting calls cannot keep others from watching.
@@ -66,7 +66,7 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	address := clientAddress(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.held[address] > modestBytes && m.crowded() {
+	if m.held[address] > connectionAllowanceBytes && m.crowded() {
 		return nil, errNoMemory
 	}
 	charge, err := m.node.TryTake(int64(bytes))

@@ -69,11 +69,11 @@ func (s *watchStream) end(err error) {
 	}
 	s.cancel()
 	s.change.Broadcast()
-	s.rouse()
+	s.wakeSender()
 }
 
 // rouse has send look at what there is. It runs under mu.
-func (s *watchStream) rouse() {
+func (s *watchStream) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -99,7 +99,7 @@ func (s *watchStream) push(n *notice) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queue = append(s.queue, n)
-	s.rouse()
+	s.wakeSender()
 }
 
 // refuse tells the client that a watcher was not made.
@@ -157,7 +157,7 @@ func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool 
 	w.quiet = false
 	s.queue = append(s.queue, n)
 	s.bytes += size
-	s.rouse()
+	s.wakeSender()
 	return true
 }
 
@@ -181,7 +181,7 @@ func (s *watchStream) rewindAll() {
 		case n.created || n.canceled || n.behind:
 			kept = append(kept, n)
 		case w == nil && n.id == allWatchers: // progress that is no longer true
-			h.asking[s] = max(h.asking[s], n.revision)
+			h.progressWanted[s] = max(h.progressWanted[s], n.revision)
 		case w == nil || w.gone:
 		case w.group != nil:
 			h.live.remove(w)
@@ -193,7 +193,7 @@ func (s *watchStream) rewindAll() {
 	}
 	s.queue, s.bytes = kept, 0
 	s.change.Broadcast()
-	s.rouse()
+	s.wakeSender()
 }
 
 // take is the next notice; nil: there is none.
@@ -224,7 +224,7 @@ func (s *watchStream) send() error {
 		select {
 		case <-s.wake:
 		case <-quiet.C:
-			s.server.hub.tellQuiet(s)
+			s.server.hub.notifyIdleWatchers(s)
 			quiet.Reset(s.server.progressEvery())
 		case <-ctx.Done():
 		}
@@ -259,13 +259,13 @@ func (s *watchStream) sendNext() (bool, error) {
 		}
 		defer c.release()
 	}
-	return true, s.say(n)
+	return true, s.sendSplit(n)
 }
 
 // say sends a notice, under sending. A message ends between two revisions, unless the client has
 // agreed to fragments.
-func (s *watchStream) say(n *notice) error {
-	if err := s.mayHear(n.events); err != nil {
+func (s *watchStream) sendSplit(n *notice) error {
+	if err := s.authorizeEvents(n.events); err != nil {
 		return err
 	}
 	if len(n.events) < 2 || n.EncodedLen() < min(noticeEventsBytesMax, messageBytesMax) {

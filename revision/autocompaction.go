@@ -34,7 +34,7 @@ const (
 // keyspace has automatic compaction.
 func (p *Partition) AutoCompact(keep kv.AutoCompaction) {
 	l, a, now := p.lead, p.auto, p.sink.Now()
-	if l == nil || l.restoring || l.imports.underWay || keep.Off() {
+	if l == nil || l.restoring || l.imports.inProgress || keep.Off() {
 		return
 	}
 	if a.term != l.term { // the previous leader may have granted a hold

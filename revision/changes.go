@@ -44,7 +44,7 @@ func spanOf(n int, key func(int) kv.Key) kv.Span {
 }
 
 // hull is the smallest span that contains some spans of one keyspace; nil: there are none.
-func hull(spans []kv.Span) *kv.Span {
+func boundingSpan(spans []kv.Span) *kv.Span {
 	if len(spans) == 0 {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (x *changesLook) Length() view.Length { return view.Scan }
 
 // Execute implements view.Look.
 func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	if err := checkShown(r, t.Partition, x.q.After+1); err != nil {
+	if err := checkStored(r, t.Partition, x.q.After+1); err != nil {
 		return view.Failed(err)
 	}
 	found, p, err := x.find(r)
@@ -141,7 +141,7 @@ func changeOf(c *mvcc.Changed) (kv.Change, error) {
 	if c.Tombstone {
 		return kv.Change{KeyValue: kv.KeyValue{Key: c.Key, ModRevision: kv.Revision(c.Timestamp)}, Deleted: true}, nil
 	}
-	x, err := keyValue(c.Key, c.Timestamp, c.Value)
+	x, err := decodeKeyValue(c.Key, c.Timestamp, c.Value)
 	return kv.Change{KeyValue: x}, err
 }
 
@@ -191,7 +191,7 @@ func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
 	}
 	v, ok, err := r.Get(c.Key, before)
 	if err == nil && ok {
-		c.Previous, err = ofVersion(c.Key, &v)
+		c.Previous, err = decodeVersion(c.Key, &v)
 	}
 	return err
 }

@@ -23,11 +23,11 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	switch {
 	case at <= h.compacting:
 		w.proposed = false
-		l.sequencer.sayOnceSettled(&w.ticket, nil, compacted(at, h.compacting))
+		l.sequencer.replyAfterCommit(&w.ticket, nil, compacted(at, h.compacting))
 		return
 	case at > h.proposed:
 		w.proposed = false
-		l.sequencer.sayOnceSettled(&w.ticket, nil, h.readable().check(at))
+		l.sequencer.replyAfterCommit(&w.ticket, nil, h.readable().check(at))
 		return
 	}
 	e := l.compaction(at)
@@ -114,7 +114,7 @@ func (s *pins) limit(t kv.Timestamp, now kv.Instant) kv.Timestamp {
 }
 
 // compactedShown is the newest compaction that a replica has applied; 0: there is none.
-func compactedShown(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
+func appliedCompaction(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
 	v, ok, err := r.Row(rowKey(k, rowCompacted))
 	switch {
 	case err != nil || !ok:

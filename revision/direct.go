@@ -30,7 +30,7 @@ func (d *direct) timestamp(at kv.Revision) kv.Timestamp {
 	if at == 0 {
 		at = d.at
 	}
-	return newestOf(at)
+	return readTimestamp(at)
 }
 
 func (d *direct) erases(k kv.Key) bool {
@@ -43,7 +43,7 @@ func (d *direct) stored(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	return ofVersion(k, &v)
+	return decodeVersion(k, &v)
 }
 
 // unleased reports whether no stored key of a span has a lease.
@@ -115,7 +115,7 @@ func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(k
 
 // countsApart reports whether the engine can count a range, so that no rows beyond its limit need to
 // be read.
-func (e *evaluation) countsApart(q *kv.Range) bool {
+func (e *evaluation) canCountInEngine(q *kv.Range) bool {
 	if e.direct == nil || len(q.End) == 0 || !q.CountOnly && (q.Limit <= 0 || !plain(q)) {
 		return false
 	}

@@ -58,9 +58,9 @@ func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
 		}
 		e.next++
 	}
-	before, after, branch := 0, wantsOf(t.Else), t.Then
+	before, after, branch := 0, countLookups(t.Else), t.Then
 	if !c.succeeded {
-		before, after, branch = wantsOf(t.Then), 0, t.Else
+		before, after, branch = countLookups(t.Then), 0, t.Else
 	}
 	e.next += before
 	for i := range branch {
@@ -121,9 +121,9 @@ func compares(c *kv.Compare, x *kv.KeyValue) bool {
 func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResult, err error) {
 	e.next += len(t.Compares)
 	r.Succeeded = c.succeeded
-	after, branch := wantsOf(t.Else), t.Then
+	after, branch := countLookups(t.Else), t.Then
 	if !c.succeeded {
-		e.next += wantsOf(t.Then)
+		e.next += countLookups(t.Then)
 		after, branch = 0, t.Else
 	}
 	if len(branch) > 0 {
@@ -167,7 +167,7 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
 	if q.Revision != 0 {
 		e.oldest = min(e.oldest, q.Revision)
 	}
-	if e.countsApart(q) {
+	if e.canCountInEngine(q) {
 		return e.readCounted(q)
 	}
 	s := newSelection(q)
@@ -188,8 +188,8 @@ func (e *evaluation) keep(r *kv.Result, x kv.KeyValue) error {
 }
 
 // refusesPut checks the lease of a put.
-func (s *leases) refusesPut(scope *kv.LeaseScope, q *kv.RevisionPut) *kv.Error {
-	err := s.refusesKey(scope, q.Lease, q.Key)
+func (s *leases) validatePut(scope *kv.LeaseScope, q *kv.RevisionPut) *kv.Error {
+	err := s.validateAttach(scope, q.Lease, q.Key)
 	if err == nil && !q.KeepLease && q.Lease != 0 && !s.has(q.Lease) {
 		return noLease(q.Lease)
 	}
@@ -198,7 +198,7 @@ func (s *leases) refusesPut(scope *kv.LeaseScope, q *kv.RevisionPut) *kv.Error {
 
 func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 	if e.direct == nil {
-		if err := e.leases.refusesPut(e.scope, q); err != nil {
+		if err := e.leases.validatePut(e.scope, q); err != nil {
 			return r, err
 		}
 	} else if out := e.direct.out; out != nil && q.Lease != 0 {
@@ -233,7 +233,7 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 }
 
 func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
-	values := e.direct == nil && !e.gathered.wants[e.next].heads
+	values := e.direct == nil && !e.gathered.lookups[e.next].heads
 	erases := e.direct != nil && len(q.End) != 0
 	remove := func(x kv.KeyValue) error {
 		if r.Count++; q.Previous {

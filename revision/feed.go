@@ -14,18 +14,18 @@ import (
 // Invariant: ring has all revisions in (from, committed], each whole or, if it has very many
 // changes, as the span of their keys.
 type feed struct {
-	leader  *leader
-	ring    txn.FIFO[revised]
-	from    kv.Revision
-	bytes   int
-	asked   kv.Instant // when somebody last asked; 0: nobody does
-	waiting []*poll    // oldest first
+	leader      *leader
+	ring        txn.FIFO[ringEntry]
+	from        kv.Revision
+	bytes       int
+	lastRequest kv.Instant // when somebody last asked; 0: nobody does
+	waiting     []*poll    // oldest first
 	// previous: some of them want what was there before. Then the transactions gather it, so that the engine need not be asked again.
 	previous bool
 }
 
 // revised is one revision with what it has changed.
-type revised struct {
+type ringEntry struct {
 	revision kv.Revision
 	changes  []change // nil: they are too many to search for each request, and the engine has them
 	span     kv.Span  // contains their keys, if changes is nil
@@ -37,31 +37,31 @@ type revised struct {
 const ringBytesPerChange = 8 << 10
 
 // quietAfter is how long the newest changes are kept though nobody asks.
-const quietAfter = kv.Instant(30 * time.Second)
+const feedIdleTimeout = kv.Instant(30 * time.Second)
 
 // poll is somebody who waits for a change.
 type poll struct {
-	in     *feed
-	ticket lead.Ticket
-	q      *kv.Changes
-	seen   kv.Revision // nothing up to it concerns them
-	until  kv.Instant
-	gone   bool
+	in       *feed
+	ticket   lead.Ticket
+	q        *kv.Changes
+	seen     kv.Revision // nothing up to it concerns them
+	until    kv.Instant
+	finished bool
 }
 
 func (f *feed) begin() { f.from = f.leader.history.committed }
 
 // add takes a revision that is committed, with its changes or else a span that contains their keys.
 func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
-	if f.asked == 0 {
+	if f.lastRequest == 0 {
 		f.from = r
 		return
 	}
 	if len(changes) == 0 && unlisted == nil { // a jump: the ring is indexed by consecutive revisions, so it restarts
-		f.ring, f.from, f.bytes = txn.FIFO[revised]{}, r, 0
+		f.ring, f.from, f.bytes = txn.FIFO[ringEntry]{}, r, 0
 		return
 	}
-	x := revised{revision: r, changes: changes}
+	x := ringEntry{revision: r, changes: changes}
 	if len(changes) > max(f.leader.partition.opts.RecentBytesMax/ringBytesPerChange, 2) {
 		unlisted = new(spanOf(len(changes), func(i int) kv.Key { return changes[i].Key }))
 	}
@@ -93,29 +93,29 @@ func (f *feed) drop() {
 
 func (f *feed) admit(id RequestID, q *kv.Changes) {
 	h := &f.leader.history
-	f.asked = f.leader.partition.sink.Now()
+	f.lastRequest = f.leader.partition.sink.Now()
 	f.previous = f.previous || q.Previous
 	if q.After+1 < h.compacted && (q.Wait <= 0 || q.After < f.from) { // who waits follows the changes: a compaction must not overtake them
-		f.leader.prove(id, nil, compacted(q.After+1, h.compacted))
+		f.leader.replyUnderLease(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
 	if q.After < f.from || q.Before != 0 || q.Piece { // all committed gaps lie before the ring
-		if err := checkFollower(h.gaps.Between(0, h.committed), q.After); err != nil {
-			f.leader.prove(id, nil, err)
+		if err := checkWatchStart(h.gaps.Between(0, h.committed), q.After); err != nil {
+			f.leader.replyUnderLease(id, nil, err)
 			return
 		}
 		f.fromEngine(id, q)
 		return
 	}
 	if p := f.page(q, q.After); !p.empty() {
-		f.tell(id, q, p)
+		f.replyWithPage(id, q, p)
 		return
 	}
 	if q.Wait <= 0 {
-		f.say(id, page{upTo: max(h.committed, q.After)})
+		f.reply(id, page{upTo: max(h.committed, q.After)})
 		return
 	}
-	p := &poll{in: f, q: q, seen: max(h.committed, q.After), until: f.asked.Add(q.Wait)}
+	p := &poll{in: f, q: q, seen: max(h.committed, q.After), until: f.lastRequest.Add(q.Wait)}
 	f.leader.requests.Add(&p.ticket, id, p)
 	f.waiting = append(f.waiting, p)
 }
@@ -126,7 +126,7 @@ func (f *feed) fromEngine(id RequestID, q *kv.Changes) {
 	f.leader.reads.await(id, h.committed, &changesLook{q: q, upTo: h.committed, compacted: h.compacted})
 }
 
-func (f *feed) say(id RequestID, p page) {
+func (f *feed) reply(id RequestID, p page) {
 	f.leader.partition.sink.Reply(id, f.leader.response(p.answer(f.leader.history.compacted)), nil)
 }
 
@@ -142,7 +142,7 @@ func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
 			if !span.Contains(c.Key) {
 				continue
 			}
-			x := told(c, q.Previous)
+			x := publicChange(c, q.Previous)
 			left -= changeBytes(q, &x)
 			p.changes = append(p.changes, x)
 			p.unknown = p.unknown || q.Previous && !c.previous.known && c.previous.value != nil
@@ -163,7 +163,7 @@ func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
 }
 
 // tell responds with a page that is not empty, after the engine has supplied what it lacks.
-func (f *feed) tell(id RequestID, q *kv.Changes, p page) {
+func (f *feed) replyWithPage(id RequestID, q *kv.Changes, p page) {
 	if p.unknown {
 		f.leader.reads.await(id, p.upTo, &previousLook{q: q, page: p, compacted: f.leader.history.compacted})
 		return
@@ -174,10 +174,10 @@ func (f *feed) tell(id RequestID, q *kv.Changes, p page) {
 		f.fromEngine(id, &whole)
 		return
 	}
-	f.say(id, p)
+	f.reply(id, p)
 }
 
-func told(c *change, previous bool) kv.Change {
+func publicChange(c *change, previous bool) kv.Change {
 	x := kv.Change{KeyValue: c.KeyValue, Deleted: c.deleted}
 	if previous {
 		x.Previous = c.previous.value
@@ -201,13 +201,13 @@ func (f *feed) run() {
 func (f *feed) waits(p *poll) bool {
 	committed := f.leader.history.committed
 	switch {
-	case p.gone:
+	case p.finished:
 		return false
 	case p.seen >= committed:
 		return true
 	case p.seen < f.from: // memory has moved on: what they miss is read from the engine when they ask again
 		f.leader.requests.Remove(&p.ticket)
-		f.say(p.ticket.ID, page{upTo: p.seen})
+		f.reply(p.ticket.ID, page{upTo: p.seen})
 		return false
 	}
 	found := f.page(p.q, p.seen)
@@ -216,7 +216,7 @@ func (f *feed) waits(p *poll) bool {
 		return true
 	}
 	f.leader.requests.Remove(&p.ticket)
-	f.tell(p.ticket.ID, p.q, found)
+	f.replyWithPage(p.ticket.ID, p.q, found)
 	return false
 }
 
@@ -224,14 +224,14 @@ func (f *feed) waits(p *poll) bool {
 func (f *feed) tick() {
 	now := f.leader.partition.sink.Now()
 	for _, p := range f.waiting {
-		if !p.gone && now >= p.until {
-			p.gone = true
+		if !p.finished && now >= p.until {
+			p.finished = true
 			f.leader.requests.Remove(&p.ticket)
-			f.say(p.ticket.ID, page{upTo: p.seen})
+			f.reply(p.ticket.ID, page{upTo: p.seen})
 		}
 	}
-	if f.asked != 0 && len(f.waiting) == 0 && now-f.asked > quietAfter {
-		f.asked, f.previous = 0, false
+	if f.lastRequest != 0 && len(f.waiting) == 0 && now-f.lastRequest > feedIdleTimeout {
+		f.lastRequest, f.previous = 0, false
 		for f.ring.Len() > 0 {
 			f.drop()
 		}
@@ -239,12 +239,12 @@ func (f *feed) tick() {
 }
 
 // Canceled implements lead.Work.
-func (p *poll) Canceled(*lead.Ticket) { p.gone = true }
+func (p *poll) Canceled(*lead.Ticket) { p.finished = true }
 
 // Expired implements lead.Work.
 func (p *poll) Expired(t *lead.Ticket) {
-	p.gone = true
-	p.in.say(t.ID, page{upTo: p.seen})
+	p.finished = true
+	p.in.reply(t.ID, page{upTo: p.seen})
 }
 
 // Deposed implements lead.Work.

@@ -19,7 +19,7 @@ func (l *leader) jump(id RequestID, to kv.Revision) {
 	gaps := h.gaps.Between(kv.Revision(h.threshold), h.proposed)
 	switch {
 	case to <= h.proposed:
-		l.sequencer.sayOnceSettled(&l.leases.wait(id, false).ticket, &kv.RevisedAnswer{Revision: h.proposed}, nil)
+		l.sequencer.replyAfterCommit(&l.leases.wait(id, false).ticket, &kv.RevisedAnswer{Revision: h.proposed}, nil)
 	case len(gaps) >= kv.RevisionGapsMax:
 		l.partition.sink.Reply(id, nil, tooManyGaps(len(gaps)+1))
 	default:
@@ -44,7 +44,7 @@ func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
 
 // checkFollower refuses a client that follows changes and has seen a revision in a gap, because it
 // saw a history that is lost (rule R30). It may start at the gap's end, which the error names.
-func checkFollower(gaps kv.RevisionGaps, after kv.Revision) *kv.Error {
+func checkWatchStart(gaps kv.RevisionGaps, after kv.Revision) *kv.Error {
 	if g, ok := gaps.Around(after); ok && after+1 < g.To {
 		return skipped(after+1, g)
 	}
@@ -70,9 +70,9 @@ func readGaps(value *codec.Reader) (gaps kv.RevisionGaps) {
 }
 
 // readableShown is the revisions that a replica can serve, given the newest one that it has applied.
-func readableShown(r *mvcc.Reader, k kv.KeyspaceID, newest kv.Revision) (shown readable, err error) {
+func appliedReadable(r *mvcc.Reader, k kv.KeyspaceID, newest kv.Revision) (shown readable, err error) {
 	shown.newest = newest
-	if shown.oldest, err = compactedShown(r, k); err != nil {
+	if shown.oldest, err = appliedCompaction(r, k); err != nil {
 		return shown, err
 	}
 	v, _, err := r.Row(rowKey(k, rowGaps))

@@ -12,15 +12,15 @@ import (
 // operation, in the order of the request (plan). An evaluation uses them in the same order. Wants that exceed its room are
 // skipped, which matters only if the evaluation reaches one of them.
 type gather struct {
-	wants     []want
+	lookups   []lookup
 	found     [][]kv.KeyValue // for each want: the keys that are there, in order
-	small     [3]want         // room for most
+	small     [3]lookup       // room for most
 	whole     bool            // the values of overwritten keys are read too
 	rangeKeys int             // how many keys of ranges it may hold
 }
 
 // want is what one comparison or operation needs.
-type want struct {
+type lookup struct {
 	kv.Keys
 	at      kv.Revision // 0: whatever is newest
 	heads   bool        // values are not needed
@@ -33,7 +33,7 @@ type want struct {
 // wants to know them.
 func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
 	g := &gather{whole: whole, rangeKeys: rangeKeys}
-	g.wants = g.small[:0]
+	g.lookups = g.small[:0]
 	g.plan(t)
 	return g
 }
@@ -42,18 +42,18 @@ func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
 func (g *gather) plan(t *kv.Transaction) {
 	for i := range t.Compares {
 		c := &t.Compares[i]
-		g.add(want{Keys: c.Keys, heads: c.Target != kv.CompareValue})
+		g.add(lookup{Keys: c.Keys, heads: c.Target != kv.CompareValue})
 	}
 	for _, branch := range [...][]kv.Operation{t.Then, t.Else} {
 		for i := range branch {
 			switch o := &branch[i]; {
 			case o.Range != nil:
-				g.add(want{Keys: o.Range.Keys, at: o.Range.Revision, heads: needsNoValues(o.Range)})
+				g.add(lookup{Keys: o.Range.Keys, at: o.Range.Revision, heads: needsNoValues(o.Range)})
 			case o.Put != nil:
-				g.add(want{Keys: kv.Keys{Key: o.Put.Key}, heads: !g.whole && !o.Put.Previous && !o.Put.KeepValue})
+				g.add(lookup{Keys: kv.Keys{Key: o.Put.Key}, heads: !g.whole && !o.Put.Previous && !o.Put.KeepValue})
 			case o.Delete != nil:
 				// Whoever watches wants to know what a single key had; of many it is looked up if need be.
-				g.add(want{Keys: o.Delete.Keys, heads: !o.Delete.Previous && len(o.Delete.End) != 0})
+				g.add(lookup{Keys: o.Delete.Keys, heads: !o.Delete.Previous && len(o.Delete.End) != 0})
 			case o.Transaction != nil:
 				g.plan(o.Transaction)
 			}
@@ -65,10 +65,10 @@ func (g *gather) plan(t *kv.Transaction) {
 func lengthOf(t *kv.Transaction) view.Length { return newGather(t, false, 0).Length() }
 
 // wantsOf is how many wants the operations have.
-func wantsOf(branch []kv.Operation) (n int) {
+func countLookups(branch []kv.Operation) (n int) {
 	for i := range branch {
 		if t := branch[i].Transaction; t != nil {
-			n += len(t.Compares) + wantsOf(t.Then) + wantsOf(t.Else)
+			n += len(t.Compares) + countLookups(t.Then) + countLookups(t.Else)
 		} else {
 			n++
 		}
@@ -77,28 +77,28 @@ func wantsOf(branch []kv.Operation) (n int) {
 }
 
 // sameKeysLook is how many wants before one are looked at: a guarded update names its key two or three times in a row.
-const sameKeysLook = 3
+const sameKeyWindow = 3
 
-func (g *gather) add(w want) {
+func (g *gather) add(w lookup) {
 	if len(w.End) == 0 {
-		for i := len(g.wants) - 1; i >= max(0, len(g.wants)-sameKeysLook); i-- {
-			if x := &g.wants[i]; len(x.End) == 0 && x.at == w.at && bytes.Equal(x.Key, w.Key) {
+		for i := len(g.lookups) - 1; i >= max(0, len(g.lookups)-sameKeyWindow); i-- {
+			if x := &g.lookups[i]; len(x.End) == 0 && x.at == w.at && bytes.Equal(x.Key, w.Key) {
 				w.same = i + 1
 				if x.same != 0 {
 					w.same = x.same
 				}
-				first := &g.wants[w.same-1]
+				first := &g.lookups[w.same-1]
 				first.heads = first.heads && w.heads
 				break
 			}
 		}
 	}
-	g.wants = append(g.wants, w)
+	g.lookups = append(g.lookups, w)
 }
 
 // first is the want that was read for want i.
 func (g *gather) first(i int) int {
-	if same := g.wants[i].same; same != 0 {
+	if same := g.lookups[i].same; same != 0 {
 		return same - 1
 	}
 	return i
@@ -110,18 +110,18 @@ func (g *gather) rows(i int) []kv.KeyValue { return g.found[g.first(i)] }
 // lacksValue reports whether x is what the engine had for a want, without its value.
 func (g *gather) lacksValue(i int, x *kv.KeyValue) bool {
 	i = g.first(i)
-	return g.wants[i].cut && x == &g.found[i][0]
+	return g.lookups[i].cut && x == &g.found[i][0]
 }
 
 // errNotGathered ends an evaluation that needs a skipped want. Clients never see it.
 var errNotGathered = kv.Errorf(kv.Internal, "a transaction needs rows that were not read: report this")
 
-func (g *gather) skipped(i int) bool { return g.wants[g.first(i)].skipped }
+func (g *gather) skipped(i int) bool { return g.lookups[g.first(i)].skipped }
 
 // Length implements view.Look.
 func (g *gather) Length() view.Length {
-	for i := range g.wants {
-		if len(g.wants[i].End) != 0 {
+	for i := range g.lookups {
+		if len(g.lookups[i].End) != 0 {
 			return view.Long
 		}
 	}
@@ -137,10 +137,10 @@ func (g *gather) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 }
 
 func (g *gather) read(r *mvcc.Reader) error {
-	g.found = make([][]kv.KeyValue, len(g.wants))
-	left := room{keys: g.rangeKeys, bytes: gatherBytesMax}
-	for i := range g.wants {
-		w := &g.wants[i]
+	g.found = make([][]kv.KeyValue, len(g.lookups))
+	left := gatherBudget{keys: g.rangeKeys, bytes: gatherBytesMax}
+	for i := range g.lookups {
+		w := &g.lookups[i]
 		if w.skipped = left.bytes < 0; w.skipped || w.same != 0 {
 			continue
 		}
@@ -150,7 +150,7 @@ func (g *gather) read(r *mvcc.Reader) error {
 			}
 			continue
 		}
-		v, ok, err := r.Get(w.Key, newestOf(w.at))
+		v, ok, err := r.Get(w.Key, readTimestamp(w.at))
 		if err == nil && ok {
 			err = g.take(i, &v)
 		}
@@ -166,8 +166,8 @@ func (g *gather) read(r *mvcc.Reader) error {
 
 // take keeps what a single key has.
 func (g *gather) take(i int, v *mvcc.Version) error {
-	x, err := ofVersion(g.wants[i].Key, v)
-	if g.wants[i].cut = v.Cut; x != nil {
+	x, err := decodeVersion(g.lookups[i].Key, v)
+	if g.lookups[i].cut = v.Cut; x != nil {
 		if v.Cut {
 			x.Value = nil
 		}
@@ -177,14 +177,14 @@ func (g *gather) take(i int, v *mvcc.Version) error {
 }
 
 // room is how much more a gather may hold.
-type room struct{ keys, bytes int }
+type gatherBudget struct{ keys, bytes int }
 
 // gatherBytesMax bounds the memory that a transaction holds while it waits for its turn.
 const gatherBytesMax = 16 << 20
 
-func (g *gather) scan(r *mvcc.Reader, i int, left *room) error {
-	w, before := &g.wants[i], left.bytes
-	args := scanOf(w.Span(), newestOf(w.at), w.heads)
+func (g *gather) scan(r *mvcc.Reader, i int, left *gatherBudget) error {
+	w, before := &g.lookups[i], left.bytes
+	args := scanOf(w.Span(), readTimestamp(w.at), w.heads)
 	args.Keys = max(left.keys, 0) + 1
 	err := pages(r, args, func(x kv.KeyValue) error {
 		left.keys--
@@ -209,7 +209,7 @@ func pages(r *mvcc.Reader, args mvcc.ScanArgs, fn func(kv.KeyValue) error) error
 			return err
 		}
 		for i := range rows {
-			x, err := keyValue(rows[i].Key, rows[i].Version, rows[i].Value)
+			x, err := decodeKeyValue(rows[i].Key, rows[i].Version, rows[i].Value)
 			if err == nil {
 				err = fn(x)
 			}
@@ -230,12 +230,12 @@ func pages(r *mvcc.Reader, args mvcc.ScanArgs, fn func(kv.KeyValue) error) error
 
 // ExecuteAtHand implements view.Look.
 func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool) {
-	if len(g.wants) > view.AtHandKeysMax || g.Length() != view.Short {
+	if len(g.lookups) > view.AtHandKeysMax || g.Length() != view.Short {
 		return nil, false
 	}
-	g.found = make([][]kv.KeyValue, len(g.wants))
-	for i := range g.wants {
-		w := &g.wants[i]
+	g.found = make([][]kv.KeyValue, len(g.lookups))
+	for i := range g.lookups {
+		w := &g.lookups[i]
 		if w.same != 0 {
 			continue
 		}
@@ -243,7 +243,7 @@ func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool)
 		if w.heads {
 			get = n.Beginning
 		}
-		v, ok := get(w.Key, newestOf(w.at))
+		v, ok := get(w.Key, readTimestamp(w.at))
 		if !ok {
 			return nil, false
 		}
@@ -251,6 +251,6 @@ func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool)
 			return view.Failed(err), true
 		}
 	}
-	n.CountHits(len(g.wants))
+	n.CountHits(len(g.lookups))
 	return &view.Result{Found: g}, true
 }

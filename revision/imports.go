@@ -10,15 +10,15 @@ import (
 
 // imports are how a keyspace gets the history of another store. A row says that one is under way: a later leader goes on refusing all else.
 type imports struct {
-	leader   *leader
-	underWay bool
-	id       uint64
-	ends     bool // its last page is on its way to the engine: none may follow
+	leader     *leader
+	inProgress bool
+	id         uint64
+	ends       bool // its last page is on its way to the engine: none may follow
 }
 
 // refuses reports whether the keyspace is not there yet for anything but its import.
-func (s *imports) refuses(q *kv.Revised) *kv.Error {
-	if !s.underWay || q.Import != nil && !s.ends || q.State != nil {
+func (s *imports) validate(q *kv.Revised) *kv.Error {
+	if !s.inProgress || q.Import != nil && !s.ends || q.State != nil {
 		return nil
 	}
 	e := kv.Errorf(kv.Unavailable, "the keyspace is being imported: wait for the end; if the import has failed, drop the keyspace and import it again")
@@ -28,12 +28,12 @@ func (s *imports) refuses(q *kv.Revised) *kv.Error {
 
 func (s *imports) admit(id RequestID, q *kv.Import) {
 	l := s.leader
-	if !s.underWay && (l.history.proposed != firstRevision || l.leases.len() > 0 || l.history.compacting != 0) {
-		l.prove(id, nil, kv.Errorf(kv.Exists, "the keyspace is at revision %d: only one in which nothing was ever written can take the history of another store", l.history.proposed))
+	if !s.inProgress && (l.history.proposed != firstRevision || l.leases.len() > 0 || l.history.compacting != 0) {
+		l.replyUnderLease(id, nil, kv.Errorf(kv.Exists, "the keyspace is at revision %d: only one in which nothing was ever written can take the history of another store", l.history.proposed))
 		return
 	}
-	if err := s.foreign(q); err != nil {
-		l.prove(id, nil, err)
+	if err := s.checkSameImport(q); err != nil {
+		l.replyUnderLease(id, nil, err)
 		return
 	}
 	if l.sequencer.queue.Len() > 0 { // they may write, and came first
@@ -52,17 +52,17 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 	if q.Newest != 0 {
 		x.gc = thresholdOf(q.Compacted)
 	}
-	s.underWay, s.id, s.ends = true, q.ID, q.Newest != 0
+	s.inProgress, s.id, s.ends = true, q.ID, q.Newest != 0
 	l.requests.Add(&x.ticket, id, x)
 	l.proposals.Add(x)
 }
 
 // foreign refuses a page that does not go on with what is here.
-func (s *imports) foreign(q *kv.Import) *kv.Error {
+func (s *imports) checkSameImport(q *kv.Import) *kv.Error {
 	switch {
-	case s.underWay && s.id != q.ID:
+	case s.inProgress && s.id != q.ID:
 		return kv.Errorf(kv.Exists, "another import into the keyspace is under way: wait for its end, or drop the keyspace and import it again")
-	case !s.underWay && !q.First:
+	case !s.inProgress && !q.First:
 		return kv.Errorf(kv.Exists, "the keyspace was made anew since the import began: import it again")
 	}
 	return nil

@@ -59,7 +59,7 @@ func (w *largeWrite) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool)
 // Execute implements view.Look.
 func (w *largeWrite) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if _, ok := r.GCThreshold(t.Partition); !ok {
-		return view.Failed(leftNode(t.Partition))
+		return view.Failed(replicaRemoved(t.Partition))
 	}
 	w.encoded, w.leased, w.moves = &command.ReviseBuilder{}, nil, nil
 	at := w.readable.newest
@@ -157,11 +157,11 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 	}
 	err := w.err
 	for _, q := range slices.Backward(w.leased) { // the earliest error counts
-		if refused := l.leases.refusesPut(x.scope, q); refused != nil {
+		if refused := l.leases.validatePut(x.scope, q); refused != nil {
 			err = refused
 		}
 	}
-	e := &entry{oldest: w.oldest, large: w, unlisted: hull(w.written)}
+	e := &entry{oldest: w.oldest, large: w, unlisted: boundingSpan(w.written)}
 	if s.conclude(x, e, w.result, err, w.encoded.Versions() > 0) {
 		s.large, w.phase, w.result = w, largeProposed, kv.TransactionResult{}
 	}

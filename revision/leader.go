@@ -57,7 +57,7 @@ func (l *leader) read(r *view.Result) {
 	l.history.threshold = found.threshold
 	l.receipts.begin(found.writers)
 	l.endpoints = found.endpoints
-	l.imports.underWay, l.imports.id, l.imports.ends = found.importing, found.importID, false
+	l.imports.inProgress, l.imports.id, l.imports.ends = found.importing, found.importID, false
 	l.unpark()
 }
 
@@ -81,10 +81,10 @@ func (l *leader) unpark() {
 func (l *leader) admit(id RequestID, q *kv.Revised) {
 	err := check(q, l.desc.Span)
 	if err == nil {
-		err = l.imports.refuses(q)
+		err = l.imports.validate(q)
 	}
 	if err == nil && q.Transaction == nil { // a transaction is decided later, all else right here
-		err = l.receipts.refuses(q.ID)
+		err = l.receipts.validate(q.ID)
 	}
 	if err != nil {
 		l.partition.sink.Reply(id, nil, err)
@@ -128,7 +128,7 @@ func (l *leader) run() {
 }
 
 // prove gives an answer that reveals the state and comes from memory: it needs the lease.
-func (l *leader) prove(id RequestID, a *kv.RevisedAnswer, err *kv.Error) {
+func (l *leader) replyUnderLease(id RequestID, a *kv.RevisedAnswer, err *kv.Error) {
 	r := &view.Result{Err: err}
 	if err == nil {
 		r.Response = l.response(a)

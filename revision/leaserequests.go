@@ -21,10 +21,10 @@ type leaseRequest struct {
 }
 
 func (s *leases) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, q *kv.LeaseRequest) {
-	s.listen()
-	switch err := s.refusesRequest(scope, q); {
+	s.advanceClock()
+	switch err := s.validateRequest(scope, q); {
 	case err != nil:
-		s.say(id, nil, err)
+		s.reply(id, nil, err)
 	case q.Grant != nil:
 		s.grant(id, write, q.Grant)
 	case q.Revoke != 0:
@@ -39,21 +39,21 @@ func (s *leases) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, q *
 			list = append(list, s.state(x))
 			return true
 		})
-		s.say(id, list, nil)
+		s.reply(id, list, nil)
 	default:
-		s.say(id, nil, kv.Errorf(kv.Invalid, "a request about leases without a part"))
+		s.reply(id, nil, kv.Errorf(kv.Invalid, "a request about leases without a part"))
 	}
 }
 
-func (s *leases) refusesRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.Error {
+func (s *leases) validateRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.Error {
 	switch {
 	case q.Revoke != 0:
-		return s.refuses(scope, q.Revoke, true)
+		return s.validate(scope, q.Revoke, true)
 	case q.Look != nil:
-		return s.refuses(scope, q.Look.ID, false)
+		return s.validate(scope, q.Look.ID, false)
 	}
 	for _, l := range q.Renew {
-		if err := s.refuses(scope, l, false); err != nil {
+		if err := s.validate(scope, l, false); err != nil {
 			return err
 		}
 	}
@@ -61,9 +61,9 @@ func (s *leases) refusesRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.Er
 }
 
 // say answers with what is decided, once it is committed.
-func (s *leases) say(id RequestID, list []kv.LeaseState, err *kv.Error) {
+func (s *leases) reply(id RequestID, list []kv.LeaseState, err *kv.Error) {
 	w := s.wait(id, false)
-	s.leader.sequencer.sayOnceSettled(&w.ticket, &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: list}, err)
+	s.leader.sequencer.replyAfterCommit(&w.ticket, &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: list}, err)
 }
 
 func (s *leases) wait(id RequestID, proposed bool) *leaseRequest {
@@ -80,7 +80,7 @@ func (s *leases) state(x *lease) kv.LeaseState {
 func (s *leases) look(id RequestID, q *kv.LeaseLook) {
 	l, x := s.leader, s.get(q.ID)
 	if x == nil {
-		s.say(id, []kv.LeaseState{{ID: q.ID}}, nil)
+		s.reply(id, []kv.LeaseState{{ID: q.ID}}, nil)
 		return
 	}
 	state := s.state(x)
@@ -93,7 +93,7 @@ func (s *leases) look(id RequestID, q *kv.LeaseLook) {
 			state.Keys = append(state.Keys, kv.Key(k))
 		}
 	}
-	s.say(id, []kv.LeaseState{state}, nil)
+	s.reply(id, []kv.LeaseState{state}, nil)
 }
 
 // leaseKeysLook adds its keys to the state of a lease, unless the lease has ended meanwhile.
@@ -112,7 +112,7 @@ func (x *leaseKeysLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bo
 
 // Execute implements view.Look.
 func (x *leaseKeysLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	newest, err := newestShown(r, x.keyspace)
+	newest, err := appliedRevision(r, x.keyspace)
 	if err != nil {
 		return view.Failed(err)
 	}
@@ -140,10 +140,10 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 	x := &lease{id: q.ID, ttl: grantedTTL(q)}
 	switch {
 	case q.TTL > leaseTTLMax:
-		s.say(id, nil, kv.LimitError("the TTL of a lease in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter one"))
+		s.reply(id, nil, kv.LimitError("the TTL of a lease in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter one"))
 		return
 	case x.id != 0 && s.has(x.id):
-		s.say(id, nil, kv.Errorf(kv.Exists, "lease %d exists: choose another id, or none", x.id))
+		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %d exists: choose another id, or none", x.id))
 		return
 	}
 	for x.id == 0 || s.has(x.id) {
@@ -160,7 +160,7 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 	x := s.get(lease)
 	if x == nil {
-		s.say(id, nil, noLease(lease))
+		s.reply(id, nil, noLease(lease))
 		return
 	}
 	if q, most := &s.leader.sequencer, s.leader.partition.opts.CommitBytesMax; q.admitted > 0 && q.admitted+x.size > most {
@@ -185,10 +185,10 @@ func (s *leases) renew(id RequestID, ids []kv.LeaseID) {
 		}
 	}
 	if ended { // that may be on its way to the log
-		s.say(id, list, nil)
+		s.reply(id, list, nil)
 		return
 	}
-	s.leader.prove(id, &kv.RevisedAnswer{Revision: s.leader.history.committed, Leases: list}, nil)
+	s.leader.replyUnderLease(id, &kv.RevisedAnswer{Revision: s.leader.history.committed, Leases: list}, nil)
 }
 
 // Canceled implements lead.Work.
@@ -196,16 +196,16 @@ func (w *leaseRequest) Canceled(*lead.Ticket) {}
 
 // Expired implements lead.Work.
 func (w *leaseRequest) Expired(t *lead.Ticket) {
-	w.in.partition.sink.Reply(t.ID, nil, w.fate(w.in.waitedTooLong()))
+	w.in.partition.sink.Reply(t.ID, nil, w.failure(w.in.waitedTooLong()))
 }
 
 // Deposed implements lead.Work.
 func (w *leaseRequest) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
-	return w.fate(w.in.partition.notLeader(leader, term))
+	return w.failure(w.in.partition.notLeader(leader, term))
 }
 
 // fate is what is told of a request that was not answered: err if it changes nothing.
-func (w *leaseRequest) fate(err *kv.Error) *kv.Error {
+func (w *leaseRequest) failure(err *kv.Error) *kv.Error {
 	if w.proposed {
 		return w.in.unknown()
 	}

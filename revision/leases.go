@@ -20,7 +20,7 @@ type leases struct {
 	leader *leader
 	byID   *btree.BTreeG[*lease]
 	probe  lease
-	ends   leaseEnds
+	ends   expiryHeap
 	time   time.Duration // that this node has listened in this term
 	ticked kv.Instant
 
@@ -53,7 +53,7 @@ const (
 	leaseTTLMin = 2 * time.Second
 	leaseTTLMax = 9_000_000_000 * time.Second
 	// listenedMax is how much of the time between two ticks counts.
-	listenedMax = 200 * time.Millisecond
+	clockStepMax = 200 * time.Millisecond
 	// leasesEndedMax bounds the leases that end in one tick.
 	leasesEndedMax = 200
 	// leasesDueMax bounds those that are looked at in one tick. Most were renewed, and are due once in their TTL.
@@ -108,7 +108,7 @@ func (s *leases) has(id kv.LeaseID) bool { return s.get(id) != nil }
 
 // refuses checks the use of a lease against the scope of a caller, if there is one. A lease that does
 // not exist passes, so that the caller learns that it has ended.
-func (s *leases) refuses(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.Error {
+func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.Error {
 	if scope == nil || scope.Owns(id) && !revoke {
 		return nil
 	}
@@ -128,8 +128,8 @@ func (s *leases) refuses(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.E
 }
 
 // refusesKey checks a put under a lease. s is nil while a response is rebuilt.
-func (s *leases) refusesKey(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key) *kv.Error {
-	if err := s.refuses(scope, id, false); err != nil || s == nil || id == 0 {
+func (s *leases) validateAttach(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key) *kv.Error {
+	if err := s.validate(scope, id, false); err != nil || s == nil || id == 0 {
 		return err
 	}
 	if x := s.get(id); x != nil && x.size >= leaseBytesMax {
@@ -141,15 +141,15 @@ func (s *leases) refusesKey(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key) *kv
 }
 
 // listen brings the time up to now: leases get their time from now on, not from the newest tick on.
-func (s *leases) listen() {
+func (s *leases) advanceClock() {
 	now := s.leader.partition.sink.Now()
-	s.time += min(time.Duration(now-s.ticked), listenedMax)
+	s.time += min(time.Duration(now-s.ticked), clockStepMax)
 	s.ticked = now
 }
 
 // tick lets time pass, and ends what was not renewed.
 func (s *leases) tick() {
-	s.listen()
+	s.advanceClock()
 	s.listed = 0
 	if s.leader.sequencer.large != nil { // rule R5a
 		return
@@ -204,25 +204,25 @@ func noLease(id kv.LeaseID) *kv.Error {
 }
 
 // leaseEnds are leases by when they are looked at next.
-type leaseEnds []*lease
+type expiryHeap []*lease
 
-func (h leaseEnds) Len() int { return len(h) }
-func (h leaseEnds) Less(i, j int) bool {
+func (h expiryHeap) Len() int { return len(h) }
+func (h expiryHeap) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(h[i].due, h[j].due), cmp.Compare(h[i].id, h[j].id)) < 0
 }
 
-func (h leaseEnds) Swap(i, j int) {
+func (h expiryHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].at, h[j].at = i, j
 }
 
-func (h *leaseEnds) Push(x any) {
+func (h *expiryHeap) Push(x any) {
 	l := x.(*lease)
 	l.at = len(*h)
 	*h = append(*h, l)
 }
 
-func (h *leaseEnds) Pop() any {
+func (h *expiryHeap) Pop() any {
 	n := len(*h) - 1
 	x := (*h)[n]
 	(*h)[n] = nil

@@ -39,7 +39,7 @@ func (x *localLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) 
 
 // Execute implements view.Look.
 func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	newest, err := newestShown(r, x.descriptor.Keyspace)
+	newest, err := appliedRevision(r, x.descriptor.Keyspace)
 	if err != nil {
 		return view.Failed(err)
 	}
@@ -52,7 +52,7 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	}
 	shown := readable{newest: newest}
 	if at != newest { // the GC threshold lags behind the compaction
-		if shown, err = readableShown(r, x.descriptor.Keyspace, newest); err != nil {
+		if shown, err = appliedReadable(r, x.descriptor.Keyspace, newest); err != nil {
 			return view.Failed(err)
 		}
 	}
@@ -65,7 +65,7 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return (&digestLook{span: x.descriptor.Span, at: at, newest: newest}).Execute(t, r)
 }
 
-func newestShown(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
+func appliedRevision(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
 	v, ok, err := r.Row(command.RevisionRow(k))
 	switch {
 	case err != nil:

@@ -160,7 +160,7 @@ func (p *Partition) ProposeDigest(id uint64) bool {
 	if p.lead == nil {
 		return false
 	}
-	p.lead.proposals.Add(&digestMark{command.Command{Kind: command.KindDigest, Digest: id}})
+	p.lead.proposals.Add(&digestMarker{command.Command{Kind: command.KindDigest, Digest: id}})
 	return true
 }
 
@@ -219,16 +219,16 @@ func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
 }
 
 // digestMark concerns nobody once it is proposed.
-type digestMark struct{ command.Command }
+type digestMarker struct{ command.Command }
 
-func (m *digestMark) EncodedLen() int          { return command.TimestampBytes }
-func (m *digestMark) Append(dst []byte) []byte { return command.Append(dst, &m.Command) }
-func (m *digestMark) Taken()                   {}
-func (m *digestMark) Committed() bool          { return true }
-func (m *digestMark) Applied()                 {}
+func (m *digestMarker) EncodedLen() int          { return command.TimestampBytes }
+func (m *digestMarker) Append(dst []byte) []byte { return command.Append(dst, &m.Command) }
+func (m *digestMarker) Taken()                   {}
+func (m *digestMarker) Committed() bool          { return true }
+func (m *digestMarker) Applied()                 {}
 
 // newestOf is the timestamp with which the engine is asked for the state at a revision; 0: the newest.
-func newestOf(at kv.Revision) kv.Timestamp {
+func readTimestamp(at kv.Revision) kv.Timestamp {
 	if at == 0 {
 		return mvcc.MaxTimestamp
 	}

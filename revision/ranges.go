@@ -30,7 +30,7 @@ func (x *rangeLook) Length() view.Length {
 
 // Execute implements view.Look.
 func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	oldest, refused := oldestShown(r, t.Partition)
+	oldest, refused := oldestStored(r, t.Partition)
 	if refused != nil {
 		return view.Failed(refused)
 	}
@@ -72,8 +72,8 @@ func (x *rangeLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, bo
 }
 
 // checkShown refuses a revision that the engine does not show whole any more.
-func checkShown(r *mvcc.Reader, p kv.PartitionID, at kv.Revision) *kv.Error {
-	oldest, err := oldestShown(r, p)
+func checkStored(r *mvcc.Reader, p kv.PartitionID, at kv.Revision) *kv.Error {
+	oldest, err := oldestStored(r, p)
 	if err == nil && at != 0 && at < oldest {
 		return compacted(at, oldest)
 	}
@@ -81,18 +81,18 @@ func checkShown(r *mvcc.Reader, p kv.PartitionID, at kv.Revision) *kv.Error {
 }
 
 // oldestShown is the oldest revision that the engine shows whole; 0: it shows all.
-func oldestShown(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
+func oldestStored(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
 	gc, ok := r.GCThreshold(p)
 	switch {
 	case !ok:
-		return 0, leftNode(p)
+		return 0, replicaRemoved(p)
 	case gc == 0:
 		return 0, nil
 	}
 	return kv.Revision(gc) + 1, nil // see thresholdOf
 }
 
-func leftNode(p kv.PartitionID) *kv.Error {
+func replicaRemoved(p kv.PartitionID) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "partition %d has left this node: ask another one", p)
 }
 
@@ -120,7 +120,7 @@ func (x *rangeLook) read(r *mvcc.Reader) (kv.Result, error) {
 func (x *rangeLook) single(v *mvcc.Version, ok bool) (kv.Result, error) {
 	s := newSelection(x.q)
 	if ok {
-		found, err := ofVersion(x.q.Key, v)
+		found, err := decodeVersion(x.q.Key, v)
 		if err != nil {
 			return kv.Result{}, err
 		}
@@ -144,7 +144,7 @@ func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error
 	}
 	res.Rows = make([]kv.KeyValue, len(rows))
 	for i := range rows {
-		if res.Rows[i], err = keyValue(rows[i].Key, rows[i].Version, rows[i].Value); err != nil {
+		if res.Rows[i], err = decodeKeyValue(rows[i].Key, rows[i].Version, rows[i].Value); err != nil {
 			return res, err
 		}
 		if x.q.KeysOnly {

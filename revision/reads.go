@@ -16,11 +16,11 @@ type reads struct {
 
 // read is a read that waits for a revision to be applied.
 type read struct {
-	in     *reads
-	ticket lead.Ticket
-	upTo   kv.Revision
-	look   view.Look
-	gone   bool
+	in       *reads
+	ticket   lead.Ticket
+	upTo     kv.Revision
+	look     view.Look
+	finished bool
 }
 
 // admitRange reads at the newest committed revision, or at an old one.
@@ -28,7 +28,7 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 	l, h := s.leader, &s.leader.history
 	at, err := s.state(q.Revision)
 	if err != nil {
-		l.prove(id, nil, err)
+		l.replyUnderLease(id, nil, err)
 		return
 	}
 	known := at <= h.committed && !l.leases.hides(q.Keys)
@@ -38,7 +38,7 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 			for _, x := range present(&r.change) {
 				c.add(x)
 			}
-			l.prove(id, &kv.RevisedAnswer{Revision: h.committed, Result: c.result()}, nil)
+			l.replyUnderLease(id, &kv.RevisedAnswer{Revision: h.committed, Result: c.result()}, nil)
 			return
 		}
 	}
@@ -54,8 +54,8 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
 	g, h := newGather(t, false, 0), &s.leader.history
 	look := &transactionLook{t: t, length: g.Length(), at: h.committed, readable: h.readable()}
-	for i := range g.wants {
-		if at := g.wants[i].at; look.readable.check(at) == nil { // else it is refused if its branch is taken
+	for i := range g.lookups {
+		if at := g.lookups[i].at; look.readable.check(at) == nil { // else it is refused if its branch is taken
 			look.at = max(look.at, at)
 		}
 	}
@@ -79,7 +79,7 @@ func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 func (s *reads) admitDigest(id RequestID, at kv.Revision) {
 	at, err := s.state(at)
 	if err != nil {
-		s.leader.prove(id, nil, err)
+		s.leader.replyUnderLease(id, nil, err)
 		return
 	}
 	s.await(id, at, &digestLook{span: s.leader.desc.Span, at: at, newest: max(at, s.leader.history.committed)})
@@ -105,7 +105,7 @@ func (s *reads) run() {
 	left := s.waiting[:0]
 	for _, r := range s.waiting {
 		switch {
-		case r.gone:
+		case r.finished:
 		case r.upTo <= s.leader.history.applied:
 			s.leader.requests.Remove(&r.ticket)
 			s.leader.look(r.ticket.ID, r.look)
@@ -118,11 +118,11 @@ func (s *reads) run() {
 }
 
 // Canceled implements lead.Work.
-func (r *read) Canceled(*lead.Ticket) { r.gone = true }
+func (r *read) Canceled(*lead.Ticket) { r.finished = true }
 
 // Expired implements lead.Work.
 func (r *read) Expired(t *lead.Ticket) {
-	r.gone = true
+	r.finished = true
 	r.in.leader.partition.sink.Reply(t.ID, nil, r.in.leader.waitedTooLong())
 }
 
@@ -144,7 +144,7 @@ func (x *transactionLook) Length() view.Length { return x.length }
 
 // Execute implements view.Look.
 func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	oldest, err := oldestShown(r, t.Partition)
+	oldest, err := oldestStored(r, t.Partition)
 	if err != nil {
 		return view.Failed(err)
 	}
@@ -174,10 +174,10 @@ func (x *digestLook) Length() view.Length { return view.Scan }
 
 // Execute implements view.Look.
 func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	if err := checkShown(r, t.Partition, x.at); err != nil {
+	if err := checkStored(r, t.Partition, x.at); err != nil {
 		return view.Failed(err)
 	}
-	oldest, err := compactedShown(r, x.span.Start.Keyspace())
+	oldest, err := appliedCompaction(r, x.span.Start.Keyspace())
 	if err != nil {
 		return view.Failed(err)
 	}

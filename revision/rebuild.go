@@ -8,7 +8,7 @@ import (
 
 // admitQuery answers a query for the outcome of a write (rules R23 and R24).
 func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
-	r, err := l.receipts.settle(q.ID)
+	r, err := l.receipts.closeID(q.ID)
 	if err != nil { // it holds whether or not this node still leads
 		l.partition.sink.Reply(id, nil, err)
 		return
@@ -27,7 +27,7 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 		ttl := grantedTTL(w.Lease.Grant)
 		a.Leases = []kv.LeaseState{{ID: r.lease, TTL: ttl, Left: ttl}}
 	}
-	l.sequencer.sayOnceSettled(&l.leases.wait(id, false).ticket, a, nil)
+	l.sequencer.replyAfterCommit(&l.leases.wait(id, false).ticket, a, nil)
 }
 
 // rebuild recomputes the response of an executed transaction by evaluating it again, without
@@ -44,11 +44,11 @@ func (x *rebuild) Length() view.Length { return lengthOf(x.t) }
 func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	gc, ok := r.GCThreshold(t.Partition)
 	if !ok {
-		return view.Failed(leftNode(t.Partition))
+		return view.Failed(replicaRemoved(t.Partition))
 	}
 	stored := readable{oldest: kv.Revision(gc), newest: x.revision - 1}
 	if stored.newest < stored.oldest {
-		return view.Failed(outcomeGone("the state before it was compacted"))
+		return view.Failed(outcomeUnknown("the state before it was compacted"))
 	}
 	e := evaluation{direct: &direct{reader: r, at: stored.newest}, readable: stored, revision: x.revision}
 	done, err := e.transaction(x.t)
@@ -56,7 +56,7 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(err)
 	}
 	if err != nil {
-		return view.Failed(outcomeGone("its response cannot be rebuilt (" + err.Message + ")"))
+		return view.Failed(outcomeUnknown("its response cannot be rebuilt (" + err.Message + ")"))
 	}
 	a := &kv.RevisedAnswer{Revision: x.revision, Succeeded: done.Succeeded, Results: done.Results}
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}

@@ -88,7 +88,7 @@ func (s *receipts) use(id kv.WriteID) (*writer, *slot) {
 
 // refuses returns why a write may not be executed. It must be called when the write is decided,
 // because a query can close the ID while the write waits for the engine.
-func (s *receipts) refuses(id kv.WriteID) *kv.Error {
+func (s *receipts) validate(id kv.WriteID) *kv.Error {
 	if id.Seq == 0 {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (s *receipts) record(e *entry) {
 }
 
 // settle closes an ID and returns its receipt. The error says that there is none, and why.
-func (s *receipts) settle(id kv.WriteID) (receipt, *kv.Error) {
+func (s *receipts) closeID(id kv.WriteID) (receipt, *kv.Error) {
 	if id.Term > s.leader.term { // a later leader may execute it
 		return receipt{}, s.leader.otherTerm(id)
 	}
@@ -136,7 +136,7 @@ func (s *receipts) settle(id kv.WriteID) (receipt, *kv.Error) {
 	case x.receipt.seq == id.Seq:
 		return x.receipt, nil
 	case x.receipt.seq > id.Seq, w.discarded >= id.Seq:
-		return receipt{}, outcomeGone("its receipt was deleted")
+		return receipt{}, outcomeUnknown("its receipt was deleted")
 	}
 	return receipt{}, notExecuted(id)
 }
@@ -185,6 +185,6 @@ func notExecuted(id kv.WriteID) *kv.Error {
 	return kv.Errorf(kv.Aborted, "write %d of node %d was not executed and never will be: retry it with a new ID", id.Seq, id.Node)
 }
 
-func outcomeGone(why string) *kv.Error {
+func outcomeUnknown(why string) *kv.Error {
 	return kv.Errorf(kv.Expired, "the outcome of the write is no longer known, because %s: read the keys to find out", why)
 }

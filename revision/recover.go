@@ -24,4 +24,4 @@ func Jump(b *mvcc.Batch, s *mvcc.ReplicaState, to kv.Revision) error {
 }
 
 // Newest is the revision of a replica. After a jump it is above that of all versions.
-func Newest(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) { return newestShown(r, k) }
+func Newest(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) { return appliedRevision(r, k) }

@@ -51,10 +51,10 @@ func (x *replicaLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool
 func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	a := &kv.RevisedAnswer{}
 	var err error
-	if a.Revision, err = newestShown(r, x.keyspace); err != nil {
+	if a.Revision, err = appliedRevision(r, x.keyspace); err != nil {
 		return view.Failed(err)
 	}
-	shown, err := readableShown(r, x.keyspace, a.Revision)
+	shown, err := appliedReadable(r, x.keyspace, a.Revision)
 	if err != nil {
 		return view.Failed(err)
 	}
@@ -77,7 +77,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	case q.Changes.After+1 < a.Compacted:
 		err = compacted(q.Changes.After+1, a.Compacted)
 	case q.Changes.After < a.Revision:
-		if err := checkFollower(shown.gaps, q.Changes.After); err != nil {
+		if err := checkWatchStart(shown.gaps, q.Changes.After); err != nil {
 			return view.Failed(err)
 		}
 		return (&changesLook{q: q.Changes, upTo: a.Revision, compacted: a.Compacted}).Execute(t, r)

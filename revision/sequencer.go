@@ -16,9 +16,9 @@ type sequencer struct {
 	large    *largeWrite // the one that has left the queue and has not ended, or nil
 	admitted int         // bytes that the transactions ask to write which are not applied yet
 
-	decided uint64               // commands
-	settled uint64               // of them, those that are committed
-	unsaid  txn.FIFO[undecisive] // answers that wait until what they reveal is committed
+	decided  uint64                  // commands
+	settled  uint64                  // of them, those that are committed
+	deferred txn.FIFO[deferredReply] // answers that wait until what they reveal is committed
 
 	observed    kv.Timestamp // as the log was last told
 	pausedUntil kv.Instant   // nothing is decided before; 0: no pause
@@ -49,7 +49,7 @@ const (
 )
 
 // undecisive is the answer of a request that has changed nothing, but tells what others have done.
-type undecisive struct {
+type deferredReply struct {
 	after  uint64 // commands that must be committed
 	ticket *lead.Ticket
 	answer *kv.RevisedAnswer
@@ -123,11 +123,11 @@ func (s *sequencer) run() {
 		upTo = (*s.queue.At(0)).since
 	}
 	s.leader.history.trim(upTo)
-	for s.unsaid.Len() > 0 && s.unsaid.At(0).after <= s.settled {
-		u, _ := s.unsaid.Pop()
+	for s.deferred.Len() > 0 && s.deferred.At(0).after <= s.settled {
+		u, _ := s.deferred.Pop()
 		if s.leader.requests.Has(u.ticket) {
 			s.leader.requests.Remove(u.ticket)
-			s.leader.prove(u.ticket.ID, u.answer, u.err)
+			s.leader.replyUnderLease(u.ticket.ID, u.answer, u.err)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (s *sequencer) decide(x *transaction) bool {
 // refuse answers a transaction that the engine has failed, or whose ID may not be executed.
 func (s *sequencer) refuse(x *transaction) bool {
 	if x.err == nil {
-		x.err = s.leader.receipts.refuses(x.id)
+		x.err = s.leader.receipts.validate(x.id)
 	}
 	if x.err != nil {
 		s.admitted -= x.size
@@ -172,7 +172,7 @@ func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult
 	if err != nil || !changed {
 		x.state = unchanged
 		s.admitted -= x.size
-		s.sayOnceSettled(&x.ticket, a, err)
+		s.replyAfterCommit(&x.ticket, a, err)
 		return false
 	}
 	a.Revision++
@@ -183,8 +183,8 @@ func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult
 }
 
 // sayOnceSettled answers a request that has changed nothing, once all is committed that its answer may reveal.
-func (s *sequencer) sayOnceSettled(t *lead.Ticket, a *kv.RevisedAnswer, err *kv.Error) {
-	s.unsaid.Push(undecisive{after: s.decided, ticket: t, answer: a, err: err})
+func (s *sequencer) replyAfterCommit(t *lead.Ticket, a *kv.RevisedAnswer, err *kv.Error) {
+	s.deferred.Push(deferredReply{after: s.decided, ticket: t, answer: a, err: err})
 }
 
 // propose takes a decision over into the state, and queues it for the log.

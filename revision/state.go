@@ -130,7 +130,7 @@ func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
 }
 
 func (l *leader) state() *kv.RevisedAnswer {
-	s := &kv.KeyspaceState{Leader: l.partition.opts.Node, Index: l.index, Endpoints: l.endpoints, Importing: l.imports.underWay}
+	s := &kv.KeyspaceState{Leader: l.partition.opts.Node, Index: l.index, Endpoints: l.endpoints, Importing: l.imports.inProgress}
 	return &kv.RevisedAnswer{Revision: l.history.committed, Compacted: l.history.compacted, State: s}
 }
 
@@ -150,7 +150,7 @@ func (x *stateLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	case err != nil:
 		return view.Failed(err)
 	case !ok:
-		return view.Failed(leftNode(t.Partition))
+		return view.Failed(replicaRemoved(t.Partition))
 	}
 	x.answer.State.Keys, x.answer.State.Live, x.answer.State.Bytes = s.Counters.Keys, s.Counters.Bytes, s.Counters.Bytes
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: x.answer}}

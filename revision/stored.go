@@ -22,7 +22,7 @@ func appendHead(dst []byte, x *kv.KeyValue) []byte {
 }
 
 // keyValue is what was stored of a key at a revision. Its value aliases stored.
-func keyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, error) {
+func decodeKeyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, error) {
 	c := codec.NewReader(stored)
 	since, version, lease := c.Uvarint(), c.Uvarint(), c.Uvarint()
 	if c.Failed() || since >= uint64(at) || int64(version) <= 0 {
@@ -35,11 +35,11 @@ func keyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, error) {
 }
 
 // ofVersion is the key as a version has it; nil: the version is a deletion.
-func ofVersion(k kv.Key, v *mvcc.Version) (*kv.KeyValue, error) {
+func decodeVersion(k kv.Key, v *mvcc.Version) (*kv.KeyValue, error) {
 	if v.Tombstone {
 		return nil, nil
 	}
-	x, err := keyValue(k, v.Timestamp, v.Value)
+	x, err := decodeKeyValue(k, v.Timestamp, v.Value)
 	if err != nil {
 		return nil, err
 	}

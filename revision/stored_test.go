@@ -14,7 +14,7 @@ func FuzzStored(f *testing.F) {
 	f.Add(uint64(1), []byte{1, 1, 0})
 	f.Add(uint64(207), []byte("0\x96\x94\x96\x96\x96\x96\x96\x94\xf5\x010")) // a version beyond 63 bits
 	f.Fuzz(func(t *testing.T, at uint64, stored []byte) {
-		x, err := keyValue(key("k"), kv.Timestamp(at), stored)
+		x, err := decodeKeyValue(key("k"), kv.Timestamp(at), stored)
 		if err != nil {
 			if kv.KindOf(err) != kv.Corruption {
 				t.Errorf("%x at %d: %v", stored, at, err)

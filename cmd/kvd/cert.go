@@ -37,7 +37,7 @@ func newCertCA() *cobra.Command {
 		Short:   "Make the CA of a cluster; whoever has its ca.key may do everything",
 		Args:    noArgs,
 	}
-	return issuing(c, certs.CALifetimeDefault, func(r certs.Request, _ []string) (*x509.Certificate, error) { return certs.MakeCA(r) })
+	return issueCommand(c, certs.CALifetimeDefault, func(r certs.Request, _ []string) (*x509.Certificate, error) { return certs.MakeCA(r) })
 }
 
 func newCertNode() *cobra.Command {
@@ -46,7 +46,7 @@ func newCertNode() *cobra.Command {
 		Example: "  kvd cert node --ca ca --out n1 n1.example 10.0.0.1\n  kvd cert node --ca ca --out n1 --renew",
 		Short:   "Make the certificate of a node; browsers, curl and etcd's clients check its names, and localhost is always one",
 	}
-	return issuingByCA(c, (*certs.Authority).MakeNode)
+	return signedIssueCommand(c, (*certs.Authority).MakeNode)
 }
 
 func newCertClient() *cobra.Command {
@@ -55,7 +55,7 @@ func newCertClient() *cobra.Command {
 		Example: "  kvd cert client --ca ca --out alice alice\n  kvd cert client --ca ca --out alice --renew --lifetime 90d",
 		Short:   "Make the certificate of a user; admin may do everything, others what kvcli user grants them",
 	}
-	return issuingByCA(c, func(a *certs.Authority, r certs.Request, args ...string) (*x509.Certificate, error) {
+	return signedIssueCommand(c, func(a *certs.Authority, r certs.Request, args ...string) (*x509.Certificate, error) {
 		if len(args) > 1 || len(args) == 0 && !r.Renew {
 			return nil, kv.Errorf(kv.Invalid, "give the name of one user, as in: kvd cert client --ca ca --out alice alice")
 		}
@@ -64,9 +64,9 @@ func newCertClient() *cobra.Command {
 }
 
 // issuingByCA is issuing for a certificate that a CA signs.
-func issuingByCA(c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error)) *cobra.Command {
+func signedIssueCommand(c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error)) *cobra.Command {
 	dir := c.Flags().String("ca", "", "`DIR` that kvd cert ca has made")
-	return issuing(c, certs.LifetimeDefault, func(r certs.Request, args []string) (*x509.Certificate, error) {
+	return issueCommand(c, certs.LifetimeDefault, func(r certs.Request, args []string) (*x509.Certificate, error) {
 		if *dir == "" {
 			return nil, kv.Errorf(kv.Invalid, "no CA: give its folder with --ca; kvd cert ca --out DIR makes one")
 		}
@@ -81,7 +81,7 @@ func issuingByCA(c *cobra.Command, issue func(*certs.Authority, certs.Request, .
 const day = 24 * time.Hour
 
 // issuing has a command make one certificate.
-func issuing(c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error)) *cobra.Command {
+func issueCommand(c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error)) *cobra.Command {
 	var r certs.Request
 	c.Flags().StringVar(&r.Dir, "out", "", "`DIR` for the files; it is made if it is not there")
 	c.Flags().BoolVar(&r.Renew, "renew", false, "replace the certificate in --out, and keep its key")
@@ -111,7 +111,7 @@ func parseLifetime(text string) (time.Duration, error) {
 		d = time.Duration(n) * day
 	}
 	if err != nil || d < time.Second {
-		return 0, wrong("lifetime", text, "it is a duration from 1s to 65535d, like 90d or 12h")
+		return 0, invalidValue("lifetime", text, "it is a duration from 1s to 65535d, like 90d or 12h")
 	}
 	return d, nil
 }

@@ -25,7 +25,7 @@ const (
 )
 
 // envOfOthers are variables that begin with KVD_ and are not the server's.
-var envOfOthers = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
+var clientEnvVars = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
 
 // serviceLink is the form of the variables that Kubernetes makes for a Service, and Docker for a link, whose name is kvd
 // or begins with it: KVD_SERVICE_HOST=10.0.0.11, KVD_PORT=tcp://10.0.0.11:7411. The value is looked
@@ -124,7 +124,7 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	if err := l.load(given, "flag"); err != nil {
 		return nil, err
 	}
-	return l, l.followLimit()
+	return l, l.applyMemoryLimit()
 }
 
 // load lays one source over those before.
@@ -202,7 +202,7 @@ func fromEnvironment(environ []string) (values map[string]any, file string, err 
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		rest, ok := strings.CutPrefix(name, envPrefix)
-		if !ok || slices.Contains(envOfOthers, name) {
+		if !ok || slices.Contains(clientEnvVars, name) {
 			continue
 		}
 		key := strings.ReplaceAll(strings.ToLower(rest), "_", "-")
@@ -238,11 +238,11 @@ func (l *layers) build() (*config, error) {
 		return nil, err
 	}
 	if l.clientCerts != "" && c.host.Network.Certs == nil {
-		c.passedOver = fmt.Sprintf("KVD_CERTS is left to kvcli, and this node has no TLS: %s holds no certificate of a node", l.clientCerts)
+		c.certsWarning = fmt.Sprintf("KVD_CERTS is left to kvcli, and this node has no TLS: %s holds no certificate of a node", l.clientCerts)
 	}
 	if err := c.host.Validate(); err != nil {
-		if c.passedOver != "" {
-			err = kv.Errorf(kv.KindOf(err), "%s (%s)", sentence(err), c.passedOver)
+		if c.certsWarning != "" {
+			err = kv.Errorf(kv.KindOf(err), "%s (%s)", errorMessage(err), c.certsWarning)
 		}
 		return nil, err
 	}
@@ -321,8 +321,8 @@ func newConfigCheck() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if cfg.passedOver != "" {
-				fmt.Fprintln(c.ErrOrStderr(), cfg.passedOver)
+			if cfg.certsWarning != "" {
+				fmt.Fprintln(c.ErrOrStderr(), cfg.certsWarning)
 			}
 			_, err = fmt.Fprintln(c.OutOrStdout(), "ok")
 			return err

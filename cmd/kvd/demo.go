@@ -44,7 +44,7 @@ func newDemo() *cobra.Command {
 			if o.nodes < 3 || o.nodes > 9 {
 				return kv.Errorf(kv.Invalid, "--nodes %d: a demo that survives the loss of one node takes 3 to 9", o.nodes)
 			}
-			ctx, stop := signal.NotifyContext(c.Context(), append(endings(), syscall.SIGPIPE)...) // the nodes have to be stopped
+			ctx, stop := signal.NotifyContext(c.Context(), append(stopSignals(), syscall.SIGPIPE)...) // the nodes have to be stopped
 			defer stop()
 			return runDemo(ctx, o, c.OutOrStdout())
 		},
@@ -92,30 +92,30 @@ func runDemo(ctx context.Context, o demoOptions, out io.Writer) error {
 		err = nil // Ctrl-C is how one leaves
 	}
 	if err != nil {
-		return kv.Errorf(kv.KindOf(err), "%s; logs and data are in %s", sentence(err), d.dir)
+		return kv.Errorf(kv.KindOf(err), "%s; logs and data are in %s", errorMessage(err), d.dir)
 	}
 	return os.RemoveAll(d.dir)
 }
 
 // show runs the steps of the demo.
 func (d *demo) show(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{d.start, d.keyspaces, d.importUnderFire, d.compare, d.check} {
+	for _, step := range []func(context.Context) error{d.start, d.keyspaces, d.importWithFailure, d.compare, d.check} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	d.say("done in %s", time.Since(d.begun).Round(100*time.Millisecond))
+	d.report("done in %s", time.Since(d.begun).Round(100*time.Millisecond))
 	if d.once {
 		return nil
 	}
-	d.invite()
+	d.printNextSteps()
 	<-ctx.Done()
-	d.say("stopping")
+	d.report("stopping")
 	return nil
 }
 
 // say prints one line of the story.
-func (d *demo) say(format string, args ...any) {
+func (d *demo) report(format string, args ...any) {
 	fmt.Fprintf(d.out, "%6.1fs  %s\n", time.Since(d.begun).Seconds(), fmt.Sprintf(format, args...))
 }
 
@@ -124,7 +124,7 @@ func (d *demo) start(ctx context.Context) error {
 		return err
 	}
 	for _, n := range d.cluster.nodes {
-		d.say("node %d is process %d, at %s; console: http://%s/", n.Node, n.process.PID(), n.Address, n.Admin)
+		d.report("node %d is process %d, at %s; console: http://%s/", n.Node, n.process.PID(), n.Address, n.Admin)
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (d *demo) keyspaces(ctx context.Context) error {
 	if _, err := d.kvcli(ctx, "keyspace", "create", "names", "--scheme", "range", "--split-at", "g,n,t"); err != nil {
 		return err
 	}
-	d.say("made keyspace files (8 hash partitions) and keyspace names (4 ranges), each partition on 3 nodes")
+	d.report("made keyspace files (8 hash partitions) and keyspace names (4 ranges), each partition on 3 nodes")
 	return nil
 }
 
@@ -151,13 +151,13 @@ func (d *demo) kvcli(ctx context.Context, args ...string) ([]byte, error) {
 		return out, kv.Errorf(kv.Internal, "kvcli %s: %v: %s", strings.Join(args, " "), err, strings.TrimSpace(talk.String()))
 	}
 	for line := range strings.Lines(talk.String()) {
-		d.say("  %s", strings.TrimSpace(line)) // files that were skipped
+		d.report("  %s", strings.TrimSpace(line)) // files that were skipped
 	}
 	return out, nil
 }
 
 // invite says what to try next.
-func (d *demo) invite() {
+func (d *demo) printNextSteps() {
 	fmt.Fprintf(d.out, `
 The cluster stays up until Ctrl-C. In another terminal:
 

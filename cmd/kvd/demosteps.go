@@ -28,12 +28,12 @@ type partitionRow struct {
 }
 
 // importUnderFire imports the tree, and kills a node in the middle of that.
-func (d *demo) importUnderFire(ctx context.Context) error {
+func (d *demo) importWithFailure(ctx context.Context) error {
 	var err error
 	if d.files, err = countFiles(d.source); err != nil {
 		return err
 	}
-	d.say("importing %d files of %s", d.files, d.source)
+	d.report("importing %d files of %s", d.files, d.source)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -41,7 +41,7 @@ func (d *demo) importUnderFire(ctx context.Context) error {
 	go func() {
 		done <- d.ask(ctx, &sum, "--keyspace", "files", "import", "--from-dir", d.source)
 	}()
-	if err := d.killInTheMiddle(ctx, done); err != nil {
+	if err := d.killDuringImport(ctx, done); err != nil {
 		cancel()
 		<-done // the import ends before its cluster does
 		return err
@@ -49,8 +49,8 @@ func (d *demo) importUnderFire(ctx context.Context) error {
 	if err := <-done; err != nil {
 		return err
 	}
-	d.say("imported %d files, %.1f MB, in %.1f s; %d skipped, %d writes had to be tried again", sum.Imported, float64(sum.Bytes)/1e6, sum.Seconds, sum.Skipped, sum.Retries)
-	d.say("the longest time without a successful write was %.0f ms", sum.GapMS)
+	d.report("imported %d files, %.1f MB, in %.1f s; %d skipped, %d writes had to be tried again", sum.Imported, float64(sum.Bytes)/1e6, sum.Seconds, sum.Skipped, sum.Retries)
+	d.report("the longest time without a successful write was %.0f ms", sum.GapMS)
 	if sum.Imported+sum.Skipped < d.files {
 		return kv.Errorf(kv.Internal, "%d files were imported or skipped, the tree has %d", sum.Imported+sum.Skipped, d.files)
 	}
@@ -59,7 +59,7 @@ func (d *demo) importUnderFire(ctx context.Context) error {
 
 // killInTheMiddle waits until a third of the files is in, kills the node that leads most
 // partitions, and starts it again a little later. A result that comes too early goes back.
-func (d *demo) killInTheMiddle(ctx context.Context, done chan error) error {
+func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 	const (
 		lookEvery = 100 * time.Millisecond
 		downFor   = 2 * time.Second
@@ -72,7 +72,7 @@ func (d *demo) killInTheMiddle(ctx context.Context, done chan error) error {
 			if err != nil {
 				return nil // the caller reports it
 			}
-			d.say("the import was over before a node could be killed")
+			d.report("the import was over before a node could be killed")
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -91,7 +91,7 @@ func (d *demo) killInTheMiddle(ctx context.Context, done chan error) error {
 	if n == nil {
 		return kv.Errorf(kv.Internal, "the cluster names node %d, which was not started", victim)
 	}
-	d.say("kill -9 %d: node %d leads most partitions", n.process.PID(), n.Node)
+	d.report("kill -9 %d: node %d leads most partitions", n.process.PID(), n.Node)
 	n.process.Kill()
 	select {
 	case <-ctx.Done():
@@ -101,7 +101,7 @@ func (d *demo) killInTheMiddle(ctx context.Context, done chan error) error {
 	if err := d.cluster.restart(ctx, n); err != nil {
 		return err
 	}
-	d.say("node %d is back as process %d", n.Node, n.process.PID())
+	d.report("node %d is back as process %d", n.Node, n.process.PID())
 	return nil
 }
 
@@ -148,7 +148,7 @@ func (d *demo) compare(ctx context.Context) error {
 	if err := d.ask(ctx, &sum, "--keyspace", "files", "verify", "--from-dir", d.source); err != nil {
 		return err
 	}
-	d.say("read all %d files back and compared every byte of %.1f MB: all equal", sum.Verified, float64(sum.Bytes)/1e6)
+	d.report("read all %d files back and compared every byte of %.1f MB: all equal", sum.Verified, float64(sum.Bytes)/1e6)
 	return nil
 }
 
@@ -162,6 +162,6 @@ func (d *demo) check(ctx context.Context) error {
 	if _, err := d.kvcli(ctx, "check"); err != nil {
 		return err
 	}
-	d.say("kvcli check: all replicas of all partitions hold the same")
+	d.report("kvcli check: all replicas of all partitions hold the same")
 	return nil
 }

@@ -22,7 +22,7 @@ func checkLog(c *config) error {
 
 // logFormatAsked is the format of the log that a command line asks for which cannot be understood as a whole:
 // the sentence about that belongs to the log as well.
-func logFormatAsked(args, environ []string) string {
+func requestedLogFormat(args, environ []string) string {
 	const key = "log-format"
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.ParseErrorsAllowlist.UnknownFlags = true

@@ -77,13 +77,13 @@ func (o *logWriter) logger(w io.Writer) hclog.Logger {
 }
 
 // say says one sentence in the name of the process.
-func (o *logWriter) say(sentence string) {
-	sentence = strings.Join(strings.Fields(sentence), " ")
+func (o *logWriter) report(message string) {
+	message = strings.Join(strings.Fields(message), " ")
 	if o.format == "json" {
-		o.logger(o).Error(sentence)
+		o.logger(o).Error(message)
 		return
 	}
-	_, _ = io.WriteString(o, "kvd: "+sentence+"\n") // it never fails
+	_, _ = io.WriteString(o, "kvd: "+message+"\n") // it never fails
 }
 
 // close waits until everything is written, or for as long as is bearable at the end of a process.

@@ -73,11 +73,11 @@ func TestLogWithoutSpace(t *testing.T) {
 		return len(p) / 2, full
 	}
 	o := newLogWriter(r, "json")
-	o.say("one")
-	o.say("two")
+	o.report("one")
+	o.report("two")
 	<-refused // the notice about "one"; "two" is not tried before that is out
 	r.accept(nil)
-	o.say("three")
+	o.report("three")
 	o.close()
 	lines := strings.Split(strings.TrimSpace(r.heard.String()), "\n")
 	if len(lines) != 3 || !strings.Contains(lines[1], `"2 lines of the log were lost"`) || !strings.Contains(lines[2], `"@message":"three"`) {
@@ -89,15 +89,15 @@ func TestLogWithoutSpace(t *testing.T) {
 func TestLastWords(t *testing.T) {
 	r := &reader{}
 	o := newLogWriter(r, "text")
-	o.say("one\n two")
+	o.report("one\n two")
 	o.close()
-	o.say("too late")
+	o.report("too late")
 	if got := r.heard.String(); got != "kvd: one two\n" {
 		t.Errorf("heard %q", got)
 	}
 	stuck := &reader{blocks: make(chan struct{})}
 	o = newLogWriter(stuck, "text")
-	o.say("hello")
+	o.report("hello")
 	o.close() // returns although nothing is read
 	close(stuck.blocks)
 	<-o.ended

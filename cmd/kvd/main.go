@@ -27,20 +27,20 @@ func run(args []string) int {
 	root := newRoot()
 	root.SetArgs(args)
 	ran, err := root.ExecuteC()
-	if err != nil && !errors.Is(err, errSaid) {
+	if err != nil && !errors.Is(err, errReported) {
 		format := "text"
 		if ran.Name() == "start" {
-			format = logFormatAsked(args, os.Environ())
+			format = requestedLogFormat(args, os.Environ())
 		}
 		out := newLogWriter(os.Stderr, format)
-		out.say(sentence(err))
+		out.report(errorMessage(err))
 		out.close()
 	}
 	return exitCode(err)
 }
 
 // errSaid is the error of a command that has said what is wrong.
-var errSaid = errors.New("said already")
+var errReported = errors.New("said already")
 
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
@@ -80,7 +80,7 @@ func exitCode(err error) int {
 }
 
 // sentence is an error without the name of its kind: the message says it all.
-func sentence(err error) string {
+func errorMessage(err error) string {
 	var e *kv.Error
 	if errors.As(err, &e) && e.Message != "" {
 		return e.Message

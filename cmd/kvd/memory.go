@@ -24,7 +24,7 @@ const (
 
 // budgetLeast is set aside for the memory budget before the caches take their shares of a limit, so
 // that a small node still has room for large requests. It is at most half of the limit.
-const budgetLeast = 256 << 20
+const budgetMin = 256 << 20
 
 // memoryShares are the settings that follow a memory limit, each with its share: one in so many.
 var memoryShares = map[string]int64{
@@ -36,10 +36,10 @@ var memoryShares = map[string]int64{
 }
 
 // requestsLeast has room for the largest commit beside small ones.
-const requestsLeast = kv.CommitBytesMax + 32<<20
+const requestBytesMin = kv.CommitBytesMax + 32<<20
 
 // followLimit makes what nobody has set small enough for the memory limit; a large limit makes nothing larger.
-func (l *layers) followLimit() error {
+func (l *layers) applyMemoryLimit() error {
 	if n := cgroupLimit(os.DirFS("/")); n > 0 && l.source[memoryLimit] == "default" {
 		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, "cgroup"); err != nil {
 			return err
@@ -49,7 +49,7 @@ func (l *layers) followLimit() error {
 	if err != nil || limit == 0 {
 		return nil // build names what is wrong
 	}
-	limit -= min(budgetLeast, limit/2)
+	limit -= min(budgetMin, limit/2)
 	smaller := map[string]any{}
 	for key, part := range memoryShares {
 		usual, err := kv.ParseBytes(settingOf(key).def)
@@ -59,7 +59,7 @@ func (l *layers) followLimit() error {
 		free := l.source[key] == "default" || l.merged.String(key) == "0"
 		share := max(limit/part>>20, 1) << 20
 		if key == "request-bytes-max" {
-			share = max(share, requestsLeast)
+			share = max(share, requestBytesMin)
 		}
 		if free && share < usual {
 			smaller[key] = kv.FormatBytes(share)
@@ -86,7 +86,7 @@ func ownBytes(c *config) int64 {
 func budgetBytes(c *config) int64 {
 	const oneValue = 64 << 20
 	if c.memoryLimit == 0 {
-		return max(machineMemory(os.DirFS("/"))/2, 2*budgetLeast)
+		return max(machineMemory(os.DirFS("/"))/2, 2*budgetMin)
 	}
 	return max(c.memoryLimit-c.memoryLimit/10-ownBytes(c)-engineBytes(c), c.memoryLimit/8, oneValue)
 }
@@ -94,7 +94,7 @@ func budgetBytes(c *config) int64 {
 // gcPercent is the setting of the garbage collector. Blocks and memtables are no work for it, and the room for garbage
 // must not grow with them: it is a percentage of what the node itself takes, wherever the engine allocates.
 func gcPercent(c *config) int {
-	if engineOutside {
+	if engineOffHeap {
 		return c.gcPercent
 	}
 	own, engine := float64(ownBytes(c)), float64(engineBytes(c))
@@ -117,7 +117,7 @@ func tuneMemory(c *config, log hclog.Logger) {
 			"takes", kv.FormatBytes(need), "cache-bytes", kv.FormatBytes(s.CacheBytes), "memtable-bytes", kv.FormatBytes(s.MemTableBytes), "entry-cache-bytes", kv.FormatBytes(s.EntryCacheBytes))
 	}
 	heap := max(c.memoryLimit, need) - programBytes
-	if engineOutside {
+	if engineOffHeap {
 		heap -= engineBytes(c)
 	}
 	debug.SetMemoryLimit(heap)

@@ -3,4 +3,4 @@
 package main
 
 // engineOutside: the engine allocates with the C library, and Go's collector and its limit do not know of it.
-const engineOutside = true
+const engineOffHeap = true

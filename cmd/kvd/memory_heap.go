@@ -3,4 +3,4 @@
 package main
 
 // engineOutside is false: all memory is Go's.
-const engineOutside = false
+const engineOffHeap = false

@@ -61,7 +61,7 @@ func TestMemoryLimitTooSmall(t *testing.T) {
 		t.Errorf("the log says %q", said.String())
 	}
 	want := ownBytes(c) - programBytes
-	if !engineOutside {
+	if !engineOffHeap {
 		want += engineBytes(c)
 	}
 	if got := debug.SetMemoryLimit(-1); got != want {

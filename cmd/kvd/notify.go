@@ -116,7 +116,7 @@ func statusOf(node health) string {
 	if awaited := node.Awaited(); len(awaited) > 0 {
 		status = "waiting for the nodes of --join; no answer from " + strings.Join(awaited, ", ")
 	} else if err := node.Ready(); err != nil {
-		status = sentence(err)
+		status = errorMessage(err)
 	}
 	status = strings.Join(strings.Fields(status), " ") // a line break would begin another message
 	return strings.ToValidUTF8(status[:min(len(status), statusBytesMax)], "")

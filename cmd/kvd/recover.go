@@ -108,7 +108,7 @@ func (r *recoverCommand) all(c *cobra.Command, _ []string, survivors []*host.Sur
 		if begun, err := s.Begun(); err != nil {
 			return err
 		} else if begun != nil {
-			return r.carryOut(c, begun, survivors)
+			return r.applyPlan(c, begun, survivors)
 		}
 	}
 	var stores []*recovery.Description
@@ -123,7 +123,7 @@ func (r *recoverCommand) all(c *cobra.Command, _ []string, survivors []*host.Sur
 	if plan == nil {
 		return err
 	}
-	return r.carryOut(c, plan, survivors)
+	return r.applyPlan(c, plan, survivors)
 }
 
 func (r *recoverCommand) describe(c *cobra.Command, _ []string, survivors []*host.Survivor) error {
@@ -187,7 +187,7 @@ func (r *recoverCommand) apply(c *cobra.Command, files []string, survivors []*ho
 	if err != nil {
 		return err
 	}
-	return r.carryOut(c, plan, survivors)
+	return r.applyPlan(c, plan, survivors)
 }
 
 func (r *recoverCommand) checkLost(ctx context.Context, plan *recovery.Plan) error {
@@ -203,7 +203,7 @@ func (r *recoverCommand) checkLost(ctx context.Context, plan *recovery.Plan) err
 }
 
 // carryOut changes no store before all have accepted the plan, and are bound to it.
-func (r *recoverCommand) carryOut(c *cobra.Command, plan *recovery.Plan, survivors []*host.Survivor) error {
+func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, survivors []*host.Survivor) error {
 	for _, s := range survivors {
 		if err := s.Check(plan, r.restarted); err != nil {
 			return err
@@ -242,7 +242,7 @@ func readRecoveryFile[T any](path string, decode func([]byte) (*T, error)) (*T, 
 	}
 	v, err := decode(b)
 	if err != nil {
-		return nil, kv.Errorf(kv.KindOf(err), "the file %s %s", path, sentence(err))
+		return nil, kv.Errorf(kv.KindOf(err), "the file %s %s", path, errorMessage(err))
 	}
 	return v, nil
 }

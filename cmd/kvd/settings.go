@@ -16,14 +16,14 @@ import (
 
 // config is the settings of `kvd start`.
 type config struct {
-	host        host.Options
-	logFormat   string
-	logLevel    string
-	dev         bool
-	gcPercent   int
-	memoryLimit int64
-	listeners   listeners
-	passedOver  string // why KVD_CERTS is not used; "": it is, or is not set
+	host         host.Options
+	logFormat    string
+	logLevel     string
+	dev          bool
+	gcPercent    int
+	memoryLimit  int64
+	listeners    listeners
+	certsWarning string // why KVD_CERTS is not used; "": it is, or is not set
 }
 
 // setting is one thing that can be configured. Its key is the name of the flag, of the entry in
@@ -109,7 +109,7 @@ func flag(key, help string, field func(*config) *bool) setting {
 	return setting{key: key, def: "false", help: help, isBool: true, apply: func(c *config, v string) error {
 		b, err := strconv.ParseBool(v)
 		if err != nil {
-			return wrong(key, v, "it is true or false")
+			return invalidValue(key, v, "it is true or false")
 		}
 		*field(c) = b
 		return nil
@@ -120,7 +120,7 @@ func number(key string, def int64, help string, set func(*config, int64)) settin
 	return setting{key: key, def: strconv.FormatInt(def, 10), example: "N", help: help, apply: func(c *config, v string) error {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if err != nil || n < 0 {
-			return wrong(key, v, "it is a positive number")
+			return invalidValue(key, v, "it is a positive number")
 		}
 		set(c, n)
 		return nil
@@ -131,7 +131,7 @@ func size(key string, def int64, help string, set func(*config, int64)) setting 
 	return setting{key: key, def: kv.FormatBytes(def), example: "BYTES", help: help, apply: func(c *config, v string) error {
 		n, err := kv.ParseBytes(v)
 		if err != nil {
-			return wrong(key, v, "it is a number of bytes, or one with KiB, MiB, GiB, like 64MiB")
+			return invalidValue(key, v, "it is a number of bytes, or one with KiB, MiB, GiB, like 64MiB")
 		}
 		set(c, n)
 		return nil
@@ -160,7 +160,7 @@ func duration(key, def, help string, set func(*config, time.Duration)) setting {
 		}
 		d, err := time.ParseDuration(v)
 		if err != nil || d <= 0 {
-			return wrong(key, v, "it is a duration, like 600ms or 5m")
+			return invalidValue(key, v, "it is a duration, like 600ms or 5m")
 		}
 		set(c, d)
 		return nil
@@ -202,7 +202,7 @@ func applyCommit(c *config, v string) error {
 
 func applyLeaders(c *config, v string) error {
 	if v != "gather" && v != "spread" {
-		return wrong("leaders", v, "it is gather or spread")
+		return invalidValue("leaders", v, "it is gather or spread")
 	}
 	c.host.Timing.Core.Spread = v == "spread"
 	return nil
@@ -211,12 +211,12 @@ func applyLeaders(c *config, v string) error {
 func applyLoops(c *config, v string) error {
 	n, err := strconv.Atoi(v)
 	if err != nil || n < 1 || n > kv.LoopsMax {
-		return wrong("loops", v, fmt.Sprintf("it is a number from 1 to %d", kv.LoopsMax))
+		return invalidValue("loops", v, fmt.Sprintf("it is a number from 1 to %d", kv.LoopsMax))
 	}
 	c.host.Loops = n
 	return nil
 }
 
-func wrong(key, value, is string) error {
+func invalidValue(key, value, is string) error {
 	return kv.Errorf(kv.Invalid, "%s %q: %s", key, value, is)
 }

@@ -57,8 +57,8 @@ func newStart() *cobra.Command {
 			out := newLogWriter(c.ErrOrStderr(), cfg.logFormat)
 			defer out.close()
 			if err := start(cfg, out); err != nil {
-				out.say(sentence(err))
-				return errors.Join(errSaid, err)
+				out.report(errorMessage(err))
+				return errors.Join(errReported, err)
 			}
 			return nil
 		},
@@ -71,7 +71,7 @@ func newStart() *cobra.Command {
 func start(cfg *config, out *logWriter) error {
 	signals, hangups := make(chan os.Signal, 4), make(chan os.Signal, 1)
 	if cfg.host.Network.Certs == nil {
-		signal.Notify(signals, endings()...)
+		signal.Notify(signals, stopSignals()...)
 	} else {
 		signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
 		signal.Notify(hangups, syscall.SIGHUP)
@@ -80,8 +80,8 @@ func start(cfg *config, out *logWriter) error {
 	defer signal.Stop(hangups)
 	defer signal.Stop(signals)
 	log := newLogger(cfg, out)
-	if cfg.passedOver != "" {
-		log.Warn(cfg.passedOver)
+	if cfg.certsWarning != "" {
+		log.Warn(cfg.certsWarning)
 	}
 	tuneMemory(cfg, log)
 	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
@@ -117,7 +117,7 @@ func start(cfg *config, out *logWriter) error {
 
 // endings are the signals that ask a program to end in order. That of a closed terminal is ignored if whoever
 // started the program wants that, as nohup does.
-func endings() []os.Signal {
+func stopSignals() []os.Signal {
 	s := []os.Signal{syscall.SIGTERM, os.Interrupt}
 	if !signal.Ignored(syscall.SIGHUP) {
 		s = append(s, syscall.SIGHUP)
@@ -184,7 +184,7 @@ func (p *process) run() error {
 			}
 			_ = p.close()
 		case <-time.After(startTimeout):
-			p.out.say(sentence(stopped))
+			p.out.report(errorMessage(stopped))
 			p.exit(exitInterrupted)
 		}
 		return stopped
@@ -219,7 +219,7 @@ func (p *process) awaitCluster(ctx context.Context) {
 func (p *process) serve(removed <-chan error) error {
 	select {
 	case err := <-removed: // it was asked for: a supervisor shall not take it for a failure
-		p.log.Warn(sentence(err))
+		p.log.Warn(errorMessage(err))
 		p.notify.stopping()
 		p.finishCalls()
 		return p.close()
@@ -291,14 +291,14 @@ func (p *process) stopAtSignal(first os.Signal) {
 			}
 			asked = true
 		}
-		p.out.say("stopped at once by a second signal")
+		p.out.report("stopped at once by a second signal")
 		p.exit(exitInterrupted)
 	}()
 }
 
 // die ends the process: after a failed sync nothing may touch the disk any more.
 func (p *process) die() error {
-	p.out.say(sentence(p.host.Failure()))
+	p.out.report(errorMessage(p.host.Failure()))
 	p.exit(exitError)
 	return nil
 }

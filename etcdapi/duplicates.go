@@ -12,7 +12,7 @@ import (
 // checkTwice refuses a transaction in which a key may change twice: all changes of a transaction have one revision. Keys of
 // the two branches of a transaction may be the same, since only one of them is done. A deletion that finds nothing any more is
 // no change, so deletions may overlap.
-func checkTwice(r *pb.TxnRequest) error {
+func checkDuplicateKeys(r *pb.TxnRequest) error {
 	for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		if len(branch) == 1 && branch[0].GetRequestTxn() == nil {
 			continue
@@ -39,7 +39,7 @@ func (c *changes) add(branch []*pb.RequestOp) bool {
 		} else if !one.addTxn(r) {
 			return false
 		}
-		if c.meets(&one) {
+		if c.conflictsWith(&one) {
 			return false
 		}
 		c.merge(&one)
@@ -66,7 +66,7 @@ func (c *changes) addTxn(r *pb.TxnRequest) bool {
 }
 
 // meets reports whether a key that one of them puts is put or deleted by the other.
-func (c *changes) meets(o *changes) bool {
+func (c *changes) conflictsWith(o *changes) bool {
 	for k := range o.puts {
 		if c.puts[k] || c.deletes.contains(k) {
 			return true

@@ -23,7 +23,7 @@ func (s *sequencer) pause(id RequestID, begin bool) {
 	}
 	a := l.state()
 	a.Revision = l.history.proposed
-	s.sayOnceSettled(&l.leases.wait(id, false).ticket, a, nil)
+	s.replyAfterCommit(&l.leases.wait(id, false).ticket, a, nil)
 }
 
 func (s *sequencer) paused() bool {

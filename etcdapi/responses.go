@@ -10,15 +10,15 @@ import (
 // Answers share the memory of the store's: keys and values are not copied.
 
 // rangeAnswer is an answer with its header and its first row in one piece of memory: most ranges read one key.
-type rangeAnswer struct {
+type rangeResponse struct {
 	response pb.RangeResponse
 	header   pb.ResponseHeader
 	row      mvccpb.KeyValue
 	rows     [1]*mvccpb.KeyValue
 }
 
-func newRangeAnswer(r *kv.Result) *rangeAnswer {
-	a := &rangeAnswer{}
+func newRangeResponse(r *kv.Result) *rangeResponse {
+	a := &rangeResponse{}
 	a.response.Header, a.response.Count, a.response.More = &a.header, r.Count, r.More
 	if len(r.Rows) == 1 {
 		fillRow(&a.row, &r.Rows[0])
@@ -46,13 +46,13 @@ func appendRows(to []*mvccpb.KeyValue, rows []kv.KeyValue) []*mvccpb.KeyValue {
 }
 
 // putAnswer is an answer with its header in one piece of memory.
-type putAnswer struct {
+type putResponse struct {
 	response pb.PutResponse
 	header   pb.ResponseHeader
 }
 
-func newPutAnswer(r *kv.Result) *putAnswer {
-	a := &putAnswer{}
+func newPutResponse(r *kv.Result) *putResponse {
+	a := &putResponse{}
 	a.response.Header = &a.header
 	if len(r.Rows) > 0 {
 		a.response.PrevKv = appendRows(nil, r.Rows[:1])[0]
@@ -60,21 +60,21 @@ func newPutAnswer(r *kv.Result) *putAnswer {
 	return a
 }
 
-func newDeleteAnswer(r *kv.Result) *pb.DeleteRangeResponse {
+func newDeleteResponse(r *kv.Result) *pb.DeleteRangeResponse {
 	return &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{}, Deleted: r.Count, PrevKvs: appendRows(nil, r.Rows)}
 }
 
 // txnAnswers makes the answers of a transaction's operations. Each tells the revision that it saw or made: that before the
 // transaction, or that of the transaction from its first change on.
-type txnAnswers struct{ before, now int64 }
+type txnResponses struct{ before, now int64 }
 
 // newTxnAnswers begins with the revision that the whole transaction came to.
-func newTxnAnswers(revision kv.Revision, r *pb.TxnRequest, succeeded bool, results []kv.Result) txnAnswers {
+func newTxnResponses(revision kv.Revision, r *pb.TxnRequest, succeeded bool, results []kv.Result) txnResponses {
 	before := int64(revision)
 	if changed(r, succeeded, results) {
 		before--
 	}
-	return txnAnswers{before: before, now: before}
+	return txnResponses{before: before, now: before}
 }
 
 // branch is the operations of a transaction that were done.
@@ -102,7 +102,7 @@ func changed(r *pb.TxnRequest, succeeded bool, results []kv.Result) bool {
 	return false
 }
 
-func (a *txnAnswers) list(r *pb.TxnRequest, succeeded bool, results []kv.Result) []*pb.ResponseOp {
+func (a *txnResponses) list(r *pb.TxnRequest, succeeded bool, results []kv.Result) []*pb.ResponseOp {
 	ops := branch(r, succeeded)
 	out := make([]*pb.ResponseOp, min(len(ops), len(results)))
 	for i := range out {
@@ -111,22 +111,22 @@ func (a *txnAnswers) list(r *pb.TxnRequest, succeeded bool, results []kv.Result)
 	return out
 }
 
-func (a *txnAnswers) one(op *pb.RequestOp, x *kv.Result) *pb.ResponseOp {
+func (a *txnResponses) one(op *pb.RequestOp, x *kv.Result) *pb.ResponseOp {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
-		m := newRangeAnswer(x)
+		m := newRangeResponse(x)
 		m.header.Revision = a.now
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: &m.response}}
 	case *pb.RequestOp_RequestPut:
 		a.now = a.before + 1
-		m := newPutAnswer(x)
+		m := newPutResponse(x)
 		m.header.Revision = a.now
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: &m.response}}
 	case *pb.RequestOp_RequestDeleteRange:
 		if x.Count > 0 {
 			a.now = a.before + 1
 		}
-		m := newDeleteAnswer(x)
+		m := newDeleteResponse(x)
 		m.Header.Revision = a.now
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: m}}
 	case *pb.RequestOp_RequestTxn:
