@@ -76,7 +76,7 @@ func (l *logStore) write(m *raftpb.Message) {
 	l.fill(a, m.GetEntries())
 	a.Sync = a.Sync || len(a.Log.Entries) > 0
 	if !a.Sync && a.Log.HardState == nil && len(l.queue) == 0 { // else an answer may confirm what an earlier write holds
-		l.answer(a) // nothing to write and nothing to wait for
+		l.deliverResponses(a) // nothing to write and nothing to wait for
 		return
 	}
 	l.push(a)
@@ -129,13 +129,13 @@ func (l *logStore) stored(a *Append, pos []wal.Position) {
 		return
 	}
 	if a.finish {
-		l.finished()
+		l.resumeWrites()
 	}
-	l.answer(a)
+	l.deliverResponses(a)
 }
 
 // answer delivers the responses of a write: to this replica first, as raft orders them.
-func (l *logStore) answer(a *Append) {
+func (l *logStore) deliverResponses(a *Append) {
 	g := l.group
 	for _, m := range a.responses {
 		if m.GetTo() == uint64(g.replica) {
@@ -145,7 +145,7 @@ func (l *logStore) answer(a *Append) {
 		g.refresh()
 		g.send(m)
 	}
-	g.touch()
+	g.markDirty()
 }
 
 // Installing reports whether a snapshot is being installed.
@@ -187,7 +187,7 @@ func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
 }
 
 // finished lets the writes go on that waited for the snapshot.
-func (l *logStore) finished() {
+func (l *logStore) resumeWrites() {
 	waiting := l.waiting
 	l.snapshot, l.finish, l.waiting = nil, nil, nil
 	for _, m := range waiting {

@@ -64,11 +64,11 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 			return
 		}
 	case raftpb.MsgHeartbeat:
-		if g.lostLog(m) {
+		if g.detectLogLoss(m) {
 			return
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		g.answered(m)
+		g.noteAppendResponse(m)
 		g.mark(f)
 	}
 	_ = g.rn.Step(m)
@@ -84,13 +84,13 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 	if g.last.role == Leader {
 		g.wake() // L25: it may leave something to do; sleep is decided at the next tick
 	}
-	g.touch()
+	g.markDirty()
 }
 
 // lostLog stops a replica whose leader knows that it acknowledged more than it has: a
 // heartbeat's commit index never exceeds what its receiver acknowledged. Damage to the very last
 // synced batch looks like a torn tail to the log, and only this shows it (rule 56). raft itself would panic.
-func (g *Group) lostLog(m *raftpb.Message) bool {
+func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	last := g.log.view.LastIndex()
 	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.last.term) || g.Installing() {
 		return false

@@ -148,19 +148,19 @@ func (g *Group) campaignTime() kv.Instant {
 }
 
 // standsAside reports whether this replica leaves the election to healthier voters (L84).
-func (g *Group) standsAside() bool {
-	a := g.outdone()
+func (g *Group) defersElection() bool {
+	a := g.quorumAdvantage()
 	return g.set.health.diskBlocked || a == workingDisk || a == fasterDisk && g.elect.deferred < deferralsMax
 }
 
 func (g *Group) campaign() {
 	p, env := g.set.params, g.set.env
 	g.elect.wanted, g.elect.silent, g.elect.voting = false, silentLeader{}, false
-	if g.isVoter(g.replica) && !g.standsAside() {
+	if g.isVoter(g.replica) && !g.defersElection() {
 		_ = g.rn.Campaign()
 	} else {
 		g.elect.deferred++
-		g.release() // others may still be bound to this replica from a term in which it led
+		g.releaseFollowers() // others may still be bound to this replica from a term in which it led
 	}
 	g.elect.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
 	if g.elect.eager > 0 {
@@ -168,7 +168,7 @@ func (g *Group) campaign() {
 		g.elect.at = env.Now().Add(eagerRetry)
 	}
 	g.refresh()
-	g.touch()
+	g.markDirty()
 }
 
 // Tick is called every 10 ms: heartbeats, campaigns, raft's ticks.
@@ -234,7 +234,7 @@ func (s *Set) tickAwake() {
 			switch {
 			case g.last.role == Leader:
 				g.tickLeader()
-			case !refuse && !g.standsAside():
+			case !refuse && !g.defersElection():
 				g.tickRaft(g.diskSlack())
 			}
 		}
@@ -263,7 +263,7 @@ func (g *Group) tickRaft(diskSlack time.Duration) {
 		g.stepLocal(raftpb.MsgBeat)
 	}
 	g.refresh()
-	g.touch()
+	g.markDirty()
 }
 
 // stepLocal passes Raft one of the messages that its own clock produces.
@@ -283,7 +283,7 @@ func (g *Group) tickLeader() {
 	if g.state.gone || g.last.role != Leader {
 		return
 	}
-	g.passOn(true)
+	g.maybeStartTransfer(true)
 	now := g.set.env.Now()
 	bs := g.rn.BasicStatus()
 	switch {
@@ -293,8 +293,8 @@ func (g *Group) tickLeader() {
 	case g.shouldYield():
 		g.yield(g.whyYield())
 	case g.stuck():
-		waited := time.Duration(now - g.lead.oldest)
-		g.lead.oldest = now
+		waited := time.Duration(now - g.lead.pendingSince)
+		g.lead.pendingSince = now
 		g.yield(fmt.Sprintf("nothing was committed for %s", waited.Round(time.Millisecond)))
 	case !busy && g.canSleep(bs):
 		g.lead.awake = false
@@ -316,7 +316,7 @@ func (g *Group) HandOver() {
 	if len(g.conf.Voters) == 1 && !g.joint() {
 		return // there is nobody, and the only voter cannot step down: its lease must stay
 	}
-	if best := g.bestSuccessor(); best == 0 || !g.handTo(best) {
+	if best := g.bestSuccessor(); best == 0 || !g.transferTo(best) {
 		g.lead.noLease = g.last.term
 		g.lead.revoke()
 		g.StepDown()
@@ -325,16 +325,16 @@ func (g *Group) HandOver() {
 
 // Transfer hands leadership to a voter that can lead soon; else it says why that one cannot, and nothing has changed.
 func (g *Group) Transfer(to kv.ReplicaID) *kv.Error {
-	if err := g.mayLead(to); err != nil {
+	if err := g.checkSuccessor(to); err != nil {
 		return err
 	}
-	g.handTo(to)
+	g.transferTo(to)
 	return nil
 }
 
 // handTo hands leadership to a voter. The lease of the term is given up first and never
 // comes back: the votes that a transfer causes pass every binding (L37).
-func (g *Group) handTo(to kv.ReplicaID) bool {
+func (g *Group) transferTo(to kv.ReplicaID) bool {
 	if g.last.role != Leader || to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) {
 		return false
 	}
@@ -345,16 +345,16 @@ func (g *Group) handTo(to kv.ReplicaID) bool {
 	g.lead.revoke()
 	g.wake()
 	g.lead.successor = to
-	g.passOn(false)
+	g.maybeStartTransfer(false)
 	return true
 }
 
 // passOn lets the successor campaign once all is committed that was proposed: whoever waits for that has an answer first (L37).
-func (g *Group) passOn(now bool) {
-	if to := g.lead.successor; to != 0 && (now || g.lead.oldest == 0) {
+func (g *Group) maybeStartTransfer(now bool) {
+	if to := g.lead.successor; to != 0 && (now || g.lead.pendingSince == 0) {
 		g.lead.successor = 0
 		g.rn.TransferLeader(uint64(to))
-		g.touch()
+		g.markDirty()
 	}
 }
 
@@ -368,7 +368,7 @@ func (g *Group) StepDown() {
 		g.stepLocal(raftpb.MsgCheckQuorum)
 	}
 	g.refresh()
-	g.touch()
+	g.markDirty()
 }
 
 // PeerLost says that the stream to a node broke or dropped something (L24).
@@ -385,7 +385,7 @@ func (s *Set) PeerLost(n kv.NodeID) {
 			g.rn.ReportUnreachable(uint64(r.ID))
 		}
 		g.wake()
-		g.touch()
+		g.markDirty()
 	}
 }
 
@@ -397,7 +397,7 @@ func (g *Group) SnapshotSent(to kv.ReplicaID, ok bool) {
 	}
 	g.rn.ReportSnapshot(uint64(to), status)
 	g.wake()
-	g.touch()
+	g.markDirty()
 }
 
 func readContext(t kv.Term, seq uint64) []byte {

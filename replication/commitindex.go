@@ -49,5 +49,5 @@ func (g *Group) learnCommit(f Frame) {
 	g.refresh()
 	g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait) // it may be the one who can win, now
 	g.set.plan(g)
-	g.touch()
+	g.markDirty()
 }

@@ -37,8 +37,8 @@ func decodeContext(cc *raftpb.ConfChangeV2) (next, upper *kv.Descriptor, err err
 
 // cutCommitted writes the commit index to the log, ahead of anything of the new replica: after a crash the cut is applied again
 // before anybody is heard (rule X6). Followers are told at once, since the new partition needs their votes.
-func (g *Group) cutCommitted(index kv.LogIndex) {
-	g.state.cut = index
+func (g *Group) splitCommitted(index kv.LogIndex) {
+	g.state.lastSplit = index
 	if l := g.log; l.hard.Commit < index {
 		l.hard.Commit = index
 		l.push(&Append{group: g, Log: wal.Append{Group: g.id, HardState: new(l.hard)}})
@@ -47,7 +47,7 @@ func (g *Group) cutCommitted(index kv.LogIndex) {
 }
 
 // LastCut is the index of the newest cut that was committed since the replica was opened, 0 if none was.
-func (g *Group) LastCut() kv.LogIndex { return g.state.cut }
+func (g *Group) LastCut() kv.LogIndex { return g.state.lastSplit }
 
 // Replaying reports whether entries are still to be applied that were known to be committed when the replica was opened.
 func (g *Group) Replaying() bool { return g.state.applied < g.state.replayTo }

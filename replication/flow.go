@@ -60,7 +60,7 @@ func (g *Group) Load() Load {
 			l.StalledBytes += int64(len(e.GetData()))
 		}
 	}
-	for _, batch := range g.lead.asked {
+	for _, batch := range g.lead.readBatches {
 		l.Reads += len(batch)
 	}
 	return l

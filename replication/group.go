@@ -49,7 +49,7 @@ type Group struct {
 	conf    *raftpb.ConfState
 	last    raftStatus
 	bind    binding
-	lead    leading
+	lead    leaderState
 	elect   election
 	state   lifecycle
 }
@@ -59,7 +59,7 @@ type lifecycle struct {
 	applied      kv.LogIndex   // by the state machine, as reported to Set.Applied
 	appliedTerm  kv.Term       // of the entry at applied
 	replayTo     kv.LogIndex   // known to be committed when it was opened
-	cut          kv.LogIndex   // of the newest split since then
+	lastSplit    kv.LogIndex   // of the newest split since then
 	listed       bool          // in the Set's awake list
 	dirty        bool          // in the Set's list of groups whose raft may have something to say
 	gone         bool          // stopped; whatever still arrives for it is dropped
@@ -295,11 +295,11 @@ func (g *Group) ProposeConf(cc *raftpb.ConfChangeV2) error {
 }
 
 func (g *Group) proposed() {
-	if g.lead.oldest == 0 {
-		g.lead.oldest = g.set.env.Now()
+	if g.lead.pendingSince == 0 {
+		g.lead.pendingSince = g.set.env.Now()
 	}
 	g.wake()
-	g.touch()
+	g.markDirty()
 }
 
 // ReadIndex asks for a proof of leadership without a clock (L19); ctx comes back by Env.ReadReady.
@@ -310,6 +310,6 @@ func (g *Group) ReadIndex(ctx uint64) bool {
 	}
 	g.lead.reads = append(g.lead.reads, ctx)
 	g.wake()
-	g.touch()
+	g.markDirty()
 	return true
 }

@@ -136,7 +136,9 @@ func TestTransferRefusesWhoIsBehind(t *testing.T) {
 	w.run(3 * time.Second)
 	old := w.leader(1)
 	g, behind := old.set.Group(1), old.id%3+1
-	w.drop = func(to kv.NodeID, m *raftpb.Message) bool { return to == behind && m.GetType() == raftpb.MsgApp }
+	w.drop = func(to kv.NodeID, m *raftpb.Message) bool {
+		return to == behind && m.GetType() == raftpb.MsgApp
+	}
 	refused := func(about, why string) {
 		t.Helper()
 		term := g.Term()
@@ -151,7 +153,7 @@ func TestTransferRefusesWhoIsBehind(t *testing.T) {
 	const half = 5 << 20
 	w.propose(1, strings.Repeat("x", half))
 	w.run(100 * time.Millisecond)
-	if err := g.mayLead(kv.ReplicaID(behind)); err != nil {
+	if err := g.checkSuccessor(kv.ReplicaID(behind)); err != nil {
 		t.Errorf("one that lacks little: %v", err)
 	}
 	w.propose(1, strings.Repeat("x", half))

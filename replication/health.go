@@ -73,14 +73,14 @@ type peerHealth struct {
 
 // ownHealth is the health of this node.
 type ownHealth struct {
-	disk         delay.Times
-	diskBlocked  bool
-	stalledSince kv.Instant // when another loop of this node stopped turning; 0 if all turn
-	loopStalled  bool       // that has lasted for longer than the grace period
-	behind       int        // the number of peers with an advantage
-	outlier      bool       // most peers, and at least two, have an advantage
-	restUntil    kv.Instant
-	rests        int // doublings of the current rest
+	disk           delay.Times
+	diskBlocked    bool
+	stalledSince   kv.Instant // when another loop of this node stopped turning; 0 if all turn
+	loopStalled    bool       // that has lasted for longer than the grace period
+	healthierPeers int        // the number of peers with an advantage
+	outlier        bool       // most peers, and at least two, have an advantage
+	restUntil      kv.Instant
+	restDoublings  int // doublings of the current rest
 }
 
 // DiskTimes passes in the current figures of the node's log. Call it before each Tick.
@@ -145,7 +145,7 @@ func (s *Set) compareHealth(now kv.Instant) {
 	stalled := h.stalledSince != 0 && now >= h.stalledSince.Add(s.jitter.grace)
 	wake := stalled && !h.loopStalled
 	h.loopStalled = stalled
-	behind, heard := 0, 0
+	healthierPeers, heard := 0, 0
 	for _, p := range s.support.pairs {
 		was := p.health.advantage
 		p.health.advantage = noAdvantage
@@ -154,13 +154,13 @@ func (s *Set) compareHealth(now kv.Instant) {
 		}
 		heard++
 		if p.health.advantage = s.advantageOf(now, &p.health); p.health.advantage != noAdvantage {
-			behind++
+			healthierPeers++
 		}
 		wake = wake || p.health.advantage > was
 	}
-	h.behind, h.outlier = behind, behind >= 2 && behind > heard/2
+	h.healthierPeers, h.outlier = healthierPeers, healthierPeers >= 2 && healthierPeers > heard/2
 	// A peer's rest ends without a change of its advantage, so look again once a second.
-	if wake || behind > 0 && now/kv.Instant(time.Second) != s.jitter.tickedAt/kv.Instant(time.Second) {
+	if wake || healthierPeers > 0 && now/kv.Instant(time.Second) != s.jitter.tickedAt/kv.Instant(time.Second) {
 		for _, g := range s.groups {
 			if g.last.role == Leader && g.shouldYield() {
 				g.wake()
@@ -200,8 +200,8 @@ func (g *Group) healthOf(id kv.ReplicaID) peerHealth {
 // outdone returns the advantage that the other voters have over this replica (L84). It takes a
 // quorum of them, because a successor cannot commit alone. A full disk yields to any single voter:
 // it refuses all writes, while it may still acknowledge those of another leader.
-func (g *Group) outdone() advantage {
-	if g.set.health.behind == 0 {
+func (g *Group) quorumAdvantage() advantage {
+	if g.set.health.healthierPeers == 0 {
 		return noAdvantage
 	}
 	better, working, rested := 0, 0, false
@@ -226,7 +226,9 @@ func (g *Group) outdone() advantage {
 }
 
 // shouldYield reports whether this leader should hand over.
-func (g *Group) shouldYield() bool { return g.set.health.loopStalled || g.outdone() != noAdvantage }
+func (g *Group) shouldYield() bool {
+	return g.set.health.loopStalled || g.quorumAdvantage() != noAdvantage
+}
 
 // whyYield explains a handover to the operator. The text is the same for all groups of a tick, so
 // that the log can sum them up.
@@ -236,7 +238,7 @@ func (g *Group) whyYield() string {
 		return "an event loop of this node is stalled"
 	case h.diskBlocked:
 		return "the disk is full"
-	case g.outdone() == workingDisk:
+	case g.quorumAdvantage() == workingDisk:
 		return "a write to the disk is stalled, and the disks of other nodes are not"
 	default:
 		return fmt.Sprintf("a sync takes %s, much longer than on other nodes", h.disk.Median.Round(10*time.Millisecond))
@@ -251,12 +253,12 @@ func (g *Group) yield(why string) {
 	h, now := &g.set.health, g.set.env.Now()
 	switch {
 	case now < h.restUntil:
-	case h.restUntil != 0 && now < h.restUntil.Add(restMin<<h.rests):
-		h.rests = min(h.rests+1, restDoublingsMax)
+	case h.restUntil != 0 && now < h.restUntil.Add(restMin<<h.restDoublings):
+		h.restDoublings = min(h.restDoublings+1, restDoublingsMax)
 	default:
-		h.rests = 0
+		h.restDoublings = 0
 	}
-	h.restUntil = now.Add(restMin << h.rests)
+	h.restUntil = now.Add(restMin << h.restDoublings)
 	g.lead.why = why
 	g.HandOver()
 }

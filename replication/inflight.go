@@ -83,13 +83,13 @@ func (g *Group) largeInflight(to kv.ReplicaID) (n uint64) {
 }
 
 // answered looks at a follower's answer to an append before raft does.
-func (g *Group) answered(m *raftpb.Message) {
+func (g *Group) noteAppendResponse(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgAppResp || len(g.lead.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.last.term {
 		return
 	}
 	from := kv.ReplicaID(m.GetFrom())
 	if m.GetReject() {
-		g.rejected(from)
+		g.noteRejection(from)
 		return
 	}
 	g.lead.large.inflight = slices.DeleteFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == from && x.last <= m.GetIndex() })
@@ -100,7 +100,7 @@ func (g *Group) answered(m *raftpb.Message) {
 
 // rejected: a follower that was sent one append after the other and rejects one has missed what came before it: a large one
 // is sent again at once. Later answers may be to what was sent beside that, and say nothing of it.
-func (g *Group) rejected(from kv.ReplicaID) {
+func (g *Group) noteRejection(from kv.ReplicaID) {
 	g.FollowerLogs(func(f FollowerLog) {
 		if f.Streaming && f.Replica == from {
 			g.forgetInflight(from)

@@ -14,11 +14,11 @@ import (
 )
 
 // workPace is what a busy node and its links and disk get done at least, in bytes a second.
-const workPace = 4 << 20
+const minThroughput = 4 << 20
 
 // ExtraTimeout is how much longer than others something with so many bytes may take.
 func ExtraTimeout(bytes int) time.Duration {
-	return time.Duration(bytes) * time.Second / workPace
+	return time.Duration(bytes) * time.Second / minThroughput
 }
 
 // raft copies the data of what is proposed, all at once and in the loop. So it gets a large entry without them, and they are
@@ -90,11 +90,11 @@ func (s *Set) noteLargeWrite(a *Append, ended bool) {
 
 // stuck reports whether a leader commits nothing for so long that another one should try (L68).
 func (g *Group) stuck() bool {
-	if g.lead.oldest == 0 {
+	if g.lead.pendingSince == 0 {
 		return false
 	}
 	b := &g.set.clock.largeWrites
-	since := max(g.lead.oldest, b.until)
+	since := max(g.lead.pendingSince, b.until)
 	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.largeUnapplied()))
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
 	// Each resting voter may have handed over for the same reason, and that did not help (L85).

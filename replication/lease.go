@@ -20,17 +20,17 @@ type mark struct {
 }
 
 // leading is what only a leader has; it is empty on followers.
-type leading struct {
-	marks    []mark  // by replica id; cleared when the replica becomes leader
-	noLease  kv.Term // the term whose lease was given up (L37)
-	awake    bool
-	cell     *atomic.Uint64    // the term whose lease may serve reads off the loop; 0 = none (L18)
-	reads    []uint64          // ReadIndex questions not yet handed to raft
-	asked    [][]uint64        // those handed to raft, one batch for each question raft was asked
-	oldest   kv.Instant        // since when something proposed has not been committed; 0 = nothing (L68)
-	seq      uint64            // of ReadIndex batches
-	deferred []*raftpb.Message // appends without entries, one a follower; see deferred.go
-	why      string            // it is given up, for the operator
+type leaderState struct {
+	marks        []mark  // by replica id; cleared when the replica becomes leader
+	noLease      kv.Term // the term whose lease was given up (L37)
+	awake        bool
+	leaseTerm    *atomic.Uint64    // the term whose lease may serve reads off the loop; 0 = none (L18)
+	reads        []uint64          // ReadIndex questions not yet handed to raft
+	readBatches  [][]uint64        // those handed to raft, one batch for each question raft was asked
+	pendingSince kv.Instant        // since when something proposed has not been committed; 0 = nothing (L68)
+	seq          uint64            // of ReadIndex batches
+	deferred     []*raftpb.Message // appends without entries, one a follower; see deferred.go
+	why          string            // it is given up, for the operator
 
 	successor kv.ReplicaID // who gets the leadership once all is committed; 0 = nobody, or it has been told
 
@@ -38,24 +38,24 @@ type leading struct {
 	large       largeAppends
 }
 
-func (l *leading) begin(t kv.Term) {
+func (l *leaderState) begin(t kv.Term) {
 	l.end()
 	l.awake = true
-	if l.cell == nil {
-		l.cell = new(atomic.Uint64)
+	if l.leaseTerm == nil {
+		l.leaseTerm = new(atomic.Uint64)
 	}
-	l.cell.Store(uint64(t))
+	l.leaseTerm.Store(uint64(t))
 }
 
-func (l *leading) end() {
+func (l *leaderState) end() {
 	l.revoke()
-	l.marks, l.reads, l.asked, l.oldest, l.awake, l.deferred, l.uncommitted, l.large, l.why, l.successor = nil, nil, nil, 0, false, nil, uncommitted{}, largeAppends{}, "", 0
+	l.marks, l.reads, l.readBatches, l.pendingSince, l.awake, l.deferred, l.uncommitted, l.large, l.why, l.successor = nil, nil, nil, 0, false, nil, uncommitted{}, largeAppends{}, "", 0
 }
 
 // revoke makes every read under way outside the loop fail its check.
-func (l *leading) revoke() {
-	if l.cell != nil {
-		l.cell.Store(0)
+func (l *leaderState) revoke() {
+	if l.leaseTerm != nil {
+		l.leaseTerm.Store(0)
 	}
 }
 
@@ -78,7 +78,7 @@ func (g *Group) mark(f Frame) {
 	}
 }
 
-func (l *leading) markOf(id kv.ReplicaID) *mark {
+func (l *leaderState) markOf(id kv.ReplicaID) *mark {
 	for i := range l.marks {
 		if l.marks[i].replica == id {
 			return &l.marks[i]
@@ -107,14 +107,14 @@ func (g *Group) quorumUntil(voters []uint64) kv.Instant {
 	var buf [8]kv.Instant
 	until := buf[:0]
 	for _, id := range voters {
-		until = append(until, g.promised(kv.ReplicaID(id)))
+		until = append(until, g.promisedUntil(kv.ReplicaID(id)))
 	}
 	slices.Sort(until)
 	return until[len(until)-(len(until)/2+1)]
 }
 
 // promised is until when the node of a voter promised that the voter stays bound.
-func (g *Group) promised(id kv.ReplicaID) kv.Instant {
+func (g *Group) promisedUntil(id kv.ReplicaID) kv.Instant {
 	if id == g.replica {
 		return forever
 	}
@@ -129,9 +129,9 @@ func (g *Group) promised(id kv.ReplicaID) kv.Instant {
 // Guard is a lease as it was when a read (or an oracle's grant) was decided: what was read
 // may be answered if it still Holds by a clock that is read afterwards (L17, L18).
 type Guard struct {
-	Term  kv.Term
-	Until kv.Instant
-	cell  *atomic.Uint64
+	Term      kv.Term
+	Until     kv.Instant
+	leaseTerm *atomic.Uint64
 }
 
 // Guard is the group's lease now; ok is false if there is none.
@@ -140,21 +140,21 @@ func (g *Group) Guard() (Guard, bool) {
 	if until <= now || !g.Serves() {
 		return Guard{}, false
 	}
-	return Guard{Term: g.last.term, Until: until, cell: g.lead.cell}, true
+	return Guard{Term: g.last.term, Until: until, leaseTerm: g.lead.leaseTerm}, true
 }
 
 // Holds reports whether the lease still stands; fresh must be read after what it guards was read.
 func (d Guard) Holds(fresh kv.Instant) bool {
-	return d.cell != nil && fresh < d.Until && d.cell.Load() == uint64(d.Term)
+	return d.leaseTerm != nil && fresh < d.Until && d.leaseTerm.Load() == uint64(d.Term)
 }
 
 // askReads hands the collected ReadIndex questions to raft as one (L19).
-func (g *Group) askReads() {
+func (g *Group) issueReadIndex() {
 	if len(g.lead.reads) == 0 || !g.Serves() {
 		return
 	}
 	g.lead.seq++
-	g.lead.asked = append(g.lead.asked, g.lead.reads)
+	g.lead.readBatches = append(g.lead.readBatches, g.lead.reads)
 	g.lead.reads = nil
 	g.rn.ReadIndex(readContext(g.last.term, g.lead.seq))
 }
@@ -165,11 +165,11 @@ func (g *Group) readReady(rs raft.ReadState) {
 		return
 	}
 	// raft answers a question and with it all earlier ones, in order
-	first := g.lead.seq - uint64(len(g.lead.asked)) + 1
-	for ; first <= seq && len(g.lead.asked) > 0; first++ {
-		for _, ctx := range g.lead.asked[0] {
+	first := g.lead.seq - uint64(len(g.lead.readBatches)) + 1
+	for ; first <= seq && len(g.lead.readBatches) > 0; first++ {
+		for _, ctx := range g.lead.readBatches[0] {
 			g.set.env.ReadReady(g, ctx, kv.LogIndex(rs.Index))
 		}
-		g.lead.asked = g.lead.asked[1:]
+		g.lead.readBatches = g.lead.readBatches[1:]
 	}
 }

@@ -85,7 +85,7 @@ type Options struct {
 // NewSet makes the Set of a node that just started.
 func NewSet(now kv.Instant, o Options, env Env) *Set {
 	s := &Set{self: o.Self, params: o.Params, flow: o.Flow.WithDefaults(), env: env, cache: o.Cache, byID: map[kv.PartitionID]*Group{}, logger: o.Logger}
-	s.support = Support{params: o.Params, incarnation: o.Incarnation, loop: o.Loop, loops: max(o.Loops, 1), onEnd: s.promiseEnded, onChange: s.wakeLed}
+	s.support = Support{params: o.Params, incarnation: o.Incarnation, loop: o.Loop, loops: max(o.Loops, 1), onEnd: s.promiseEnded, onChange: s.wakeLeaders}
 	const never = kv.Instant(-1 << 60)
 	s.clock = clock{heartbeatAt: never, tickAt: never}
 	if !o.Fresh {
@@ -164,7 +164,7 @@ func (s *Set) HeartbeatAck(from kv.NodeID, a HeartbeatAck) { s.support.ack(s.env
 func (s *Set) Advance() { s.support.lapse(s.env.Now()) }
 
 // touch notes that raft may have something to say; Drain asks it.
-func (g *Group) touch() {
+func (g *Group) markDirty() {
 	if !g.state.dirty && !g.state.gone {
 		g.state.dirty = true
 		g.set.lists.dirty = append(g.set.lists.dirty, g)
@@ -185,7 +185,7 @@ func (s *Set) Drain() {
 
 func (g *Group) drain() {
 	g.refresh()
-	g.askReads()
+	g.issueReadIndex()
 	for {
 		rd, ok := g.rn.Ready()
 		if !ok {
@@ -209,7 +209,7 @@ func (g *Group) drain() {
 			g.readReady(rs)
 		}
 		g.refresh()
-		g.passOn(false)
+		g.maybeStartTransfer(false)
 	}
 }
 
@@ -237,13 +237,13 @@ func (g *Group) apply(m *raftpb.Message) {
 			return // it does not fit, and the replica has stopped
 		}
 		if SplitOff(cc) != nil {
-			g.cutCommitted(kv.LogIndex(e.GetIndex()))
+			g.splitCommitted(kv.LogIndex(e.GetIndex()))
 		}
 	}
-	if g.lead.oldest != 0 {
-		g.lead.oldest = g.set.env.Now() // progress
+	if g.lead.pendingSince != 0 {
+		g.lead.pendingSince = g.set.env.Now() // progress
 		if kv.LogIndex(g.rn.BasicStatus().GetCommit()) == g.log.view.LastIndex() {
-			g.lead.oldest = 0
+			g.lead.pendingSince = 0
 		}
 	}
 	g.set.env.Apply(g, entries, confs, m.GetResponses())
@@ -311,5 +311,5 @@ func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses)
 	for _, m := range done {
 		_ = g.rn.Step(m)
 	}
-	g.touch()
+	g.markDirty()
 }

@@ -17,7 +17,7 @@ func (g *Group) wake() {
 
 // wakeLed wakes every led group with a replica in a loop of a node whose support began,
 // ended or changed its epoch (L27, L28).
-func (s *Set) wakeLed(p *pair, loop int) {
+func (s *Set) wakeLeaders(p *pair, loop int) {
 	for _, g := range s.groups {
 		if g.last.role == Leader && (loop == allLoops || g.id.Loop(len(p.promises)) == loop) && g.hasReplicaOn(p.node) {
 			g.wake()
@@ -32,7 +32,7 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 	last := g.log.view.LastIndex()
 	switch {
 	case g.LeaseUntil() <= now, g.joint(), bs.LeadTransferee != 0,
-		len(g.lead.reads) > 0, len(g.lead.asked) > 0, !g.Idle(),
+		len(g.lead.reads) > 0, len(g.lead.readBatches) > 0, !g.Idle(),
 		kv.LogIndex(bs.GetCommit()) != last, kv.LogIndex(bs.Applied) != last, g.state.applied != last:
 		return false
 	}

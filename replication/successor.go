@@ -10,7 +10,7 @@ import (
 // raft gives a transfer up after an election timeout, and then the old leader needs a new term (L38).
 
 // mayLead says why a replica could not lead soon after a transfer; nil: it could.
-func (g *Group) mayLead(to kv.ReplicaID) *kv.Error {
+func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	node := g.nodeOf(to)
 	if g.last.role != Leader {
 		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
@@ -69,7 +69,7 @@ func (g *Group) bestSuccessor() (best kv.ReplicaID) {
 // drawbacks rates a voter as a successor. Each drawback outweighs all that follow it.
 func (g *Group) drawbacks(id kv.ReplicaID) (n int) {
 	h := g.healthOf(id)
-	for _, has := range [...]bool{g.restarted(id), g.mayLead(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
+	for _, has := range [...]bool{g.restarted(id), g.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
 		if n <<= 1; has {
 			n++
 		}

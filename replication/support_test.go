@@ -108,10 +108,10 @@ func TestEveryLoopAnswers(t *testing.T) {
 // heartbeats counts what a Set asks for.
 type heartbeats struct {
 	machine
-	asked int
+	readBatches int
 }
 
-func (h *heartbeats) SendHeartbeat(kv.NodeID, Heartbeat) { h.asked++ }
+func (h *heartbeats) SendHeartbeat(kv.NodeID, Heartbeat) { h.readBatches++ }
 func (h *heartbeats) SendHealth(kv.NodeID, Health)       {}
 
 // TestOneLoopAsksForTheNode: loop 0 does, and not while another one stands still (L9).
@@ -121,12 +121,12 @@ func TestOneLoopAsksForTheNode(t *testing.T) {
 		s := NewSet(0, Options{Self: 1, Incarnation: 1, Params: DefaultParams(), Cache: wal.NewCache(1), Loop: loop, Loops: 2}, h)
 		s.Connect(2)
 		tick := func(d time.Duration) int {
-			h.asked = 0
+			h.readBatches = 0
 			for end := h.now + kv.Instant(d); h.now < end; h.now += 10 * ms {
 				s.Advance()
 				s.Tick()
 			}
-			return h.asked
+			return h.readBatches
 		}
 		if n := tick(time.Second); n != []int{10, 0}[loop] {
 			t.Errorf("loop %d asks %d times a second", loop, n)

@@ -48,7 +48,7 @@ func (g *Group) Takeovers() []Takeover {
 // release frees the followers of a former leader that does not campaign, because it has lost its vote
 // (L82) or is unhealthy (L84). It requests pre-votes with an empty log, which no voter grants or
 // waits for.
-func (g *Group) release() {
+func (g *Group) releaseFollowers() {
 	for _, id := range g.conf.Voters {
 		if id != uint64(g.replica) {
 			g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.last.term) + 1)})
