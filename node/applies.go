@@ -130,7 +130,7 @@ func (s *applies) applyResident(a *Apply, i int) {
 
 func (s *applies) applied(a *Apply) {
 	r := a.rep
-	s.splits.announce(r, a.born) // whatever has become of the replica
+	s.splits.announce(r, a.fromSplit) // whatever has become of the replica
 	if a.damage != nil && s.loop.replicas[r.group.Partition()] == r {
 		s.damage.stop(r.group, a.damage)
 	}
@@ -159,7 +159,7 @@ func (s *applies) applied(a *Apply) {
 	if r.leading && r.server != nil {
 		r.server.Applied(a.reached.index, a.summary.gc, a.summary.horizon)
 	}
-	s.splits.applied(r, a.born)
+	s.splits.applied(r, a.fromSplit)
 	s.reads.applied(r)
 	if r.removed {
 		s.tombstones.destroy(r)

@@ -35,16 +35,16 @@ type Apply struct {
 	writes  [][]core.Write      // of the system partition, by entry
 	done    replication.Responses
 
-	state    *mvcc.ReplicaState // claim, create, install: the state to begin with
-	making   making             // claim, adopt
-	snapshot *Snapshot          // install
-	keys     systemKeys         // of the system partition, after its install
-	digests  []*DigestTask      // found among the entries
-	born     []*kv.Descriptor   // the partitions that the entries have split off
-	summary  applied            // of the applied state, after the run; before it only its Counters, newly measured
-	reached  reached
-	damage   error // why the replica cannot be applied to
-	deferred bool
+	state     *mvcc.ReplicaState // claim, create, install: the state to begin with
+	making    making             // claim, adopt
+	snapshot  *Snapshot          // install
+	keys      systemKeys         // of the system partition, after its install
+	digests   []*DigestTask      // found among the entries
+	fromSplit []*kv.Descriptor   // the partitions that the entries have split off
+	summary   applied            // of the applied state, after the run; before it only its Counters, newly measured
+	reached   reached
+	damage    error // why the replica cannot be applied to
+	deferred  bool
 }
 
 // making is what concerns a replica that is about to be made.
@@ -58,7 +58,7 @@ type making struct {
 func (a *Apply) Deferred() bool { return a.deferred }
 
 // ChangesSpans tells the simulator whether the work, once done, may have changed which keys the engine's replicas have.
-func (a *Apply) ChangesSpans() bool { return a.kind != applyEntries || len(a.born) > 0 }
+func (a *Apply) ChangesSpans() bool { return a.kind != applyEntries || len(a.fromSplit) > 0 }
 
 // Partition is the partition that the work is for.
 func (a *Apply) Partition() kv.PartitionID {
@@ -100,7 +100,7 @@ func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool) error {
 		if err == nil || !r.again {
 			return err
 		}
-		if err := r.takeBack(); err != nil {
+		if err := r.rollBack(); err != nil {
 			return err
 		}
 	}
@@ -129,7 +129,7 @@ func (r *runner) all() error {
 
 // takeBack throws away what is not committed, and brings all machines back to what is. Entries that were committed
 // are not applied again.
-func (r *runner) takeBack() error {
+func (r *runner) rollBack() error {
 	r.again = false
 	if r.batch != nil {
 		r.batch.Discard()
@@ -141,7 +141,7 @@ func (r *runner) takeBack() error {
 		}
 		var s mvcc.ReplicaState
 		var ok bool
-		err := r.patiently(func() (err error) {
+		err := r.withRetry(func() (err error) {
 			s, ok, err = r.engine.ReplicaState(a.rep.machine.State().Descriptor.Partition)
 			return err
 		})
@@ -158,7 +158,7 @@ func (r *runner) takeBack() error {
 }
 
 // patiently does something that a full disk, or too few descriptors, refuse without having done any of it.
-func (r *runner) patiently(do func() error) error {
+func (r *runner) withRetry(do func() error) error {
 	for {
 		err := do()
 		if k := kv.KindOf(err); k != kv.DiskFull && k != kv.Unavailable || r.wait == nil || !r.wait(err) {
@@ -184,14 +184,14 @@ func (r *runner) commit() error {
 	b := r.batch
 	r.batch = nil
 	if b != nil {
-		if err := r.patiently(b.Commit); err != nil {
+		if err := r.withRetry(b.Commit); err != nil {
 			return err
 		}
 	}
 	r.from = r.at
 	if r.flush {
 		r.flush = false
-		return r.patiently(r.engine.Flush)
+		return r.withRetry(r.engine.Flush)
 	}
 	return nil
 }
@@ -226,7 +226,7 @@ func (r *runner) run(a *Apply) error {
 // ingest takes a snapshot in: with DiskFull nothing was done, and it is tried again. There is no way
 // back: the log has the intent, and raft counts on the snapshot.
 func (r *runner) ingest(a *Apply) error {
-	return r.patiently(func() error { return a.snapshot.Sink.Ingest(a.state) })
+	return r.withRetry(func() error { return a.snapshot.Sink.Ingest(a.state) })
 }
 
 func (r *runner) entries(a *Apply) error {
@@ -262,7 +262,7 @@ func (r *runner) entries(a *Apply) error {
 			}
 		}
 		if r.batch != nil && r.batch.Len() > applyBatchBytesMax {
-			if err := r.upToHere(m); err != nil {
+			if err := r.commitProgress(m); err != nil {
 				return err
 			}
 		}
@@ -295,7 +295,7 @@ func (a *Apply) readSystem(e *mvcc.Engine) error {
 }
 
 // upToHere commits what was applied, with how far the replica under way has come.
-func (r *runner) upToHere(m *machine.Machine) error {
+func (r *runner) commitProgress(m *machine.Machine) error {
 	if err := m.Finish(r.open()); err != nil {
 		return err
 	}
@@ -304,7 +304,7 @@ func (r *runner) upToHere(m *machine.Machine) error {
 
 // digest takes the engine as it is right after the entry, for a comparison of replicas.
 func (r *runner) digest(a *Apply, index kv.LogIndex, checks []uint64) error {
-	if err := r.upToHere(a.rep.machine); err != nil {
+	if err := r.commitProgress(a.rep.machine); err != nil {
 		return err
 	}
 	s := a.rep.machine.State()

@@ -23,7 +23,7 @@ func (r *runner) claim(a *Apply) error {
 		a.making.holder = d.Partition
 		return nil
 	}
-	return r.patiently(func() (err error) {
+	return r.withRetry(func() (err error) {
 		a.making.holder, err = r.engine.ClaimSpan(d.Partition, d.Span)
 		return err
 	})
@@ -34,7 +34,7 @@ func (r *runner) adopt(a *Apply) error {
 	if err := r.commit(); err != nil {
 		return err
 	}
-	return r.patiently(func() error {
+	return r.withRetry(func() error {
 		s, ok, err := r.engine.ReplicaState(a.Partition())
 		if ok {
 			a.state = &s
@@ -64,18 +64,18 @@ func (r *runner) cut(a *Apply, i int, upper *kv.Descriptor) error {
 	}
 	a.summary.Counters = halved(a.summary.Counters)
 	m.SetCounters(a.summary.Counters)
-	born := *m.State()
-	born.Descriptor, born.Applied = *upper, firstIndex
-	if err := r.open().SetReplicaState(upper.Partition, &born); err != nil {
+	fromSplit := *m.State()
+	fromSplit.Descriptor, fromSplit.Applied = *upper, firstIndex
+	if err := r.open().SetReplicaState(upper.Partition, &fromSplit); err != nil {
 		return err
 	}
-	if err := r.upToHere(m); err != nil {
+	if err := r.commitProgress(m); err != nil {
 		return err
 	}
 	lower := &m.State().Descriptor
 	r.engine.HoldSpan(lower.Partition, lower.Span)
 	r.engine.HoldSpan(upper.Partition, upper.Span)
-	a.born = append(a.born, upper)
+	a.fromSplit = append(a.fromSplit, upper)
 	return nil
 }
 

@@ -17,7 +17,7 @@ func (n *Node) assemble() {
 	n.health = health{loop: l, space: space{loop: l, retention: &n.maintenance.garbage.retention, rooms: map[kv.NodeID]room{}, least: unlimitedRoom}}
 	*replica = coreReplica{loop: l, locator: locator, health: &n.health, reads: leads}
 	*locator = coreLocator{loop: l, draws: &n.draws}
-	*reports = coreReports{loop: l, unborn: &n.lifecycle.creations.unborn, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
+	*reports = coreReports{loop: l, logOnly: &n.lifecycle.creations.logOnly, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
 	n.core.load = loadReports{loop: l, locator: locator, draws: &n.draws}
 	n.core.orders = coreOrders{loop: l, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
 	n.draws = draws{loop: l, locator: locator, closedSender: closing, clients: clientDraws{loop: l, requests: &n.requests}}

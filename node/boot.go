@@ -40,7 +40,7 @@ func (x *creations) boot(b Boot) error {
 	if b.Log == nil {
 		b.Log = &wal.Recovered{}
 	}
-	x.unborn = unborn{groups: map[kv.PartitionID]*wal.GroupState{}, unsure: b.Log.Unaccounted}
+	x.logOnly = logOnly{groups: map[kv.PartitionID]*wal.GroupState{}, recordsLost: b.Log.Unaccounted}
 	known := map[kv.PartitionID]bool{}
 	for i := range b.Replicas {
 		s := &b.Replicas[i]
@@ -65,9 +65,9 @@ func (x *creations) boot(b Boot) error {
 		switch {
 		case known[g.Group]:
 		case g.View.ReplicaID() == 0: // the engine gets the tombstone before the log forgets it: a cut may bring the replica back
-			x.applies.add(&Apply{kind: applyDestroy, state: nameless(g.Group, x.tombstones.of(g.Group))})
+			x.applies.add(&Apply{kind: applyDestroy, state: stubState(g.Group, x.tombstones.of(g.Group))})
 		case g.View.HardState().Term > firstTerm || g.Fault != nil:
-			x.unborn.groups[g.Group] = g
+			x.logOnly.groups[g.Group] = g
 		}
 	}
 	return nil
@@ -81,10 +81,10 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 	}
 	switch {
 	case x.tombstones.of(p) >= s.Replica: // its removal was cut short
-		x.applies.add(&Apply{kind: applyDestroy, state: nameless(p, x.tombstones.of(p))})
+		x.applies.add(&Apply{kind: applyDestroy, state: stubState(p, x.tombstones.of(p))})
 		return nil
-	case g == nil && newborn(s) && !(b.Again && x.unborn.unsure):
-		x.bear(s, b.First)
+	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):
+		x.initLog(s, b.First)
 		return nil
 	case g == nil:
 		x.damage.add(s, kv.Errorf(kv.Corruption, "the engine has replica %d, and the log has no record of it: log records are lost", s.Replica))
@@ -155,13 +155,13 @@ func reconcile(g *wal.GroupState, s *mvcc.ReplicaState) (h wal.HardState, reset 
 	case h.Commit > max(v.LastIndex(), s.Applied):
 		err = kv.Errorf(kv.Corruption, "log index %d is known to be committed, the log ends at %d: synced log records are gone", h.Commit, v.LastIndex())
 	default:
-		err = agree(v, s)
+		err = checkAppliedTerm(v, s)
 	}
 	return h, false, err
 }
 
 // agree insists that log and engine name the same entry at the applied index.
-func agree(v *wal.View, s *mvcc.ReplicaState) error {
+func checkAppliedTerm(v *wal.View, s *mvcc.ReplicaState) error {
 	if s.Applied == 0 {
 		return nil
 	}

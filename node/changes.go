@@ -99,7 +99,7 @@ func (m *replicaChanges) tick(r *replica) {
 	if c == nil || !r.leading {
 		return
 	}
-	m.postpone(c)
+	m.extendDeadline(c)
 	if m.loop.now > c.until {
 		r.change = nil
 		m.report(r.group.Partition(), c.requester, kv.Errorf(kv.Timeout, "partition %d: the new replica on node %d did not catch up in %s", r.group.Partition(), c.add, time.Duration(changeTimeout)))
@@ -177,7 +177,7 @@ func (c *replicaChange) swap(d *kv.Descriptor, promote kv.ReplicaID, removed kv.
 
 // postpone gives a change of replicas more time while the new one is sent something, however long that takes: a copy that
 // stands still is ended by the world. The core, which would give the change up as well, is sent a word of it.
-func (m *replicaChanges) postpone(c *replicaChange) {
+func (m *replicaChanges) extendDeadline(c *replicaChange) {
 	const step = changeTimeout / 20
 	if to, ok := c.rep.group.Descriptor().ReplicaOn(c.add); ok && c.rep.group.SnapshotOutdated(to.ID) {
 		c.outdated = true // the next copies may come too late as well, and others wait for their turn
@@ -201,5 +201,5 @@ func (m *replicaChanges) progresses(c *replicaChange) bool {
 			c.has = f.Has
 		}
 	})
-	return c.has > had || !c.outdated && g.Copying(to.ID) && !m.snapshots.putOff(g, to.ID)
+	return c.has > had || !c.outdated && g.Copying(to.ID) && !m.snapshots.retryDelayed(g, to.ID)
 }

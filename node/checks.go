@@ -60,10 +60,10 @@ type attempt struct {
 }
 
 const (
-	checksMax     = 64                                 // at once
-	attemptPause  = kv.Instant(500 * time.Millisecond) // the first
-	checkTimeout  = kv.Instant(60 * time.Second)
-	checkPatience = kv.Instant(2 * time.Second) // for replicas on nodes that do not answer
+	checksMax        = 64                                 // at once
+	attemptPause     = kv.Instant(500 * time.Millisecond) // the first
+	checkTimeout     = kv.Instant(60 * time.Second)
+	checkDownTimeout = kv.Instant(2 * time.Second) // for replicas on nodes that do not answer
 )
 
 func (c *check) answered(node kv.NodeID) bool {
@@ -191,7 +191,7 @@ func (s *checks) tick() {
 		case !c.rep.leading || c.rep.term != c.term:
 			s.open = slices.Delete(s.open, i, i+1)
 			s.admin.reply(c.request, nil, notLeader(c.rep.group))
-		case s.loop.now > c.until, s.loop.now > c.begun+checkPatience && here == 0:
+		case s.loop.now > c.until, s.loop.now > c.begun+checkDownTimeout && here == 0:
 			s.finish(i)
 		case c.incomplete && gone == 0 && s.loop.now >= c.again:
 			s.ask(c)

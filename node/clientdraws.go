@@ -47,7 +47,7 @@ func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
 
 // tick refuses the requests that have waited too long. Their clients have another way to read.
 func (c *clientDraws) tick() {
-	for _, w := range c.waiting.takeSince(c.loop.now - leaderWaitMax) {
+	for _, w := range c.waiting.takeOlderThan(c.loop.now - leaderWaitMax) {
 		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "the oracle has not granted a timestamp in time: try again"))
 	}
 }

@@ -52,7 +52,7 @@ func (x *closedPartition) current() closedAt {
 }
 
 // reach looks what the replica has reached.
-func (x *closedPartition) reach(r *replica) {
+func (x *closedPartition) updateReached(r *replica) {
 	if r == nil {
 		return
 	}
@@ -72,7 +72,7 @@ func (x *closedPartition) reach(r *replica) {
 
 // change makes way for something newer.
 func (x *closedPartition) change(r *replica) {
-	x.reach(r)
+	x.updateReached(r)
 	if now := x.current(); x.older.t == 0 && now.t > x.reached {
 		x.older = now
 	}
@@ -84,7 +84,7 @@ func (h *closedReceiver) closedOn(r *replica) kv.Timestamp {
 	if x == nil {
 		return 0
 	}
-	x.reach(r)
+	x.updateReached(r)
 	return x.reached
 }
 

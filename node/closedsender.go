@@ -134,7 +134,7 @@ func (c *closedSender) publish() {
 	c.loop.groups.Drain()
 	kept := c.led[:0]
 	for i := range c.led {
-		if e := &c.led[i]; c.look(e) {
+		if e := &c.led[i]; c.refresh(e) {
 			kept = append(kept, *e)
 		}
 	}
@@ -161,7 +161,7 @@ func (c *closedSender) here() map[kv.PartitionID]kv.Timestamp {
 }
 
 // look brings one partition up to date; it reports whether it is still led.
-func (c *closedSender) look(e *ledPartition) bool {
+func (c *closedSender) refresh(e *ledPartition) bool {
 	r := e.rep
 	if !r.leading || r.term != e.term {
 		c.withdraw(e)

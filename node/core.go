@@ -13,14 +13,14 @@ import (
 // coreReplica is this node's replica of the cluster's core, whose state lives in the loop. While it leads, this node
 // is the timestamp oracle.
 type coreReplica struct {
-	loop      *loop
-	reads     *leaderReads
-	locator   *coreLocator
-	health    *health
-	machine   *core.Machine
-	commands  [][]byte    // for the next entry
-	announced kv.Revision // of the state whose nodes were last announced
-	calledAt  kv.Instant  // when the silent nodes were last sent the registry
+	loop       *loop
+	reads      *leaderReads
+	locator    *coreLocator
+	health     *health
+	machine    *core.Machine
+	commands   [][]byte    // for the next entry
+	announced  kv.Revision // of the state whose nodes were last announced
+	notifiedAt kv.Instant  // when the silent nodes were last sent the registry
 }
 
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
@@ -102,11 +102,11 @@ func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) {
 }
 
 // held reports whether the machine is that of a replica. After one is gone its state stays as it was, and must lead nobody astray (rule L81).
-func (c *coreReplica) held() bool { return c.loop.replicas[kv.SystemPartition] != nil }
+func (c *coreReplica) hasReplica() bool { return c.loop.replicas[kv.SystemPartition] != nil }
 
 // descriptor is that of a partition, as far as the core's state is here.
 func (c *coreReplica) descriptor(p kv.PartitionID) (*kv.Descriptor, bool) {
-	if !c.held() {
+	if !c.hasReplica() {
 		return nil, false
 	}
 	return c.machine.Descriptor(p)
@@ -114,7 +114,7 @@ func (c *coreReplica) descriptor(p kv.PartitionID) (*kv.Descriptor, bool) {
 
 // locate is that of the partition with a key, likewise.
 func (c *coreReplica) locate(key kv.Key) (*kv.Descriptor, bool) {
-	if !c.held() {
+	if !c.hasReplica() {
 		return nil, false
 	}
 	return c.machine.Locate(key)
@@ -142,16 +142,16 @@ func (c *coreReplica) tick(wallMillis int64, grantedAt kv.Instant) {
 		if c.loop.out.Plan == nil {
 			c.loop.out.Plan = c.machine.TakePlan()
 		}
-		c.callSilent()
+		c.notifySilentNodes()
 	}
 }
 
 // callSilent sends the registry to the nodes that do not report: they may never have heard of this node's address (rule L80).
-func (c *coreReplica) callSilent() {
-	if c.loop.now-c.calledAt < coreSilence {
+func (c *coreReplica) notifySilentNodes() {
+	if c.loop.now-c.notifiedAt < coreSilence {
 		return
 	}
-	c.calledAt = c.loop.now
+	c.notifiedAt = c.loop.now
 	for _, n := range c.machine.Silent(time.Duration(coreSilence)) {
 		if n != c.loop.id.Node {
 			c.loop.send(n, Message{Registry: &Registry{Nodes: c.machine.Nodes()}})
@@ -196,7 +196,7 @@ func (c *coreReplica) announce() {
 
 // self is the registry entry of this node.
 func (c *coreReplica) self() kv.NodeInfo {
-	if i, ok := c.machine.Node(c.loop.id.Node); ok && c.held() {
+	if i, ok := c.machine.Node(c.loop.id.Node); ok && c.hasReplica() {
 		return i
 	}
 	if i, ok := c.locator.node(c.loop.id.Node); ok {

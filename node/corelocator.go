@@ -30,9 +30,9 @@ type coreLocator struct {
 	contact  kv.Instant    // when the newest word of the core came, or when it was asked for
 	nodes    []kv.NodeInfo // sorted by id
 	// leaderless is since when this node's own replica of the system partition has known no leader; 0: it knows one, or there is no replica.
-	leaderless kv.Instant
-	refuted    kv.Term    // that replica's leader in this term has said that it leads no more, or grants nothing
-	sent       CoreLeader // to the other loops
+	leaderless     kv.Instant
+	distrustedTerm kv.Term    // that replica's leader in this term has said that it leads no more, or grants nothing
+	sent           CoreLeader // to the other loops
 }
 
 const (
@@ -64,7 +64,7 @@ func (o *coreLocator) byReplica() (leader kv.NodeID, trusted bool) {
 	case r.group.LeaderNode() == 0:
 		return 0, !o.leaderlessFor(coreSilence)
 	default:
-		return r.group.LeaderNode(), r.group.Term() != o.refuted
+		return r.group.LeaderNode(), r.group.Term() != o.distrustedTerm
 	}
 }
 
@@ -86,7 +86,7 @@ func (o *coreLocator) noteSilence() {
 	case l != o.presumed:
 		o.presumed, o.answered, o.contact = l, false, o.loop.now
 	case o.loop.now-o.contact >= orphanedAfter:
-		o.refuted = o.coreTerm()
+		o.distrustedTerm = o.coreTerm()
 	}
 }
 
@@ -134,7 +134,7 @@ func after(order []kv.NodeID, n kv.NodeID) kv.NodeID {
 // contacted notes an answer that only the leader gives. It ends the search if it is from the node that was taken for that.
 func (o *coreLocator) contacted(from kv.NodeID) {
 	if l, _ := o.byReplica(); l == from {
-		o.presumed, o.refuted = from, 0
+		o.presumed, o.distrustedTerm = from, 0
 	}
 	if o.presumed == from {
 		o.answered, o.tried, o.contact = true, 0, o.loop.now
@@ -162,7 +162,7 @@ func (o *coreLocator) redirect(to kv.NodeID) {
 
 func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 	if l, trusted := o.byReplica(); trusted && l == from && h.Leader != from {
-		o.presumed, o.refuted = from, o.coreTerm()
+		o.presumed, o.distrustedTerm = from, o.coreTerm()
 	}
 	if _, trusted := o.byReplica(); trusted || o.presumed != from {
 		return

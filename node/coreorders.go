@@ -68,7 +68,7 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		}
 		return // an older replica must be dropped first
 	}
-	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) || k.tombstones.destroys(p) || k.creations.unborn.of(p) != 0 {
+	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) || k.tombstones.isDestroying(p) || k.creations.logOnly.of(p) != 0 {
 		return
 	}
 	k.creations.claim(&creation{desc: d, replica: rep.ID, from: from, learner: learner != 0})
@@ -86,8 +86,8 @@ func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 		k.damage.replace(s)
 		return
 	}
-	if k.creations.unborn.of(o.Partition) == o.Replica {
-		k.tombstones.begin(nameless(o.Partition, o.Replica), false)
+	if k.creations.logOnly.of(o.Partition) == o.Replica {
+		k.tombstones.begin(stubState(o.Partition, o.Replica), false)
 		return
 	}
 	if !k.creations.making(o.Partition) {

@@ -19,7 +19,7 @@ const (
 type coreReports struct {
 	loop       *loop
 	damage     *damage
-	unborn     *unborn
+	logOnly    *logOnly
 	locator    *coreLocator
 	health     *health
 	load       *loadReports
@@ -72,7 +72,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 			p.add(rep, r)
 		}
 		rep.Bytes = p.bytes
-		rep.Held = slices.Concat(rep.Held, rep.Damaged, p.unborn.refs())
+		rep.Held = slices.Concat(rep.Held, rep.Damaged, p.logOnly.refs())
 	} else {
 		for _, r := range p.unreported {
 			if p.loop.replicas[r.group.Partition()] == r {

@@ -7,7 +7,7 @@ import "github.com/kvd-db/kvd/kv"
 // Heard is the time of the applied state.
 func (n *Node) CoreState(events int) *kv.AdminResponse {
 	m := n.core.replica.machine
-	if !n.core.replica.held() || !m.Initialized() {
+	if !n.core.replica.hasReplica() || !m.Initialized() {
 		return nil
 	}
 	t := m.Topology("")

@@ -36,21 +36,21 @@ type creations struct {
 	resetting  map[kv.PartitionID]*resetting
 	// stopped are groups that the log knows and that do not run. What the log holds of them must stay as well.
 	stopped map[kv.PartitionID]*wal.View
-	unborn  unborn
+	logOnly logOnly
 }
 
 // creation is a replica that the core ordered and that is on its way to the disk: first its keys are
 // claimed, then the log, then the engine, flushed; only then it is opened and the order is answered.
 type creation struct {
-	desc    *kv.Descriptor
-	replica kv.ReplicaID
-	learner bool // begins empty and waits for a snapshot
-	from    kv.NodeID
-	mark    *replication.Append
-	view    *wal.View          // once the mark is stored
-	claims  bool               // it waits for its keys
-	born    *mvcc.ReplicaState // by a split: the engine has it already
-	first   bool               // born: it is the first to campaign
+	desc      *kv.Descriptor
+	replica   kv.ReplicaID
+	learner   bool // begins empty and waits for a snapshot
+	from      kv.NodeID
+	mark      *replication.Append
+	view      *wal.View          // once the mark is stored
+	claims    bool               // it waits for its keys
+	fromSplit *mvcc.ReplicaState // by a split: the engine has it already
+	first     bool               // born: it is the first to campaign
 }
 
 // formCore makes this founder's replica of the system partition.
@@ -123,8 +123,8 @@ func (x *creations) markStored(a *replication.Append, pos []wal.Position) {
 	if c := x.creating[p]; c != nil && c.mark == a {
 		c.view = wal.NewView(p, x.loop.groups.Cache())
 		c.view.Stored(&a.Log, pos)
-		if c.born != nil {
-			x.created(c.born)
+		if c.fromSplit != nil {
+			x.created(c.fromSplit)
 			return
 		}
 		x.applies.add(&Apply{kind: applyCreate, state: c.state()})
@@ -162,7 +162,7 @@ func (x *creations) created(s *mvcc.ReplicaState) {
 		return
 	}
 	x.loop.replicas[p].applied.flushed = s.Applied
-	if c.born != nil {
+	if c.fromSplit != nil {
 		x.loop.replicas[p].group.Born(c.first)
 	}
 	if c.from != 0 {

@@ -80,23 +80,23 @@ func (d *damage) replace(s *mvcc.ReplicaState) {
 // handover is a leader that was stopped as damaged and whose followers are asked to take over: one after the other, again
 // and again for a while, since a message may be lost and nobody answers.
 type handover struct {
-	asks  []replication.Takeover
-	next  int
-	until kv.Instant
+	takeovers []replication.Takeover
+	next      int
+	until     kv.Instant
 }
 
 const handoverTime = kv.Instant(3 * time.Second)
 
 func (d *damage) handOver(g *replication.Group) {
-	if asks := g.Takeovers(); len(asks) > 0 {
-		f := &handover{asks: asks, until: d.loop.now + handoverTime}
+	if takeovers := g.Takeovers(); len(takeovers) > 0 {
+		f := &handover{takeovers: takeovers, until: d.loop.now + handoverTime}
 		d.handovers = append(d.handovers, f)
-		d.askNext(f)
+		d.sendNextTakeover(f)
 	}
 }
 
-func (d *damage) askNext(f *handover) {
-	w := f.asks[f.next%len(f.asks)]
+func (d *damage) sendNextTakeover(f *handover) {
+	w := f.takeovers[f.next%len(f.takeovers)]
 	f.next++
 	d.loop.send(w.To, Message{Raft: &w.Frame})
 }
@@ -105,6 +105,6 @@ func (d *damage) askNext(f *handover) {
 func (d *damage) tick() {
 	d.handovers = slices.DeleteFunc(d.handovers, func(f *handover) bool { return d.loop.now > f.until })
 	for _, f := range d.handovers {
-		d.askNext(f)
+		d.sendNextTakeover(f)
 	}
 }

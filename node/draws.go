@@ -25,10 +25,10 @@ type draws struct {
 	idleAt       kv.Instant    // when something was last asked for
 	// patience is how long a request stays without an answer before everything is asked for again: twice as long as
 	// the newest answer took. 0 = drawTimeout.
-	patience  kv.Instant
-	grantedAt kv.Instant // when the newest answer came; 0 = none did
-	oracle    kv.NodeID  // who was last asked
-	took      quickest   // from a request to the oracle to its answer
+	retryTimeout kv.Instant
+	grantedAt    kv.Instant  // when the newest answer came; 0 = none did
+	oracle       kv.NodeID   // who was last asked
+	took         windowedMin // from a request to the oracle to its answer
 }
 
 type draw struct {
@@ -63,7 +63,7 @@ func (d *draws) add(r *replica, token uint64) {
 func (d *draws) addRound() { d.waiting = append(d.waiting, draw{closes: true}) }
 
 // askTime asks for a timestamp that nobody gets, to know the time of now. It takes the place of an earlier such question.
-func (d *draws) askTime() {
+func (d *draws) requestCurrentTime() {
 	d.drop(func(w draw) bool { return w == draw{} })
 	d.waiting = append(d.waiting, draw{})
 }
@@ -93,7 +93,7 @@ func (d *draws) send() {
 			return
 		}
 		if to != d.oracle {
-			d.oracle, d.took = to, quickest{}
+			d.oracle, d.took = to, windowedMin{}
 		}
 		batch := d.waiting
 		if len(batch) > drawCountMax {
@@ -119,7 +119,7 @@ func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 			d.requests[i].grant = g
 			took := d.loop.now - d.requests[i].at
 			d.took.add(d.loop.now, took)
-			d.patience = min(max(2*took, drawTimeout), drawTimeoutMax)
+			d.retryTimeout = min(max(2*took, drawTimeout), drawTimeoutMax)
 		}
 	}
 	for len(d.requests) > 0 && d.requests[0].grant != nil {
@@ -129,11 +129,11 @@ func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 			d.waiting = append(a.draws, d.waiting...) // an oracle that grants less than asked for is asked again
 			continue
 		}
-		d.handOut(a)
+		d.distribute(a)
 	}
 }
 
-func (d *draws) handOut(a drawRequest) {
+func (d *draws) distribute(a drawRequest) {
 	d.grantedAt = max(d.loop.now, 1)
 	ts := a.grant.First
 	d.loop.observe(ts + kv.Timestamp(a.grant.Count) - 1)
@@ -167,10 +167,10 @@ func (d *draws) retry() {
 func (d *draws) tick() {
 	d.clients.tick()
 	if d.loop.id.Loop == 0 && d.idle() && (d.loop.now-d.idleAt > drawIdle || d.loop.observed == 0) {
-		d.askTime()
+		d.requestCurrentTime()
 	}
-	if patience := max(d.patience, drawTimeout); len(d.requests) > 0 && d.loop.now-d.requests[0].at > patience {
-		d.patience = min(2*patience, drawTimeoutMax)
+	if retryTimeout := max(d.retryTimeout, drawTimeout); len(d.requests) > 0 && d.loop.now-d.requests[0].at > retryTimeout {
+		d.retryTimeout = min(2*retryTimeout, drawTimeoutMax)
 		d.retry()
 	}
 }

@@ -59,8 +59,8 @@ func TestPatienceWithTheOracle(t *testing.T) {
 			t.Fatal("it still waits")
 		}
 	}
-	if d.patience != drawTimeoutMax {
-		t.Errorf("it waits for %s at last, want %s", time.Duration(d.patience), time.Duration(drawTimeoutMax))
+	if d.retryTimeout != drawTimeoutMax {
+		t.Errorf("it waits for %s at last, want %s", time.Duration(d.retryTimeout), time.Duration(drawTimeoutMax))
 	}
 	d.requests = []drawRequest{{seq: 1 << 40, at: n.loop.now, draws: []draw{{}}}}
 	n.loop.now += kv.Instant(200 * time.Millisecond)
@@ -68,8 +68,8 @@ func TestPatienceWithTheOracle(t *testing.T) {
 	if n.Answered() == 0 {
 		t.Error("the oracle has answered, and the node does not say so")
 	}
-	if want := kv.Instant(400 * time.Millisecond); d.patience != want {
-		t.Errorf("it waits for %s after an answer in 200 ms, want %s", time.Duration(d.patience), time.Duration(want))
+	if want := kv.Instant(400 * time.Millisecond); d.retryTimeout != want {
+		t.Errorf("it waits for %s after an answer in 200 ms, want %s", time.Duration(d.retryTimeout), time.Duration(want))
 	}
 }
 

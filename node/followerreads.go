@@ -79,7 +79,7 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 }
 
 // answerRevised has a replica answer a question to a revisioned keyspace that any replica may answer: from what it has applied.
-func (s *followerReads) answerRevised(r *replica, id RequestID, req *kv.Request) {
+func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Request) {
 	t, err := revision.FromReplica(req.Revised, r.group.Descriptor())
 	if err != nil {
 		s.requests.reply(id, nil, err)
@@ -103,7 +103,7 @@ func (s *followerReads) read(t *view.Task) {
 }
 
 // askAnchors goes on with a read that has found locks: their anchors are asked.
-func (s *followerReads) askAnchors(r *replica, x *Read) {
+func (s *followerReads) queryAnchors(r *replica, x *Read) {
 	t := x.Task
 	questions, ok := t.Questions(x.Result)
 	if !ok || len(s.open) >= followerReadsMax {

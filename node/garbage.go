@@ -38,7 +38,7 @@ type horizonWait struct {
 const stepMin = time.Minute
 
 // look notices a step by comparing the observed timestamps with the monotonic clock.
-func (h *horizonWait) look(l *loop) {
+func (h *horizonWait) refresh(l *loop) {
 	if l.observed == h.observed {
 		return
 	}
@@ -137,7 +137,7 @@ type collecting struct {
 // tick moves the outcome horizon and the GC threshold of the partitions that are led here, and
 // starts to collect what fell below an applied threshold.
 func (k *garbageCollection) tick() {
-	k.horizon.look(k.loop)
+	k.horizon.refresh(k.loop)
 	k.upkeep()
 	x := &k.retention
 	if k.loop.now < x.at {

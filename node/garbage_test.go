@@ -185,11 +185,11 @@ func TestStepKeepsOutcomes(t *testing.T) {
 	l := &loop{observed: kv.MakeTimestamp(1_700_000_000_000, 0)}
 	var h horizonWait
 	pass := func(monotonic, cluster time.Duration) (waits bool) {
-		h.look(l)
+		h.refresh(l)
 		l.now = l.now.Add(monotonic)
-		h.look(l)
+		h.refresh(l)
 		l.observed += kv.MakeTimestamp(cluster.Milliseconds(), 0)
-		h.look(l)
+		h.refresh(l)
 		return l.now < h.until
 	}
 	if pass(time.Hour, time.Hour) {

@@ -54,7 +54,7 @@ func someKey(q *kv.Request, rng *rand.Rand) kv.Key {
 }
 
 // judge is the key that halves the requests, nil if they are too few. Or it says why no key does, and which one shows that.
-func (s *keySample) judge() (kv.Key, kv.Skew) {
+func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	n := len(s.keys)
 	if n < sampleKeysMin {
 		return nil, kv.SkewNone

@@ -28,7 +28,7 @@ func TestKeySampleNamesSkews(t *testing.T) {
 		for i := range c.requests {
 			s.add(&kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Key: fmt.Appendf(nil, "%05d", c.key(i))}}}}, rng)
 		}
-		if key, skew := s.judge(); skew != c.skew || string(key) < c.from || string(key) > c.to {
+		if key, skew := s.splitKey(); skew != c.skew || string(key) < c.from || string(key) > c.to {
 			t.Errorf("%s: %q at %q", c.name, skew, key)
 		}
 	}

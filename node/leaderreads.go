@@ -96,7 +96,7 @@ func (s *leaderReads) leadershipProven(ctx uint64, index kv.LogIndex) {
 	delete(s.unproven, ctx)
 	x.index = index
 	if x.rep.group.Applied() >= index {
-		s.goOn(x)
+		s.proceed(x)
 		return
 	}
 	s.unapplied = append(s.unapplied, x)
@@ -109,7 +109,7 @@ func (s *leaderReads) awaits(r *replica) bool {
 }
 
 // goOn goes on with what waited for the proof and for the index to be applied.
-func (s *leaderReads) goOn(x *indexRead) {
+func (s *leaderReads) proceed(x *indexRead) {
 	switch {
 	case !x.rep.leading || x.rep.term != x.term:
 		s.refuse(x, notLeader(x.rep.group))
@@ -130,7 +130,7 @@ func (s *leaderReads) applied(r *replica) {
 	s.unapplied = nil
 	for _, x := range all {
 		if x.rep == r && r.group.Applied() >= x.index {
-			s.goOn(x)
+			s.proceed(x)
 		} else {
 			s.unapplied = append(s.unapplied, x)
 		}
@@ -173,7 +173,7 @@ func (s *leaderReads) done(x *Read) {
 	r := s.loop.replicas[t.Partition]
 	switch {
 	case t.Follows() && r != nil:
-		s.followers.askAnchors(r, x)
+		s.followers.queryAnchors(r, x)
 	case t.Follows():
 		s.requests.reply(t.Request, nil, s.requests.wrongPartition(t.Partition))
 	case !t.Serve && r != nil && r.leading:

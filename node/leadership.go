@@ -51,7 +51,7 @@ func (l *leaderships) changed(g *replication.Group) {
 	l.begin(r)
 	l.reports.changed(r)
 	if !g.Leads() && g.LeaderNode() != 0 {
-		l.requests.turnAway(r)
+		l.requests.rejectWaiting(r)
 	}
 	if g.Partition() == kv.SystemPartition {
 		l.draws.retry()
@@ -71,7 +71,7 @@ func (l *leaderships) begin(r *replica) {
 	}
 	if r.timestamped != nil {
 		l.closedSender.leads(r)
-		l.draws.askTime()
+		l.draws.requestCurrentTime()
 	}
 	for _, w := range r.waiting.takeAll() {
 		if w.admin != nil {
@@ -102,7 +102,7 @@ func (l *leaderships) retire(r *replica, last func(*replication.Group)) {
 	if r.leading {
 		l.end(r)
 	}
-	l.requests.turnAway(r)
+	l.requests.rejectWaiting(r)
 	l.followers.drop(r)
 	l.snapshots.discard(g)
 	if last != nil {

@@ -28,14 +28,14 @@ func (x *loadReports) inUse(thousandths int) {
 }
 
 // speaks reports whether the core is told anything.
-func (x *loadReports) speaks() bool {
+func (x *loadReports) enabled() bool {
 	const since = kv.Version(8) // of the cluster
 	return x.known && x.loop.id.Version() >= since
 }
 
 // moved tells that an administrator has moved a leader.
 func (x *loadReports) moved(p kv.PartitionID) {
-	if to := x.locator.leader(); to != 0 && x.speaks() {
+	if to := x.locator.leader(); to != 0 && x.enabled() {
 		x.loop.send(to, Message{LeaderMoved: &core.LeaderMoved{Partition: p}})
 	}
 }
@@ -44,7 +44,7 @@ func (x *loadReports) moved(p kv.PartitionID) {
 func (x *loadReports) send(to kv.NodeID) {
 	const soonest = reportInterval - reportInterval/10
 	span := x.loop.now - x.at
-	if !x.speaks() || span < soonest {
+	if !x.enabled() || span < soonest {
 		return
 	}
 	x.at = x.loop.now
@@ -113,15 +113,15 @@ func (r *rate) measure(span kv.Instant) {
 func (r *rate) perSecond() int { return int(r.milli / 1000) }
 
 // quickest is the least of what took some time in the last seconds. What took longer has waited for more than the way.
-type quickest struct {
+type windowedMin struct {
 	now, before kv.Instant // 0 = nothing was measured
 	since       kv.Instant // of now
 }
 
-const quickestKept = kv.Instant(5 * time.Second)
+const minWindow = kv.Instant(5 * time.Second)
 
-func (q *quickest) add(now, took kv.Instant) {
-	if now-q.since >= quickestKept {
+func (q *windowedMin) add(now, took kv.Instant) {
+	if now-q.since >= minWindow {
 		q.before, q.now, q.since = q.now, 0, now
 	}
 	if took = max(took, 1); q.now == 0 || took < q.now {
@@ -129,7 +129,7 @@ func (q *quickest) add(now, took kv.Instant) {
 	}
 }
 
-func (q *quickest) least() kv.Instant {
+func (q *windowedMin) least() kv.Instant {
 	if q.now == 0 || q.before == 0 {
 		return max(q.now, q.before)
 	}

@@ -63,7 +63,7 @@ func TestLoadReportsWaitForTheCluster(t *testing.T) {
 }
 
 func TestQuickest(t *testing.T) {
-	var q quickest
+	var q windowedMin
 	for i, x := range []struct{ at, took, least time.Duration }{
 		{10 * time.Second, 5, 5},
 		{11 * time.Second, 9, 5},

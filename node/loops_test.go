@@ -102,7 +102,7 @@ func TestOtherLoopsKnowTheCore(t *testing.T) {
 	if s = sent(kv.Instant(2100 * time.Millisecond)); len(s) != 1 || !s[0].Message.Report.Complete {
 		t.Errorf("loop 1 sends %+v", s)
 	}
-	if to, find := n.remote.outbound.whereIs(9); to != 2 || !find {
+	if to, find := n.remote.outbound.pickTarget(9); to != 2 || !find {
 		t.Errorf("a partition of which it knows nothing is looked for on node %d, %v", to, find)
 	}
 	n.Observe(kv.Instant(3*time.Second), 77)

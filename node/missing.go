@@ -42,7 +42,7 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 	}
 	x.last = d.loop.now
 	d.missing[p] = x
-	if (f.Message.GetCommit() == 0 || d.creations.unborn.of(p) == id) && d.loop.now-x.since < missingAfter {
+	if (f.Message.GetCommit() == 0 || d.creations.logOnly.of(p) == id) && d.loop.now-x.since < missingAfter {
 		return
 	}
 	if r := d.loop.replicas[p]; r != nil {
@@ -50,7 +50,7 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		return
 	}
 	delete(d.missing, p)
-	d.add(nameless(p, id),
+	d.add(stubState(p, id),
 		kv.Errorf(kv.Corruption, "its leader counts on this replica, and nothing of it is here: the disks of this node are an older image of themselves"))
 }
 

@@ -98,10 +98,10 @@ func (c *outboundRequests) begin(x *outboundRequest) {
 		return
 	}
 	if len(c.list) >= 2*outboundMax {
-		c.tidy()
+		c.removeEnded()
 	}
 	c.list = append(c.list, x)
-	node, find := c.whereIs(to)
+	node, find := c.pickTarget(to)
 	c.dispatch(x, node, find)
 }
 
@@ -116,7 +116,7 @@ func outboundError(k kv.Kind, p kv.PartitionID, format string, args ...any) *kv.
 
 // whereIs is the node to ask for a partition: its leader as far as it is known here, or else a replica, or else
 // (find) the core's leader, which knows the replicas. 0: nobody is known.
-func (c *outboundRequests) whereIs(p kv.PartitionID) (node kv.NodeID, find bool) {
+func (c *outboundRequests) pickTarget(p kv.PartitionID) (node kv.NodeID, find bool) {
 	if r := c.loop.replicas[p]; r != nil {
 		if to := r.group.LeaderNode(); to != 0 && !r.group.Leads() {
 			return to, false
@@ -253,10 +253,10 @@ func (c *outboundRequests) peerLost(node kv.NodeID) {
 }
 
 // giveUp ends the requests under way whose node will not answer. why has a verb for that node.
-func (c *outboundRequests) giveUp(why string, hopeless func(*outboundRequest) bool) {
+func (c *outboundRequests) giveUp(why string, match func(*outboundRequest) bool) {
 	var gone []*outboundRequest
 	for _, x := range c.list {
-		if x.rep != nil && x.err == nil && hopeless(x) {
+		if x.rep != nil && x.err == nil && match(x) {
 			gone = append(gone, x)
 		}
 	}
@@ -265,7 +265,7 @@ func (c *outboundRequests) giveUp(why string, hopeless func(*outboundRequest) bo
 			continue // the answer to one before it ended this one's term
 		}
 		p := x.req.Partition
-		c.unlearn(p, x.node)
+		c.forgetLeader(p, x.node)
 		c.end(x, nil, outboundError(kv.Unavailable, p, why, x.node))
 	}
 }
@@ -295,7 +295,7 @@ func (c *outboundRequests) tick() {
 		}
 		if x.rep != nil && x.err == nil {
 			p := x.req.Partition
-			c.unlearn(p, x.node)
+			c.forgetLeader(p, x.node)
 			c.end(x, nil, outboundError(kv.Timeout, p, "node %d has not answered for %s", x.node, time.Duration(x.until-x.at)))
 		}
 	}
@@ -303,12 +303,12 @@ func (c *outboundRequests) tick() {
 		c.list = append(large, c.list...)
 	}
 	if len(c.list) > 2*len(c.byNumber) {
-		c.tidy()
+		c.removeEnded()
 	}
 }
 
 // tidy takes those that have ended out of the list.
-func (c *outboundRequests) tidy() {
+func (c *outboundRequests) removeEnded() {
 	c.list = slices.DeleteFunc(c.list, func(x *outboundRequest) bool { return x.rep == nil })
 }
 
@@ -326,7 +326,7 @@ func (c *outboundRequests) receive(from kv.NodeID, d *RemoteResponse) {
 		return
 	}
 	if d.Err.Kind == kv.Unavailable {
-		c.unlearn(p, from)
+		c.forgetLeader(p, from)
 	}
 	node, find, err := c.next(x, d.Err)
 	switch {
@@ -347,7 +347,7 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	p := x.req.Partition
 	switch {
 	case e.Kind == kv.NotLeader && (e.Leader == 0 || e.Leader == x.node):
-		c.unlearn(p, x.node)
+		c.forgetLeader(p, x.node)
 		return 0, false, outboundError(kv.Unavailable, p, "node %d does not know who leads it", x.node)
 	case e.Kind == kv.NotLeader:
 		if !x.find {
@@ -359,7 +359,7 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	case e.Kind != kv.WrongPartition || len(e.Key) > 0:
 		return 0, false, e
 	}
-	c.unlearn(p, x.node)
+	c.forgetLeader(p, x.node)
 	for _, d := range e.Descriptors {
 		if d != nil && d.Partition == p {
 			except := x.node
@@ -375,7 +375,7 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	if x.find {
 		return 0, false, e
 	}
-	if node, find = c.whereIs(p); node == 0 {
+	if node, find = c.pickTarget(p); node == 0 {
 		err = outboundError(kv.Unavailable, p, "no node is known that could say who leads it")
 	}
 	return node, find, err
@@ -407,7 +407,7 @@ func (c *outboundRequests) learn(p kv.PartitionID, node kv.NodeID) {
 	c.leaders[p] = node
 }
 
-func (c *outboundRequests) unlearn(p kv.PartitionID, node kv.NodeID) {
+func (c *outboundRequests) forgetLeader(p kv.PartitionID, node kv.NodeID) {
 	if c.leaders[p] == node {
 		delete(c.leaders, p)
 	}

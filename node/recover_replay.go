@@ -28,11 +28,11 @@ type Stopped struct {
 // replay is one replica whose log is applied without its group.
 type replay struct {
 	recovery.Replica
-	store  *Stopped
-	state  mvcc.ReplicaState // as in the engine
-	core   *coreReplica      // nil but for the system partition
-	parent *replay           // whose log has made it, by a split that may not be committed
-	born   []*replay         // by the splits in its own log
+	store     *Stopped
+	state     mvcc.ReplicaState // as in the engine
+	core      *coreReplica      // nil but for the system partition
+	parent    *replay           // whose log has made it, by a split that may not be committed
+	fromSplit []*replay         // by the splits in its own log
 }
 
 // replayAll applies the logs of all replicas, and of those that splits make on the way, to their ends. Of a replica
@@ -56,7 +56,7 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 		if r.parent != nil {
 			r.End, r.Voters = r.parent.End, r.parent.Voters
 		}
-		all = append(all, r.born...)
+		all = append(all, r.fromSplit...)
 	}
 	return all, nil
 }
@@ -77,7 +77,7 @@ func (r *replay) run(committedOnly bool) error {
 	}
 	g := r.store.Groups.Find(r.state.Descriptor.Partition)
 	switch {
-	case g == nil && newborn(&r.state) && !r.store.Groups.Unaccounted:
+	case g == nil && justSplitOff(&r.state) && !r.store.Groups.Unaccounted:
 		r.Changing = true
 		return r.noteVoters()
 	case g == nil:
@@ -185,12 +185,12 @@ func (r *replay) apply(entries []wal.Entry, parent *replay) (err error) {
 		return err
 	}
 	r.state = *a.rep.machine.State()
-	for _, d := range a.born {
+	for _, d := range a.fromSplit {
 		s, _, err := r.store.Engine.ReplicaState(d.Partition)
 		if err != nil {
 			return err
 		}
-		r.born = append(r.born, &replay{store: r.store, state: s, parent: parent})
+		r.fromSplit = append(r.fromSplit, &replay{store: r.store, state: s, parent: parent})
 	}
 	return nil
 }

@@ -277,7 +277,7 @@ func TestOutboundAvoidsSilentNodes(t *testing.T) {
 	if x := a.only(token); kv.KindOf(x.err) != kv.Unavailable || !strings.Contains(x.err.Message, "silent") {
 		t.Errorf("a request to a node that has fallen silent: %v", x.err)
 	}
-	if to, find := out.whereIs(901); to == 7 || !find {
+	if to, find := out.pickTarget(901); to == 7 || !find {
 		t.Errorf("node %d is asked for a partition that the silent node has led", to)
 	}
 	d := &kv.Descriptor{Partition: 901, Replicas: []kv.Replica{{ID: 1, Node: 7, Role: kv.RoleVoter}, {ID: 2, Node: 8, Role: kv.RoleVoter}}}

@@ -37,7 +37,7 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 	case r.leading:
 		q.serve(r, id, req)
 	case req.Revised != nil && req.Revised.Local:
-		q.followers.answerRevised(r, id, req)
+		q.followers.serveRevisioned(r, id, req)
 	case req.Prepare != nil && req.Prepare.Ahead: // if it waited for a leader, it would come late
 		q.reply(id, nil, notLeader(r.group))
 	case q.followers.answer(r, id, req):
@@ -98,7 +98,7 @@ func (q *requests) tick() {
 	list := q.waiting
 	q.waiting = nil
 	for _, r := range list {
-		for _, w := range r.waiting.takeSince(q.loop.now - leaderWaitMax) {
+		for _, w := range r.waiting.takeOlderThan(q.loop.now - leaderWaitMax) {
 			q.refuse(w, leaderless(r))
 		}
 		if r.waiting.len() > 0 {
@@ -115,7 +115,7 @@ func leaderless(r *replica) *kv.Error {
 }
 
 // turnAway answers the requests that waited for this replica to lead.
-func (q *requests) turnAway(r *replica) {
+func (q *requests) rejectWaiting(r *replica) {
 	for _, w := range r.waiting.takeAll() {
 		q.refuse(w, notLeader(r.group))
 	}

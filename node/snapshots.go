@@ -91,7 +91,7 @@ func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
 }
 
 // putOff reports whether the next snapshot for a replica is put off, rather than on its way.
-func (s *snapshots) putOff(g *replication.Group, to kv.ReplicaID) bool {
+func (s *snapshots) retryDelayed(g *replication.Group, to kv.ReplicaID) bool {
 	return slices.ContainsFunc(s.refused, func(x *refusedSnapshot) bool { return x.group == g && x.to == to && x.due != 0 })
 }
 

@@ -109,7 +109,7 @@ func (s *splits) advance() {
 		switch g := x.rep.group; {
 		case x.rep.split != x:
 		case x.phase == splitSampling && s.loop.now >= x.until:
-			if key, skew := x.sample.judge(); skew == kv.SkewNone {
+			if key, skew := x.sample.splitKey(); skew == kv.SkewNone {
 				s.drain(x, key)
 			} else {
 				s.decline(x, skew, key)
@@ -145,15 +145,15 @@ func (s *splits) cut(x *split) {
 }
 
 // announce has the replicas opened that cuts have made.
-func (s *splits) announce(r *replica, born []*kv.Descriptor) {
-	for _, d := range born {
+func (s *splits) announce(r *replica, fromSplit []*kv.Descriptor) {
+	for _, d := range fromSplit {
 		s.loop.send(s.loop.id.Node, Message{Birth: &Birth{Partition: d.Partition, First: r.group.Leads(), Again: r.group.Replaying()}})
 	}
 }
 
 // applied follows the cuts that a replica has applied.
-func (s *splits) applied(r *replica, born []*kv.Descriptor) {
-	for _, d := range born {
+func (s *splits) applied(r *replica, fromSplit []*kv.Descriptor) {
+	for _, d := range fromSplit {
 		s.sizes.halve(r)
 		if x := r.split; x != nil && x.New == d.Partition {
 			s.end(x, d)

@@ -35,14 +35,14 @@ func (t *tombstones) destroy(r *replica) {
 	g := r.group
 	t.leaderships.retire(r, nil)
 	t.creations.keepLog(g.Partition(), g.View())
-	t.begin(nameless(g.Partition(), g.Replica()), g.LastCut() > r.applied.flushed)
+	t.begin(stubState(g.Partition(), g.Replica()), g.LastCut() > r.applied.flushed)
 }
 
 // begin destroys a replica that does not run. If it may have applied a cut that is not flushed, that is made durable first: once the
 // tombstone is in the log the cut is never applied again, and a crash would take the other half along (rule X6).
 func (t *tombstones) begin(s *mvcc.ReplicaState, flush bool) {
 	t.add(s.Descriptor.Partition, s.Replica)
-	delete(t.creations.unborn.groups, s.Descriptor.Partition)
+	delete(t.creations.logOnly.groups, s.Descriptor.Partition)
 	t.destroying = append(t.destroying, s)
 	if flush {
 		t.applies.add(&Apply{kind: applyFlush, state: s})
@@ -52,7 +52,7 @@ func (t *tombstones) begin(s *mvcc.ReplicaState, flush bool) {
 }
 
 // destroys reports whether the tombstone of a replica of the partition is on its way to the log.
-func (t *tombstones) destroys(p kv.PartitionID) bool {
+func (t *tombstones) isDestroying(p kv.PartitionID) bool {
 	return slices.ContainsFunc(t.destroying, func(s *mvcc.ReplicaState) bool { return s.Descriptor.Partition == p })
 }
 

@@ -74,7 +74,7 @@ func (t *logTruncation) tick() {
 		return
 	}
 	t.at = t.loop.now + keepInterval
-	t.weigh()
+	t.estimateDataSize()
 	if t.appended > t.loop.cfg.LogKeepBytes/int64(t.loop.id.Loops) || t.tombstones.wait() { // together the loops keep to it; tombstones found at the start wait, too
 		t.flushEngine()
 	}
@@ -158,7 +158,7 @@ func (t *logTruncation) truncate(r *replica) {
 	to := min(r.applied.flushed, t.old(g.View()))
 	for _, f := range t.behind(r, to) {
 		g.Compact(f.Has)
-		if !t.outlasts(r, f.Copying || f.Streaming) {
+		if !t.keptTooLong(r, f.Copying || f.Streaming) {
 			return
 		}
 		if f.Copying && f.Replica != 0 {
@@ -190,7 +190,7 @@ func (t *logTruncation) behind(r *replica, to kv.LogIndex) (all []replication.Fo
 
 // outlasts reports whether the log is kept for a follower of a partition for too long: for one that catches up, or one
 // that is away.
-func (t *logTruncation) outlasts(r *replica, catchesUp bool) bool {
+func (t *logTruncation) keptTooLong(r *replica, catchesUp bool) bool {
 	v := r.group.View()
 	if t.health.full() || v.LastIndex()-v.FirstIndex() > logWaitEntries {
 		return true
@@ -219,7 +219,7 @@ func (t *logTruncation) waitMax(catchesUp bool) int64 {
 }
 
 // weigh sums up what the replicas of this loop hold, with old versions, which are copied as well.
-func (t *logTruncation) weigh() {
+func (t *logTruncation) estimateDataSize() {
 	t.data = 0
 	for _, g := range t.loop.groups.Groups() {
 		c := &t.loop.replicas[g.Partition()].applied.Counters

@@ -38,7 +38,7 @@ func (p *waitingList) cancel(id RequestID) {
 }
 
 // takeSince removes and returns those that have waited since before a time.
-func (p *waitingList) takeSince(before kv.Instant) []waitingRequest {
+func (p *waitingList) takeOlderThan(before kv.Instant) []waitingRequest {
 	n := 0
 	for n < len(p.list) && p.list[n].at < before {
 		n++
