@@ -9,57 +9,60 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Append is one log write of one group (rules 43-48). The node writes those of a turn in
-// order, in one batch, and hands them back by Set.Stored in the same order.
+// Append is one log write of one group (storage rules 43 to 48). The node writes all appends of an
+// event-loop iteration in order, as one batch, and reports their completion to Set.Stored in the
+// same order.
 type Append struct {
 	Log  wal.Append
-	Sync bool // must be durable before Stored
+	Sync bool // the write must be durable before Stored is called
 
 	group     *Group
 	responses Responses
-	install   *raftpb.Snapshot // this write is step 1 of installing a snapshot (rule 50)
-	finish    bool             // this write is step 3: the snapshot is in place
+	install   *raftpb.Snapshot // set if this write begins a snapshot installation (rule 50, step 1)
+	finish    bool             // set if this write completes a snapshot installation (step 3)
 }
 
-// MarkAppend is a write that belongs to no running group: the creation or the tombstone of a replica.
+// MarkAppend returns a write of a marker record that belongs to no running group. Such a record
+// notes the creation of a replica or its tombstone.
 func MarkAppend(p kv.PartitionID, m wal.Mark, h *wal.HardState) *Append {
 	return &Append{Sync: true, Log: wal.Append{Group: p, Mark: m, HardState: h}}
 }
 
-// IsMark reports whether the write was made by MarkAppend.
+// IsMark reports whether the write was created by MarkAppend.
 func (a *Append) IsMark() bool { return a.group == nil }
 
-// Partition is the partition whose write it is.
+// Partition returns the partition that the write belongs to.
 func (a *Append) Partition() kv.PartitionID { return a.Log.Group }
 
-// logStore is one group's log: raft's Storage over the processed part of it, and the queue
-// of writes that are under way.
+// logStore is the log of one group. It implements raft.Storage over the completed writes and tracks
+// the writes that are in flight.
 //
-// Invariant: view shows processed writes only (rule 47).
+// Invariant: view contains only completed writes (rule 47).
 type logStore struct {
 	group *Group
 	view  *wal.View
-	hard  wal.HardState // as last handed to the log
-	known wal.HardState // as raft last said
-	low   wal.Entry     // index and term of a low-water mark that goes to the log with the next write
-	queue []*Append     // handed out and not processed, in order
+	hard  wal.HardState // last hard state submitted to the log
+	known wal.HardState // last hard state reported by Raft
+	low   wal.Entry     // index and term of a low-water mark to include in the next write
+	queue []*Append     // in-flight writes, oldest first
 	large largeEntries
 
-	changed kv.LogIndex // no entry above it changes the configuration
-	damage  error       // why an entry could not be read; contained stops the group
+	changed kv.LogIndex // no entry above this index is a configuration change
+	damage  error       // error from reading an entry; rawNode then stops the group
 
-	snapshot *raftpb.Snapshot  // being installed (rule 50)
-	waiting  []*raftpb.Message // writes that wait for it
-	finish   *raftpb.Message   // what belongs to the write that carried the snapshot
+	snapshot *raftpb.Snapshot  // snapshot being installed (rule 50)
+	waiting  []*raftpb.Message // writes queued behind the snapshot
+	finish   *raftpb.Message   // the MsgStorageAppend that carried the snapshot
 }
 
 func newLogStore(g *Group, o OpenGroup) *logStore {
 	return &logStore{group: g, view: o.View, hard: o.HardState, known: o.HardState, changed: o.View.LastIndex()}
 }
 
-// append takes one MsgStorageAppend from raft.
+// append handles one MsgStorageAppend from Raft.
 func (l *logStore) append(m *raftpb.Message) {
-	if l.snapshot != nil { // snapshot first, then what came later
+	// Later writes wait until the snapshot is installed.
+	if l.snapshot != nil {
 		l.waiting = append(l.waiting, m)
 		return
 	}
@@ -75,14 +78,15 @@ func (l *logStore) write(m *raftpb.Message) {
 	l.setHardState(a, m)
 	l.fill(a, m.GetEntries())
 	a.Sync = a.Sync || len(a.Log.Entries) > 0
-	if !a.Sync && a.Log.HardState == nil && len(l.queue) == 0 { // else an answer may confirm what an earlier write holds
-		l.deliverResponses(a) // nothing to write and nothing to wait for
+	// The queue must be empty, because a response may acknowledge entries of an earlier write.
+	if !a.Sync && a.Log.HardState == nil && len(l.queue) == 0 {
+		l.deliverResponses(a) // nothing to write and no earlier write to wait for
 		return
 	}
 	l.push(a)
 }
 
-// fill puts entries into a write.
+// fill copies Raft entries into the write a.
 func (l *logStore) fill(a *Append, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		a.Log.Entries = append(a.Log.Entries, wal.Entry{Index: kv.LogIndex(e.GetIndex()), Term: kv.Term(e.GetTerm()), Type: uint8(e.GetType()), Data: e.GetData()})
@@ -92,9 +96,11 @@ func (l *logStore) fill(a *Append, entries []*raftpb.Entry) {
 	}
 }
 
-// setHardState puts term and vote into the write if they changed. A change of the commit index alone is not worth a
-// write: it rides with the next entries, also if raft has said it long before (rule 45). So who has an entry that was
-// appended under a new configuration knows after a restart that this one is in force (L77).
+// setHardState adds the hard state to the write if the term or vote changed. A change of the commit
+// index alone does not justify a write; it is included with the next entries, however long ago Raft
+// reported it (rule 45). As a result, a replica that holds an entry appended under a new
+// configuration knows after a restart that the configuration is in effect. The removal of a voter
+// relies on this (L77).
 func (l *logStore) setHardState(a *Append, m *raftpb.Message) {
 	if m.Term != nil && m.GetType() == raftpb.MsgStorageAppend {
 		l.known = wal.HardState{Term: kv.Term(m.GetTerm()), Vote: kv.ReplicaID(m.GetVote()), Commit: kv.LogIndex(m.GetCommit())}
@@ -118,7 +124,7 @@ func (l *logStore) push(a *Append) {
 	l.group.set.env.Append(a)
 }
 
-// stored processes the completion of the oldest write.
+// stored handles the completion of the oldest in-flight write.
 func (l *logStore) stored(a *Append, pos []wal.Position) {
 	invariant.Check(len(l.queue) > 0 && l.queue[0] == a, "log writes of partition %d complete in order", l.group.id)
 	l.queue = l.queue[1:]
@@ -134,7 +140,8 @@ func (l *logStore) stored(a *Append, pos []wal.Position) {
 	l.deliverResponses(a)
 }
 
-// answer delivers the responses of a write: to this replica first, as raft orders them.
+// deliverResponses delivers the responses of a completed write in the order that Raft chose, which
+// puts the responses to this replica first.
 func (l *logStore) deliverResponses(a *Append) {
 	g := l.group
 	for _, m := range a.responses {
@@ -151,7 +158,8 @@ func (l *logStore) deliverResponses(a *Append) {
 // Installing reports whether a snapshot is being installed.
 func (g *Group) Installing() bool { return g.log.snapshot != nil }
 
-// beginInstall is step 1 of rule 50: the intent, synced, with the old log kept.
+// beginInstall performs step 1 of a snapshot installation (rule 50): it durably records the intent
+// to install and keeps the old log.
 func (l *logStore) beginInstall(m *raftpb.Message, s *raftpb.Snapshot) {
 	md := s.GetMetadata()
 	l.snapshot, l.finish = s, m
@@ -160,14 +168,16 @@ func (l *logStore) beginInstall(m *raftpb.Message, s *raftpb.Snapshot) {
 		Mark:  wal.Mark{Kind: wal.MarkInstall, Index: kv.LogIndex(md.GetIndex()), Term: kv.Term(md.GetTerm())},
 	}}
 	l.setHardState(a, m)
-	if h := a.Log.HardState; h != nil { // what the snapshot commits is not here yet
+	// The entries that the snapshot commits are not stored here yet, so cap the commit index.
+	if h := a.Log.HardState; h != nil {
 		a.Log.HardState = &wal.HardState{Term: h.Term, Vote: h.Vote, Commit: min(h.Commit, l.view.LastIndex())}
 	}
 	l.push(a)
 }
 
-// Installed is called when the engine has taken the snapshot in, atomically and durably
-// (step 2): step 3 restarts the log after it, and then raft gets its answer.
+// Installed notifies the Set that the engine has ingested the snapshot atomically and durably (rule
+// 50, step 2). It starts step 3, which resets the log to begin after the snapshot. Raft receives
+// its responses when that write completes.
 func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
 	if g.state.gone {
 		return
@@ -176,7 +186,7 @@ func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
 	md := l.snapshot.GetMetadata()
 	g.state.applied, g.state.appliedTerm = kv.LogIndex(md.GetIndex()), kv.Term(md.GetTerm())
 	g.conf, g.desc = conf, desc
-	l.large.kept = nil // the log begins anew after the snapshot
+	l.large.kept = nil // the log restarts after the snapshot
 	h := l.hard
 	a := &Append{group: g, finish: true, Sync: true, responses: l.finish.GetResponses(), Log: wal.Append{
 		Group: g.id, HardState: &h,
@@ -186,7 +196,7 @@ func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
 	l.push(a)
 }
 
-// finished lets the writes go on that waited for the snapshot.
+// resumeWrites submits the writes that were queued behind a snapshot installation.
 func (l *logStore) resumeWrites() {
 	waiting := l.waiting
 	l.snapshot, l.finish, l.waiting = nil, nil, nil
@@ -195,8 +205,8 @@ func (l *logStore) resumeWrites() {
 	}
 }
 
-// Checkpoint writes the group's few live records forward, so that an old segment can go
-// (rule S5). It is refused while a write of the group is under way.
+// Checkpoint rewrites the group's few live records at the end of the log, so that an old segment
+// can be deleted (rule S5). It returns false if the group has a write in flight or has stopped.
 func (g *Group) Checkpoint() bool {
 	if !g.Idle() || g.state.gone {
 		return false
@@ -211,8 +221,9 @@ func (g *Group) Checkpoint() bool {
 	return true
 }
 
-// Compact forgets the entries at or below to, which must be applied and durable in the
-// engine (rule 51). The log learns the new low-water mark with the group's next write, by WriteLowWater, or by Checkpoint.
+// Compact discards the entries at or below index to. They must be applied and flushed by the engine
+// (rule 51). The new low-water mark is persisted by the group's next write, by WriteLowWater or by
+// Checkpoint.
 func (g *Group) Compact(to kv.LogIndex) {
 	v := g.log.view
 	if to < v.FirstIndex() || to > v.LastIndex() || g.Installing() {
@@ -226,8 +237,9 @@ func (g *Group) Compact(to kv.LogIndex) {
 	g.log.low = wal.Entry{Index: to, Term: t}
 }
 
-// WriteLowWater tells the log up to where the group has been compacted, if it does not know yet and no other write is under way
-// that could.
+// WriteLowWater persists the index up to which the group's log was compacted, and reports whether
+// it started a write. It does nothing if no low-water mark is pending or another write is in
+// flight.
 func (g *Group) WriteLowWater() bool {
 	if g.log.low.Index == 0 || !g.Idle() || g.state.gone {
 		return false
@@ -236,7 +248,7 @@ func (g *Group) WriteLowWater() bool {
 	return true
 }
 
-// InitialState is part of raft.Storage.
+// InitialState implements raft.Storage.
 func (l *logStore) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	conf := l.group.conf
 	if l.hard == (wal.HardState{}) {
@@ -247,7 +259,7 @@ func (l *logStore) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) 
 	}, conf, nil
 }
 
-// Entries is part of raft.Storage.
+// Entries implements raft.Storage.
 func (l *logStore) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	if kv.LogIndex(lo) < l.view.FirstIndex() {
 		return nil, raft.ErrCompacted
@@ -272,7 +284,7 @@ func (l *logStore) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	return out, nil
 }
 
-// Term is part of raft.Storage.
+// Term implements raft.Storage.
 func (l *logStore) Term(i uint64) (uint64, error) {
 	switch {
 	case kv.LogIndex(i) < l.view.FirstIndex()-1:
@@ -281,20 +293,22 @@ func (l *logStore) Term(i uint64) (uint64, error) {
 		return 0, raft.ErrUnavailable
 	}
 	t, err := l.view.Term(kv.LogIndex(i))
-	if err != nil { // that of the entry before the first may not be known after a restart: whoever needs it gets a snapshot
+	// After a restart, the term of the entry before the first one may be unknown. A follower that
+	// needs it is sent a snapshot.
+	if err != nil {
 		return 0, raft.ErrCompacted
 	}
 	return uint64(t), nil
 }
 
-// LastIndex is part of raft.Storage.
+// LastIndex implements raft.Storage.
 func (l *logStore) LastIndex() (uint64, error) { return uint64(l.view.LastIndex()), nil }
 
-// FirstIndex is part of raft.Storage.
+// FirstIndex implements raft.Storage.
 func (l *logStore) FirstIndex() (uint64, error) { return uint64(l.view.FirstIndex()), nil }
 
-// Snapshot is part of raft.Storage: only its place in the log; the host streams the
-// data, from an engine snapshot that may be newer.
+// Snapshot implements raft.Storage. It returns only the metadata. The host streams the data
+// separately, from an engine snapshot that may be newer.
 func (l *logStore) Snapshot() (*raftpb.Snapshot, error) {
 	g := l.group
 	if g.state.applied == 0 {

@@ -9,22 +9,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// binding is a follower's promise to its leader (L10). It is sticky: it stands while the epoch
-// runs, whatever raft thinks of terms and leaders meanwhile (L11).
+// binding is a follower's commitment to its leader not to vote or campaign (L10). It is sticky: it
+// lasts as long as the support epoch, even if Raft's term or known leader changes in the meantime
+// (L11).
 type binding struct {
 	leader kv.ReplicaID
-	node   kv.NodeID // of the leader; 0 = not bound
+	node   kv.NodeID // the leader's node; 0 if not bound
 	term   kv.Term
 	epoch  uint64
 }
 
-// bound reports whether this replica has promised neither to vote nor to campaign.
+// bound reports whether this replica is currently committed not to vote or campaign.
 func (g *Group) bound() bool {
 	return g.bind.node != 0 && g.set.support.runs(g.bind.node, g.bind.epoch)
 }
 
-// tag is the epoch of the binding to the receiver of an answer, decided at the moment of
-// sending and for the term of this very message (L13).
+// tag returns the epoch under which this replica is bound to the recipient of response m, or 0 if
+// it is not bound. It must be evaluated at send time and for the term of m itself (L13).
 func (g *Group) tag(m *raftpb.Message, to kv.NodeID) uint64 {
 	if g.bound() && g.bind.leader == kv.ReplicaID(m.GetTo()) && uint64(g.bind.term) == m.GetTerm() && g.rn.BasicStatus().GetTerm() == m.GetTerm() {
 		return g.bind.epoch
@@ -32,11 +33,11 @@ func (g *Group) tag(m *raftpb.Message, to kv.NodeID) uint64 {
 	return 0
 }
 
-// campaignTransfer is what raft puts into the Context of votes that a transfer of leadership causes.
+// campaignTransfer is the Context that Raft sets on vote requests caused by a leadership transfer.
 const campaignTransfer = "CampaignTransfer"
 
-// Receive is a raft message from another node. Messages to unknown replicas are dropped and
-// create nothing (L39).
+// Receive handles a Raft message from another node. A message to an unknown replica is dropped; it
+// never creates a replica (L39).
 func (s *Set) Receive(from kv.NodeID, f Frame) {
 	g := s.byID[f.Partition]
 	if g == nil || uint64(g.replica) != f.Message.GetTo() || !wellFormed(f.Message) {
@@ -82,14 +83,18 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 		}
 	}
 	if g.last.role == Leader {
-		g.wake() // L25: it may leave something to do; sleep is decided at the next tick
+		// The message may have created work for the leader (L25). The next tick decides whether the
+		// leader can sleep again.
+		g.wake()
 	}
 	g.markDirty()
 }
 
-// lostLog stops a replica whose leader knows that it acknowledged more than it has: a
-// heartbeat's commit index never exceeds what its receiver acknowledged. Damage to the very last
-// synced batch looks like a torn tail to the log, and only this shows it (rule 56). raft itself would panic.
+// detectLogLoss stops the replica, and returns true, if heartbeat m proves that the replica has
+// lost entries that it acknowledged. A heartbeat's commit index never exceeds the index that its
+// recipient acknowledged. This is the only way to detect damage to the last synced batch, which the
+// log cannot distinguish from a torn tail. A damaged replica must never respond again (rule 56),
+// and Raft itself would panic on the heartbeat.
 func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	last := g.log.view.LastIndex()
 	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.last.term) || g.Installing() {
@@ -99,7 +104,9 @@ func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	return true
 }
 
-// admitVote decides whether raft may see a vote request at all (L11, L12, L31).
+// admitVote reports whether a vote request may be passed to Raft. A bound replica ignores the
+// request unless the request ends the binding (L11, L12), and so does a leader with a valid lease
+// unless the request is part of a transfer (L31).
 func (g *Group) admitVote(m *raftpb.Message) bool {
 	now, p := g.set.env.Now(), g.set.params
 	if now < g.set.clock.refuseUntil {
@@ -108,11 +115,13 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 	force := string(m.GetContext()) == campaignTransfer
 	fromLeader := kv.ReplicaID(m.GetFrom()) == g.bind.leader
 	if m.GetTerm() > uint64(g.bind.term) && (force || fromLeader) {
-		g.bind = binding{} // the leader we are bound to has given up its term
+		g.bind = binding{} // the leader that we are bound to has given up its term
 		if !force && g.last.leader == kv.ReplicaID(m.GetFrom()) {
 			_ = g.rn.ForgetLeader()
 			g.refresh()
-			if g.aheadOf(m) { // it only sets this replica free, and will not be elected (L82)
+			// The former leader only wants to release its followers and will not be elected (L82),
+			// so plan a campaign.
+			if g.aheadOf(m) {
 				g.elect.after = fmt.Sprintf("node %d stepped down", g.nodeOf(kv.ReplicaID(m.GetFrom())))
 				g.campaignInTurn(g.nodeOf(kv.ReplicaID(m.GetFrom())))
 			}
@@ -123,8 +132,10 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 		return false
 	}
 	switch {
-	case g.aheadOf(m): // it cannot win our vote, and we might win with its own
-	case m.GetType() == raftpb.MsgVote: // let the other one try first (L35)
+	case g.aheadOf(m):
+		// The candidate cannot win our vote, but we might win its vote, so do not delay our
+		// campaign.
+	case m.GetType() == raftpb.MsgVote: // let the candidate try first (L35)
 		g.elect.at = now.Add(p.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*p.CandidateRetry)))
 		g.elect.silent, g.elect.voting = silentLeader{}, true
 		g.set.plan(g)
@@ -135,9 +146,13 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 	return g.last.role != Leader || force || g.LeaseUntil() <= now
 }
 
-// aheadOf reports whether this replica has more of the log than a candidate. Who has most must not wait for those who
-// have less: they ask again and again, and in the end may find a replica that votes for them because its disk is an
-// older image of itself. A restarted replica votes only after a while, in which the others can elect the right one.
+// aheadOf reports whether this replica's log is more up to date than that of the candidate that
+// sent m.
+//
+// The replica with the most complete log must not delay its campaign for candidates with shorter
+// logs. They would retry until they found a replica that votes for them because its disk was
+// restored from an older image. A restarted replica withholds its vote for a while, which gives the
+// other replicas time to elect the right leader.
 func (g *Group) aheadOf(m *raftpb.Message) bool {
 	last := g.log.view.LastIndex()
 	term, err := g.log.view.Term(last)
@@ -147,7 +162,7 @@ func (g *Group) aheadOf(m *raftpb.Message) bool {
 	return m.GetLogTerm() < uint64(term) || m.GetLogTerm() == uint64(term) && m.GetIndex() < uint64(last)
 }
 
-// bindTo binds this replica to the leader whose message it just accepted (L10).
+// bindTo binds this replica to the leader whose message it has just accepted (L10).
 func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
 	if g.last.role != Follower || uint64(g.last.term) != m.GetTerm() || uint64(g.last.leader) != m.GetFrom() {
 		return
@@ -160,8 +175,8 @@ func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
 	g.set.addAwake(g)
 }
 
-// promiseEnded releases everything that was bound by a promise, and plans campaigns of those
-// whose leader is on that node (L4).
+// promiseEnded releases all bindings that depended on the promise to p's node, and plans campaigns
+// for the groups whose leader is on that node (L4).
 func (s *Set) promiseEnded(p *pair) {
 	for _, g := range s.groups {
 		bound := g.bind.node == p.node
@@ -171,7 +186,8 @@ func (s *Set) promiseEnded(p *pair) {
 		led := g.last.leader != 0 && g.nodeOf(g.last.leader) == p.node
 		if g.last.role == Follower && (bound || led) {
 			if led {
-				_ = g.rn.ForgetLeader() // else raft's own vote lease would ignore votes
+				// Otherwise Raft's own leader lease would make it ignore vote requests.
+				_ = g.rn.ForgetLeader()
 				g.refresh()
 			}
 			g.campaignAfterLapse(p.node)
@@ -181,7 +197,8 @@ func (s *Set) promiseEnded(p *pair) {
 	}
 }
 
-// reconfigure brings a configuration change into force, and is nil if it cannot.
+// reconfigure applies a configuration change to Raft and returns the new configuration. It returns
+// nil if the change cannot be applied.
 func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 	conf := g.rn.ApplyConfChange(cc)
 	if conf == nil {
@@ -192,11 +209,13 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 	g.desc = NextDescriptor(before, cc, g.conf)
 	if g.last.role == Leader {
 		for _, r := range before.Replicas {
-			g.learnNode(r.ID, r.Node) // one that is removed is still to be told that this is committed
+			// A removed replica still has to be told that its removal is committed.
+			g.learnNode(r.ID, r.Node)
 		}
 	}
 	g.wake()
-	if g.bind.node != 0 && !g.isVoter(g.bind.leader) { // L11: our leader is no member any more
+	// A binding ends when its leader is no longer a voter (L11).
+	if g.bind.node != 0 && !g.isVoter(g.bind.leader) {
 		g.bind = binding{}
 		g.elect.at = g.set.env.Now().Add(0) + kv.Instant(g.set.env.Rand(int64(g.set.params.CampaignRank)))
 		g.set.plan(g)
@@ -205,7 +224,7 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 	return g.conf
 }
 
-// confChange decodes an entry that changes the configuration.
+// confChange decodes the configuration change in e. The boolean is false if e is a normal entry.
 func confChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, bool, error) {
 	switch e.GetType() {
 	case raftpb.EntryConfChangeV2:

@@ -12,32 +12,35 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// election is what a replica without a leader plans.
+// election is the campaign state of a replica that has no leader.
 type election struct {
-	at     kv.Instant // of the next campaign; 0 = none planned
-	listed bool       // in the Set's list of campaigns
-	wanted bool       // a request waits for a leader: goes ahead of others
-	eager  uint8      // campaigns that are still to follow each other quickly
-	after  string     // what became of the last leader, for the operator
-	led    kv.Term    // the newest term in which this replica has stepped down
+	at     kv.Instant // time of the next campaign; 0 if none is planned
+	listed bool       // the group is in the Set's campaign list
+	wanted bool       // a request is waiting for a leader, so this campaign has priority
+	eager  uint8      // remaining campaigns to retry at the short eagerRetry interval
+	after  string     // what happened to the previous leader, for the operator log
+	led    kv.Term    // latest term in which this replica stepped down as leader
 
-	silent   silentLeader  // the campaign follows this leader's silence, and allows for a grace period (L87)
-	voting   bool          // votes are in flight, and the campaign allows for slow disks (L86)
-	deferred int           // campaigns left to healthier voters since a leader was last known (L84)
-	stretch  time.Duration // progress toward Raft's next tick while its clock is slowed (L86)
+	silent   silentLeader  // unresponsive leader that caused the campaign; may get a grace period (L87)
+	voting   bool          // votes are in flight, so the retry allows for slow disks (L86)
+	deferred int           // campaigns skipped for healthier voters since the last known leader (L84)
+	stretch  time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
 }
 
-// deferralsMax is how many campaigns a replica on a slow disk leaves to others: about 1.5 s, enough
-// for several rounds. After that it may be the only one that can win.
+// deferralsMax is the number of campaigns that a replica with a slow disk skips in favor of other
+// voters. That is about 1.5 s, enough for several election rounds. After that the replica
+// campaigns, because it may be the only one that can win.
 const deferralsMax = 16
 
-// campaignAfterLapse plans the turn of this replica among the survivors (L32, L34).
+// campaignAfterLapse plans a campaign after the promise to the leader's node has expired. The
+// surviving voters wait briefly and then campaign one after another (L32, L34).
 func (g *Group) campaignAfterLapse(dead kv.NodeID) {
 	g.elect.after = fmt.Sprintf("node %d was not heard for %s, or has started again", dead, g.set.params.SupportDuration)
 	g.campaignInTurn(dead)
 }
 
-// campaignInTurn plans a campaign in this replica's turn among the voters on other nodes than one.
+// campaignInTurn plans a campaign, delayed according to this replica's rank among the voters that
+// are not on node without.
 func (g *Group) campaignInTurn(without kv.NodeID) {
 	p, env := g.set.params, g.set.env
 	g.elect.at = env.Now().Add(p.CampaignWait+p.CampaignRank*time.Duration(g.rank(without))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1))
@@ -45,7 +48,8 @@ func (g *Group) campaignInTurn(without kv.NodeID) {
 	g.set.plan(g)
 }
 
-// campaignAfterOpen gives a group that just started a leader soon: in turns, as after a lapse.
+// campaignAfterOpen plans the first campaign of a newly opened group. The voters are staggered by
+// rank, as after an expired promise.
 func (g *Group) campaignAfterOpen() {
 	if !g.isVoter(g.replica) {
 		return
@@ -56,8 +60,9 @@ func (g *Group) campaignAfterOpen() {
 	g.set.plan(g)
 }
 
-// rank is this replica's place among the voters that are left, rotated by partition so that
-// each survivor takes its share of a dead node's leaderships.
+// rank returns this replica's position in the campaign order of the voters that are not on the dead
+// node. The order is rotated by partition ID, so that the dead node's leaderships are spread over
+// all survivors.
 func (g *Group) rank(dead kv.NodeID) int {
 	var left []uint64
 	for _, id := range g.conf.Voters {
@@ -73,10 +78,11 @@ func (g *Group) rank(dead kv.NodeID) int {
 	return (i + int(g.id%1024)) % len(left)
 }
 
-// Wanted notes that a request waits for the group to have a leader (L34).
+// Wanted records that a request is waiting for the group to have a leader, which gives its campaign
+// priority (L34).
 func (g *Group) Wanted() { g.elect.wanted = true }
 
-// plan puts the group into the list of planned campaigns if it has one.
+// plan adds the group to the campaign list if it has a campaign planned.
 func (s *Set) plan(g *Group) {
 	if g.elect.at != 0 && !g.elect.listed {
 		g.elect.listed = true
@@ -84,8 +90,8 @@ func (s *Set) plan(g *Group) {
 	}
 }
 
-// campaigns starts those that are due, at most CampaignsPerTick: the system partition first,
-// then groups that somebody waits for, then the rest.
+// campaigns starts up to CampaignsPerTick campaigns that are due: first that of the system
+// partition, then those of groups with waiting requests, then the rest.
 func (s *Set) campaigns() {
 	if s.env.Now() < s.clock.refuseUntil || len(s.lists.campaigns) == 0 {
 		return
@@ -132,7 +138,8 @@ func (g *Group) campaignDue() bool {
 	return true
 }
 
-// campaignTime returns the planned time of the campaign, postponed for what is slow right now.
+// campaignTime returns the planned time of the campaign, postponed to allow for delayed heartbeats,
+// slow disks and a stalled event loop.
 func (g *Group) campaignTime() kv.Instant {
 	due := g.elect.at
 	if g.elect.silent.node != 0 {
@@ -142,12 +149,13 @@ func (g *Group) campaignTime() kv.Instant {
 		due = due.Add(min(g.diskSlack(), 2*stallMax) + g.set.jitter.grace)
 	}
 	if g.set.health.loopStalled {
-		due = due.Add(2 * g.set.params.SupportDuration) // after all others, who may lack the log for it
+		// Campaign last, but still campaign: the other voters' logs may be too short to win.
+		due = due.Add(2 * g.set.params.SupportDuration)
 	}
 	return due
 }
 
-// standsAside reports whether this replica leaves the election to healthier voters (L84).
+// defersElection reports whether this replica leaves the election to healthier voters (L84).
 func (g *Group) defersElection() bool {
 	a := g.quorumAdvantage()
 	return g.set.health.diskBlocked || a == workingDisk || a == fasterDisk && g.elect.deferred < deferralsMax
@@ -160,7 +168,8 @@ func (g *Group) campaign() {
 		_ = g.rn.Campaign()
 	} else {
 		g.elect.deferred++
-		g.releaseFollowers() // others may still be bound to this replica from a term in which it led
+		// Followers may still be bound to this replica from a term in which it was the leader.
+		g.releaseFollowers()
 	}
 	g.elect.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
 	if g.elect.eager > 0 {
@@ -171,7 +180,8 @@ func (g *Group) campaign() {
 	g.markDirty()
 }
 
-// Tick is called every 10 ms: heartbeats, campaigns, raft's ticks.
+// Tick sends node heartbeats, starts campaigns and advances Raft's clocks when they are due. The
+// caller invokes it every 10 ms.
 func (s *Set) Tick() {
 	now := s.env.Now()
 	s.notePause(now)
@@ -191,8 +201,8 @@ func (s *Set) Tick() {
 	}
 }
 
-// sendHeartbeats requests support and reports the node's health. Loop 0 does so for the whole node.
-// While another loop is stalled it requests no support (L9).
+// sendHeartbeats requests support from all peers and reports the node's health. Loop 0 does this
+// for the whole node. It requests no support while another loop is stalled (L9).
 func (s *Set) sendHeartbeats(now kv.Instant) {
 	if s.support.loop != 0 {
 		return
@@ -205,7 +215,8 @@ func (s *Set) sendHeartbeats(now kv.Instant) {
 	s.sendHealth()
 }
 
-// needsTick reports whether raft's clock of this replica runs (L22).
+// needsTick reports whether this replica's Raft clock must advance. Only awake leaders and unbound
+// replicas are ticked (L22).
 func (g *Group) needsTick() bool {
 	if g.state.gone {
 		return false
@@ -216,7 +227,7 @@ func (g *Group) needsTick() bool {
 	return !g.bound()
 }
 
-// addAwake puts the group into the awake list if its clock is to run.
+// addAwake adds the group to the awake list if it needs ticks.
 func (s *Set) addAwake(g *Group) {
 	if !g.state.listed && g.needsTick() {
 		g.state.listed = true
@@ -247,9 +258,9 @@ func (s *Set) tickAwake() {
 	s.lists.awake = append(kept, s.lists.awake...)
 }
 
-// tickRaft advances Raft's clock, slowed so that an election timeout is longer by diskSlack and the
-// grace period (L86). That timeout also ends a transfer, and a leadership without a quorum. A
-// leader's heartbeats keep their pace.
+// tickRaft advances Raft's clock at a reduced rate, so that the election timeout is extended by
+// diskSlack plus the grace period (L86). The same timeout aborts a transfer and makes a leader
+// without a quorum step down. A leader still sends Raft heartbeats at the normal rate.
 func (g *Group) tickRaft(diskSlack time.Duration) {
 	s := g.set
 	timeout := time.Duration(s.params.ElectionTicks) * s.params.RaftTick
@@ -266,15 +277,16 @@ func (g *Group) tickRaft(diskSlack time.Duration) {
 	g.markDirty()
 }
 
-// stepLocal passes Raft one of the messages that its own clock produces.
+// stepLocal passes Raft a local message of a type that its own ticks normally produce.
 func (g *Group) stepLocal(t raftpb.MessageType) {
 	_ = g.rn.Step(&raftpb.Message{Type: t.Enum(), From: new(uint64(raft.LocalAppendThread))})
 }
 
 func (g *Group) tickLeader() {
-	busy := g.state.dirty // something of this turn has not reached raft's outputs yet
-	// Answers to heartbeats do not wait for a disk, but a transfer does. A leader that yields is the
-	// slow one itself, and must not wait for its own disk.
+	// Raft may have output from this iteration that has not been drained yet.
+	busy := g.state.dirty
+	// Heartbeat responses do not wait for a disk, but a transfer does, so a transfer gets extra
+	// time. The exception is a leader that yields because its own disk is slow.
 	var slack time.Duration
 	if g.HandsOver() && !g.shouldYield() {
 		slack = g.diskSlack()
@@ -287,7 +299,8 @@ func (g *Group) tickLeader() {
 	now := g.set.env.Now()
 	bs := g.rn.BasicStatus()
 	switch {
-	case g.lead.noLease == g.last.term && bs.LeadTransferee == 0: // L38: the transfer failed
+	case g.lead.noLease == g.last.term && bs.LeadTransferee == 0:
+		// The transfer failed, so start a new term (L38).
 		g.renewTerm()
 	case g.HandsOver():
 	case g.shouldYield():
@@ -301,7 +314,7 @@ func (g *Group) tickLeader() {
 	}
 }
 
-// renewTerm steps down and campaigns: a new term may have a lease again.
+// renewTerm steps down and campaigns immediately, because only a new term can have a lease again.
 func (g *Group) renewTerm() {
 	g.StepDown()
 	if g.last.role != Leader {
@@ -310,11 +323,12 @@ func (g *Group) renewTerm() {
 	}
 }
 
-// HandOver transfers leadership to the best voter, however much of the log that lacks, else steps down: who must
-// not lead on has no better choice.
+// HandOver transfers leadership to the best available voter, however far behind its log is, or
+// steps down if there is none. It is meant for a leader that must stop leading.
 func (g *Group) HandOver() {
 	if len(g.conf.Voters) == 1 && !g.joint() {
-		return // there is nobody, and the only voter cannot step down: its lease must stay
+		// A sole voter has no successor and cannot step down, so it must keep its lease.
+		return
 	}
 	if best := g.bestSuccessor(); best == 0 || !g.transferTo(best) {
 		g.lead.noLease = g.last.term
@@ -323,7 +337,8 @@ func (g *Group) HandOver() {
 	}
 }
 
-// Transfer hands leadership to a voter that can lead soon; else it says why that one cannot, and nothing has changed.
+// Transfer starts a leadership transfer to the given voter. If that voter could not take over
+// promptly, Transfer changes nothing and returns an error with the reason.
 func (g *Group) Transfer(to kv.ReplicaID) *kv.Error {
 	if err := g.checkSuccessor(to); err != nil {
 		return err
@@ -332,8 +347,9 @@ func (g *Group) Transfer(to kv.ReplicaID) *kv.Error {
 	return nil
 }
 
-// handTo hands leadership to a voter. The lease of the term is given up first and never
-// comes back: the votes that a transfer causes pass every binding (L37).
+// transferTo starts a leadership transfer to a voter and reports whether it did. It first gives up
+// the lease for the rest of the term, because the vote requests of a transfer override all bindings
+// (L37).
 func (g *Group) transferTo(to kv.ReplicaID) bool {
 	if g.last.role != Leader || to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) {
 		return false
@@ -349,7 +365,9 @@ func (g *Group) transferTo(to kv.ReplicaID) bool {
 	return true
 }
 
-// passOn lets the successor campaign once all is committed that was proposed: whoever waits for that has an answer first (L37).
+// maybeStartTransfer tells Raft to transfer leadership to the chosen successor once all proposals
+// are committed, so that the clients waiting for them get their responses first (L37). If now is
+// set, it does not wait.
 func (g *Group) maybeStartTransfer(now bool) {
 	if to := g.lead.successor; to != 0 && (now || g.lead.pendingSince == 0) {
 		g.lead.successor = 0
@@ -358,11 +376,12 @@ func (g *Group) maybeStartTransfer(now bool) {
 	}
 }
 
-// HandsOver reports whether the leader has begun to give its leadership away: it gets nothing more into the log of this term.
+// HandsOver reports whether the leader has begun to transfer its leadership. It appends no more
+// entries in this term.
 func (g *Group) HandsOver() bool { return g.Leads() && g.lead.noLease == g.last.term }
 
-// StepDown makes a leader a follower of nobody: the first MsgCheckQuorum marks all inactive,
-// the second finds no quorum (L41). A group of one voter cannot step down.
+// StepDown turns a leader into a follower with no known leader. The first MsgCheckQuorum marks all
+// followers inactive, and the second finds no quorum (L41). A sole voter cannot step down.
 func (g *Group) StepDown() {
 	for range 2 {
 		g.stepLocal(raftpb.MsgCheckQuorum)
@@ -371,7 +390,8 @@ func (g *Group) StepDown() {
 	g.markDirty()
 }
 
-// PeerLost says that the stream to a node broke or dropped something (L24).
+// PeerLost notifies the Set that the connection to node n broke or dropped a message. Leaders with
+// a replica on that node wake up and report it unreachable to Raft (L24).
 func (s *Set) PeerLost(n kv.NodeID) {
 	if p := s.support.pair(n); p != nil {
 		p.arrivals.lost = true
@@ -389,7 +409,7 @@ func (s *Set) PeerLost(n kv.NodeID) {
 	}
 }
 
-// SnapshotSent tells raft how the streaming of a snapshot ended.
+// SnapshotSent reports to Raft whether a snapshot transfer succeeded.
 func (g *Group) SnapshotSent(to kv.ReplicaID, ok bool) {
 	status := raft.SnapshotFinish
 	if !ok {

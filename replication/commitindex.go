@@ -6,14 +6,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A configuration comes into force when its change is known to be committed, and raft learns that from leaders only. So when
-// a leader is lost in the middle of a change, the replica with the longest log may still take itself for a learner, or wait
-// for the vote of a replica that has none any more. It would do so for ever, though a majority of every configuration lives (etcd-io/etcd#12359).
-// Therefore requests for votes, and their answers, carry the sender's commit index (L76). A replica with the same entry
-// at that index has the same entries before it: they are committed there as well.
+// A configuration takes effect when its change is known to be committed, and Raft learns the commit
+// index only from leaders. If the leader is lost in the middle of a change, the replica with the
+// longest log may still consider itself a learner, or may wait for the vote of a replica that is no
+// longer a voter. The group would then stay leaderless forever, although a majority of every
+// configuration is alive (etcd-io/etcd#12359).
+//
+// Therefore vote requests and responses carry the sender's commit index (L76). By the log matching
+// property, a replica that has the same entry at that index also has the same entries before it, so
+// it can treat them as committed.
 
-// committed is an index that is known to be committed and durable here, with its term; 0 if there is none. What raft
-// knows may be ahead of the log, which can have another entry there until the writes under way are processed.
+// committed returns an index that is known to be committed and is durable on this replica, and its
+// term. It returns 0 if there is none. That includes the time while writes are in flight, because
+// the log may still hold a different entry at Raft's commit index.
 func (g *Group) committed() (kv.LogIndex, kv.Term) {
 	if len(g.log.queue) > 0 || g.Installing() {
 		return 0, 0
@@ -26,20 +31,23 @@ func (g *Group) committed() (kv.LogIndex, kv.Term) {
 	return c, t
 }
 
-// learnCommit takes over the commit index of a request for a vote, or of a refusal. It matters only to a replica
-// that nobody leads, and that has a change of the configuration in its log of which it does not know whether it is committed.
+// learnCommit adopts the commit index carried by a vote request or a vote rejection. It does so
+// only on a replica that has no leader and whose log holds a configuration change that is not known
+// to be committed.
 func (g *Group) learnCommit(f Frame) {
 	m := f.Message
 	if f.Commit <= g.Commit() || g.Commit() >= g.log.changed || g.last.leader != 0 || g.last.role == Leader || g.bound() || g.Installing() {
 		return
 	}
 	if request := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote; request != (g.last.role == Follower) || !request && !m.GetReject() {
-		return // a candidate who is granted votes goes on
+		// Followers learn from requests, and candidates from rejections. A candidate that is
+		// granted votes continues its campaign.
+		return
 	}
 	if t, err := g.log.view.Term(f.Commit); err != nil || uint64(t) != f.Tag {
 		return
 	}
-	// raft learns of a commit index by an append, here one without entries that the replica sends itself.
+	// Raft learns the commit index from an append, so the replica sends itself an empty one.
 	self := new(uint64(g.replica))
 	_ = g.rn.Step(&raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: self, To: self, Term: new(g.rn.BasicStatus().GetTerm()),
@@ -47,7 +55,8 @@ func (g *Group) learnCommit(f Frame) {
 	})
 	_ = g.rn.ForgetLeader()
 	g.refresh()
-	g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait) // it may be the one who can win, now
+	// This replica may now be the one that can win.
+	g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait)
 	g.set.plan(g)
 	g.markDirty()
 }

@@ -9,15 +9,17 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Cut is the entry that splits a partition. It is a change of the configuration that changes no member: raft lets only one be under
-// way, so splits and changes of replicas exclude each other.
+// Cut returns the split entry that divides a partition into lower and upper. The entry is a
+// configuration change that changes no member. Raft allows only one pending configuration change,
+// so splits and membership changes are mutually exclusive.
 func Cut(lower, upper *kv.Descriptor) *raftpb.ConfChangeV2 {
 	cc := change(lower, raftpb.ConfChangeTransitionAuto, single(raftpb.ConfChangeUpdateNode, lower.Replicas[0].ID))
 	cc.Context = kv.AppendDescriptor(cc.Context, upper)
 	return cc
 }
 
-// SplitOff is the partition that a change splits off, nil if it is no cut.
+// SplitOff returns the descriptor of the partition that cc splits off, or nil if cc is not a split
+// entry.
 func SplitOff(cc *raftpb.ConfChangeV2) *kv.Descriptor {
 	if _, upper, err := decodeContext(cc); err == nil {
 		return upper
@@ -25,7 +27,8 @@ func SplitOff(cc *raftpb.ConfChangeV2) *kv.Descriptor {
 	return nil
 }
 
-// decodeContext reads the descriptor that a change brings, and that of the new partition if it is a cut.
+// decodeContext decodes the Context of a configuration change: the group's next descriptor and, for
+// a split entry, the descriptor of the new partition.
 func decodeContext(cc *raftpb.ConfChangeV2) (next, upper *kv.Descriptor, err error) {
 	d := kv.NewDecoder("descriptor", cc.GetContext())
 	next = d.Descriptor()
@@ -35,8 +38,10 @@ func decodeContext(cc *raftpb.ConfChangeV2) (next, upper *kv.Descriptor, err err
 	return next, upper, d.Finish()
 }
 
-// cutCommitted writes the commit index to the log, ahead of anything of the new replica: after a crash the cut is applied again
-// before anybody is heard (rule X6). Followers are told at once, since the new partition needs their votes.
+// splitCommitted handles a committed split entry. It writes the commit index to the log before any
+// record of the new replica, so that after a crash the split is reapplied without help from other
+// nodes (rule X6). It also sends the commit index to the followers immediately, because the new
+// partition needs their votes.
 func (g *Group) splitCommitted(index kv.LogIndex) {
 	g.state.lastSplit = index
 	if l := g.log; l.hard.Commit < index {
@@ -46,19 +51,24 @@ func (g *Group) splitCommitted(index kv.LogIndex) {
 	g.sendDeferred()
 }
 
-// LastCut is the index of the newest cut that was committed since the replica was opened, 0 if none was.
+// LastCut returns the index of the latest split entry committed since the replica was opened, or 0
+// if there is none.
 func (g *Group) LastCut() kv.LogIndex { return g.state.lastSplit }
 
-// Replaying reports whether entries are still to be applied that were known to be committed when the replica was opened.
+// Replaying reports whether the replica is still applying entries that were known to be committed
+// when it was opened.
 func (g *Group) Replaying() bool { return g.state.applied < g.state.replayTo }
 
-// Of a partition that a split has just made.
+// These constants govern the first election of a partition created by a split. The replica on the
+// old leader's node retries quickly, because the other replicas may not exist yet.
 const (
-	eagerCampaigns = 8                    // so often the replica beside the old leader asks, since the others may not be there yet
-	eagerRetry     = 5 * time.Millisecond // at each tick
+	eagerCampaigns = 8                    // number of quick retries
+	eagerRetry     = 5 * time.Millisecond // shorter than a tick, so it retries on every tick
 )
 
-// Born plans the first election of a partition that a split has made: the replica beside the old leader goes first, and at once.
+// Born plans the first election of a partition created by a split. The replica on the node of the
+// parent partition's leader passes first=true and campaigns immediately. The other replicas wait
+// longer than usual.
 func (g *Group) Born(first bool) {
 	switch {
 	case g.elect.at == 0:

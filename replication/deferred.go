@@ -8,14 +8,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// After each commit raft sends every follower the new commit index in an append without
-// entries, which is answered like any other. Under load the next append with entries carries the same index a
-// moment later. So a leader defers appends without entries until the next tick of the
-// node, and drops them when one with entries goes to the same follower. That saves half of the messages of
-// a busy group. Nobody waits for a follower to know a commit index: follower reads depend on
-// closed timestamps, and sleep waits for the answer (L26). A probe without entries comes a tick later.
+// After each commit, Raft sends every follower the new commit index in an empty append, and the
+// follower responds to it. Under load, the next append with entries carries the same index a moment
+// later. A leader therefore defers empty appends until the node's next tick, and drops them if it
+// sends entries to the same follower first. This halves the messages of a busy group.
+//
+// No request waits for a follower to learn the commit index: follower reads depend on closed
+// timestamps, and a leader sleeps only after the follower has responded (L26). An empty probe is
+// delayed by one tick.
 
-// sendNow reports whether an append is to be sent now. If not, it is deferred, or on its way already.
+// sendNow reports whether append m should be sent now. If not, m was deferred or duplicates an
+// append that is already in flight.
 func (g *Group) sendNow(m *raftpb.Message) bool {
 	if g.last.role != Leader {
 		return true
@@ -25,7 +28,7 @@ func (g *Group) sendNow(m *raftpb.Message) bool {
 	if len(m.GetEntries()) > 0 && !g.admit(m) {
 		return false
 	}
-	if len(m.GetEntries()) > 0 { // admit may have removed the entries as well
+	if len(m.GetEntries()) > 0 { // check again: admit may have removed the entries
 		return true
 	}
 	if len(g.lead.deferred) == 0 {
@@ -44,8 +47,8 @@ func (s *Set) sendDeferred() {
 	}
 }
 
-// sendDeferred of one group also runs when a leadership ends: after a leader is removed,
-// only these messages say that its removal is committed.
+// sendDeferred sends the group's deferred appends. It also runs when a leadership ends, because
+// only these messages tell the followers of a removed leader that the removal is committed.
 func (g *Group) sendDeferred() {
 	deferred := g.lead.deferred
 	g.lead.deferred = nil

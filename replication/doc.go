@@ -1,32 +1,36 @@
 // Package replication makes the replicas of a partition agree on one log. It wraps one
-// go.etcd.io/raft RawNode a replica and adds what raft leaves to its user: liveness of
-// node pairs instead of groups, leader leases, sleep of idle groups, the order of log
-// writes, snapshots and membership.
+// go.etcd.io/raft RawNode per replica and adds the parts that the library leaves to its user:
+// liveness tracking per pair of nodes instead of per group, leader leases, quiescence of idle
+// groups, ordering of log writes, snapshots and membership changes.
 //
 //	node ──Tick, Receive, Propose, Stored, Applied──►┌─────────────── Set ───────────────┐
-//	                                                 │ Support   who promises what to whom│
-//	                                                 │ Group 1   raft, binding, lease     │
-//	node ◄──Env: Send, Append, Apply, Changed────────│ Group 2   …                        │
-//	                                                 └────────────────────────────────────┘
+//	                                                 │ Support   promises between nodes  │
+//	                                                 │ Group 1   Raft, binding, lease    │
+//	node ◄──Env: Send, Append, Apply, Changed────────│ Group 2   …                       │
+//	                                                 └───────────────────────────────────┘
 //
-// A Set is all groups of one event loop of a node, mostly its only one. It is a deterministic machine: time comes in as an
-// argument, randomness from Env, and everything it wants goes out through Env. It never
+// A Set holds all Raft groups of one event loop; most nodes run a single loop. It is a
+// deterministic state machine: time, randomness and all side effects go through Env. It never
 // starts a goroutine, opens a file or socket, or reads a clock.
 //
-// The rules are those of docs/design/liveness.md (L1-L88 in comments here) and of the
-// storage contract in docs/design/storage.md (43-57). In short:
+// Comments cite the rules of docs/design/liveness.md (L1 to L88) and of docs/design/storage.md (43
+// to 57). In summary:
 //
-//   - Node Y, or with several loops each loop of it for its own replicas, promises node X its support for
-//     SupportDuration, renewed by a heartbeat (Support). While the promise runs, a replica on Y that follows a leader on X is bound:
-//     it neither votes nor campaigns, and is not ticked.
-//   - A leader's lease ends when the promises of a quorum of its voters end (lease.go). Only a
-//     replica that acknowledged this leader in this term under the running epoch counts.
-//   - A leader whose followers have everything goes to sleep (sleep.go): no ticks, no messages.
-//   - Disk health (health.go) and late heartbeats (grace.go) decide when a handover or an
-//     election starts, never when a lease ends.
-//   - A log write is answered in order, and only when it and all earlier ones of its group
-//     are durable (append.go).
+//   - Node X sends a heartbeat to node Y, and Y responds with a promise of support that lasts for
+//     SupportDuration (Support). While the promise is active, every replica on Y that follows a
+//     leader on X is bound: it does not vote or campaign, and it is not ticked. An uninterrupted
+//     series of promises is called an epoch. If Y has several event loops, each loop promises for
+//     its own replicas.
+//   - A leader's lease lasts as long as the promises from a quorum of its voters (lease.go). A
+//     voter counts only if it has acknowledged this leader in the current term and the current
+//     epoch.
+//   - A leader whose followers are fully caught up goes to sleep (sleep.go): it is not ticked and
+//     sends no messages.
+//   - Disk health (health.go) and delayed heartbeats (grace.go) affect when a leadership transfer
+//     or an election starts. They never affect when a lease expires.
+//   - The responses to a log write are delivered in order, and only after that write and all
+//     earlier writes of its group are durable (append.go).
 //
-// The consensus protocol is Raft (Ongaro, "Consensus: Bridging Theory and Practice", 2014)
-// as raft v3.7 implements it; the leases follow the idea of store liveness.
+// The consensus protocol is Raft (Ongaro, "Consensus: Bridging Theory and Practice", 2014) as
+// implemented by raft v3.7. The leases follow the idea of store liveness.
 package replication

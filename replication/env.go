@@ -7,46 +7,53 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Frame carries one raft message between two replicas.
+// Frame carries one Raft message between two replicas.
 type Frame struct {
 	Partition kv.PartitionID
 	Message   *raftpb.Message
-	// Tag of an answer to a leader is the epoch under which the sender is bound to the receiver, at the moment of
-	// sending, in the message's term; 0 if it is not (L13). Of requests for votes and their answers it is the term of
-	// the entry at Commit (L76).
+	// Tag has two meanings. In a response to a leader, it is the epoch under which the sender is
+	// bound to that leader at send time and in the message's term, or 0 if the sender is not bound
+	// (L13). In a vote request or response, it is the term of the entry at Commit (L76).
 	Tag uint64
-	// Commit is the sender's commit index (L26, L76), in the same messages.
+	// Commit is the sender's commit index. It is set in the same messages as Tag. A leader needs it
+	// to decide whether it can sleep (L26), and a candidate to learn of committed configuration
+	// changes (L76).
 	Commit kv.LogIndex
 }
 
-// Env takes what the groups want done. Calls do not re-enter the Set.
+// Env carries out the side effects of a Set. Its methods must not call back into the Set.
 type Env interface {
-	// Now is the time of the current input.
+	// Now returns the time of the input being processed.
 	Now() kv.Instant
-	// Rand is a number in [0, n) from the node's seeded source.
+	// Rand returns a number in [0, n) from the node's seeded random source.
 	Rand(n int64) int64
-	// Send queues a message for a node. Heartbeats go ahead of everything else (L8).
+	// Send queues a message for a node. Node heartbeats take priority over all other messages (L8).
 	Send(to kv.NodeID, f Frame)
 	SendHeartbeat(to kv.NodeID, h Heartbeat)
 	SendHeartbeatAck(to kv.NodeID, a HeartbeatAck)
-	// SendSnapshot asks for a snapshot of the group to be streamed to a replica that is too far behind.
+	// SendSnapshot requests a snapshot transfer to a replica that is too far behind to catch up
+	// from the log.
 	SendSnapshot(g *Group, to kv.ReplicaID, m *raftpb.Message)
-	// Append queues a log write; Set.Stored is called once it is processed.
+	// Append queues a log write. The Env calls Set.Stored when the write has completed.
 	Append(a *Append)
-	// Apply hands over committed entries, in order; Set.Applied is called once they are applied. The group's configuration
-	// changes among them are in force already; confStates[i] belongs to entries[i], nil for others.
+	// Apply passes committed entries to the state machine, in order. The Env calls Set.Applied when
+	// they are applied. Configuration changes among the entries are already in effect in Raft.
+	// confStates[i] is the configuration that results from entries[i], or nil for a normal entry.
 	Apply(g *Group, entries []*raftpb.Entry, confStates []*raftpb.ConfState, done Responses)
-	// Install asks for the received snapshot to replace the group's state; Set.Installed is called once it has.
+	// Install requests that a received snapshot replace the group's state. The Env calls
+	// Set.Installed when that is done.
 	Install(g *Group, s *raftpb.Snapshot)
-	// Changed says that the group's role, term or known leader changed.
+	// Changed reports that the group's role, term or known leader has changed.
 	Changed(g *Group)
-	// ReadReady says that every entry that was committed when ReadIndex(ctx) was asked is at or below index.
+	// ReadReady completes a ReadIndex request: every entry that was committed when ReadIndex(ctx)
+	// was called is at or below index.
 	ReadReady(g *Group, ctx uint64, index kv.LogIndex)
 	// ReadEntry reads an entry back from the log.
 	ReadEntry(p wal.Position, e *wal.Entry) error
-	// Faulty says that the group's log cannot be read: the replica must stop for good (rule 56).
+	// Faulty reports that the group's log is unreadable or inconsistent. The replica must stop
+	// permanently (rule 56).
 	Faulty(g *Group, err error)
 }
 
-// Responses are messages that raft must get once a piece of storage work is done.
+// Responses are messages that must be delivered to Raft after a log write or an apply completes.
 type Responses []*raftpb.Message

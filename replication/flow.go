@@ -1,16 +1,17 @@
 package replication
 
-// Flow bounds one group's traffic. A follower that needs more falls behind to its log, and then to a
-// snapshot, never into the leader's memory. The zero value of a field means its default.
+// Flow holds the flow control limits of one group. A follower that cannot keep up is served from
+// the log on disk, and eventually by a snapshot; its backlog never accumulates in the leader's
+// memory. A zero field selects the default.
 type Flow struct {
-	MessageBytesMax     uint64 // entries in one append message
-	ApplyBytesMax       uint64 // entries handed out for apply and not applied
-	UncommittedBytesMax uint64 // proposed and not applied
-	InflightMessagesMax int    // appends on their way to one follower
-	InflightBytesMax    uint64 // the same in bytes
+	MessageBytesMax     uint64 // size of the entries in one append message
+	ApplyBytesMax       uint64 // size of the entries passed to the applier and not yet applied
+	UncommittedBytesMax uint64 // size of the entries proposed and not yet applied
+	InflightMessagesMax int    // number of in-flight appends per follower
+	InflightBytesMax    uint64 // size of the in-flight appends per follower
 }
 
-// DefaultFlow is what a node works with.
+// DefaultFlow returns the default flow control limits.
 func DefaultFlow() Flow {
 	return Flow{
 		MessageBytesMax: 1 << 20, ApplyBytesMax: 16 << 20, UncommittedBytesMax: 32 << 20,
@@ -18,7 +19,7 @@ func DefaultFlow() Flow {
 	}
 }
 
-// WithDefaults is the flow with its zero fields filled in.
+// WithDefaults returns f with its zero fields set to the defaults.
 func (f Flow) WithDefaults() Flow {
 	d := DefaultFlow()
 	setDefault(&f.MessageBytesMax, d.MessageBytesMax)
@@ -35,18 +36,18 @@ func setDefault[T int | uint64](field *T, value T) {
 	}
 }
 
-// Load is what a group holds in memory of what comes and goes.
+// Load describes how much a group currently holds in its in-memory queues.
 type Load struct {
-	Uncommitted      int   // entries proposed here in this term and not committed
-	UncommittedBytes int64 // of their commands
-	Writes           int   // log writes handed out and not processed
-	WriteBytes       int64 // of their entries
-	StalledBytes     int64 // of entries that wait for a snapshot to be in place
-	Held             int   // appends without entries that wait for the next tick
-	Reads            int   // questions for a proof of leadership
+	Uncommitted      int   // uncommitted entries that this leader proposed in its term
+	UncommittedBytes int64 // total size of the uncommitted entries
+	Writes           int   // log writes in flight
+	WriteBytes       int64 // total size of the entries in those writes
+	StalledBytes     int64 // total size of the entries queued behind a snapshot installation
+	Held             int   // empty appends deferred until the next tick
+	Reads            int   // pending ReadIndex requests
 }
 
-// Load looks at the queues of the group.
+// Load returns the current sizes of the group's queues.
 func (g *Group) Load() Load {
 	l := Load{
 		Uncommitted: g.lead.uncommitted.entries, UncommittedBytes: g.lead.uncommitted.bytes,
@@ -73,7 +74,8 @@ func bytesOf(a *Append) (n int64) {
 	return n
 }
 
-// uncommitted is what a leader has proposed in its term and not seen committed.
+// uncommitted counts the entries that a leader has proposed in its term and that are not yet
+// committed.
 type uncommitted struct {
 	entries int
 	bytes   int64

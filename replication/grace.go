@@ -8,13 +8,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file decides how long a silent node is waited for after its promise has lapsed (L87). When
-// CPUs are starved or the network delays all messages, the next leader would be just as late.
+// This file computes the grace period: how long followers keep waiting for an unresponsive leader
+// after the promise to its node has expired (L87). When CPUs are starved or the network delays all
+// messages, a new leader would be just as slow.
 
 const (
-	// The grace period is graceFactor times the lateness that heartbeats have reached in
-	// latenessRepeats of the last latenessSeconds. The factor is large because only near misses
-	// are counted, and the delays to be bridged are the tail beyond them.
+	// The grace period is graceFactor times the heartbeat delay that was reached in latenessRepeats
+	// of the last latenessSeconds seconds. The factor is large because only delays that nearly
+	// ended a promise are measured, whereas the grace period has to cover the longer delays in the
+	// tail of the distribution.
 	graceFactor     = 10
 	graceMax        = 3 * time.Second
 	latenessSeconds = 30
@@ -28,18 +30,18 @@ type arrivals struct {
 	lost     bool // the connection broke after the last heartbeat
 }
 
-// jitter sums up how regularly this loop runs and hears its peers.
+// jitter summarizes how regularly this loop runs and receives heartbeats from its peers.
 type jitter struct {
 	grace       time.Duration
 	tickedAt    kv.Instant
-	listenUntil kv.Instant // this loop was paused, and hears out its peers until then
+	listenUntil kv.Instant // after a pause of this loop, wait until then for the peers' heartbeats
 }
 
-// lateAfter is the gap between two heartbeats, or two ticks, that a calm node does not exceed.
+// lateAfter returns the longest normal gap between two heartbeats or two ticks.
 func (p *Params) lateAfter() time.Duration { return 2 * p.HeartbeatInterval }
 
-// arrived records a heartbeat. A gap that ended a promise is not counted: it looks like a freeze or
-// a restart, and failover must stay fast however often those happen.
+// arrived records the arrival of a heartbeat. A gap long enough to end a promise is not counted: it
+// suggests a freeze or a restart, and failover must stay fast however often those happen.
 func (a *arrivals) arrived(now kv.Instant, p *Params) {
 	if gap := time.Duration(now - a.last); a.last != 0 && gap > p.lateAfter() && gap < p.SupportDuration {
 		a.lateness.Add(now, gap-p.lateAfter())
@@ -47,8 +49,8 @@ func (a *arrivals) arrived(now kv.Instant, p *Params) {
 	a.last, a.lost = now, false
 }
 
-// notePause notices that this loop has not run for a while. The silence of its peers during that
-// time says nothing about them.
+// notePause detects that this loop has not run for a while. The absence of heartbeats during such a
+// pause is no evidence that the peers have failed.
 func (s *Set) notePause(now kv.Instant) {
 	j := &s.jitter
 	if gap := time.Duration(now - j.tickedAt); j.tickedAt != 0 && gap > s.params.lateAfter() {
@@ -56,8 +58,8 @@ func (s *Set) notePause(now kv.Instant) {
 	}
 }
 
-// measureGrace derives the grace period from the median peer. A single late peer earns none,
-// because replacing it as a leader does help.
+// measureGrace derives the grace period from the heartbeat delays of the median peer. A single slow
+// peer causes no grace period, because replacing it as leader does help.
 func (s *Set) measureGrace(now kv.Instant) {
 	var buf [8]time.Duration
 	late := buf[:0]
@@ -73,22 +75,24 @@ func (s *Set) measureGrace(now kv.Instant) {
 	}
 }
 
-// silentLeader names the process whose promise lapsed while it led a group.
+// silentLeader identifies the process that was leading a group when the promise to it expired.
 type silentLeader struct {
 	node        kv.NodeID
 	incarnation uint64
 }
 
-// graceFor returns when to campaign against a silent leader, given the time planned for a calm
-// cluster.
+// graceFor returns when to campaign against an unresponsive leader. planned is the time that would
+// apply without a grace period.
 func (s *Set) graceFor(l silentLeader, planned kv.Instant) kv.Instant {
 	p := s.support.pair(l.node)
 	if p == nil || p.arrivals.lost || p.theirIncarnation != l.incarnation {
-		return planned // the process has most likely ended
+		return planned // the process has most likely terminated
 	}
 	due, resumed := planned.Add(s.jitter.grace), planned.Add(s.jitter.grace+s.params.SupportDuration)
 	if p.active {
-		return resumed // it is heard again, and its next Raft heartbeat binds this replica
+		// The node is sending heartbeats again, and the leader's next Raft heartbeat will bind this
+		// replica.
+		return resumed
 	}
 	return max(due, min(s.jitter.listenUntil, resumed))
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Role is what a replica is at the moment.
+// Role is the current Raft role of a replica.
 type Role uint8
 
-// The roles.
+// The Raft roles. Candidate includes pre-candidates.
 const (
 	Follower Role = iota
 	Candidate
@@ -30,7 +30,7 @@ func (r Role) String() string {
 	return "follower"
 }
 
-// raftStatus is what raft said of this replica when it was last asked.
+// raftStatus is the state of the replica as last read from Raft.
 type raftStatus struct {
 	role   Role
 	pre    bool // pre-candidate
@@ -38,14 +38,15 @@ type raftStatus struct {
 	leader kv.ReplicaID
 }
 
-// Group is one replica of one partition: a raft RawNode with the rules around it.
+// Group is the local replica of one partition: a Raft RawNode plus kvd's rules for leases,
+// elections and log writes.
 type Group struct {
 	id      kv.PartitionID
 	replica kv.ReplicaID
 	set     *Set
 	rn      rawNode
 	log     *logStore
-	desc    *kv.Descriptor // as of the newest configuration in force; names the nodes of replicas
+	desc    *kv.Descriptor // descriptor of the current configuration; maps replicas to nodes
 	conf    *raftpb.ConfState
 	last    raftStatus
 	bind    binding
@@ -54,16 +55,17 @@ type Group struct {
 	state   lifecycle
 }
 
-// lifecycle is what concerns the existence of the replica and its place in the Set's lists.
+// lifecycle tracks a replica's apply progress, whether it has stopped, and its membership in the
+// Set's lists.
 type lifecycle struct {
-	applied      kv.LogIndex   // by the state machine, as reported to Set.Applied
-	appliedTerm  kv.Term       // of the entry at applied
-	replayTo     kv.LogIndex   // known to be committed when it was opened
-	lastSplit    kv.LogIndex   // of the newest split since then
-	listed       bool          // in the Set's awake list
-	dirty        bool          // in the Set's list of groups whose raft may have something to say
-	gone         bool          // stopped; whatever still arrives for it is dropped
-	learnedNodes []replicaNode // nodes of replicas that the descriptor does not name yet
+	applied      kv.LogIndex   // applied index, as reported to Set.Applied
+	appliedTerm  kv.Term       // term of the entry at the applied index
+	replayTo     kv.LogIndex   // commit index at the time the replica was opened
+	lastSplit    kv.LogIndex   // index of the latest split entry committed since then
+	listed       bool          // the group is in the Set's awake list
+	dirty        bool          // the group is in the Set's dirty list
+	gone         bool          // the replica has stopped and drops all further input
+	learnedNodes []replicaNode // nodes of replicas that are not in the descriptor yet
 }
 
 type replicaNode struct {
@@ -71,15 +73,15 @@ type replicaNode struct {
 	node    kv.NodeID
 }
 
-// OpenGroup is what a replica starts from (rule 52).
+// OpenGroup is the persistent state from which a replica starts (rule 52).
 type OpenGroup struct {
 	Descriptor  *kv.Descriptor
 	Replica     kv.ReplicaID
 	View        *wal.View
 	HardState   wal.HardState
-	Applied     kv.LogIndex // as flushed
+	Applied     kv.LogIndex // applied index that the engine has flushed
 	AppliedTerm kv.Term
-	Conf        *raftpb.ConfState // as of Applied
+	Conf        *raftpb.ConfState // configuration as of Applied
 }
 
 // Open starts a replica and adds it to the Set.
@@ -107,7 +109,7 @@ func (s *Set) Open(o OpenGroup) (*Group, error) {
 	return g, nil
 }
 
-// Close stops the replica; it answers nothing any more.
+// Close stops the replica. It responds to no further messages.
 func (g *Group) Close() {
 	g.sendDeferred()
 	g.state.gone = true
@@ -115,22 +117,22 @@ func (g *Group) Close() {
 	g.set.remove(g)
 }
 
-// Partition is the partition of the group.
+// Partition returns the ID of the group's partition.
 func (g *Group) Partition() kv.PartitionID { return g.id }
 
-// Replica is this replica's id, the raft peer id.
+// Replica returns this replica's ID, which is also its Raft peer ID.
 func (g *Group) Replica() kv.ReplicaID { return g.replica }
 
-// Term is raft's current term.
+// Term returns the current Raft term.
 func (g *Group) Term() kv.Term { return g.last.term }
 
-// Role is the replica's role.
+// Role returns the replica's current role.
 func (g *Group) Role() Role { return g.last.role }
 
 // Leads reports whether the replica is the leader of its term.
 func (g *Group) Leads() bool { return g.last.role == Leader }
 
-// LeaderNode is the node of the known leader, 0 if none is known.
+// LeaderNode returns the node of the known leader, or 0 if no leader is known.
 func (g *Group) LeaderNode() kv.NodeID {
 	if g.last.leader == 0 {
 		return 0
@@ -138,23 +140,24 @@ func (g *Group) LeaderNode() kv.NodeID {
 	return g.nodeOf(g.last.leader)
 }
 
-// Descriptor is the newest one in force here; it must not be changed.
+// Descriptor returns the descriptor currently in effect on this replica. The caller must not modify
+// it.
 func (g *Group) Descriptor() *kv.Descriptor { return g.desc }
 
-// Conf is raft's configuration in force; it must not be changed.
+// Conf returns the Raft configuration currently in effect. The caller must not modify it.
 func (g *Group) Conf() *raftpb.ConfState { return g.conf }
 
-// Applied is the last index that the state machine has applied.
+// Applied returns the last index that the state machine has applied.
 func (g *Group) Applied() kv.LogIndex { return g.state.applied }
 
-// Commit is raft's commit index.
+// Commit returns Raft's commit index.
 func (g *Group) Commit() kv.LogIndex { return kv.LogIndex(g.rn.BasicStatus().GetCommit()) }
 
-// LastIndex is the last log index that is durable here.
+// LastIndex returns the last log index that is durable on this replica.
 func (g *Group) LastIndex() kv.LogIndex { return g.log.view.LastIndex() }
 
-// LastProposed is the index of the newest entry that was handed to the log here, durable or not. Once
-// the Set is drained, a leader has proposed none above it.
+// LastProposed returns the index of the newest entry submitted to the local log, whether or not it
+// is durable yet. After Set.Drain, this covers all of a leader's proposals.
 func (g *Group) LastProposed() kv.LogIndex {
 	for i := len(g.log.queue) - 1; i >= 0; i-- {
 		if es := g.log.queue[i].Log.Entries; len(es) > 0 {
@@ -164,22 +167,23 @@ func (g *Group) LastProposed() kv.LogIndex {
 	return g.LastIndex()
 }
 
-// View is the group's index of the log.
+// View returns the group's in-memory index of the log.
 func (g *Group) View() *wal.View { return g.log.view }
 
-// Idle reports whether no log write of the group is under way.
+// Idle reports whether the group has no log write or snapshot installation in progress.
 func (g *Group) Idle() bool { return len(g.log.queue) == 0 && g.log.snapshot == nil }
 
-// Serves reports whether the replica leads and has applied an entry of its own term, so
-// that it has applied everything that any earlier leader committed (A6, L16).
+// Serves reports whether the replica is the leader and has applied an entry of its own term. Only
+// then has it applied everything that earlier leaders committed (A6, L16).
 func (g *Group) Serves() bool {
 	return !g.state.gone && g.last.role == Leader && g.state.appliedTerm == g.last.term
 }
 
-// NodeOf is the node of a replica, 0 if it is not known.
+// NodeOf returns the node of a replica, or 0 if it is unknown.
 func (g *Group) NodeOf(id kv.ReplicaID) kv.NodeID { return g.nodeOf(id) }
 
-// nodeOf is the node of a replica: by the descriptor, else as learnt from its messages.
+// nodeOf returns the node of a replica according to the descriptor or, failing that, as learned
+// from the replica's messages.
 func (g *Group) nodeOf(id kv.ReplicaID) kv.NodeID {
 	if n := g.desc.NodeOf(id); n != 0 {
 		return n
@@ -192,7 +196,7 @@ func (g *Group) nodeOf(id kv.ReplicaID) kv.NodeID {
 	return 0
 }
 
-// learnNode remembers the node of a replica that the descriptor does not name.
+// learnNode records the node of a replica that is not in the descriptor.
 func (g *Group) learnNode(id kv.ReplicaID, n kv.NodeID) {
 	if g.nodeOf(id) != 0 {
 		return
@@ -209,15 +213,15 @@ func (g *Group) hasReplicaOn(n kv.NodeID) bool {
 	return ok
 }
 
-// voters calls fn for every voter of both halves of the configuration in force.
+// isVoter reports whether id is a voter in either half of the current configuration.
 func (g *Group) isVoter(id kv.ReplicaID) bool {
 	return slices.Contains(g.conf.Voters, uint64(id)) || slices.Contains(g.conf.VotersOutgoing, uint64(id))
 }
 
-// joint reports whether the group is between two configurations.
+// joint reports whether the group is in a joint configuration.
 func (g *Group) joint() bool { return len(g.conf.VotersOutgoing) > 0 }
 
-// refresh looks at what raft has become, and does what a change asks for.
+// refresh reads Raft's status and handles any change of role, term or leader.
 func (g *Group) refresh() {
 	if g.state.gone {
 		return
@@ -246,7 +250,9 @@ func (g *Group) refresh() {
 		g.sendDeferred()
 		g.lead.end()
 		if now.role == Follower && now.leader == 0 {
-			g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait) // L33: our own pre-vote releases those bound to us
+			// The pre-vote of this campaign releases the followers that are still bound to us
+			// (L33).
+			g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait)
 			g.elect.led = now.term
 		}
 	}
@@ -257,7 +263,8 @@ func (g *Group) refresh() {
 		g.set.elected(g)
 	}
 	if now.role == Candidate && !now.pre && (was.role != Candidate || was.pre) {
-		g.elect.at = g.set.env.Now().Add(g.set.params.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*g.set.params.CandidateRetry))) // L35
+		// Retry if this election fails (L35).
+		g.elect.at = g.set.env.Now().Add(g.set.params.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*g.set.params.CandidateRetry)))
 		g.elect.silent, g.elect.voting = silentLeader{}, true
 	}
 	g.set.plan(g)
@@ -265,8 +272,8 @@ func (g *Group) refresh() {
 	g.set.env.Changed(g)
 }
 
-// Propose appends data as one entry. An error means that it was not proposed: the group
-// does not lead, hands over, or has too much uncommitted.
+// Propose proposes data as one entry. An error means that the entry was not proposed, because the
+// replica is not the leader, is transferring leadership, or has too much uncommitted data.
 func (g *Group) Propose(data []byte) error {
 	if !g.Leads() {
 		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
@@ -279,7 +286,7 @@ func (g *Group) Propose(data []byte) error {
 	return nil
 }
 
-// ProposeConf proposes a change of the configuration. The change's Context carries the new descriptor.
+// ProposeConf proposes a configuration change. The change's Context carries the new descriptor.
 func (g *Group) ProposeConf(cc *raftpb.ConfChangeV2) error {
 	if !g.Leads() {
 		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
@@ -302,8 +309,10 @@ func (g *Group) proposed() {
 	g.markDirty()
 }
 
-// ReadIndex asks for a proof of leadership without a clock (L19); ctx comes back by Env.ReadReady.
-// It is dropped, to be asked again, when the leadership ends first.
+// ReadIndex requests confirmation of leadership from a quorum, which needs no clock (L19). The
+// result is delivered to Env.ReadReady with ctx. If the leadership ends first, the request is
+// dropped and the caller must retry. ReadIndex returns false if the replica is not a serving
+// leader.
 func (g *Group) ReadIndex(ctx uint64) bool {
 	if !g.Serves() {
 		return false

@@ -9,51 +9,53 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file decides when a leader should make way for a healthier node (L9, L83 to L85).
+// This file decides when a leader should transfer leadership to a healthier node (L9, L83 to L85).
 //
-// Invariant: health decides when a handover or an election starts. It never shortens or extends a
-// promise or a lease.
+// Invariant: health affects only when a transfer or an election starts. It never shortens or
+// extends a promise or a lease.
 
-// Health is a node's report on itself, which it sends to all other nodes (L83).
+// Health is the report about itself that a node sends to all other nodes (L83).
 type Health struct {
 	Disk delay.Times
 	// Blocked is set while the node cannot lead: its disk is full, or an event loop is stalled.
 	Blocked bool
 	// Resting is set while the node should not be given leaderships: it is slower than most of its
-	// peers, it had to hand over lately, or its heartbeats are irregular (L85).
+	// peers, it recently had to give up a leadership, or it observes irregular heartbeats (L85).
 	Resting bool
-	// Room is how many bytes of new data the node's disks can take, if RoomKnown. The Set ignores it.
+	// Room is the number of bytes of new data that the node's disks can accept. It is valid only if
+	// RoomKnown is set. The Set ignores it.
 	Room      int64
 	RoomKnown bool
 }
 
-// HealthEnv is an Env that carries health reports. With any other Env the Set sends none.
+// HealthEnv is an Env that can send health reports. With any other Env, the Set sends none.
 type HealthEnv interface {
 	Env
 	SendHealth(to kv.NodeID, h Health)
 }
 
 const (
-	// A write counts as stalled after twice the worst delay of a peer, within these bounds. Below
-	// the minimum a handover would take as long as the wait.
+	// A write counts as stalled once it has taken twice a peer's worst write latency, clamped to
+	// these bounds. Below the minimum, a transfer would take as long as waiting for the write.
 	stallMin = 300 * time.Millisecond
 	stallMax = 5 * time.Second
-	// A peer whose own write has been in flight for this long may be stalling as well. It is well
-	// below stallMin, because the peer's report is up to a heartbeat old.
+	// A peer whose own write has been in flight for peerPendingMax may be stalling as well. The
+	// limit is well below stallMin, because the peer's report can be one heartbeat interval old.
 	peerPendingMax = stallMin / 3
 
-	// A disk is slower than a peer's if its median sync has been above slowMin and slowFactor times
-	// the peer's for slowFor.
+	// A disk counts as slower than a peer's disk if, for the duration slowFor, its median sync
+	// latency has exceeded both slowMin and slowFactor times the peer's median.
 	slowMin    = 20 * time.Millisecond
 	slowFactor = 4
 	slowFor    = 2 * time.Second
 
-	// After a handover a node rests for restMin. The time doubles with each repeat.
+	// After yielding a leadership, a node rests (asks not to be given leaderships) for restMin. The
+	// period doubles with each repetition.
 	restMin          = 30 * time.Second
 	restDoublingsMax = 4
 )
 
-// advantage says why a peer would be a better leader than this node.
+// advantage is the reason why a peer would be a better leader than this node.
 type advantage uint8
 
 const (
@@ -62,38 +64,40 @@ const (
 	workingDisk           // this node's disk is stalled or full, and the peer's is not
 )
 
-// peerHealth is what this loop knows about the health of another node. A node that has sent no
-// report, because it runs an older release, counts as healthy.
+// peerHealth is this loop's record of another node's health. A node that has sent no report,
+// because it runs an older release, counts as healthy.
 type peerHealth struct {
 	report      Health
 	reportedAt  kv.Instant
-	slowerSince kv.Instant // when this node's disk became much slower than the peer's; 0 if it is not
+	slowerSince kv.Instant // when our disk became much slower than the peer's; 0 if it is not
 	advantage   advantage
 }
 
-// ownHealth is the health of this node.
+// ownHealth is the health of the local node.
 type ownHealth struct {
 	disk           delay.Times
 	diskBlocked    bool
-	stalledSince   kv.Instant // when another loop of this node stopped turning; 0 if all turn
-	loopStalled    bool       // that has lasted for longer than the grace period
-	healthierPeers int        // the number of peers with an advantage
+	stalledSince   kv.Instant // when another loop of this node stalled; 0 if none is stalled
+	loopStalled    bool       // the stall has outlasted the grace period
+	healthierPeers int        // number of peers with an advantage
 	outlier        bool       // most peers, and at least two, have an advantage
 	restUntil      kv.Instant
-	restDoublings  int // doublings of the current rest
+	restDoublings  int // how often the current rest period has been doubled
 }
 
-// DiskTimes passes in the current figures of the node's log. Call it before each Tick.
+// DiskTimes records the current write latencies of the node's log. Call it before each Tick.
 func (s *Set) DiskTimes(t delay.Times) { s.health.disk = t }
 
-// DiskSlow reports that the node's disk takes no writes at all, or that it does again (L9).
+// DiskSlow records whether the node's disk is currently unable to accept any writes (L9).
 func (s *Set) DiskSlow(slow bool) { s.health.diskBlocked = slow }
 
-// LoopStalled tells loop 0 that another loop of this node hangs, or that all loops run again (L9).
-// The node stops requesting support, which frees the followers of the stalled loop. The leaders of
-// loop 0 could keep their followers without ever having a lease again, so they hand over; without
-// a lease the core would grant no timestamps. Leaders of other loops continue without leases, or
-// are replaced.
+// LoopStalled notifies loop 0 that another event loop of this node is stalled, or that all loops
+// are running again (L9).
+//
+// During a stall the node stops requesting support, which releases the followers of the stalled
+// loop's leaders. The leaders on loop 0 could keep their followers but would have no lease, so they
+// transfer their leadership; without a lease, the core could not allocate timestamps. Leaders on
+// other loops continue without leases or are replaced.
 func (s *Set) LoopStalled(stalled bool) {
 	if !stalled {
 		s.health.stalledSince = 0
@@ -117,7 +121,7 @@ func (s *Set) Health() Health {
 	}
 }
 
-// DiskDegraded reports whether the disk has been slow for long enough to tell an operator.
+// DiskDegraded reports whether the disk has been slow for long enough to warn an operator.
 func (s *Set) DiskDegraded() bool {
 	d := &s.health.disk
 	return d.Pending > slowFor || d.Median > stallMin || s.health.outlier && d.Median > slowMin
@@ -133,13 +137,14 @@ func (s *Set) sendHealth() {
 	}
 }
 
-// stalled reports whether one disk's write in flight takes much longer than another disk's may.
+// stalled reports whether the write in flight on disk has taken much longer than the worst recent
+// write on the other disk.
 func (s *Set) stalled(disk, other *delay.Times) bool {
 	return disk.Pending > min(max(2*other.Worst, stallMin)+s.jitter.grace, stallMax)
 }
 
-// compareHealth updates the advantage of each peer, and wakes the leaders if one has grown: their
-// next tick decides whether to hand over.
+// compareHealth updates the advantage of each peer. If an advantage has grown, it wakes the
+// affected leaders, whose next tick decides whether to transfer leadership.
 func (s *Set) compareHealth(now kv.Instant) {
 	h := &s.health
 	stalled := h.stalledSince != 0 && now >= h.stalledSince.Add(s.jitter.grace)
@@ -159,7 +164,8 @@ func (s *Set) compareHealth(now kv.Instant) {
 		wake = wake || p.health.advantage > was
 	}
 	h.healthierPeers, h.outlier = healthierPeers, healthierPeers >= 2 && healthierPeers > heard/2
-	// A peer's rest ends without a change of its advantage, so look again once a second.
+	// A peer's rest period can end without a change in its advantage, so also check once per
+	// second.
 	if wake || healthierPeers > 0 && now/kv.Instant(time.Second) != s.jitter.tickedAt/kv.Instant(time.Second) {
 		for _, g := range s.groups {
 			if g.last.role == Leader && g.shouldYield() {
@@ -189,7 +195,7 @@ func (s *Set) advantageOf(now kv.Instant, p *peerHealth) advantage {
 	return noAdvantage
 }
 
-// healthOf returns what is known about the node of another replica.
+// healthOf returns the recorded health of another replica's node.
 func (g *Group) healthOf(id kv.ReplicaID) peerHealth {
 	if p := g.set.support.pair(g.nodeOf(id)); p != nil {
 		return p.health
@@ -197,9 +203,10 @@ func (g *Group) healthOf(id kv.ReplicaID) peerHealth {
 	return peerHealth{}
 }
 
-// outdone returns the advantage that the other voters have over this replica (L84). It takes a
-// quorum of them, because a successor cannot commit alone. A full disk yields to any single voter:
-// it refuses all writes, while it may still acknowledge those of another leader.
+// quorumAdvantage returns the advantage that the other voters have over this replica (L84). A
+// quorum of them must be healthier, because a successor cannot commit alone. A leader with a full
+// disk is the exception and yields to any single voter: it rejects all writes itself, but it may
+// still be able to acknowledge another leader's writes.
 func (g *Group) quorumAdvantage() advantage {
 	if g.set.health.healthierPeers == 0 {
 		return noAdvantage
@@ -219,19 +226,20 @@ func (g *Group) quorumAdvantage() advantage {
 	switch quorum := len(g.conf.Voters)/2 + 1; {
 	case working >= quorum, working > 0 && g.set.health.diskBlocked:
 		return workingDisk
-	case better >= quorum && rested: // L85: if all of them rest, earlier handovers did not help
+	case better >= quorum && rested:
+		// If all healthier voters are resting, earlier transfers did not help (L85).
 		return fasterDisk
 	}
 	return noAdvantage
 }
 
-// shouldYield reports whether this leader should hand over.
+// shouldYield reports whether this leader should give up its leadership for health reasons.
 func (g *Group) shouldYield() bool {
 	return g.set.health.loopStalled || g.quorumAdvantage() != noAdvantage
 }
 
-// whyYield explains a handover to the operator. The text is the same for all groups of a tick, so
-// that the log can sum them up.
+// whyYield returns the reason for a transfer, for the operator log. The text is the same for all
+// groups within a tick, so that the log can aggregate them.
 func (g *Group) whyYield() string {
 	switch h := &g.set.health; {
 	case h.loopStalled:
@@ -245,7 +253,8 @@ func (g *Group) whyYield() string {
 	}
 }
 
-// yield hands the leadership over because of a fault of this node, which then rests (L85).
+// yield transfers the leadership because of a problem on this node, and starts or extends the
+// node's rest period (L85).
 func (g *Group) yield(why string) {
 	if len(g.conf.Voters) == 1 && !g.joint() {
 		return
@@ -273,9 +282,10 @@ func (g *Group) restingVoters() (n int) {
 	return n
 }
 
-// diskSlack returns the extra time that a round of votes or appends needs on today's disks (L86).
-// That is two writes, the one in flight and its own, on this node's disk and on those of the
-// fastest quorum. It is 0 on fast disks.
+// diskSlack returns the extra time that a round of votes or appends needs at current disk latencies
+// (L86). It allows for two writes, the one already in flight and the round's own, on this node's
+// disk or on the disks of the fastest quorum, whichever is slower. It returns 0 if the disks are
+// fast.
 func (g *Group) diskSlack() time.Duration {
 	var buf [8]time.Duration
 	peers, s := buf[:0], g.set
@@ -296,8 +306,8 @@ func (g *Group) diskSlack() time.Duration {
 	return 2 * recent
 }
 
-// Slack returns the extra time that a request to another node may need, if that request waits for
-// a commit there (L86). It is 0 in a calm cluster.
+// Slack returns the extra time to allow for a request that waits for a commit on another node
+// (L86). It is close to 0 in a healthy cluster.
 func (s *Set) Slack() time.Duration {
 	recent := s.health.disk.Recent
 	for _, p := range s.support.pairs {

@@ -8,37 +8,41 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// largeAppends are what a leader knows of those to its followers.
+// largeAppends is a leader's record of the large appends to its followers.
 type largeAppends struct {
 	inflight []inflightAppend
-	pauses   []pause // at most one a follower
+	pauses   []pause // at most one per follower
 }
 
-// inflightAppend is an append with a large entry that was sent to a follower and not acknowledged.
+// inflightAppend is an append with a large entry that was sent to a follower and is not yet
+// acknowledged.
 //
-// As long as raft is not sure of a follower's log, it sends the next entry again with every answer to a heartbeat, ten times a second.
-// Copies of tens of MiB would hold up the acknowledgement of the first one, and the next copies, and so on.
+// While Raft is probing a follower's log, it resends the next entry after every heartbeat response,
+// ten times per second. Duplicates of tens of MiB would delay the acknowledgment of the original
+// and so cause further duplicates. This record allows the leader to suppress them.
 type inflightAppend struct {
 	to         kv.ReplicaID
-	prev, last uint64 // it holds the entries after prev, up to last
+	prev, last uint64 // the append holds the entries in (prev, last]
 	bytes      uint64
-	until      kv.Instant // then it is sent again if raft wants that
+	until      kv.Instant // after this time, Raft may resend the append
 }
 
-// pause is where the log ends that a follower is sent for now.
+// pause records the last entry that a follower may be sent for now.
 //
-// raft builds the first append with a large entry before that has its data, so it does not count them against InflightBytesMax.
-// The leader counts them itself. A follower that has not acknowledged so many is sent no further large entry, and nothing of what
-// comes after it, which it would refuse. raft takes all that to be on its way, until the follower has acknowledged enough.
+// Raft builds the first append of a large entry before the entry's data is attached, so it does not
+// count the data against InflightBytesMax. The leader counts it instead. Once a follower has that
+// many unacknowledged bytes, it is sent no further large entry, and none of the entries after that
+// entry, which it would reject. Raft considers all of them in flight until the follower has
+// acknowledged enough.
 //
-// Invariant: something large is under way to the follower.
+// Invariant: a large append to the follower is in flight.
 type pause struct {
 	to          kv.ReplicaID
-	index, term uint64 // of the last entry that it is sent
+	index, term uint64 // position of the last entry that may be sent
 }
 
-// holdEntries leaves an append no entries if the follower is to wait for them. It then asks whether the follower has
-// what it was sent before.
+// holdEntries removes the entries from append m if they lie beyond the follower's pause. The empty
+// append then probes whether the follower has received the earlier entries.
 func (g *Group) holdEntries(m *raftpb.Message) {
 	for _, p := range g.lead.large.pauses {
 		if uint64(p.to) == m.GetTo() && p.index <= m.GetIndex() {
@@ -47,7 +51,9 @@ func (g *Group) holdEntries(m *raftpb.Message) {
 	}
 }
 
-// admit notes an append with entries that is to be sent. It is not if it is on its way already; if too much is, it loses its entries (holdEntries).
+// admit records an outgoing append that has entries, and reports whether to send it. It returns
+// false if the same large entries are already in flight. If too many bytes are in flight, it pauses
+// the follower and removes the entries from m (see holdEntries).
 func (g *Group) admit(m *raftpb.Message) bool {
 	size, to, prev := uint64(0), kv.ReplicaID(m.GetTo()), m.GetIndex()
 	for _, e := range m.GetEntries() {
@@ -72,7 +78,7 @@ func (g *Group) admit(m *raftpb.Message) bool {
 	return true
 }
 
-// largeInflight is how many bytes of large appends a follower has not acknowledged.
+// largeInflight returns the total size of the large appends that a follower has not acknowledged.
 func (g *Group) largeInflight(to kv.ReplicaID) (n uint64) {
 	for _, x := range g.lead.large.inflight {
 		if x.to == to {
@@ -82,7 +88,8 @@ func (g *Group) largeInflight(to kv.ReplicaID) (n uint64) {
 	return n
 }
 
-// answered looks at a follower's answer to an append before raft does.
+// noteAppendResponse updates the record of large appends from a follower's response, before Raft
+// processes that response.
 func (g *Group) noteAppendResponse(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgAppResp || len(g.lead.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.last.term {
 		return
@@ -94,12 +101,14 @@ func (g *Group) noteAppendResponse(m *raftpb.Message) {
 	}
 	g.lead.large.inflight = slices.DeleteFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == from && x.last <= m.GetIndex() })
 	if g.largeInflight(from) < g.set.flow.InflightBytesMax && g.resume(from) {
-		g.rn.ReportUnreachable(uint64(from)) // so that raft, with this very answer, goes on after what is acknowledged
+		// This makes Raft resume after the acknowledged index when it processes the response.
+		g.rn.ReportUnreachable(uint64(from))
 	}
 }
 
-// rejected: a follower that was sent one append after the other and rejects one has missed what came before it: a large one
-// is sent again at once. Later answers may be to what was sent beside that, and say nothing of it.
+// noteRejection handles a rejected append. A follower in StateReplicate that rejects an append has
+// missed an earlier one, so a large append may be resent immediately. Later rejections may refer to
+// other appends sent in the meantime and reveal nothing about the large one.
 func (g *Group) noteRejection(from kv.ReplicaID) {
 	g.FollowerLogs(func(f FollowerLog) {
 		if f.Streaming && f.Replica == from {
@@ -108,13 +117,13 @@ func (g *Group) noteRejection(from kv.ReplicaID) {
 	})
 }
 
-// forgetInflight forgets what is on its way to a replica.
+// forgetInflight discards the record of large appends in flight to a replica and ends its pause.
 func (g *Group) forgetInflight(to kv.ReplicaID) {
 	g.lead.large.inflight = slices.DeleteFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == to })
 	g.resume(to)
 }
 
-// resume ends the pause of a follower; false: it had none.
+// resume ends a follower's pause and reports whether the follower was paused.
 func (g *Group) resume(to kv.ReplicaID) bool {
 	n := len(g.lead.large.pauses)
 	g.lead.large.pauses = slices.DeleteFunc(g.lead.large.pauses, func(p pause) bool { return p.to == to })

@@ -13,20 +13,23 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// workPace is what a busy node and its links and disk get done at least, in bytes a second.
+// minThroughput is the throughput, in bytes per second, that even a busy node with its network and
+// disk is assumed to reach.
 const minThroughput = 4 << 20
 
-// ExtraTimeout is how much longer than others something with so many bytes may take.
+// ExtraTimeout returns the time to add to a timeout for an operation on the given number of bytes.
 func ExtraTimeout(bytes int) time.Duration {
 	return time.Duration(bytes) * time.Second / minThroughput
 }
 
-// raft copies the data of what is proposed, all at once and in the loop. So it gets a large entry without them, and they are
-// put into raft's own copy of the entry before anybody else sees that.
+// Raft copies the data of each proposal, which would block the event loop for a large entry. A
+// large entry is therefore proposed with a placeholder, and the data is attached to Raft's copy of
+// the entry before any other code sees it.
 
-var emptyPayload = []byte{0} // stands for the data of a large entry
+var emptyPayload = []byte{0} // placeholder for the data of a large entry
 
-// proposeData is raft's Propose. A leader has no more than UncommittedBytesMax under way, or one entry that is larger.
+// proposeData proposes data to Raft. A leader's uncommitted entries are limited to
+// UncommittedBytesMax, except that a single entry may be larger.
 func (g *Group) proposeData(data []byte) error {
 	size, f := uint64(len(data)), &g.set.flow
 	if now := uint64(g.lead.uncommitted.bytes); now > 0 && now+size > f.UncommittedBytesMax {
@@ -42,7 +45,7 @@ func (g *Group) proposeData(data []byte) error {
 	return err
 }
 
-// attachPayloads gives new entries of raft their data.
+// attachPayloads replaces the placeholders in Raft's new entries with the real data.
 func (g *Group) attachPayloads(entries []*raftpb.Entry) {
 	if len(g.log.large.payloads) == 0 {
 		return
@@ -56,26 +59,29 @@ func (g *Group) attachPayloads(entries []*raftpb.Entry) {
 	g.log.large.payloads = nil
 }
 
-// largeEntries are what a replica holds of large entries beside raft.
+// largeEntries holds the large entries that a replica keeps outside of Raft.
 type largeEntries struct {
-	payloads [][]byte     // data of those that were proposed since raft was last asked
-	kept     []largeEntry // written and not applied, the oldest of them
+	payloads [][]byte     // data of the large entries proposed since the last Ready
+	kept     []largeEntry // the oldest large entries that are written but not yet applied
 }
 
-// largeEntry is kept until it is applied. The cache of entries may be too small for it, and to read tens of MiB back from the disk
-// keeps the loop for too long. A replica that applies slowly has no end of them: of those above ApplyBytesMax it reads back what it needs.
+// largeEntry is a large entry that is kept in memory until it is applied. It may not fit in the
+// entry cache, and reading tens of MiB back from disk would block the event loop for too long. A
+// slow replica could accumulate any number of such entries, so entries beyond ApplyBytesMax are not
+// kept and are read back when needed.
 type largeEntry struct {
 	at    wal.Position
 	entry wal.Entry
 }
 
-// largeWrites is what the log of the node has to write of large entries. All groups wait behind it.
+// largeWrites tracks the large writes in flight in the node's log. The writes of all groups queue
+// behind them.
 type largeWrites struct {
 	bytes int64
-	until kv.Instant // the newest of them was written then
+	until kv.Instant // when the latest large write completed
 }
 
-// noteLargeWrite notes a log write that begins, or has ended.
+// noteLargeWrite updates largeWrites when a log write starts or ends.
 func (s *Set) noteLargeWrite(a *Append, ended bool) {
 	n := bytesOf(a)
 	switch {
@@ -88,7 +94,8 @@ func (s *Set) noteLargeWrite(a *Append, ended bool) {
 	}
 }
 
-// stuck reports whether a leader commits nothing for so long that another one should try (L68).
+// stuck reports whether the leader has committed nothing for so long that it should transfer
+// leadership (L68).
 func (g *Group) stuck() bool {
 	if g.lead.pendingSince == 0 {
 		return false
@@ -97,16 +104,19 @@ func (g *Group) stuck() bool {
 	since := max(g.lead.pendingSince, b.until)
 	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.largeUnapplied()))
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
-	// Each resting voter may have handed over for the same reason, and that did not help (L85).
+	// Each resting voter may have given up leadership for the same reason without effect, so each
+	// doubles the limit (L85).
 	return now > since.Add(limit) && now > since.Add(limit<<g.restingVoters()+g.diskSlack()+g.set.jitter.grace)
 }
 
-// applyCost is how many times longer an entry may take to apply than to write. One that deletes a
-// million keys is short, and yet every replica works on it for seconds.
+// applyCost is the factor by which applying an entry may take longer than writing it. For example,
+// an entry that deletes a million keys is comparatively small, but takes every replica seconds to
+// apply.
 const applyCost = 4
 
-// largeUnapplied is the length of the large entries that are committed and not applied. Raft reports
-// no further commits behind them, and another leader would have the same work to do.
+// largeUnapplied returns the total size of the large entries that are committed but not applied.
+// Raft reports no further commits until they are applied, and a new leader would have to do the
+// same work.
 func (g *Group) largeUnapplied() (bytes int) {
 	for i := range g.log.large.kept {
 		if e := &g.log.large.kept[i].entry; e.Index <= g.Commit() {
@@ -116,13 +126,15 @@ func (g *Group) largeUnapplied() (bytes int) {
 	return bytes
 }
 
-// keepLarge keeps up to ApplyBytesMax, or one entry that is larger.
+// keepLarge keeps the large entries of a completed write in memory, up to a total of ApplyBytesMax.
+// A single entry may be larger.
 func (l *logStore) keepLarge(a *wal.Append, pos []wal.Position) {
 	if len(a.Entries) == 0 {
 		return
 	}
 	size, f := uint64(0), &l.group.set.flow
-	l.large.kept = slices.DeleteFunc(l.large.kept, func(x largeEntry) bool { return x.entry.Index >= a.Entries[0].Index }) // overwritten
+	// Drop the entries that this write overwrites.
+	l.large.kept = slices.DeleteFunc(l.large.kept, func(x largeEntry) bool { return x.entry.Index >= a.Entries[0].Index })
 	for i := range l.large.kept {
 		size += uint64(len(l.large.kept[i].entry.Data))
 	}

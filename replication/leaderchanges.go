@@ -9,25 +9,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// leaderChanges are the leaderships that this node won or lost, grouped for one line in the log: when a node fails, thousands change at once.
+// leaderChanges collects the leaderships that this node has won or lost, grouped so that they fit
+// in one log line. When a node fails, thousands of leaderships change at the same time.
 type leaderChanges struct {
-	since  kv.Instant // of the first one that was not logged yet
+	since  kv.Instant // time of the first change not yet logged
 	groups []leaderChangeGroup
 	won    []Election // for the simulator
 	wins   int64
 }
 
-// leaderChangeGroup are those that were won or lost for the same reason.
+// leaderChangeGroup counts the leaderships that were won, or lost, for the same reason.
 type leaderChangeGroup struct {
 	what, why  string
 	partitions int
-	first      []kv.PartitionID // a few of them
+	first      []kv.PartitionID // the first few partitions, as examples
 }
 
 const (
 	leaderChangesInterval = kv.Instant(time.Second)
 	leaderChangesNamedMax = 4
-	leaderChangeGroupsMax = 8 // further reasons are not named
+	leaderChangeGroupsMax = 8 // further reasons are merged into the last group
 )
 
 func (t *leaderChanges) add(now kv.Instant, what, why string, p kv.PartitionID) {
@@ -51,7 +52,8 @@ func (t *leaderChanges) add(now kv.Instant, what, why string, p kv.PartitionID) 
 	}
 }
 
-// LeaderChanges says which leaderships were won and lost, and why, at most once a second; "" if there is nothing new.
+// LeaderChanges returns a summary of the leaderships won and lost, with the reasons, at most once
+// per second. It returns "" if there is nothing to report yet.
 func (s *Set) LeaderChanges() string {
 	t := &s.leaderChanges
 	if len(t.groups) == 0 || s.env.Now()-t.since < leaderChangesInterval {
@@ -72,10 +74,10 @@ func (s *Set) LeaderChanges() string {
 	return b.String()
 }
 
-// LeadershipsWon is how many there were so far.
+// LeadershipsWon returns the number of elections that this Set's replicas have won.
 func (s *Set) LeadershipsWon() int64 { return s.leaderChanges.wins }
 
-// noteLeaderChange notes that a leadership began or ended here.
+// noteLeaderChange records that this replica gained or lost leadership.
 func (g *Group) noteLeaderChange(was, now raftStatus) {
 	lost := was.role == Leader && (now.role != Leader || now.term != was.term)
 	won := now.role == Leader && (was.role != Leader || now.term != was.term)
@@ -86,7 +88,8 @@ func (g *Group) noteLeaderChange(was, now raftStatus) {
 		g.set.leaderChanges.wins++
 		g.set.leaderChanges.add(g.set.env.Now(), "won", g.whyWon(), g.id)
 	}
-	if now.role == Candidate && !now.pre && was.role == Follower { // who campaigns by himself is a pre-candidate first
+	// Only a transfer skips the pre-vote phase.
+	if now.role == Candidate && !now.pre && was.role == Follower {
 		g.elect.after = fmt.Sprintf("node %d handed over", g.nodeOf(was.leader))
 	}
 	if now.leader != 0 {

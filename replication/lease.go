@@ -11,28 +11,30 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// mark says that a replica acknowledged this leader in a term under an epoch (L14).
+// mark records that a follower acknowledged this leader in a term while bound under an epoch (L14).
 type mark struct {
 	replica kv.ReplicaID
 	term    kv.Term
 	epoch   uint64
-	commit  kv.LogIndex // what it last said it knows to be committed
+	commit  kv.LogIndex // highest commit index that the follower has reported
 }
 
-// leading is what only a leader has; it is empty on followers.
+// leaderState is the state that only a leader has. It is empty on followers.
 type leaderState struct {
-	marks        []mark  // by replica id; cleared when the replica becomes leader
-	noLease      kv.Term // the term whose lease was given up (L37)
+	marks        []mark  // one per replica ID; cleared when the replica becomes leader
+	noLease      kv.Term // term in which the lease was given up for a transfer (L37)
 	awake        bool
-	leaseTerm    *atomic.Uint64    // the term whose lease may serve reads off the loop; 0 = none (L18)
-	reads        []uint64          // ReadIndex questions not yet handed to raft
-	readBatches  [][]uint64        // those handed to raft, one batch for each question raft was asked
-	pendingSince kv.Instant        // since when something proposed has not been committed; 0 = nothing (L68)
-	seq          uint64            // of ReadIndex batches
-	deferred     []*raftpb.Message // appends without entries, one a follower; see deferred.go
-	why          string            // it is given up, for the operator
+	leaseTerm    *atomic.Uint64    // term whose lease is valid for reads off the loop; 0 if none (L18)
+	reads        []uint64          // ReadIndex requests not yet passed to Raft
+	readBatches  [][]uint64        // requests passed to Raft, one batch per ReadIndex call
+	pendingSince kv.Instant        // since when proposals have waited without progress; 0 if none (L68)
+	seq          uint64            // sequence number of the latest ReadIndex batch
+	deferred     []*raftpb.Message // empty appends, at most one per follower; see deferred.go
+	why          string            // why the leadership is being given up, for the operator log
 
-	successor kv.ReplicaID // who gets the leadership once all is committed; 0 = nobody, or it has been told
+	// successor is the target of a transfer that waits for the proposals to commit. It is 0 if
+	// there is no transfer or Raft has already been told to start it.
+	successor kv.ReplicaID
 
 	uncommitted uncommitted
 	large       largeAppends
@@ -52,14 +54,15 @@ func (l *leaderState) end() {
 	l.marks, l.reads, l.readBatches, l.pendingSince, l.awake, l.deferred, l.uncommitted, l.large, l.why, l.successor = nil, nil, nil, 0, false, nil, uncommitted{}, largeAppends{}, "", 0
 }
 
-// revoke makes every read under way outside the loop fail its check.
+// revoke invalidates all Guards, so that reads in progress outside the event loop fail their lease
+// check.
 func (l *leaderState) revoke() {
 	if l.leaseTerm != nil {
 		l.leaseTerm.Store(0)
 	}
 }
 
-// mark notes the answer of a follower that is bound to this leader in this term.
+// mark records a response from a follower that is bound to this leader in the current term.
 func (g *Group) mark(f Frame) {
 	if g.last.role != Leader || f.Message.GetTerm() != uint64(g.last.term) || f.Tag == 0 {
 		return
@@ -89,9 +92,10 @@ func (l *leaderState) markOf(id kv.ReplicaID) *mark {
 
 const forever = kv.Instant(math.MaxInt64)
 
-// LeaseUntil is the end of the lease on this node's clock, 0 if there is none: the promises
-// of a quorum of both halves of the configuration in force (L15), in a term whose own entry
-// is applied and in which no transfer was attempted (L16).
+// LeaseUntil returns the expiry of the lease on this node's clock, or 0 if there is no lease. The
+// lease lasts as long as the promises of a quorum in both halves of the current configuration
+// (L15). It requires that an entry of the current term is applied and that no transfer was
+// attempted in this term (L16).
 func (g *Group) LeaseUntil() kv.Instant {
 	if !g.Serves() || g.lead.noLease == g.last.term {
 		return 0
@@ -99,7 +103,8 @@ func (g *Group) LeaseUntil() kv.Instant {
 	return min(g.quorumUntil(g.conf.Voters), g.quorumUntil(g.conf.VotersOutgoing))
 }
 
-// quorumUntil is until when a majority of the voters promised, forever for no voters.
+// quorumUntil returns the time until which a majority of voters have promised support. It returns
+// forever if voters is empty.
 func (g *Group) quorumUntil(voters []uint64) kv.Instant {
 	if len(voters) == 0 {
 		return forever
@@ -113,7 +118,8 @@ func (g *Group) quorumUntil(voters []uint64) kv.Instant {
 	return until[len(until)-(len(until)/2+1)]
 }
 
-// promised is until when the node of a voter promised that the voter stays bound.
+// promisedUntil returns the time until which a voter is guaranteed to stay bound to this leader, or
+// 0 if there is no such guarantee.
 func (g *Group) promisedUntil(id kv.ReplicaID) kv.Instant {
 	if id == g.replica {
 		return forever
@@ -126,15 +132,15 @@ func (g *Group) promisedUntil(id kv.ReplicaID) kv.Instant {
 	return until
 }
 
-// Guard is a lease as it was when a read (or an oracle's grant) was decided: what was read
-// may be answered if it still Holds by a clock that is read afterwards (L17, L18).
+// Guard captures a lease at the time a read or a timestamp allocation starts. The result may be
+// returned to the client only if Holds is true for a clock reading taken after the read (L17, L18).
 type Guard struct {
 	Term      kv.Term
 	Until     kv.Instant
 	leaseTerm *atomic.Uint64
 }
 
-// Guard is the group's lease now; ok is false if there is none.
+// Guard returns the group's current lease. The boolean is false if there is none.
 func (g *Group) Guard() (Guard, bool) {
 	until, now := g.LeaseUntil(), g.set.env.Now()
 	if until <= now || !g.Serves() {
@@ -143,12 +149,13 @@ func (g *Group) Guard() (Guard, bool) {
 	return Guard{Term: g.last.term, Until: until, leaseTerm: g.lead.leaseTerm}, true
 }
 
-// Holds reports whether the lease still stands; fresh must be read after what it guards was read.
+// Holds reports whether the lease is still valid. The clock reading fresh must be taken after the
+// guarded data was read.
 func (d Guard) Holds(fresh kv.Instant) bool {
 	return d.leaseTerm != nil && fresh < d.Until && d.leaseTerm.Load() == uint64(d.Term)
 }
 
-// askReads hands the collected ReadIndex questions to raft as one (L19).
+// issueReadIndex passes the queued ReadIndex requests to Raft as a single batch (L19).
 func (g *Group) issueReadIndex() {
 	if len(g.lead.reads) == 0 || !g.Serves() {
 		return
@@ -164,7 +171,7 @@ func (g *Group) readReady(rs raft.ReadState) {
 	if !ok || term != g.last.term || g.last.role != Leader {
 		return
 	}
-	// raft answers a question and with it all earlier ones, in order
+	// A ReadIndex result also completes all earlier batches, in order.
 	first := g.lead.seq - uint64(len(g.lead.readBatches)) + 1
 	for ; first <= seq && len(g.lead.readBatches) > 0; first++ {
 		for _, ctx := range g.lead.readBatches[0] {

@@ -9,11 +9,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// NextDescriptor is the descriptor after a configuration change: the one in the change's
-// Context, if any, without the replicas that the configuration in force does not have, and
-// with the roles that it gives. It is a pure function: the loop and the state machine both
-// call it. The generation grows by one when raft's own leaving of a joint configuration
-// (which has no Context) drops a replica or changes a role.
+// NextDescriptor returns the descriptor that results from a configuration change. It starts from
+// the descriptor in the change's Context, or from d if there is none, removes the replicas that are
+// not in conf, and sets the roles according to conf. Raft's automatic exit from a joint
+// configuration has no Context; if it removes a replica or changes a role, the generation is
+// incremented.
+//
+// NextDescriptor is a pure function, because the event loop and the state machine both call it.
 func NextDescriptor(d *kv.Descriptor, cc *raftpb.ConfChangeV2, conf *raftpb.ConfState) *kv.Descriptor {
 	named := false
 	next := d.Clone()
@@ -36,8 +38,8 @@ func NextDescriptor(d *kv.Descriptor, cc *raftpb.ConfChangeV2, conf *raftpb.Conf
 	return next
 }
 
-// checkContext insists on a Context that this program knows: one that is passed over would leave this
-// replica with another descriptor than the others.
+// checkContext returns an error if this version of kvd cannot decode the change's Context. Ignoring
+// the Context would leave this replica with a different descriptor from the other replicas.
 func checkContext(e *raftpb.Entry, cc *raftpb.ConfChangeV2) error {
 	if len(cc.GetContext()) == 0 {
 		return nil
@@ -56,14 +58,17 @@ func isMember(c *raftpb.ConfState, id kv.ReplicaID) bool {
 	return isVoter(c, id) || slices.Contains(c.Learners, uint64(id)) || slices.Contains(c.LearnersNext, uint64(id))
 }
 
-// AddLearner is the change that adds a replica which only listens. next is the descriptor with it.
+// AddLearner returns the configuration change that adds a learner. next is the descriptor that
+// includes the learner.
 func AddLearner(id kv.ReplicaID, next *kv.Descriptor) *raftpb.ConfChangeV2 {
 	return change(next, raftpb.ConfChangeTransitionAuto, single(raftpb.ConfChangeAddLearnerNode, id))
 }
 
-// Swap is the joint change that makes a learner a voter and a voter a learner (L40); either may be 0. next is the
-// descriptor while joint. Who has lost its vote leaves by Remove: others may need what it knows, and its vote, until they
-// know that it has none (L77).
+// Swap returns the joint configuration change that promotes a learner to voter and demotes a voter
+// to learner (L40). Either ID may be 0. next is the descriptor for the joint phase.
+//
+// The demoted replica is removed later, by Remove, because the other replicas may need its log and
+// its vote until they learn of the demotion (L77).
 func Swap(promote, demote kv.ReplicaID, next *kv.Descriptor) *raftpb.ConfChangeV2 {
 	var cs []*raftpb.ConfChangeSingle
 	if promote != 0 {
@@ -75,7 +80,8 @@ func Swap(promote, demote kv.ReplicaID, next *kv.Descriptor) *raftpb.ConfChangeV
 	return change(next, raftpb.ConfChangeTransitionJointImplicit, cs...)
 }
 
-// Remove is the change that takes a learner out. next is the descriptor with it: the change leaves it out.
+// Remove returns the configuration change that removes a learner. next is the descriptor that still
+// includes the learner; applying the change removes it.
 func Remove(id kv.ReplicaID, next *kv.Descriptor) *raftpb.ConfChangeV2 {
 	return change(next, raftpb.ConfChangeTransitionAuto, single(raftpb.ConfChangeRemoveNode, id))
 }

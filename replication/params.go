@@ -8,22 +8,22 @@ import (
 
 // Params are the timing constants of a cluster (L58).
 type Params struct {
-	HeartbeatInterval time.Duration // node X asks for support so often
-	SupportDuration   time.Duration // D: how long a promise runs; a constant of the cluster
-	ClockRateErrorPPM int64         // r: how wrong each node's clock may run against real time
-	RaftTick          time.Duration // interval of raft's ticks for groups that are awake
-	ElectionTicks     int           // in raft ticks; not below SupportDuration/RaftTick
-	HeartbeatTicks    int           // in raft ticks
-	CampaignWait      time.Duration // L32: before the first campaign after a lapse
-	CampaignRank      time.Duration // L34: between the survivors' turns
+	HeartbeatInterval time.Duration // interval between a node's requests for support
+	SupportDuration   time.Duration // D: duration of a promise; the same on all nodes
+	ClockRateErrorPPM int64         // r: assumed maximum clock drift of each node, in parts per million
+	RaftTick          time.Duration // interval between Raft ticks of awake groups
+	ElectionTicks     int           // election timeout in Raft ticks; at least SupportDuration/RaftTick
+	HeartbeatTicks    int           // Raft heartbeat interval in Raft ticks
+	CampaignWait      time.Duration // delay of the first campaign after a promise expires (L32)
+	CampaignRank      time.Duration // delay between the campaigns of successive voters (L34)
 	CampaignJitter    time.Duration
-	CampaignRetry     time.Duration // L35: again as pre-candidate after Retry..2*Retry
-	CandidateRetry    time.Duration // L35: again as candidate after Retry..3*Retry
-	CampaignsPerTick  int           // campaigns that one tick of the node may start
-	ProposalAgeMax    time.Duration // L68: a leader that commits nothing for so long hands over
+	CampaignRetry     time.Duration // a pre-candidate retries after 1 to 2 times this delay (L35)
+	CandidateRetry    time.Duration // a candidate retries after 1 to 3 times this delay (L35)
+	CampaignsPerTick  int           // maximum number of campaigns started per Tick
+	ProposalAgeMax    time.Duration // a leader that commits nothing for this long transfers leadership (L68)
 }
 
-// DefaultParams are those that the design measured.
+// DefaultParams returns the default timing constants, which were chosen by measurement.
 func DefaultParams() Params {
 	return Params{
 		HeartbeatInterval: 100 * time.Millisecond, SupportDuration: 600 * time.Millisecond, ClockRateErrorPPM: 10_000,
@@ -34,13 +34,14 @@ func DefaultParams() Params {
 	}
 }
 
-// Margin is what the requester takes off a promise, so that it ends on its own clock
-// before it ends on the promiser's, whatever the two clocks' rates: D * 2r/(1+r) + 1 ms (L3).
+// Margin returns the time that the requesting node subtracts from a promise: D * 2r/(1+r) + 1 ms.
+// This makes the promise expire on the requester before it expires on the supporter, despite clock
+// drift (L3).
 func (p Params) Margin() time.Duration {
 	return time.Duration(int64(p.SupportDuration)*2*p.ClockRateErrorPPM/(1_000_000+p.ClockRateErrorPPM)) + time.Millisecond
 }
 
-// Validate refuses constants that break the argument of the leases.
+// Validate returns an error if the constants violate the assumptions that leases depend on.
 func (p Params) Validate() error {
 	switch {
 	case p.HeartbeatInterval <= 0 || p.SupportDuration < 4*p.HeartbeatInterval:

@@ -11,11 +11,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// raft panics when its log cannot be read, and when what it reads contradicts what it knows. That is damage to one
-// replica, and no reason to end a process with thousands of them. So every call that may panic goes through
-// rawNode: a panic of raft closes the group, which cannot go on, and its replica is reported as faulty
-// (rule 56). Other panics end the process as usual: a broken invariant, and errors of the Go runtime.
-// rawNode is raft's RawNode of one group.
+// rawNode wraps the raft.RawNode of one group and contains its panics.
+//
+// Raft panics when its log is unreadable or contradicts its own state. Such damage affects one
+// replica and should not terminate a process that hosts thousands. Every call that may panic
+// therefore goes through rawNode, which closes the group and reports the replica as faulty (rule
+// 56). Invariant violations and Go runtime errors still terminate the process.
 type rawNode struct {
 	group *Group
 	raw   *raft.RawNode
@@ -23,7 +24,8 @@ type rawNode struct {
 
 var errStopped = kv.Errorf(kv.Unavailable, "the replica has stopped: ask another one")
 
-// open starts raft. What its log and its configuration contradict each other in is corruption.
+// open starts Raft. An inconsistency between the log and the configuration is reported as
+// corruption.
 func (c *rawNode) open(cfg *raft.Config) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -34,7 +36,7 @@ func (c *rawNode) open(cfg *raft.Config) (err error) {
 	return err
 }
 
-// panicError makes an error of a panic of raft's, and lets every other one go on.
+// panicError converts a panic raised by Raft into an error. It re-raises any other panic.
 func (c *rawNode) panicError(p any) error {
 	if _, ours := p.(runtime.Error); ours || invariant.Broken(p) {
 		panic(p)
@@ -45,7 +47,8 @@ func (c *rawNode) panicError(p any) error {
 	return kv.Errorf(kv.Corruption, "partition %d: what raft knows and what the log holds contradict each other: %v", c.group.id, p)
 }
 
-// finish ends a call: it stops the group if raft broke, or if the log could not be read though raft took it for something else.
+// finish runs after each call into Raft. It stops the group if Raft panicked, or if a log read
+// failed and Raft treated the failure as a harmless error.
 func (c *rawNode) finish(err *error) {
 	cause := c.group.log.damage
 	if p := recover(); p != nil {
@@ -57,7 +60,7 @@ func (c *rawNode) finish(err *error) {
 	}
 }
 
-// do calls raft, unless the group has stopped.
+// do calls into Raft unless the group has stopped.
 func (c *rawNode) do(call func(*raft.RawNode) error) (err error) {
 	if c.group.state.gone {
 		return errStopped
@@ -86,7 +89,8 @@ func (c *rawNode) ProposeConfChange(cc *raftpb.ConfChangeV2) error {
 	return c.do(func(n *raft.RawNode) error { return n.ProposeConfChange(cc) })
 }
 
-// ApplyConfChange is nil if the change does not fit the configuration in force.
+// ApplyConfChange returns the new configuration, or nil if the change is incompatible with the
+// current one.
 func (c *rawNode) ApplyConfChange(cc *raftpb.ConfChangeV2) (conf *raftpb.ConfState) {
 	_ = c.do(func(n *raft.RawNode) error { conf = n.ApplyConfChange(cc); return nil })
 	return conf
@@ -108,7 +112,7 @@ func (c *rawNode) ReportSnapshot(id uint64, s raft.SnapshotStatus) {
 	_ = c.do(func(n *raft.RawNode) error { n.ReportSnapshot(id, s); return nil })
 }
 
-// Ready is what raft wants done; ok is false if there is nothing.
+// Ready returns Raft's pending work. ok is false if there is none.
 func (c *rawNode) Ready() (rd raft.Ready, ok bool) {
 	err := c.do(func(n *raft.RawNode) error {
 		if ok = n.HasReady(); ok {
@@ -119,10 +123,10 @@ func (c *rawNode) Ready() (rd raft.Ready, ok bool) {
 	return rd, ok && err == nil
 }
 
-// BasicStatus reads no log, and may be asked of a group that has stopped.
+// BasicStatus does not read the log, so it is safe to call on a stopped group.
 func (c *rawNode) BasicStatus() raft.BasicStatus { return c.raw.BasicStatus() }
 
-// WithProgress is like BasicStatus.
+// WithProgress does not read the log, so it is safe to call on a stopped group.
 func (c *rawNode) WithProgress(visit func(id uint64, t raft.ProgressType, pr tracker.Progress)) {
 	c.raw.WithProgress(visit)
 }

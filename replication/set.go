@@ -12,14 +12,14 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Set is all groups of one loop of a node.
+// Set holds all Raft groups of one event loop.
 type Set struct {
 	self    kv.NodeID
 	params  Params
 	flow    Flow
 	env     Env
 	support Support
-	cache   *wal.Cache // of the newest entries, shared by all groups
+	cache   *wal.Cache // cache of recent entries, shared by all groups
 	groups  []*Group   // sorted by partition
 	byID    map[kv.PartitionID]*Group
 	lists   lists
@@ -31,14 +31,14 @@ type Set struct {
 	leaderChanges leaderChanges
 }
 
-// Election is one leadership that began on this node.
+// Election identifies an election won by a replica on this node.
 type Election struct {
 	Partition kv.PartitionID
 	Term      kv.Term
 }
 
-// Elections returns the leaderships that began since the last call. The simulator checks at
-// each that no older leader still has a lease (L74).
+// Elections returns the elections won since the last call. For each one, the simulator checks that
+// no earlier leader still has a lease (L74).
 func (s *Set) Elections() []Election {
 	won := s.leaderChanges.won
 	s.leaderChanges.won = nil
@@ -46,43 +46,43 @@ func (s *Set) Elections() []Election {
 }
 
 func (s *Set) elected(g *Group) {
-	const wonMax = 1 << 16 // nobody asks in production
+	const wonMax = 1 << 16 // bounds the list, which is never drained in production
 	if len(s.leaderChanges.won) == wonMax {
 		s.leaderChanges.won = s.leaderChanges.won[:0]
 	}
 	s.leaderChanges.won = append(s.leaderChanges.won, Election{Partition: g.id, Term: g.last.term})
 }
 
-// lists hold the few groups that something is due for, so that idle ones cost nothing (L22).
+// lists holds the groups that have pending work, so that idle groups cost nothing (L22).
 type lists struct {
-	awake     []*Group // ticked at every raft tick; see needsTick
-	campaigns []*Group // with a campaign planned
-	dirty     []*Group // raft may have something to say
-	deferred  []*Group // have deferred appends without entries
+	awake     []*Group // groups that receive every Raft tick; see needsTick
+	campaigns []*Group // groups with a planned campaign
+	dirty     []*Group // groups whose Raft instance may have a Ready
+	deferred  []*Group // groups with deferred empty appends
 }
 
-// clock is what the Set knows of time.
+// clock holds the Set's timers.
 type clock struct {
-	refuseUntil kv.Instant // L6: no votes, no campaigns before
-	heartbeatAt kv.Instant // last sent
-	tickAt      kv.Instant // last raft tick
-	ticks       int        // raft ticks so far
+	refuseUntil kv.Instant // no votes or campaigns before this time after a restart (L6)
+	heartbeatAt kv.Instant // when node heartbeats were last sent
+	tickAt      kv.Instant // time of the last Raft tick
+	ticks       int        // number of Raft ticks so far
 	largeWrites largeWrites
 }
 
-// Options of a Set.
+// Options configures a Set.
 type Options struct {
 	Self        kv.NodeID
 	Incarnation uint64
-	Fresh       bool // the store was created by this process: it has promised nothing yet (L6)
-	Loop, Loops int  // which of the node's loops this is, and how many there are; 0 of 0 is 0 of 1
+	Fresh       bool // this process created the store, so it has no earlier promises (L6)
+	Loop, Loops int  // index of this event loop and number of loops; Loops 0 means 1
 	Params      Params
 	Flow        Flow
 	Cache       *wal.Cache
 	Logger      raft.Logger
 }
 
-// NewSet makes the Set of a node that just started.
+// NewSet returns the Set for an event loop of a node that has just started.
 func NewSet(now kv.Instant, o Options, env Env) *Set {
 	s := &Set{self: o.Self, params: o.Params, flow: o.Flow.WithDefaults(), env: env, cache: o.Cache, byID: map[kv.PartitionID]*Group{}, logger: o.Logger}
 	s.support = Support{params: o.Params, incarnation: o.Incarnation, loop: o.Loop, loops: max(o.Loops, 1), onEnd: s.promiseEnded, onChange: s.wakeLeaders}
@@ -94,27 +94,27 @@ func NewSet(now kv.Instant, o Options, env Env) *Set {
 	return s
 }
 
-// Connect makes a node known: heartbeats go to it from now on.
+// Connect registers node n as a peer, to which heartbeats are sent from now on.
 func (s *Set) Connect(n kv.NodeID) {
 	if n != s.self {
 		s.support.add(n)
 	}
 }
 
-// Cache is the cache of entries that the groups' views share.
+// Cache returns the entry cache shared by the groups' log views.
 func (s *Set) Cache() *wal.Cache { return s.cache }
 
-// Group is the replica of a partition, nil if there is none.
+// Group returns the local replica of a partition, or nil if there is none.
 func (s *Set) Group(id kv.PartitionID) *Group { return s.byID[id] }
 
-// Groups are all replicas, sorted by partition; the slice must not be changed.
+// Groups returns all replicas, sorted by partition. The caller must not modify the slice.
 func (s *Set) Groups() []*Group { return s.groups }
 
-// AwakeCount is the number of groups that are ticked.
+// AwakeCount returns the number of groups that are being ticked.
 func (s *Set) AwakeCount() int { return len(s.lists.awake) }
 
-// Quiet reports whether a tick has nothing to do but to ask for support. The core does not count
-// as awake: it commits twice a second even in an idle cluster, and needs no more than Raft's ticks.
+// Quiet reports whether a tick has no work other than requesting support. The core does not count
+// as awake: it commits twice per second even in an idle cluster, and needs only Raft's ticks.
 func (s *Set) Quiet() bool {
 	awake := len(s.lists.awake)
 	if awake == 1 && s.lists.awake[0].id == kv.SystemPartition {
@@ -123,13 +123,15 @@ func (s *Set) Quiet() bool {
 	return awake+len(s.lists.campaigns)+len(s.lists.dirty)+len(s.lists.deferred) == 0
 }
 
-// Supported reports whether a node's promise to this one runs, for its replica of a partition.
+// Supported reports whether this node holds a valid promise of support from node n for n's replica
+// of partition p.
 func (s *Set) Supported(n kv.NodeID, p kv.PartitionID) bool {
 	_, _, ok := s.support.supported(s.env.Now(), n, p)
 	return ok
 }
 
-// Silent reports whether a node's promise to this one has run out. Of a node that has never given one nothing is known.
+// Silent reports whether node n's promise of support to this node has expired. It returns false if
+// n has never promised support.
 func (s *Set) Silent(n kv.NodeID, p kv.PartitionID) bool {
 	epoch, _, ok := s.support.supported(s.env.Now(), n, p)
 	return epoch != 0 && !ok
@@ -142,7 +144,8 @@ func (s *Set) insert(g *Group) {
 	s.byID[g.id] = g
 }
 
-// remove makes a new list: a group may be found damaged while somebody goes through all of them.
+// remove removes g from the Set. It copies the slice, because a group may be found damaged while a
+// caller is iterating over all groups.
 func (s *Set) remove(g *Group) {
 	s.groups = slices.DeleteFunc(slices.Clone(s.groups), func(x *Group) bool { return x == g })
 	if s.byID[g.id] == g {
@@ -150,20 +153,21 @@ func (s *Set) remove(g *Group) {
 	}
 }
 
-// Heartbeat is a request for support from another node.
+// Heartbeat handles a request for support from another node.
 func (s *Set) Heartbeat(from kv.NodeID, h Heartbeat) {
 	if a, ok := s.support.heartbeat(s.env.Now(), from, h); ok {
 		s.env.SendHeartbeatAck(from, a)
 	}
 }
 
-// HeartbeatAck is another node's promise of support.
+// HeartbeatAck handles a promise of support from another node.
 func (s *Set) HeartbeatAck(from kv.NodeID, a HeartbeatAck) { s.support.ack(s.env.Now(), from, a) }
 
-// Advance brings the clock forward and lets promises lapse; every input begins with it.
+// Advance expires the promises that are due. The caller must invoke it before processing each
+// input.
 func (s *Set) Advance() { s.support.lapse(s.env.Now()) }
 
-// touch notes that raft may have something to say; Drain asks it.
+// markDirty records that the group's Raft instance may have a Ready, which Drain will process.
 func (g *Group) markDirty() {
 	if !g.state.dirty && !g.state.gone {
 		g.state.dirty = true
@@ -171,8 +175,8 @@ func (g *Group) markDirty() {
 	}
 }
 
-// Drain asks every touched group for what it wants done. It is called once a turn, so that
-// what was queued in the turn leaves together.
+// Drain processes the Raft Ready of every dirty group. It is called once per event-loop iteration,
+// so that the messages and writes of an iteration are batched.
 func (s *Set) Drain() {
 	for len(s.lists.dirty) > 0 {
 		g := s.lists.dirty[0]
@@ -213,8 +217,8 @@ func (g *Group) drain() {
 	}
 }
 
-// apply hands committed entries to the state machine. Configuration changes come into force
-// here, at commit: raft allows no second one before this one is applied.
+// apply passes committed entries to the state machine. Configuration changes take effect here, at
+// commit time. Raft allows no further configuration change until this one is applied.
 func (g *Group) apply(m *raftpb.Message) {
 	entries := m.GetEntries()
 	var confs []*raftpb.ConfState
@@ -234,14 +238,14 @@ func (g *Group) apply(m *raftpb.Message) {
 			confs = make([]*raftpb.ConfState, len(entries))
 		}
 		if confs[i] = g.reconfigure(cc); confs[i] == nil {
-			return // it does not fit, and the replica has stopped
+			return // the change is invalid, and the replica has stopped
 		}
 		if SplitOff(cc) != nil {
 			g.splitCommitted(kv.LogIndex(e.GetIndex()))
 		}
 	}
 	if g.lead.pendingSince != 0 {
-		g.lead.pendingSince = g.set.env.Now() // progress
+		g.lead.pendingSince = g.set.env.Now() // the leader is making progress
 		if kv.LogIndex(g.rn.BasicStatus().GetCommit()) == g.log.view.LastIndex() {
 			g.lead.pendingSince = 0
 		}
@@ -249,7 +253,7 @@ func (g *Group) apply(m *raftpb.Message) {
 	g.set.env.Apply(g, entries, confs, m.GetResponses())
 }
 
-// fail stops a replica that is damaged, for good (rule 56).
+// fail permanently stops a damaged replica (rule 56).
 func (g *Group) fail(err error) {
 	if g.state.gone {
 		return
@@ -258,11 +262,12 @@ func (g *Group) fail(err error) {
 	g.set.env.Faulty(g, err)
 }
 
-// send gives a raft message its frame.
+// send sends a Raft message to the node of its recipient.
 func (g *Group) send(m *raftpb.Message) {
 	to := g.nodeOf(kv.ReplicaID(m.GetTo()))
 	if to == 0 {
-		return // raft repeats itself; by then the descriptor is there
+		// Raft will resend the message, and by then the descriptor will name the node.
+		return
 	}
 	if m.GetType() == raftpb.MsgSnap {
 		g.set.env.SendSnapshot(g, kv.ReplicaID(m.GetTo()), m)
@@ -290,7 +295,8 @@ func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
 	g.set.env.Send(to, f)
 }
 
-// Stored is called when a log write and all before it are processed and, if it asked for it, durable.
+// Stored notifies the Set that a log write and all earlier writes have completed. If a.Sync is set,
+// they must be durable.
 func (s *Set) Stored(a *Append, pos []wal.Position) {
 	s.noteLargeWrite(a, true)
 	if a.group.state.gone {
@@ -299,7 +305,7 @@ func (s *Set) Stored(a *Append, pos []wal.Position) {
 	a.group.log.stored(a, pos)
 }
 
-// Applied is called when the state machine has applied everything up to index.
+// Applied notifies the Set that the state machine has applied all entries up to index.
 func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses) {
 	if g.state.gone {
 		return

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// wake lets a leader's clock run again (L25).
+// wake resumes the Raft ticks of a sleeping leader (L25).
 func (g *Group) wake() {
 	if g.last.role == Leader && !g.lead.awake {
 		g.lead.awake = true
@@ -15,8 +15,8 @@ func (g *Group) wake() {
 	}
 }
 
-// wakeLed wakes every led group with a replica in a loop of a node whose support began,
-// ended or changed its epoch (L27, L28).
+// wakeLeaders wakes every leader that has a replica on the given event loop of p's node. It is
+// called when that loop's support starts, expires or changes epoch (L27, L28).
 func (s *Set) wakeLeaders(p *pair, loop int) {
 	for _, g := range s.groups {
 		if g.last.role == Leader && (loop == allLoops || g.id.Loop(len(p.promises)) == loop) && g.hasReplicaOn(p.node) {
@@ -25,8 +25,9 @@ func (s *Set) wakeLeaders(p *pair, loop int) {
 	}
 }
 
-// canSleep reports whether nothing is left to do: everybody on a node that supports us has
-// everything, knows that it is committed, and is bound to us under the running epoch (L26).
+// canSleep reports whether the leader has no work left. Every replica on a supporting node must
+// have the whole log, know that it is committed, and be bound to this leader under the current
+// epoch (L26).
 func (g *Group) canSleep(bs raft.BasicStatus) bool {
 	now := g.set.env.Now()
 	last := g.log.view.LastIndex()
@@ -43,7 +44,9 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 		}
 		epoch, _, ok := g.set.support.supported(now, g.nodeOf(kv.ReplicaID(id)), g.id)
 		if !ok {
-			return // its node is down: the epoch changes when it comes back, and that wakes us
+			// The replica's node is down. Its epoch changes when it returns, which wakes this
+			// leader.
+			return
 		}
 		m := g.lead.markOf(kv.ReplicaID(id))
 		sleep = pr.State == tracker.StateReplicate && kv.LogIndex(pr.Match) == last &&
@@ -52,5 +55,6 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 	return sleep
 }
 
-// Asleep reports whether this leader costs nothing at the moment.
+// Asleep reports whether the replica is a sleeping leader, which needs no ticks and sends no
+// messages.
 func (g *Group) Asleep() bool { return g.last.role == Leader && !g.lead.awake }

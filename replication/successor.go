@@ -6,10 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A transfer of leadership stops the writes of a partition until the successor leads (L37). So it must have nearly all of the log:
-// raft gives a transfer up after an election timeout, and then the old leader needs a new term (L38).
+// A leadership transfer blocks a partition's writes until the successor is elected (L37), so the
+// successor must already have nearly the whole log. Raft aborts a transfer after an election
+// timeout, and the old leader then needs a new term (L38).
 
-// mayLead says why a replica could not lead soon after a transfer; nil: it could.
+// checkSuccessor returns an error that explains why replica to could not take over promptly after a
+// transfer, or nil if it could.
 func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	node := g.nodeOf(to)
 	if g.last.role != Leader {
@@ -39,19 +41,19 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	switch {
 	case f.Copying || f.Match+1 < v.FirstIndex():
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it needs a copy of it first: %s", node, g.id, remedy)
-	case lacks > int64(g.set.flow.InflightBytesMax): // more than can be on its way at once
+	case lacks > int64(g.set.flow.InflightBytesMax): // more than one flow control window
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it lacks %d MiB of its log: %s", node, g.id, lacks>>20, remedy)
 	}
 	return nil
 }
 
-// restarted reports whether a replica would ignore a transfer, since its node has only just started again.
+// restarted reports whether a replica would ignore a transfer because its node has just restarted.
 func (g *Group) restarted(id kv.ReplicaID) bool {
 	return g.set.support.restarted(g.set.env.Now(), g.nodeOf(id))
 }
 
-// bestSuccessor returns the supporting voter with the fewest drawbacks, and among those the one with
-// the longest log. It returns 0 if no voter supports this node.
+// bestSuccessor returns the supporting voter with the fewest drawbacks, and among those the one
+// with the longest log. It returns 0 if no voter supports this node.
 func (g *Group) bestSuccessor() (best kv.ReplicaID) {
 	var longest kv.LogIndex
 	var least int
@@ -66,7 +68,8 @@ func (g *Group) bestSuccessor() (best kv.ReplicaID) {
 	return best
 }
 
-// drawbacks rates a voter as a successor. Each drawback outweighs all that follow it.
+// drawbacks scores a voter as a successor; lower is better. Each drawback in the list outweighs all
+// later ones combined.
 func (g *Group) drawbacks(id kv.ReplicaID) (n int) {
 	h := g.healthOf(id)
 	for _, has := range [...]bool{g.restarted(id), g.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {

@@ -6,72 +6,74 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Heartbeat asks the receiving node for support (L1).
+// Heartbeat is a request for support, sent from one node to another (L1).
 type Heartbeat struct {
-	Incarnation uint64     // of the sender: grows with every start of its store
-	Sent        kv.Instant // the sender's own clock, echoed, never compared
+	Incarnation uint64     // the sender's incarnation, which increases with every start
+	Sent        kv.Instant // the sender's clock; the receiver echoes it and never interprets it
 }
 
-// HeartbeatAck is the promise: one loop of the supporter gives it, for its own replicas.
+// HeartbeatAck is a promise of support. Each event loop of the supporting node sends one for its
+// own replicas.
 type HeartbeatAck struct {
-	Incarnation uint64 // of the asker, echoed
-	Epoch       uint64 // of this unbroken run of promises; never used again once it ended
+	Incarnation uint64 // the requester's incarnation, echoed
+	Epoch       uint64 // identifies this uninterrupted series of promises; never reused
 	Sent        kv.Instant
-	Loop        int // of the supporter that promises
-	Loops       int // that the supporter runs in this incarnation
+	Loop        int // index of the supporter's event loop that makes the promise
+	Loops       int // number of event loops in the supporter's current incarnation
 }
 
-// pair is what this loop has promised another node, and what the loops of that node have
-// promised this one. Volatile (L5).
+// pair holds the promises between this loop and one peer node, in both directions. It is not
+// persisted (L5).
 type pair struct {
 	node kv.NodeID
 
-	// as supporter: this loop's promise to them
+	// These fields describe this loop's promise to the peer.
 	theirIncarnation uint64
-	epoch            uint64     // of the running promise
-	until            kv.Instant // end of the promise, on this node's clock
-	active           bool       // the promise runs
+	epoch            uint64     // epoch of the current promise
+	until            kv.Instant // expiry of the promise, on this node's clock
+	active           bool       // the promise has not expired
 
-	// as requester: their promises to this node
-	promisedIncarnation uint64     // their newest incarnation that promised anything: the upper half of its epochs
-	promises            []promise  // by their loop, as many as that incarnation runs
-	refusesUntil        kv.Instant // they have started again, and may not campaign before (L6); rather late than early
+	// These fields describe the peer's promises to this node.
+	promisedIncarnation uint64     // latest peer incarnation that promised; the upper 32 bits of its epochs
+	promises            []promise  // one per event loop of that incarnation
+	refusesUntil        kv.Instant // upper bound on when the restarted peer may campaign again (L6)
 
-	// These only decide when elections and handovers start.
+	// These fields affect only when elections and leadership transfers start.
 	health   peerHealth
 	arrivals arrivals
 }
 
-// promising reports whether any loop of the other node supports this one.
+// promising reports whether any event loop of the peer currently supports this node.
 func (p *pair) promising() bool {
 	return slices.ContainsFunc(p.promises, func(q promise) bool { return q.valid })
 }
 
-// promise is that of one loop of another node.
+// promise is a promise of support received from one event loop of a peer.
 type promise struct {
 	epoch uint64
-	until kv.Instant // its end on this node's clock, margin taken off
-	valid bool       // until was in the future when it was last looked at
+	until kv.Instant // expiry on this node's clock, with the margin subtracted
+	valid bool       // until was in the future at the last check
 }
 
-// Support keeps the promises between one loop of this node and all others. The one who asks is a node, the
-// one who promises is a loop: loop 0 asks for the whole node, every loop of the other node answers for
-// itself, and every loop of this one gets all answers (docs/adr/0008).
+// Support tracks the promises between one event loop of this node and all other nodes. Support is
+// requested by a node and promised by a loop: loop 0 sends heartbeats for the whole node, every
+// loop of the peer responds for itself, and every loop of this node receives all responses
+// (docs/adr/0008).
 //
-// Invariant: a promise given under (X, epoch) ends at `until` or when X comes back under a
-// newer incarnation, and its epoch is never used again.
+// Invariant: a promise to node X ends when it expires or when X restarts with a newer incarnation,
+// and its epoch is never reused.
 type Support struct {
 	params      Params
 	incarnation uint64
 	loop, loops int
-	epochs      uint64     // epochs begun in this incarnation
+	epochs      uint64     // number of epochs started in this incarnation
 	pairs       []*pair    // sorted by node
-	next        kv.Instant // nothing lapses before it
+	next        kv.Instant // no promise expires before this time
 	onEnd       func(p *pair)
-	onChange    func(p *pair, loop int) // of a loop of theirs, or allLoops
+	onChange    func(p *pair, loop int) // loop is an event loop of the peer, or allLoops
 }
 
-// allLoops is for what concerns all loops of another node.
+// allLoops is passed to onChange when a change affects all event loops of a peer.
 const allLoops = -1
 
 func (s *Support) pair(n kv.NodeID) *pair {
@@ -98,8 +100,8 @@ func (s *Support) add(n kv.NodeID) *pair {
 	return p
 }
 
-// lapse ends every promise whose time is over. It runs at the start of every input, before
-// anything else is looked at, so a pause needs no rule of its own (L4).
+// lapse ends every expired promise. It runs before each input is processed, so a process pause
+// needs no special handling (L4).
 func (s *Support) lapse(now kv.Instant) {
 	if now < s.next {
 		return
@@ -118,7 +120,7 @@ func (s *Support) lapse(now kv.Instant) {
 			q := &p.promises[loop]
 			switch {
 			case !q.valid:
-			case now >= q.until: // L28
+			case now >= q.until: // the leaders that relied on it must wake (L28)
 				q.valid = false
 				s.onChange(p, loop)
 			default:
@@ -128,13 +130,15 @@ func (s *Support) lapse(now kv.Instant) {
 	}
 }
 
-// heartbeat is a request for support from node n; ok is false if it is to be dropped (L2).
+// heartbeat handles a request for support from node n and returns the promise to send. The boolean
+// is false if the request is from an older incarnation and must be dropped (L2).
 func (s *Support) heartbeat(now kv.Instant, n kv.NodeID, h Heartbeat) (HeartbeatAck, bool) {
 	p := s.add(n)
 	if h.Incarnation < p.theirIncarnation {
 		return HeartbeatAck{}, false
 	}
-	if h.Incarnation > p.theirIncarnation { // they restarted: their leases are gone, so is this promise
+	// The peer has restarted and lost its leases, so the promise can end.
+	if h.Incarnation > p.theirIncarnation {
 		if p.active {
 			p.active = false
 			s.onEnd(p)
@@ -151,7 +155,8 @@ func (s *Support) heartbeat(now kv.Instant, n kv.NodeID, h Heartbeat) (Heartbeat
 	return HeartbeatAck{Incarnation: h.Incarnation, Epoch: p.epoch, Sent: h.Sent, Loop: s.loop, Loops: s.loops}, true
 }
 
-// ack is a promise of a loop of node n. It counts from the time at which it was asked for (L2).
+// ack records a promise from an event loop of node n. The promise is counted from the time the
+// heartbeat was sent (L2).
 func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	p := s.add(n)
 	q := s.promise(now, p, &a)
@@ -160,7 +165,7 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	}
 	if a.Epoch > q.epoch {
 		q.epoch, q.until = a.Epoch, 0
-		s.onChange(p, a.Loop) // L27
+		s.onChange(p, a.Loop) // a new epoch wakes the leaders (L27)
 	}
 	from := a.Sent
 	q.until = max(q.until, from.Add(s.params.SupportDuration-s.params.Margin()))
@@ -168,9 +173,10 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	s.next = min(s.next, q.until)
 }
 
-// promise is where the answer of a loop is noted, nil if it is of an earlier incarnation. A newer incarnation begins
-// without promises: it may run another number of loops, and all that is left of a promise after a restart
-// is the refusal to vote for a while (L6).
+// promise returns the slot for the promise of the loop that sent a, or nil if a is invalid or
+// belongs to an earlier incarnation. A newer incarnation of the peer starts with no promises. It
+// may run a different number of loops, and after a restart a node honors its earlier promises only
+// by withholding its votes for a while (L6).
 func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 	const incarnationShift = 32 // an epoch is incarnation << 32 | counter
 	if a.Incarnation != s.incarnation || a.Loop < 0 || a.Loop >= a.Loops {
@@ -183,7 +189,7 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 			p.refusesUntil = now.Add(s.params.SupportDuration)
 		}
 		p.promisedIncarnation, p.promises = incarnation, make([]promise, a.Loops)
-		if had { // L28
+		if had { // the leaders that relied on the old promises must wake (L28)
 			s.onChange(p, allLoops)
 		}
 	case incarnation < p.promisedIncarnation, a.Loops != len(p.promises):
@@ -192,14 +198,14 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 	return &p.promises[a.Loop]
 }
 
-// runs reports whether this node's promise to n under the epoch still runs.
+// runs reports whether this loop's promise to node n under the given epoch is still active.
 func (s *Support) runs(n kv.NodeID, epoch uint64) bool {
 	p := s.pair(n)
 	return p != nil && p.active && p.epoch == epoch
 }
 
-// supported reports whether the loop of node n that owns its replica of a partition supports
-// this node now, and under which epoch.
+// supported reports whether the event loop of node n that owns partition g currently supports this
+// node. It also returns the epoch and expiry of that loop's promise.
 func (s *Support) supported(now kv.Instant, n kv.NodeID, g kv.PartitionID) (epoch uint64, until kv.Instant, ok bool) {
 	p := s.pair(n)
 	if p == nil || len(p.promises) == 0 {
@@ -209,7 +215,7 @@ func (s *Support) supported(now kv.Instant, n kv.NodeID, g kv.PartitionID) (epoc
 	return q.epoch, q.until, now < q.until
 }
 
-// restarted reports whether node n has started again so recently that it may not campaign yet (L6).
+// restarted reports whether node n has restarted so recently that it may not campaign yet (L6).
 func (s *Support) restarted(now kv.Instant, n kv.NodeID) bool {
 	p := s.pair(n)
 	return p != nil && now < p.refusesUntil

@@ -9,18 +9,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A leader whose replica must stop at once, because it is damaged, cannot campaign to set its followers free
-// (L33). They stay bound for as long as its node lives, since they promised their support to the node. So it asks them to take
-// over, as in a leadership transfer. That is safe whatever entries they have: its lease is revoked, and raft decides who wins.
+// A former leader normally releases its followers by campaigning (L33). A leader whose replica is
+// damaged must stop immediately and cannot do that. Its followers would stay bound for as long as
+// its node is alive, because support is promised to the node. It therefore asks them to take over,
+// as in a leadership transfer. This is safe regardless of their logs: the lease is revoked, and
+// Raft's election rules decide the winner.
 
-// Takeover is a raft message of a leader that has stopped: it asks a voter to campaign at once.
+// Takeover is a MsgTimeoutNow from a stopped leader, which tells a voter to campaign immediately.
 type Takeover struct {
 	To    kv.NodeID
 	Frame Frame
 }
 
-// Takeovers ask the other voters, those with the longest logs first, to take over; nil if the replica does not lead. One is enough
-// if it arrives: whoever campaigns sets the others free (L12). A voter of a newer term ignores it.
+// Takeovers returns a Takeover for each other voter, longest log first, or nil if the replica is
+// not the leader. One delivered message is enough, because the resulting campaign releases the
+// other followers (L11). A voter in a newer term ignores the message.
 func (g *Group) Takeovers() []Takeover {
 	if g.last.role != Leader {
 		return nil
@@ -45,9 +48,9 @@ func (g *Group) Takeovers() []Takeover {
 	return out
 }
 
-// release frees the followers of a former leader that does not campaign, because it has lost its vote
-// (L82) or is unhealthy (L84). It requests pre-votes with an empty log, which no voter grants or
-// waits for.
+// releaseFollowers unbinds the followers of a former leader that does not campaign because it is no
+// longer a voter (L82) or is unhealthy (L84). It sends pre-vote requests that claim an empty log,
+// so no voter grants them or delays its own campaign for them.
 func (g *Group) releaseFollowers() {
 	for _, id := range g.conf.Voters {
 		if id != uint64(g.replica) {

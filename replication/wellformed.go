@@ -2,8 +2,9 @@ package replication
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// wellFormed reports whether a replica may send such a message to another one. raft looks at no message twice: one that
-// belongs between a replica and its own node would be obeyed, or sent on, and a gap between entries would be stored.
+// wellFormed reports whether m is a valid message between two replicas. Raft does not validate its
+// input: it would obey or forward a message type meant only for local use, and it would store
+// entries with a gap.
 func wellFormed(m *raftpb.Message) bool {
 	if m.GetTerm() == 0 || m.GetFrom() == 0 || m.GetFrom() == m.GetTo() {
 		return false
@@ -18,7 +19,8 @@ func wellFormed(m *raftpb.Message) bool {
 	return false
 }
 
-// consecutive reports whether the entries follow the one that the message names, and each other.
+// consecutive reports whether the entries of m directly follow its previous index, without gaps and
+// with non-decreasing terms up to the term of m.
 func consecutive(m *raftpb.Message) bool {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	for _, e := range m.GetEntries() {
