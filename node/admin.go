@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// admin does what administrators ask of this node, or of the partitions that it leads.
+// admin handles admin requests for this node and for the partitions that it leads.
 type admin struct {
 	loop           *loop
 	health         *health
@@ -54,12 +54,13 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 	}
 }
 
-// outageAfter is how long the core has had no leader when requests for its map and status stop
-// waiting for one. Several elections would have ended by then, and callers can use a stale answer.
+// outageAfter is how long the core must have been leaderless before topology and status requests
+// stop waiting for a leader. Several elections would have finished by then, and the callers can
+// fall back on stale data.
 const outageAfter = kv.Instant(3 * time.Second)
 
-// withLeader runs fn if this node leads the partition, keeps the request if nobody does,
-// and says who does otherwise.
+// withLeader runs fn if this node leads partition p. If the partition has no leader, it queues the
+// request. Otherwise it responds with an error that names the leader.
 func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID, fn func(*replica, RequestID, *kv.AdminRequest)) {
 	r := a.loop.replicas[p]
 	switch {
@@ -84,7 +85,8 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {
 	d, to := r.group.Descriptor(), req.MoveLeader.To
 	if to == a.loop.id.Node {
-		a.load.moved(d.Partition) // it is wanted here, so it stays for a while
+		// The administrator wants the leader here, so the balancer must leave it here for a while.
+		a.load.moved(d.Partition)
 		a.reply(id, &kv.AdminResponse{}, nil)
 		return
 	}
@@ -119,7 +121,9 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 	switch {
 	case r.server == nil:
 		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no transactions over several partitions", p))
-	case r.timestamped == nil: // a revisioned keyspace takes part in none: clients that ask all partitions go on
+	case r.timestamped == nil:
+		// A revisioned keyspace takes no part in distributed transactions. Return an empty list, so
+		// that a client that queries all partitions can continue.
 		a.reply(id, &kv.AdminResponse{Transactions: &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}}, nil)
 	case r.timestamped.Restoring():
 		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the leader of partition %d does not know yet what is locked: try again at once", p))
@@ -130,7 +134,7 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 	}
 }
 
-// status is what this node knows of itself.
+// status returns this event loop's view of the node and its replicas.
 func (a *admin) status() *kv.NodeStatus {
 	s := &kv.NodeStatus{Info: a.core.self(), Faulty: slices.Clone(a.health.faulty), Draining: a.health.draining, Heard: a.loop.observed}
 	closed := a.closedSender.here()

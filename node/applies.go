@@ -11,13 +11,17 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// applies hands the applier its work. What nobody waits for is deferred: the applies of followers, which are two thirds
-// of all, and at leaders what belongs to transactions over several partitions. They wait for each other, for
-// deferredApplyMax and a tick at most: one large batch costs less than many small ones, and what is put and removed
-// within one never reaches the engine, which is the lot of most locks and records (docs/adr/0025). Somebody may come to
-// wait meanwhile: then they go at once (release).
+// applies schedules work for the applier.
 //
-// Reads that any replica may answer go by what is applied: they may be sent elsewhere.
+// Work that no request waits for is deferred. That includes the applies of followers, which are two
+// thirds of all applies, and a leader's applies for cross-partition transactions. Deferred work
+// accumulates for at most deferredApplyMax plus one tick. One large batch costs less than many
+// small ones, and a key that is written and deleted within a batch never reaches the engine, which
+// is the case for most locks and transaction records (docs/adr/0025). If a request starts waiting
+// for deferred work, release submits the work immediately.
+//
+// Follower reads see only applied state, so deferral can cause them to be redirected to another
+// replica.
 type applies struct {
 	loop        *loop
 	reads       *leaderReads
@@ -32,23 +36,27 @@ type applies struct {
 
 const (
 	deferredApplyMax = kv.Instant(40 * time.Millisecond)
-	// deferredBytesMax is how much of a replica may be deferred; a follower that catches up is beyond it.
+	// deferredBytesMax limits the deferred bytes per replica. A follower that is catching up
+	// exceeds it and applies without delay.
 	deferredBytesMax = 256 << 10
 )
 
-// deferredBytesMax leaves room for raft to hand out what comes next.
+// deferredBytesMax returns the effective limit, which leaves Raft enough of ApplyBytesMax to
+// deliver further entries.
 func (s *applies) deferredBytesMax() int64 {
 	return min(deferredBytesMax, int64(s.loop.cfg.Flow.WithDefaults().ApplyBytesMax)/2)
 }
 
-// add hands work to the applier now, or defers it. All work for a replica is done in the order in which it came.
+// add submits work to the applier or defers it. The work for one replica always runs in the order
+// in which it was added.
 func (s *applies) add(a *Apply) {
 	switch {
 	case a.deferred:
 		s.deferred.Add(s.loop.now, a)
 		a.rep.applying.deferred++
 		return
-	case a.rep == nil: // what is made or destroyed may have been another replica
+	case a.rep == nil:
+		// A creation or deletion may affect another replica's deferred work.
 		s.releaseAll()
 	default:
 		s.release(a.rep)
@@ -56,7 +64,7 @@ func (s *applies) add(a *Apply) {
 	s.loop.out.Applies = append(s.loop.out.Applies, a)
 }
 
-// release applies what is deferred of a replica, since somebody waits for it.
+// release submits a replica's deferred work because a request is waiting for it.
 func (s *applies) release(r *replica) {
 	r.applying.awaited = true
 	if r.applying.deferred == 0 {
@@ -81,7 +89,8 @@ func (s *applies) tick() {
 	}
 }
 
-// releaseAll applies everything. The loop need not wake up when followers have; leaders go on with something.
+// releaseAll submits all deferred work. Follower work stays marked as deferred, so its completion
+// need not wake the event loop. Leaders have follow-up work to do.
 func (s *applies) releaseAll() {
 	for _, a := range s.deferred.Items {
 		a.rep.applying.deferred = 0
@@ -90,7 +99,8 @@ func (s *applies) releaseAll() {
 	s.loop.out.Applies = s.deferred.ReleaseAll(s.loop.out.Applies)
 }
 
-// committed answers what committed entries decide, and hands the entries to the applier.
+// committed notifies the leader of committed entries, so that it can respond to their requests, and
+// schedules the entries for the applier.
 func (s *applies) committed(g *replication.Group, entries []*raftpb.Entry, confs []*raftpb.ConfState, done replication.Responses) {
 	r := s.loop.replicas[g.Partition()]
 	a := &Apply{kind: applyEntries, rep: r, entries: entries, confs: confs, done: done, summary: applied{Counters: r.applied.Counters}}
@@ -115,7 +125,8 @@ func (s *applies) committed(g *replication.Group, entries []*raftpb.Entry, confs
 	s.add(a)
 }
 
-// applyResident applies an entry in the loop, where the state lives; the engine only gets the keys to write.
+// applyResident applies entry i to a state machine that lives in the event loop. The applier only
+// persists the resulting writes.
 func (s *applies) applyResident(a *Apply, i int) {
 	writes, err := a.rep.resident.apply(a.entries[i])
 	if err != nil {
@@ -130,7 +141,8 @@ func (s *applies) applyResident(a *Apply, i int) {
 
 func (s *applies) applied(a *Apply) {
 	r := a.rep
-	s.splits.announce(r, a.fromSplit) // whatever has become of the replica
+	// Announce new replicas even if the parent replica has been stopped or removed.
+	s.splits.announce(r, a.fromSplit)
 	if a.damage != nil && s.loop.replicas[r.group.Partition()] == r {
 		s.damage.stop(r.group, a.damage)
 	}
@@ -143,12 +155,13 @@ func (s *applies) applied(a *Apply) {
 	r.applying.add(a, -1)
 	was := r.applied
 	r.applied = a.summary
-	r.applied.flushed, r.applied.Counters = was.flushed, was.Counters // newer than the apply
+	// Keep these two: the loop's values are newer than those in the Apply.
+	r.applied.flushed, r.applied.Counters = was.flushed, was.Counters
 	s.sizes.grew(r, a.Bytes())
 	s.loop.groups.Applied(r.group, a.reached.index, a.reached.term, a.done)
 	s.loop.out.Digests = append(s.loop.out.Digests, a.digests...)
 	if s.loop.replicas[r.group.Partition()] != r {
-		return // damage was found
+		return // the replica was found damaged
 	}
 	s.leaderships.begin(r)
 	if a.confs != nil && r.server != nil {

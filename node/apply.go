@@ -17,50 +17,52 @@ type applyKind uint8
 
 const (
 	applyEntries applyKind = iota
-	applyCreate            // a new replica's first state, flushed
-	applyInstall           // a snapshot takes the place of what is there
-	applyDestroy           // the replica's data and state go
-	applyClaim             // a new replica's keys, before anything of it is made
-	applyAdopt             // the state that a split has left for a new replica is read
-	applyFlush             // what a replica has applied becomes durable, before it is destroyed
+	applyCreate            // write and flush the initial state of a new replica
+	applyInstall           // replace the replica's state with a snapshot
+	applyDestroy           // delete the replica's data and state
+	applyClaim             // reserve the key span of a replica before it is created
+	applyAdopt             // read the state that a split wrote for a new replica
+	applyFlush             // flush a replica's applied state before it is destroyed
 )
 
-// Apply is work against the engine. While it is under way the replica's machine belongs to
-// whoever runs it.
+// Apply is a unit of work for the applier, which writes to the engine. While an Apply is in
+// progress, the replica's state machine belongs to the goroutine that runs it.
 type Apply struct {
 	kind    applyKind
 	rep     *replica
 	entries []*raftpb.Entry
-	confs   []*raftpb.ConfState // in force after entries[i]; nil for other entries
-	writes  [][]core.Write      // of the system partition, by entry
+	confs   []*raftpb.ConfState // configuration after entries[i]; nil for normal entries
+	writes  [][]core.Write      // writes of the system partition, per entry
 	done    replication.Responses
 
-	state     *mvcc.ReplicaState // claim, create, install: the state to begin with
-	making    making             // claim, adopt
-	snapshot  *Snapshot          // install
-	keys      systemKeys         // of the system partition, after its install
-	digests   []*DigestTask      // found among the entries
-	fromSplit []*kv.Descriptor   // the partitions that the entries have split off
-	summary   applied            // of the applied state, after the run; before it only its Counters, newly measured
+	state     *mvcc.ReplicaState // for claim, create and install: the initial state
+	making    making             // for claim and adopt
+	snapshot  *Snapshot          // for install
+	keys      systemKeys         // keys of the system partition, read back after an install
+	digests   []*DigestTask      // consistency checks that the entries requested
+	fromSplit []*kv.Descriptor   // partitions that the entries split off
+	summary   applied            // applied state after the run; before it, only the latest Counters
 	reached   reached
-	damage    error // why the replica cannot be applied to
+	damage    error // why the entries could not be applied
 	deferred  bool
 }
 
-// making is what concerns a replica that is about to be made.
+// making holds the fields of an Apply that concern a replica being created.
 type making struct {
-	creation *creation      // claim
-	holder   kv.PartitionID // claim: the partition that has some of the keys, 0 = none
-	birth    *Birth         // adopt
+	creation *creation      // for claim
+	holder   kv.PartitionID // result of claim: a partition that holds some of the keys, or 0
+	birth    *Birth         // for adopt
 }
 
-// Deferred reports whether nobody waits for the end of the work: the next turn will do.
+// Deferred reports whether no request waits for this work. The host may then report its completion
+// with the next event-loop iteration.
 func (a *Apply) Deferred() bool { return a.deferred }
 
-// ChangesSpans tells the simulator whether the work, once done, may have changed which keys the engine's replicas have.
+// ChangesSpans reports whether the completed work may have changed the key spans of the engine's
+// replicas. The simulator uses it.
 func (a *Apply) ChangesSpans() bool { return a.kind != applyEntries || len(a.fromSplit) > 0 }
 
-// Partition is the partition that the work is for.
+// Partition returns the partition that the work belongs to.
 func (a *Apply) Partition() kv.PartitionID {
 	if a.rep != nil {
 		return a.rep.group.Partition()
@@ -68,7 +70,7 @@ func (a *Apply) Partition() kv.PartitionID {
 	return a.state.Descriptor.Partition
 }
 
-// Bytes is how much the entries hold.
+// Bytes returns the total size of the entries' data.
 func (a *Apply) Bytes() (n int64) {
 	for _, e := range a.entries {
 		n += int64(len(e.GetData()))
@@ -76,23 +78,25 @@ func (a *Apply) Bytes() (n int64) {
 	return n
 }
 
-// reached is how far the state machine came.
+// reached is the position of the last entry that the state machine applied.
 type reached struct {
 	index kv.LogIndex
 	term  kv.Term
 }
 
-// applyBatchBytesMax is when a batch of applies is committed before its end: the engine keeps a batch in memory, twice
-// for a while, and has a limit for it.
+// applyBatchBytesMax is the size at which an engine batch is committed early. The engine keeps a
+// batch in memory, temporarily in two copies, and limits its size.
 const applyBatchBytesMax = 32 << 20
 
-// RunApplies brings the effects into the engine, in order: all entries in one batch, broken
-// only where something must stand alone or it gets too large. An error is fatal for the store. While the disk is
-// full, or the process has too few descriptors, it calls wait and tries again, until wait says no; nil: these are errors
-// like any other.
+// RunApplies executes applies against the engine, in order. All entries go into one batch, which is
+// split only where an operation must be committed separately or the batch grows too large. A
+// returned error is fatal for the store.
 //
-// A replica that cannot be applied to, since what the engine or the log holds of it is damaged, concerns no other one: nothing of
-// the run becomes part of its state, and the node learns of it by Applied.
+// While the disk is full or the process is out of file descriptors, RunApplies calls wait and
+// retries until wait returns false. If wait is nil, these errors are returned like any other.
+//
+// A replica whose engine or log data is damaged does not affect the other replicas. Its uncommitted
+// changes are discarded, and the node learns of the damage through Applied.
 func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool) error {
 	r := runner{engine: e, wait: wait, applies: applies}
 	for {
@@ -109,9 +113,9 @@ func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool) error {
 type runner struct {
 	engine  *mvcc.Engine
 	applies []*Apply
-	at      int  // the one under way
-	from    int  // what is before it is committed; those of entries may have been begun
-	again   bool // what is not committed is to be run again
+	at      int  // index of the Apply being run
+	from    int  // all earlier applies are committed; this one may be partly committed
+	again   bool // the uncommitted work must be rerun
 	batch   *mvcc.Batch
 	flush   bool
 	wait    func(error) bool
@@ -127,8 +131,8 @@ func (r *runner) all() error {
 	return r.commit()
 }
 
-// takeBack throws away what is not committed, and brings all machines back to what is. Entries that were committed
-// are not applied again.
+// rollBack discards the uncommitted batch and resets all state machines to their committed state. A
+// rerun skips the entries that were already committed.
 func (r *runner) rollBack() error {
 	r.again = false
 	if r.batch != nil {
@@ -157,7 +161,8 @@ func (r *runner) rollBack() error {
 	return nil
 }
 
-// patiently does something that a full disk, or too few descriptors, refuse without having done any of it.
+// withRetry calls do, and retries while it fails because the disk is full or file descriptors are
+// exhausted. Such a failure must leave no partial effect.
 func (r *runner) withRetry(do func() error) error {
 	for {
 		err := do()
@@ -223,8 +228,9 @@ func (r *runner) run(a *Apply) error {
 	return r.entries(a)
 }
 
-// ingest takes a snapshot in: with DiskFull nothing was done, and it is tried again. There is no way
-// back: the log has the intent, and raft counts on the snapshot.
+// ingest ingests a snapshot into the engine. A DiskFull error has no effect, and the ingestion is
+// retried. It cannot be abandoned, because the log has recorded the intent and Raft relies on the
+// snapshot.
 func (r *runner) ingest(a *Apply) error {
 	return r.withRetry(func() error { return a.snapshot.Sink.Ingest(a.state) })
 }
@@ -238,7 +244,7 @@ func (r *runner) entries(a *Apply) error {
 	for i, e := range a.entries {
 		index := kv.LogIndex(e.GetIndex())
 		if index <= m.State().Applied {
-			continue // handed out again after a restart (rule 49)
+			continue // already applied before a restart (rule 49)
 		}
 		if upper := splitOff(e); upper != nil {
 			if err := r.cut(a, i, upper); err != nil {
@@ -250,7 +256,8 @@ func (r *runner) entries(a *Apply) error {
 		switch kv.KindOf(err) {
 		case kv.Corruption:
 			a.rep.damage, r.again = err, true
-		case kv.Unavailable: // something that the entry needs cannot be read now
+		case kv.Unavailable:
+			// Data that the entry needs is temporarily unreadable.
 			r.again = r.wait != nil && r.wait(err)
 		}
 		if err != nil {
@@ -277,13 +284,14 @@ func (r *runner) entries(a *Apply) error {
 	return nil
 }
 
-// summaryOf is what the loop keeps of an applied state. What is flushed is known when the
-// state was just read from the disk.
+// summaryOf returns the part of an applied state that the event loop keeps. Its flushed index is
+// accurate only if s was just read from disk.
 func summaryOf(s *mvcc.ReplicaState) applied {
 	return applied{gc: s.GC, horizon: s.Horizon, Counters: s.Counters, flushed: s.Applied}
 }
 
-// readSystem reads the system partition's keys back, for the state that lives in the loop.
+// readSystem reads the system partition's keys from the engine, so that the event loop can load the
+// core's state from them.
 func (a *Apply) readSystem(e *mvcc.Engine) error {
 	if a.rep.resident == nil {
 		return nil
@@ -294,7 +302,7 @@ func (a *Apply) readSystem(e *mvcc.Engine) error {
 	})
 }
 
-// upToHere commits what was applied, with how far the replica under way has come.
+// commitProgress commits the current batch together with the applied index of m.
 func (r *runner) commitProgress(m *machine.Machine) error {
 	if err := m.Finish(r.open()); err != nil {
 		return err
@@ -302,7 +310,8 @@ func (r *runner) commitProgress(m *machine.Machine) error {
 	return r.commit()
 }
 
-// digest takes the engine as it is right after the entry, for a comparison of replicas.
+// digest opens an engine snapshot immediately after the entry at index for each consistency check
+// that the entry requested.
 func (r *runner) digest(a *Apply, index kv.LogIndex, checks []uint64) error {
 	if err := r.commitProgress(a.rep.machine); err != nil {
 		return err
@@ -321,7 +330,7 @@ func (r *runner) digest(a *Apply, index kv.LogIndex, checks []uint64) error {
 	return nil
 }
 
-// entry applies one entry. It returns the ids of the checks that the entry asks for.
+// entry applies one entry and returns the IDs of the consistency checks that it requests.
 func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 	m := a.rep.machine
 	index, term := kv.LogIndex(e.GetIndex()), kv.Term(e.GetTerm())
@@ -334,7 +343,8 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 		}
 	}
 	if e.GetType() != raftpb.EntryNormal || a.rep.resident != nil {
-		data = nil // what is not a partition's command was decided in the loop
+		// Configuration changes and core commands were already processed in the event loop.
+		data = nil
 	}
 	res, err := m.Apply(index, term, data, b)
 	if err == nil && e.GetType() != raftpb.EntryNormal {
@@ -343,8 +353,8 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 	return res.Digests, err
 }
 
-// The kinds of system keys: those of the system partition's state, which travel with its
-// snapshots, and this store's own.
+// These are the prefixes of the system keys. Core keys are the state of the system partition and
+// are included in its snapshots. Tombstone keys are local to this store.
 const (
 	corePrefix      = "core/"
 	tombstonePrefix = "tombstone/"
@@ -357,7 +367,7 @@ func putSystem(b *mvcc.Batch, w core.Write) error {
 	return b.PutSystem(corePrefix+w.Key, w.Value)
 }
 
-// reconfigure makes a configuration change part of the applied state.
+// reconfigure records a configuration change in the applied state.
 func reconfigure(m *machine.Machine, conf *raftpb.ConfState, e *raftpb.Entry) error {
 	cc := &raftpb.ConfChangeV2{}
 	if err := proto.Unmarshal(e.GetData(), cc); err != nil {

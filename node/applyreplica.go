@@ -11,11 +11,14 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// What the applier does when replicas come, split and go. It alone sees those of all loops, and knows who has which keys.
+// This file contains the applier's part of creating, splitting and destroying replicas. Only the
+// applier sees the replicas of all event loops, so only it knows which replica owns which keys.
 
-// claim reserves the keys of a new replica. The partition is their holder itself while the engine has a replica of it.
+// claim reserves the key span of a new replica. If the engine already has a replica of the
+// partition, the partition itself is reported as the holder.
 func (r *runner) claim(a *Apply) error {
-	if err := r.commit(); err != nil { // what is made or deleted by now counts
+	// Commit first, so that earlier creations and deletions are visible.
+	if err := r.commit(); err != nil {
 		return err
 	}
 	d := &a.state.Descriptor
@@ -29,7 +32,7 @@ func (r *runner) claim(a *Apply) error {
 	})
 }
 
-// adopt reads the state of a replica, if there is one.
+// adopt reads the state of a replica from the engine, if it exists.
 func (r *runner) adopt(a *Apply) error {
 	if err := r.commit(); err != nil {
 		return err
@@ -43,20 +46,22 @@ func (r *runner) adopt(a *Apply) error {
 	})
 }
 
-// splitOff is the partition that an entry splits off, nil if it is no cut.
+// splitOff returns the descriptor of the partition that e splits off, or nil if e is not a split
+// entry.
 func splitOff(e *raftpb.Entry) *kv.Descriptor {
 	if e.GetType() != raftpb.EntryConfChangeV2 {
 		return nil
 	}
 	cc := &raftpb.ConfChangeV2{}
 	if proto.Unmarshal(e.GetData(), cc) != nil {
-		return nil // applying it says what is wrong
+		return nil // applying the entry will report the error
 	}
 	return replication.SplitOff(cc)
 }
 
-// cut makes two replicas of one, in one batch (rule X4). No data move: keys do not say whose they are. Each gets half of the
-// counters, until it is measured.
+// cut applies a split entry, turning one replica into two in a single batch (rule X4). No data
+// moves, because engine keys do not include the partition. Each replica gets half of the counters
+// until it is measured.
 func (r *runner) cut(a *Apply, i int, upper *kv.Descriptor) error {
 	m := a.rep.machine
 	if _, err := a.entry(i, a.entries[i], r.open()); err != nil {
@@ -84,8 +89,8 @@ func halved(c mvcc.Counters) mvcc.Counters {
 	return c
 }
 
-// destroy deletes a replica with the keys that it has in the engine. The loop may know of other ones: a cut is in force there
-// before it is applied.
+// destroy deletes a replica and the key span that the engine has on record for it. The event loop's
+// descriptor may have a different span, because a split takes effect there before it is applied.
 func (r *runner) destroy(a *Apply) error {
 	p := a.Partition()
 	if err := r.open().PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(a.state.Replica))); err != nil {
@@ -104,17 +109,17 @@ func (r *runner) destroy(a *Apply) error {
 	if err := r.open().DeleteReplica(p, kept.Descriptor.Span); err != nil {
 		return err
 	}
-	return r.commit() // it could not be run again: the engine has forgotten the span
+	// Commit now: this step cannot be rerun, because the engine has released the span.
+	return r.commit()
 }
 
-// deleteCore removes the state of the system partition, whose replica goes.
+// deleteCore deletes the state of the system partition when its replica is destroyed.
 func (r *runner) deleteCore() error {
 	b := r.open()
 	return r.engine.SystemScan(corePrefix, func(key string, _ []byte) error { return b.DeleteSystem(key) })
 }
 
-// tombstoneKey is the system key under which the store remembers the newest destroyed replica
-// id of a partition.
+// tombstoneKey returns the system key that stores the highest destroyed replica ID of a partition.
 func tombstoneKey(p kv.PartitionID) string {
 	return tombstonePrefix + string(binary.BigEndian.AppendUint64(nil, uint64(p)))
 }

@@ -5,8 +5,9 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// assemble gives each part what it begins with, and the others that it speaks to. Numbers and epochs begin with the
-// incarnation: what an earlier life of the node asked for, or said, is older.
+// assemble initializes the components and wires them together. Sequence numbers and epochs start
+// with the incarnation in their upper bits, so they exceed all values that the node used before a
+// restart.
 func (n *Node) assemble() {
 	l, first := &n.loop, n.loop.id.Incarnation<<32
 	replica, locator, reports := &n.core.replica, &n.core.locator, &n.core.reports

@@ -11,24 +11,27 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// A replica that a split makes is first in the engine, then in the log, and nothing is flushed in between. So a crash may leave
-// it in either one alone (docs/design/splits.md, X5 and X6).
+// A replica created by a split is written first to the engine and then to the log, with no engine
+// flush in between. After a crash, it may therefore exist in only one of the two
+// (docs/design/splits.md, X5 and X6).
 
-// Birth is what a node tells itself when it has applied a cut: the new partition may fall to another loop.
+// Birth is the message that a node sends to itself after applying a split entry, to start the new
+// replica. A message is needed because the new partition may belong to another event loop.
 type Birth struct {
 	Partition kv.PartitionID
-	First     bool // this node led the partition that was split
-	Again     bool // the cut may have been applied in an earlier life as well
+	First     bool // this node led the parent partition
+	Again     bool // the split entry may also have been applied before a restart
 }
 
-// unborn are the replicas that the log had at the start, with a term that some leader had, and the engine had not. They may have
-// voted, so they are never made anew. They go on when their cut is applied again.
+// logOnly holds the replicas that, at startup, existed in the log with a term past the initial one
+// but did not exist in the engine. They may have voted, so they must never be recreated. They
+// resume when their split entry is reapplied.
 type logOnly struct {
 	groups      map[kv.PartitionID]*wal.GroupState
-	recordsLost bool // records of the log are lost, which may be of further ones
+	recordsLost bool // some log records are lost, so more such replicas may exist
 }
 
-// of is the id of the partition's replica, 0 if there is none.
+// of returns the ID of partition p's log-only replica, or 0 if there is none.
 func (u *logOnly) of(p kv.PartitionID) kv.ReplicaID {
 	if g := u.groups[p]; g != nil {
 		return g.View.ReplicaID()
@@ -36,7 +39,8 @@ func (u *logOnly) of(p kv.PartitionID) kv.ReplicaID {
 	return 0
 }
 
-// refs names them for the core, which has those dropped that are no members any more.
+// refs lists the replicas for a report to the core, which orders the removal of any that are no
+// longer members.
 func (u *logOnly) refs() (refs []core.ReplicaRef) {
 	for _, p := range slices.Sorted(maps.Keys(u.groups)) {
 		refs = append(refs, core.ReplicaRef{Partition: p, Replica: u.of(p)})
@@ -44,22 +48,24 @@ func (u *logOnly) refs() (refs []core.ReplicaRef) {
 	return refs
 }
 
-// newborn reports whether a state is as a cut has left it.
+// justSplitOff reports whether s is the state that a split entry wrote for a new replica, with no
+// entries applied since.
 func justSplitOff(s *mvcc.ReplicaState) bool {
 	return s.Applied == firstIndex && s.AppliedTerm > firstTerm
 }
 
-// nameless is the state of a replica of which no more is known than that it is, or was, here.
+// stubState returns a replica state that holds only the partition and replica IDs.
 func stubState(p kv.PartitionID, id kv.ReplicaID) *mvcc.ReplicaState {
 	return &mvcc.ReplicaState{Replica: id, Descriptor: kv.Descriptor{Partition: p}}
 }
 
-// birth asks the applier for what a cut has left.
+// birth asks the applier to read the state that a split wrote for the new replica.
 func (x *creations) birth(b *Birth) {
 	x.applies.add(&Apply{kind: applyAdopt, state: stubState(b.Partition, 0), making: making{birth: b}})
 }
 
-// adopted goes on with a replica that a cut has left, unless somebody sees to it already.
+// adopted starts a replica created by a split, now that its state has been read. It does nothing if
+// the replica is already running, being created, damaged or being destroyed.
 func (x *creations) adopted(a *Apply) {
 	s, p := a.state, a.Partition()
 	c := x.creating[p]
@@ -79,8 +85,9 @@ func (x *creations) adopted(a *Apply) {
 	}
 }
 
-// bear begins the log of a newborn replica. Its terms go on from that of the cut: so no commit that was made before names the
-// term of one of its leaders (rule X8).
+// initLog starts the log of a replica created by a split. Its terms continue from the term of the
+// split entry, so no commit from before the split can carry the term of one of its leaders (rule
+// X8).
 func (x *creations) initLog(s *mvcc.ReplicaState, first bool) {
 	p := s.Descriptor.Partition
 	m := wal.Mark{Kind: wal.MarkCreate, Replica: s.Replica, Index: s.Applied, Term: s.AppliedTerm}

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// loadSystem takes over the store's system keys: the core's state, and this loop's tombstones.
+// loadSystem loads the store's system keys: this loop's tombstones and, on loop 0, the core's
+// state.
 func (x *creations) loadSystem(b Boot) error {
 	if b.System == nil {
 		return nil
@@ -34,8 +35,9 @@ func (x *creations) loadSystem(b Boot) error {
 	})
 }
 
-// boot reconciles what the log and the engine say of each replica of this loop (rules 50, 52-56), and
-// opens those that kept what they acknowledged. Whose loop had them in the life before does not matter.
+// boot reconciles the log with the engine for each replica of this loop (rules 50 and 52 to 56),
+// and opens the replicas that still have everything they acknowledged. It does not matter which
+// loop owned a replica before the restart.
 func (x *creations) boot(b Boot) error {
 	if b.Log == nil {
 		b.Log = &wal.Recovered{}
@@ -64,7 +66,9 @@ func (x *creations) boot(b Boot) error {
 		}
 		switch {
 		case known[g.Group]:
-		case g.View.ReplicaID() == 0: // the engine gets the tombstone before the log forgets it: a cut may bring the replica back
+		case g.View.ReplicaID() == 0:
+			// Write the tombstone to the engine before the log drops it, because reapplying a split
+			// could otherwise revive the replica.
 			x.applies.add(&Apply{kind: applyDestroy, state: stubState(g.Group, x.tombstones.of(g.Group))})
 		case g.View.HardState().Term > firstTerm || g.Fault != nil:
 			x.logOnly.groups[g.Group] = g
@@ -73,14 +77,15 @@ func (x *creations) boot(b Boot) error {
 	return nil
 }
 
-// bootReplica goes on with a replica that the engine has. g is what the log has of it, nil if nothing.
+// bootReplica starts a replica that exists in the engine. g is the replica's state in the log, or
+// nil if the log has none.
 func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birth) error {
 	p := s.Descriptor.Partition
 	if g != nil && g.View.Tombstone() != 0 {
 		x.tombstones.add(p, g.View.Tombstone())
 	}
 	switch {
-	case x.tombstones.of(p) >= s.Replica: // its removal was cut short
+	case x.tombstones.of(p) >= s.Replica: // its removal was interrupted
 		x.applies.add(&Apply{kind: applyDestroy, state: stubState(p, x.tombstones.of(p))})
 		return nil
 	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):
@@ -96,7 +101,8 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 		x.damage.add(s, err)
 		return nil
 	}
-	if reset { // rule 50: the engine took the snapshot in, the log has yet to restart after it
+	// The engine has ingested a snapshot, but the log has not been reset yet (rule 50, step 3).
+	if reset {
 		m := wal.Mark{Kind: wal.MarkReset, Index: s.Applied, Term: s.AppliedTerm}
 		a := replication.MarkAppend(p, m, &h)
 		x.resetting[p] = &resetting{state: s, view: g.View, hard: h, mark: a}
@@ -110,7 +116,8 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 	return err
 }
 
-// resetting is a replica whose log restarts after a snapshot before it is opened.
+// resetting is a replica that cannot be opened until its log has been reset to start after a
+// snapshot.
 type resetting struct {
 	state *mvcc.ReplicaState
 	view  *wal.View
@@ -131,9 +138,10 @@ func (x *creations) resetStored(a *replication.Append, pos []wal.Position) {
 	}
 }
 
-// reconcile decides whether a replica may run again, and with which hard state. An error
-// says that something it acknowledged is gone: it must never answer under its id again
-// (rules 54, 56). reset says that step 3 of a snapshot's installation is missing.
+// reconcile checks whether a replica may run again and returns its hard state. An error means that
+// the replica has lost data that it acknowledged, so it must never respond under its ID again
+// (rules 54 and 56). reset is true if a snapshot was ingested but the log still has to be reset
+// (rule 50, step 3).
 func reconcile(g *wal.GroupState, s *mvcc.ReplicaState) (h wal.HardState, reset bool, err error) {
 	v := g.View
 	h = v.HardState()
@@ -143,7 +151,8 @@ func reconcile(g *wal.GroupState, s *mvcc.ReplicaState) (h wal.HardState, reset 
 	h.Commit = max(h.Commit, s.Applied)
 	h.Term = max(h.Term, s.AppliedTerm)
 	if at, _, ok := v.Install(); ok && at == s.Applied {
-		return h, true, nil // entries above it, appended before the snapshot came, go with the restart
+		// The reset discards any later entries, which were appended before the snapshot arrived.
+		return h, true, nil
 	}
 	switch {
 	case v.ReplicaID() != s.Replica:
@@ -160,14 +169,15 @@ func reconcile(g *wal.GroupState, s *mvcc.ReplicaState) (h wal.HardState, reset 
 	return h, false, err
 }
 
-// agree insists that log and engine name the same entry at the applied index.
+// checkAppliedTerm verifies that the log and the engine have the same term at the applied index.
 func checkAppliedTerm(v *wal.View, s *mvcc.ReplicaState) error {
 	if s.Applied == 0 {
 		return nil
 	}
 	t, err := v.Term(s.Applied)
 	if err != nil {
-		return v.Rebase(s.Applied, s.AppliedTerm) // the term before the first entry is not known any more
+		// The log no longer knows the term before its first entry, so use the engine's.
+		return v.Rebase(s.Applied, s.AppliedTerm)
 	}
 	if t != s.AppliedTerm {
 		return kv.Errorf(kv.Corruption, "log index %d has term %d in the log and term %d in the engine", s.Applied, t, s.AppliedTerm)

@@ -10,10 +10,12 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// Appends to a log, and Prepares, may hold as much as a commit. To copy tens of MiB into or out of an encoding takes a busy machine
-// longer than nodes wait for heartbeats. So what is large is sent as a message without its values, and the values behind it.
+// A Raft append or a Prepare request can be as large as a commit. On a busy machine, copying tens
+// of MiB to encode or decode it takes longer than the heartbeat timeout. A large message is
+// therefore encoded without its values, and the values follow it uncopied.
 
-// Bulk is how many bytes of values a message holds, if it may hold many.
+// Bulk returns the total size of the values in a Raft append or a Prepare request, and 0 for other
+// messages.
 func (m *Message) Bulk() (n int) {
 	switch {
 	case m.Raft != nil:
@@ -26,8 +28,9 @@ func (m *Message) Bulk() (n int) {
 	return n
 }
 
-// AppendsTo is the partition to whose log the message appends, 0 if it does not. Appends to one log must arrive in their order:
-// a follower refuses one whose predecessor it lacks, and is then sent both again.
+// AppendsTo returns the partition to whose log the message appends, or 0 if it is not a Raft
+// append. Appends to one log must arrive in order: a follower rejects an append whose predecessor
+// is missing, and both are then resent.
 func (m *Message) AppendsTo() kv.PartitionID {
 	if m.Raft != nil && m.Raft.Message.GetType() == raftpb.MsgApp {
 		return m.Raft.Partition
@@ -35,7 +38,7 @@ func (m *Message) AppendsTo() kv.PartitionID {
 	return 0
 }
 
-// values are the places of what Bulk counts.
+// values returns pointers to the values that Bulk counts.
 func (m *Message) values() (all []*[]byte) {
 	if m.Raft != nil {
 		for _, e := range m.Raft.Message.GetEntries() {
@@ -50,8 +53,13 @@ func (m *Message) values() (all []*[]byte) {
 	return all
 }
 
-// AppendBulk lays a large message out in pieces, which are not to be changed:
-// [bytes of the first piece but these 4, 4, big-endian][message without its values, as AppendMessage][length of each value, 4] [value]...
+// AppendBulk encodes a large message as a list of buffers, which the caller must not modify.
+// Concatenated, they contain:
+//
+//   - the length of the next item (4 bytes, big-endian);
+//   - the message without its values, as encoded by AppendMessage;
+//   - the length of each value (4 bytes each);
+//   - the values.
 func AppendBulk(m *Message) (pieces [][]byte) {
 	bare := m.bare()
 	b := AppendMessage(make([]byte, bulkHeadBytes), &bare)
@@ -69,7 +77,7 @@ func AppendBulk(m *Message) (pieces [][]byte) {
 
 const bulkHeadBytes = 4
 
-// bare is the message without its values; it shares the rest.
+// bare returns a shallow copy of the message without its values.
 func (m *Message) bare() Message {
 	bare := *m
 	if m.Raft != nil {
@@ -90,7 +98,7 @@ func (m *Message) bare() Message {
 	return bare
 }
 
-// DecodeBulk reads what AppendBulk laid out. The message keeps b.
+// DecodeBulk decodes a message encoded by AppendBulk. The message's values alias b.
 func DecodeBulk(b []byte) (Message, error) {
 	short := kv.Errorf(kv.Corruption, "a large message between nodes is cut short")
 	if len(b) < bulkHeadBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-bulkHeadBytes) {

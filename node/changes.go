@@ -8,25 +8,29 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// replicaChange moves a partition one replica at a time (L39, L40), driven by its leader:
+// replicaChange is a membership change that adds a replica, removes one, or replaces one with
+// another (L39, L40). The partition's leader drives it through these steps:
 //
-//	learner added ─► the node makes an empty replica ─► it catches up ─► one joint change makes it a voter
-//	and the old one a learner ─► the old one is removed, once a majority of the others has that change behind it
+//   - It adds a learner.
+//   - The learner's node creates an empty replica, which catches up.
+//   - One joint configuration change promotes the learner and demotes the old voter.
+//   - The old replica is removed once a majority of the other replicas have that change.
 //
-// Each step looks at what is in force, so that a new leader can begin anywhere: also where one of an earlier version
-// stopped, which removes the old voter in the joint change.
+// Each step is derived from the current configuration, so a new leader can resume at any point.
+// That includes a change started by an earlier release, which removes the old voter in the joint
+// change.
 type replicaChange struct {
 	rep       *replica
 	requester changeRequester
 	add       kv.NodeID
 	remove    kv.NodeID
-	joinAt    kv.Instant // when the order to make the replica is sent again
+	joinAt    kv.Instant // when to resend the order to create the replica
 	until     kv.Instant
-	has       kv.LogIndex // of the log, the new replica, when last looked at
-	outdated  bool        // the log was cut under a copy
+	has       kv.LogIndex // the new replica's log position at the last progress check
+	outdated  bool        // the log was truncated past a snapshot in flight
 }
 
-// replicaChanges are the changes that the leaders here drive.
+// replicaChanges drives the membership changes of the partitions that this loop leads.
 type replicaChanges struct {
 	loop      *loop
 	admin     *admin
@@ -35,19 +39,19 @@ type replicaChanges struct {
 	snapshots *snapshots
 }
 
-// changeRequester is who is answered when a change has ended: an administrator, or the core.
+// changeRequester identifies the recipient of a change's result: an administrator or the core.
 type changeRequester struct {
-	request RequestID // 0 = the core
-	node    kv.NodeID // that leads the core
+	request RequestID // the admin request; 0 if the core ordered the change
+	node    kv.NodeID // node of the core's leader
 }
 
 const (
-	changeTimeout = kv.Instant(10 * time.Minute) // without progress: see postpone
+	changeTimeout = kv.Instant(10 * time.Minute) // time without progress; see extendDeadline
 	joinInterval  = kv.Instant(500 * time.Millisecond)
-	learnerLagMax = 1024 // entries that a learner may lack when it is made a voter
+	learnerLagMax = 1024 // entries that a learner may be behind when it is promoted
 )
 
-// begin begins a change; one at a time.
+// begin starts a membership change. A partition can have only one change in progress.
 func (m *replicaChanges) begin(r *replica, by changeRequester, add, remove kv.NodeID) {
 	d := r.group.Descriptor()
 	_, has := d.ReplicaOn(add)
@@ -57,12 +61,14 @@ func (m *replicaChanges) begin(r *replica, by changeRequester, add, remove kv.No
 		m.report(d.Partition, by, kv.Errorf(kv.Unavailable, "partition %d is changing its replicas already: wait for it to end", d.Partition))
 		return
 	case by.request == 0 && len(r.group.Conf().VotersOutgoing) > 0:
-		return // the core took the voters of two configurations for those of one; it looks again
+		// The core mistook the voters of a joint configuration for a single set. It will plan
+		// again.
+		return
 	case add == 0 && remove == 0 || add == remove:
 		m.report(d.Partition, by, kv.Errorf(kv.Invalid, "a change of replicas names a node to add, one to remove, or both, and not the same"))
 		return
 	case remove != 0 && !had && !has && add == 0, add != 0 && has && remove == 0 && roleOn(d, add) == kv.RoleVoter:
-		m.report(d.Partition, by, nil) // it is so already
+		m.report(d.Partition, by, nil) // nothing to change
 		return
 	}
 	m.loop.activate(r)
@@ -77,7 +83,8 @@ func roleOn(d *kv.Descriptor, node kv.NodeID) kv.Role {
 
 func (m *replicaChanges) report(p kv.PartitionID, by changeRequester, err *kv.Error) {
 	switch {
-	case by.request == 0 && err != nil: // success is seen in the reports
+	case by.request == 0 && err != nil:
+		// The core learns of a success from the regular reports.
 		m.loop.send(by.node, Message{OrderDone: &core.OrderDone{Partition: p, Err: err.Message}})
 	case by.request == 0:
 	case err != nil:
@@ -93,7 +100,7 @@ func (m *replicaChanges) abandon(c *replicaChange) {
 	}
 }
 
-// tick does the next step of a change, if there is one to do.
+// tick performs the next step of r's membership change, if a step is due.
 func (m *replicaChanges) tick(r *replica) {
 	c := r.change
 	if c == nil || !r.leading {
@@ -109,7 +116,7 @@ func (m *replicaChanges) tick(r *replica) {
 	added, have := d.ReplicaOn(c.add)
 	removed, still := d.ReplicaOn(c.remove)
 	switch {
-	case len(r.group.Conf().VotersOutgoing) > 0: // raft leaves the joint configuration by itself
+	case len(r.group.Conf().VotersOutgoing) > 0: // Raft leaves the joint configuration automatically
 	case c.add != 0 && !have:
 		c.addLearner(d)
 	case c.add != 0 && added.Role == kv.RoleLearner:
@@ -133,11 +140,11 @@ func (c *replicaChange) addLearner(d *kv.Descriptor) {
 	next.NextReplica++
 	next.Generation++
 	next.SortReplicas()
-	_ = c.rep.group.ProposeConf(replication.AddLearner(d.NextReplica, next)) // refused: the next tick tries again
+	_ = c.rep.group.ProposeConf(replication.AddLearner(d.NextReplica, next)) // if rejected, the next tick retries
 }
 
-// promote waits for the learner: its node is sent the order to make the replica until it answers, and
-// it must have nearly everything.
+// promote promotes the learner once it has nearly caught up. Until then, it periodically resends
+// the order to create the replica.
 func (m *replicaChanges) promote(c *replicaChange, d *kv.Descriptor, added, removed kv.Replica, still bool) {
 	ready := false
 	c.rep.group.FollowerLogs(func(f replication.FollowerLog) {
@@ -156,8 +163,9 @@ func (m *replicaChanges) promote(c *replicaChange, d *kv.Descriptor, added, remo
 	}
 }
 
-// swap never takes the vote of the leader itself: it hands over first, and the next leader goes on. A leader that is the
-// only voter has to make another one before.
+// swap proposes the joint change that promotes a learner and demotes a voter. It never demotes the
+// leader itself. The leader transfers leadership first, and the next leader continues the change. A
+// leader that is the sole voter first promotes the learner.
 func (c *replicaChange) swap(d *kv.Descriptor, promote kv.ReplicaID, removed kv.Replica) {
 	if removed.ID == c.rep.group.Replica() {
 		for _, r := range d.Replicas {
@@ -175,12 +183,15 @@ func (c *replicaChange) swap(d *kv.Descriptor, promote kv.ReplicaID, removed kv.
 	_ = c.rep.group.ProposeConf(replication.Swap(promote, removed.ID, next))
 }
 
-// postpone gives a change of replicas more time while the new one is sent something, however long that takes: a copy that
-// stands still is ended by the world. The core, which would give the change up as well, is sent a word of it.
+// extendDeadline extends the deadline of a change for as long as the new replica is receiving data.
+// There is no overall limit, because the host aborts a stalled snapshot transfer. The core is
+// notified as well, because it would otherwise abandon the change.
 func (m *replicaChanges) extendDeadline(c *replicaChange) {
 	const step = changeTimeout / 20
 	if to, ok := c.rep.group.Descriptor().ReplicaOn(c.add); ok && c.rep.group.SnapshotOutdated(to.ID) {
-		c.outdated = true // the next copies may come too late as well, and others wait for their turn
+		// Later snapshots may be too slow as well, and other changes are waiting, so stop counting
+		// snapshots as progress.
+		c.outdated = true
 	}
 	if m.loop.now < c.until-changeTimeout+step || !m.progresses(c) {
 		return
@@ -191,7 +202,8 @@ func (m *replicaChanges) extendDeadline(c *replicaChange) {
 	}
 }
 
-// progresses reports whether a copy for the new replica is on its way, or it has got more of the log since the last time.
+// progresses reports whether a snapshot is in flight to the new replica, or the replica's log has
+// grown since the last call.
 func (m *replicaChanges) progresses(c *replicaChange) bool {
 	g := c.rep.group
 	to, _ := g.Descriptor().ReplicaOn(c.add)

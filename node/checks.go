@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// DigestTask sums up a partition as of the log entry that asked for it.
+// DigestTask computes the checksum of a replica as of the log entry that requested it.
 type DigestTask struct {
 	reader *mvcc.Reader
 	span   kv.Span
@@ -18,10 +18,10 @@ type DigestTask struct {
 	err    error
 }
 
-// Partition is the partition that is summed up.
+// Partition returns the partition being checksummed.
 func (t *DigestTask) Partition() kv.PartitionID { return t.digest.Partition }
 
-// Run is called once, off the loop; it reads the whole partition.
+// Run reads the whole partition and computes the checksum. Call it once, outside the event loop.
 func (t *DigestTask) Run() {
 	defer t.reader.Close()
 	d, err := t.reader.Digest(t.span, t.gc, ^kv.Timestamp(0))
@@ -29,7 +29,8 @@ func (t *DigestTask) Run() {
 	t.digest.Sum = kv.ReplicaDigest{Hash: d.Hash, Keys: d.Keys, Versions: d.Versions}
 }
 
-// checks are the comparisons of replicas that leaders on this node have asked for.
+// checks tracks the consistency checks started by this loop's leaders. A check compares the
+// checksums of all replicas at one log index.
 type checks struct {
 	loop  *loop
 	admin *admin
@@ -37,8 +38,9 @@ type checks struct {
 	open  []*check
 }
 
-// check is one comparison. A replica that a snapshot has carried over the command that asks for sums, or that lost the command's answer in a
-// crash or on a broken stream, never answers: then everybody is asked once more, at a new index.
+// check is one consistency check. A replica never responds if a snapshot took it past the digest
+// command, or if its response was lost in a crash or on a broken connection. In that case, the
+// check is repeated for all replicas at a new index.
 type check struct {
 	id      uint64
 	request RequestID
@@ -52,26 +54,26 @@ type check struct {
 	attempt
 }
 
-// attempt is when the sums were asked for.
+// attempt is the retry state of a check.
 type attempt struct {
-	incomplete bool       // somebody will not answer this time
-	again      kv.Instant // not before
-	pause      kv.Instant // from one time to the next: it doubles, since each reads everything
+	incomplete bool       // some replica will not respond to this attempt
+	again      kv.Instant // earliest time of the next attempt
+	pause      kv.Instant // delay between attempts; doubles, because each reads all data
 }
 
 const (
-	checksMax        = 64                                 // at once
-	attemptPause     = kv.Instant(500 * time.Millisecond) // the first
+	checksMax        = 64                                 // concurrent checks
+	attemptPause     = kv.Instant(500 * time.Millisecond) // delay before the first retry
 	checkTimeout     = kv.Instant(60 * time.Second)
-	checkDownTimeout = kv.Instant(2 * time.Second) // for replicas on nodes that do not answer
+	checkDownTimeout = kv.Instant(2 * time.Second) // wait for replicas on unresponsive nodes
 )
 
 func (c *check) answered(node kv.NodeID) bool {
 	return slices.ContainsFunc(c.got, func(g kv.ReplicaDigest) bool { return g.Node == node })
 }
 
-// missing counts the replicas that have not answered and are still members: those on nodes that support this one,
-// and those on nodes that do not, that is, are most likely down.
+// missing counts the replicas that have not responded. here counts current members on nodes that
+// support this node. gone counts the rest, which were removed or are most likely down.
 func (s *checks) missing(c *check) (here, gone int) {
 	for _, r := range c.desc.Replicas {
 		now, member := c.rep.group.Descriptor().ReplicaOn(r.Node)
@@ -86,7 +88,7 @@ func (s *checks) missing(c *check) (here, gone int) {
 	return here, gone
 }
 
-// begin proposes an entry at which every replica sums itself up.
+// begin starts a check by proposing an entry at which every replica computes its checksum.
 func (s *checks) begin(r *replica, id RequestID) {
 	if len(s.open) >= checksMax {
 		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable, "%d checks are under way, the most that may: try again", checksMax))
@@ -97,8 +99,9 @@ func (s *checks) begin(r *replica, id RequestID) {
 	s.ask(c)
 }
 
-// ask proposes the command, under an id of its own each time. A replica that restarts may go over the commands of
-// earlier leaders again, and send their sums to this one: the id is of this node and of this life.
+// ask proposes a digest command with a new ID. The ID includes the node and its incarnation,
+// because a restarted replica may reapply the commands of earlier leaders and send those checksums
+// to the current leader.
 func (s *checks) ask(c *check) {
 	s.next++
 	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ (s.next*kv.LoopsMax + uint64(s.loop.id.Loop))
@@ -108,16 +111,17 @@ func (s *checks) ask(c *check) {
 	c.rep.server.ProposeDigest(c.id)
 }
 
-// jumped notes that a replica jumped to an index.
+// jumped records that a snapshot advanced a replica to index to, possibly past a digest command.
 func (s *checks) jumped(from kv.NodeID, p kv.PartitionID, to kv.LogIndex) {
 	for _, c := range s.open {
-		if c.desc.Partition == p && !c.answered(from) && c.index <= to { // not known yet: it may never answer
+		// This includes checks whose index is still unknown (0): the replica may never respond.
+		if c.desc.Partition == p && !c.answered(from) && c.index <= to {
 			c.incomplete = true
 		}
 	}
 }
 
-// peerLost notes that messages of a node may be lost.
+// peerLost records that responses from a node may have been lost.
 func (s *checks) peerLost(node kv.NodeID) {
 	for _, c := range s.open {
 		if _, ok := c.desc.ReplicaOn(node); ok && !c.answered(node) {
@@ -126,10 +130,10 @@ func (s *checks) peerLost(node kv.NodeID) {
 	}
 }
 
-// checkNodeShift is where the id of a check names the node that asks.
+// checkNodeShift is the bit position of the requesting node in a check's ID.
 const checkNodeShift = 48
 
-// send gives a sum to the leader, who asked for it.
+// send sends a checksum to the partition's leader, which requested it.
 func (s *checks) send(d Digest) {
 	r := s.loop.replicas[d.Partition]
 	if r == nil {
@@ -137,7 +141,9 @@ func (s *checks) send(d Digest) {
 	}
 	d.Sum.Node = s.loop.id.Node
 	to := r.group.LeaderNode()
-	if to == 0 && d.Check != 0 { // between two promises; who asked leads, or wants to know nothing any more
+	// No leader is known between two promises. The requester is either still the leader or no
+	// longer needs the result.
+	if to == 0 && d.Check != 0 {
 		to = kv.NodeID(d.Check >> checkNodeShift)
 	}
 	if to != 0 {
@@ -182,7 +188,8 @@ func (s *checks) finish(i int) {
 	s.admin.reply(c.request, &kv.AdminResponse{Check: a}, nil)
 }
 
-// tick ends checks whose replicas did not all answer, or whose leadership ended.
+// tick finishes checks that have timed out, fails checks whose leadership has ended, and retries
+// incomplete ones.
 func (s *checks) tick() {
 	for i := 0; i < len(s.open); {
 		c := s.open[i]

@@ -2,18 +2,19 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// clientDraws answers clients that ask the core's leader for a timestamp (rule D13). Requests that
-// arrive in one turn share a draw, which is requested after all of them have arrived (rule B1).
+// clientDraws serves clients that request a timestamp from the core's leader (rule D13). The
+// requests of one event-loop iteration share a timestamp, which is allocated only after all of them
+// have arrived (rule B1).
 type clientDraws struct {
 	loop     *loop
 	requests *requests
 	waiting  waitingList
-	arrived  uint64 // how many requests have been admitted
-	asked    uint64 // how many of them a draw has been requested for
+	arrived  uint64 // number of requests admitted
+	asked    uint64 // number of those for which a timestamp has been requested
 }
 
-// admit queues a request. Other nodes could draw too, but that would take a second round trip, so
-// they name the leader instead.
+// admit queues a request. A node that does not lead the core redirects the client to the leader,
+// because fetching the timestamp itself would take a second round trip.
 func (c *clientDraws) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	switch {
 	case leader != c.loop.id.Node:
@@ -28,7 +29,8 @@ func (c *clientDraws) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	}
 }
 
-// due returns the token for a new draw that serves all waiting requests, or 0 if none is needed.
+// due returns the token for a new timestamp request that covers all waiting clients, or 0 if none
+// is needed.
 func (c *clientDraws) due() uint64 {
 	if c.asked == c.arrived {
 		return 0
@@ -37,7 +39,8 @@ func (c *clientDraws) due() uint64 {
 	return c.asked
 }
 
-// drawn answers the requests that had arrived when the draw with this token was requested.
+// drawn responds with ts to the clients that had arrived when the timestamp with this token was
+// requested.
 func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
 	later := int(c.arrived - token)
 	for _, w := range c.waiting.take(max(len(c.waiting.list)-later, 0)) {
@@ -45,7 +48,7 @@ func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
 	}
 }
 
-// tick refuses the requests that have waited too long. Their clients have another way to read.
+// tick rejects the requests that have waited too long. Their clients have a fallback for reading.
 func (c *clientDraws) tick() {
 	for _, w := range c.waiting.takeOlderThan(c.loop.now - leaderWaitMax) {
 		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "the oracle has not granted a timestamp in time: try again"))

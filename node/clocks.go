@@ -8,9 +8,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file carries the messages by which nodes compare their clocks (rule T1). Like health reports
-// they do not wait for the cluster's version: they leave nothing on disk, and a link drops them for
-// a node that does not know them.
+// This file handles the messages with which nodes compare their wall clocks (rule T1). Like health
+// reports, they are not gated on the cluster version: they store nothing on disk, and a peer link
+// drops them if the peer does not know them.
 
 var _ core.ClockSink = coreSink{}
 
@@ -29,7 +29,8 @@ func (s coreSink) ReplyClock(to kv.NodeID, r core.ClockReply) {
 	}
 }
 
-// clockReplied drops a reply to an earlier process of this node, whose monotonic clock was another.
+// clockReplied passes a clock reply to the core. It drops a reply addressed to an earlier
+// incarnation of this node, whose monotonic clock was unrelated.
 func (c *coreReplica) clockReplied(from kv.NodeID, r *core.ClockReply) {
 	if r.Query.Incarnation == c.loop.id.Incarnation {
 		c.machine.ClockReply(c.loop.now, from, *r)

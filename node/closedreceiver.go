@@ -4,45 +4,47 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// closedReceiver knows what the leaders of other nodes have closed, for the partitions of this loop.
+// closedReceiver tracks the closed timestamps that leaders on other nodes have published for this
+// loop's partitions.
 type closedReceiver struct {
 	loop       *loop
 	sources    map[closedLoop]*closedSource
-	partitions map[kv.PartitionID]*closedPartition // also of replicas that are still to come
+	partitions map[kv.PartitionID]*closedPartition // includes partitions whose replica does not exist yet
 }
 
-// closedLoop is a loop of another node.
+// closedLoop identifies an event loop of another node.
 type closedLoop struct {
 	node kv.NodeID
 	loop int
 }
 
-// closedSource is the table of one sender: the partitions whose source it is.
+// closedSource is the state of one sender's table. The table consists of the partitions whose
+// source field points here.
 type closedSource struct {
 	epoch, seq uint64
-	lost       bool         // a message of the epoch is missing: nothing of it counts any more
-	t          kv.Timestamp // closed in all of them
+	lost       bool         // a message was missed, so the rest of this epoch is ignored
+	t          kv.Timestamp // closed timestamp of all partitions in the table
 }
 
-// closedPartition is how far a partition is closed. What was closed once stays closed: it
-// matters only whether the replica here has applied enough.
+// closedPartition is the closed timestamp state of one partition. A closed timestamp stays closed
+// forever. The only question is whether the local replica has applied enough to use it.
 type closedPartition struct {
-	source *closedSource // whose timestamp holds; nil: nobody's any more
+	source *closedSource // the sender whose timestamp applies; nil if none
 	term   kv.Term
-	newest closedAt // its timestamp is the source's if there is one
-	older  closedAt // one that a replica which lags will reach sooner; 0 = none
+	newest closedAt // if source is set, its timestamp replaces newest.t
+	older  closedAt // an earlier pair, which a lagging replica reaches sooner; zero if none
 
-	replica kv.ReplicaID // that has reached
-	reached kv.Timestamp // this
+	replica kv.ReplicaID // the local replica that reached refers to
+	reached kv.Timestamp // highest closed timestamp that the replica can serve
 }
 
-// closedAt is a timestamp, with the index that must be applied for it.
+// closedAt is a closed timestamp and the log index that a replica must have applied to use it.
 type closedAt struct {
 	t     kv.Timestamp
 	index kv.LogIndex
 }
 
-const closedPartitionsMax = 1 << 20 // partitions
+const closedPartitionsMax = 1 << 20 // maximum number of tracked partitions
 
 func (x *closedPartition) current() closedAt {
 	if x.source != nil {
@@ -51,7 +53,7 @@ func (x *closedPartition) current() closedAt {
 	return x.newest
 }
 
-// reach looks what the replica has reached.
+// updateReached advances reached to the highest closed timestamp whose index r has applied.
 func (x *closedPartition) updateReached(r *replica) {
 	if r == nil {
 		return
@@ -70,7 +72,8 @@ func (x *closedPartition) updateReached(r *replica) {
 	}
 }
 
-// change makes way for something newer.
+// change prepares for an update of newest. It saves the current pair as older if the replica has
+// not reached it and older is unset.
 func (x *closedPartition) change(r *replica) {
 	x.updateReached(r)
 	if now := x.current(); x.older.t == 0 && now.t > x.reached {
@@ -78,7 +81,8 @@ func (x *closedPartition) change(r *replica) {
 	}
 }
 
-// closedOn is up to which timestamp a replica that does not lead may answer reads; 0 = none.
+// closedOn returns the highest timestamp at which follower r may serve reads, or 0 if there is
+// none.
 func (h *closedReceiver) closedOn(r *replica) kv.Timestamp {
 	x := h.partitions[r.group.Partition()]
 	if x == nil {
@@ -88,7 +92,7 @@ func (h *closedReceiver) closedOn(r *replica) kv.Timestamp {
 	return x.reached
 }
 
-// receive takes over what another node has closed.
+// receive applies a closed timestamp update from another node.
 func (h *closedReceiver) receive(from kv.NodeID, m *Closed) {
 	at := closedLoop{from, m.Loop}
 	s := h.sources[at]
@@ -98,7 +102,7 @@ func (h *closedReceiver) receive(from kv.NodeID, m *Closed) {
 	}
 	switch {
 	case m.Epoch < s.epoch, m.Epoch == s.epoch && m.Seq <= s.seq:
-		return // late
+		return // stale or duplicate
 	case m.Epoch > s.epoch:
 		h.endSource(s)
 		*s = closedSource{epoch: m.Epoch}
@@ -127,8 +131,8 @@ func (h *closedReceiver) receive(from kv.NodeID, m *Closed) {
 func (h *closedReceiver) change(s *closedSource, c *ClosedPartition) {
 	r, x := h.loop.replicas[c.Partition], h.partitions[c.Partition]
 	if r != nil && c.Term < r.group.Term() || x != nil && c.Term < x.term {
-		// Of a leader that was replaced. What it closes from now on goes with an index that is not taken
-		// over: it must not be believed at the one before.
+		// The update is from a deposed leader, so its index is ignored. The sender's later
+		// timestamps depend on that index and must not be paired with the previous one.
 		if x != nil && x.source == s {
 			h.endPartition(c.Partition, x)
 		}
@@ -145,7 +149,7 @@ func (h *closedReceiver) change(s *closedSource, c *ClosedPartition) {
 	x.source, x.term, x.newest = s, c.Term, closedAt{index: c.Index}
 }
 
-// endSource ends the table of a sender. The order does not show.
+// endSource detaches all partitions from a sender. The iteration order has no visible effect.
 func (h *closedReceiver) endSource(s *closedSource) {
 	for p, x := range h.partitions {
 		if x.source == s {
@@ -154,13 +158,13 @@ func (h *closedReceiver) endSource(s *closedSource) {
 	}
 }
 
-// endPartition leaves a partition with what was closed by now.
+// endPartition detaches a partition from its sender and keeps its current closed timestamp.
 func (h *closedReceiver) endPartition(p kv.PartitionID, x *closedPartition) {
 	x.newest, x.source = x.current(), nil
 	h.forget(p)
 }
 
-// forget drops what concerns no replica here.
+// forget drops the state of a partition that has neither a sender nor a local replica.
 func (h *closedReceiver) forget(p kv.PartitionID) {
 	if x := h.partitions[p]; x != nil && x.source == nil && h.loop.replicas[p] == nil {
 		delete(h.partitions, p)

@@ -9,96 +9,103 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// Closed tells another node up to which timestamp partitions are closed that this one leads (rule G1).
-// The receiver keeps a table of partitions for each sender, a Closed says what changes in it, and then
-// Timestamp holds for all of the table: so an idle partition costs nothing.
+// Closed publishes the closed timestamp of the partitions that the sender leads (rule G1). The
+// receiver keeps a table of partitions for each sender. A Closed message carries the changes to
+// that table, and its Timestamp applies to the whole table, so an idle partition adds nothing to
+// the message.
 type Closed struct {
-	Loop, Loops int    // of the sender; each loop has its own table
-	Epoch       uint64 // of the table; a higher one begins with an empty table
-	Seq         uint64 // of the messages of an epoch, from 1, without gaps
-	// Timestamp is closed in every partition of the table as it is after this message: a replica
-	// that has applied Index has everything that commits at or below it. 0: the same as before,
-	// since the changes go on in the next message.
+	Loop, Loops int    // the sender's loop and loop count; each loop has its own table
+	Epoch       uint64 // epoch of the table; a higher epoch starts with an empty table
+	Seq         uint64 // sequence number within the epoch, from 1, without gaps
+	// Timestamp is closed in every partition that is in the table after this message: a replica
+	// that has applied the partition's Index has every commit at or below Timestamp. It is 0,
+	// meaning unchanged, if the changes continue in the next message.
 	Timestamp kv.Timestamp
-	Removed   []kv.PartitionID  // first
-	Changed   []ClosedPartition // then: one that was removed may be here again
+	Removed   []kv.PartitionID  // processed first
+	Changed   []ClosedPartition // processed second; may add a removed partition again
 }
 
-// ClosedPartition is a partition in the table of a Closed.
+// ClosedPartition is one partition in the table that Closed messages maintain.
 type ClosedPartition struct {
 	Partition kv.PartitionID
-	Term      kv.Term     // of the leader that sends it
-	Index     kv.LogIndex // of the last entry that was proposed when the timestamp was closed
+	Term      kv.Term     // term of the sending leader
+	Index     kv.LogIndex // last index proposed when the timestamp was closed
 }
 
-// ClosedGap answers a Closed that does not follow on what the receiver has: all is sent again under a new epoch.
+// ClosedGap is the response to a Closed message that arrived out of sequence. It makes the sender
+// resend the whole table under a new epoch.
 type ClosedGap struct {
-	Loop  int // of the sender of the Closed
+	Loop  int // the loop that sent the Closed message
 	Epoch uint64
 }
 
 const (
 	closedEvery      = kv.Instant(200 * time.Millisecond)
-	closedIdleEvery  = kv.Instant(time.Second) // while no partition is in use
-	closedChangesMax = 1 << 13                 // and as many removals, in one message
+	closedIdleEvery  = kv.Instant(time.Second) // interval while no partition is active
+	closedChangesMax = 1 << 13                 // changes per message; removals have the same limit
 )
 
-// closedSender closes timestamps for the partitions that this loop leads, in rounds: one timestamp is drawn
-// for all, each partition in use says when it is closed there, then the leases are looked at, and
-// then it is published. The next round begins afterwards, so a round has everything of the one before.
+// closedSender closes timestamps for the partitions that this loop leads. It works in rounds. A
+// round requests one timestamp for all partitions, waits until each active partition has closed it,
+// checks the leases, and publishes it. Rounds do not overlap, so each round includes everything
+// from the previous one.
 //
-// Invariant: what is published of a partition is the index of the last entry proposed by the time of
-// the newest round, and the lease was seen to hold after the draw of that round (G1).
+// Invariant: the index published for a partition is that of the last entry proposed by the end of
+// the latest round, and the lease was found valid after that round's timestamp was allocated (G1).
 type closedSender struct {
 	loop     *loop
 	proposer *proposer
 	draws    *draws
-	began    kv.Instant   // the newest round
-	drawing  bool         // its timestamp
-	t        kv.Timestamp // of the round under way, once it is drawn; 0 = none
-	left     int          // partitions that have not closed t
-	newest   kv.Timestamp // published
+	began    kv.Instant   // start of the latest round
+	drawing  bool         // waiting for the round's timestamp
+	t        kv.Timestamp // timestamp of the current round once allocated; otherwise 0
+	left     int          // number of partitions that have not closed t yet
+	newest   kv.Timestamp // latest published timestamp
 	led      []ledPartition
-	peers    []*closedPeer // by node
-	epoch    uint64        // the newest of any peer; begins with the incarnation
+	peers    []*closedPeer // sorted by node
+	epoch    uint64        // highest epoch used for any peer; starts from the incarnation
 }
 
-// ledPartition is a partition that is led here, with what its followers know. Most are idle: what a
-// round looks at is beside each other.
+// ledPartition is a partition that this loop leads, with the state last published to its followers.
+// Most partitions are idle, so the fields that every round reads are stored contiguously.
 type ledPartition struct {
 	rep   *replica
 	term  kv.Term
-	guard replication.Guard // of the lease when it was last looked at
-	index kv.LogIndex       // published; 0 = nothing is
-	nodes []kv.NodeID       // to these
+	guard replication.Guard // the lease as of the last check
+	index kv.LogIndex       // published index; 0 if not published
+	nodes []kv.NodeID       // nodes that it was published to
 }
 
-// closedPeer is a node that has followers of partitions led here.
+// closedPeer is a node with followers of partitions that this loop leads.
 type closedPeer struct {
 	node       kv.NodeID
 	epoch, seq uint64
-	restart    bool // all is sent, under a new epoch
+	restart    bool // resend the whole table under a new epoch
 	changed    []ClosedPartition
 	removed    []kv.PartitionID
-	published  int // partitions in its table
+	published  int // number of partitions in the peer's table
 }
 
-// tick begins a round when it is time. In quorum mode no lease counts, and nothing is closed.
+// tick starts a round when one is due. In quorum read mode, leases are not used and no timestamps
+// are closed.
 func (c *closedSender) tick() {
 	if c.loop.now < c.began+closedEvery || c.drawing || c.t != 0 || len(c.led) == 0 || c.loop.cfg.QuorumReads {
 		return
 	}
 	if c.loop.now < c.began+closedIdleEvery && !slices.ContainsFunc(c.loop.active, closes) {
-		return // a round looks at every partition, and thousands that are asleep have nothing new
+		// Run rounds less often when idle: a round visits every partition, and sleeping ones have
+		// nothing new.
+		return
 	}
 	c.began, c.drawing = c.loop.now, true
 	c.draws.addRound()
 }
 
-// closes reports whether a replica in use has a word in a round.
+// closes reports whether an active replica takes part in a round.
 func closes(r *replica) bool { return r.leading && r.timestamped != nil }
 
-// drawn has the partitions in use close t; in the others nothing draws.
+// drawn tells the active partitions to close t. Inactive partitions have no timestamp requests in
+// flight, so t is already closed for them.
 func (c *closedSender) drawn(t kv.Timestamp) {
 	c.drawing, c.t = false, t
 	for _, r := range c.loop.active {
@@ -111,7 +118,7 @@ func (c *closedSender) drawn(t kv.Timestamp) {
 	}
 }
 
-// closedBy is a partition's word that it has closed the timestamp of the round, or ends to lead.
+// closedBy records that r has closed the round's timestamp or has lost its leadership.
 func (c *closedSender) closedBy(r *replica) {
 	if r.closing {
 		r.closing = false
@@ -119,18 +126,19 @@ func (c *closedSender) closedBy(r *replica) {
 	}
 }
 
-// leads adds a partition that is led from now on.
+// leads registers a partition that this loop has started to lead.
 func (c *closedSender) leads(r *replica) {
 	r.republish = true
 	c.led = append(c.led, ledPartition{rep: r, term: r.term})
 }
 
-// publish ends a round once all have closed its timestamp. What they have queued was proposed by now.
+// publish completes a round once all partitions have closed its timestamp. It first proposes the
+// commands that they have queued.
 func (c *closedSender) publish() {
 	if c.t == 0 || c.left > 0 {
 		return
 	}
-	c.proposer.propose() // what was queued while raft was asked
+	c.proposer.propose() // commands queued during the last Drain
 	c.loop.groups.Drain()
 	kept := c.led[:0]
 	for i := range c.led {
@@ -149,7 +157,7 @@ func (c *closedSender) publish() {
 	c.newest, c.t = c.t, 0
 }
 
-// here is what is closed in the partitions that are led here.
+// here returns the closed timestamps of the partitions that this loop leads.
 func (c *closedSender) here() map[kv.PartitionID]kv.Timestamp {
 	all := make(map[kv.PartitionID]kv.Timestamp, len(c.led))
 	for i := range c.led {
@@ -160,7 +168,8 @@ func (c *closedSender) here() map[kv.PartitionID]kv.Timestamp {
 	return all
 }
 
-// look brings one partition up to date; it reports whether it is still led.
+// refresh updates the published state of one partition and reports whether this loop still leads
+// it.
 func (c *closedSender) refresh(e *ledPartition) bool {
 	r := e.rep
 	if !r.leading || r.term != e.term {
@@ -175,10 +184,10 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 		}
 	}
 	if e.index != 0 && !r.active && !r.republish && !r.queued && r.refused == nil {
-		return true // idle: nothing was proposed since
+		return true // idle: nothing was proposed since the last round
 	}
 	if r.queued || r.refused != nil {
-		c.withdraw(e) // the log takes nothing at the moment
+		c.withdraw(e) // Raft is not accepting proposals right now
 		return true
 	}
 	index := r.group.LastProposed()
@@ -188,7 +197,7 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 	return true
 }
 
-// withdraw takes a partition out of the tables.
+// withdraw removes a partition from the peers' tables.
 func (c *closedSender) withdraw(e *ledPartition) {
 	if e.index == 0 {
 		return
@@ -205,7 +214,8 @@ func (c *closedSender) remove(id kv.NodeID, p kv.PartitionID) {
 	to.published--
 }
 
-// publishAt puts a partition, as of its index, into the tables of all nodes that have a replica of it.
+// publishAt publishes a partition with the given index to all other nodes that have a replica of
+// it.
 func (c *closedSender) publishAt(e *ledPartition, index kv.LogIndex) {
 	g, had := e.rep.group, e.nodes
 	if e.index == 0 {
@@ -243,7 +253,7 @@ func (c *closedSender) peer(id kv.NodeID) *closedPeer {
 	return c.peers[i]
 }
 
-// peerLost begins a new table at a node, which may have missed something.
+// peerLost schedules a full resend to a node that may have missed a message.
 func (c *closedSender) peerLost(id kv.NodeID) {
 	for _, p := range c.peers {
 		p.restart = p.restart || p.node == id
@@ -262,7 +272,7 @@ func (c *closedSender) restart(p *closedPeer) {
 	}
 }
 
-// send tells the node what has changed, in as many messages as it takes.
+// send sends the pending changes and the timestamp to a peer, in as many messages as needed.
 func (c *closedSender) send(p *closedPeer, t kv.Timestamp) {
 	if p.published+len(p.changed)+len(p.removed) == 0 {
 		return
@@ -293,7 +303,7 @@ func firstOf[T any](all []T) (first, rest []T) {
 	return all[:k:k], all[k:]
 }
 
-// missed is a node that has missed something of an epoch.
+// missed handles a ClosedGap by scheduling a full resend to its sender.
 func (c *closedSender) missed(from kv.NodeID, g *ClosedGap) {
 	for _, p := range c.peers {
 		p.restart = p.restart || p.node == from && p.epoch == g.Epoch && g.Loop == c.loop.id.Loop

@@ -11,56 +11,62 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// RequestID is given by the world to each request that it hands in; answers carry it. The bit InboundRequest
-// is never set in it.
+// RequestID identifies a request and its response. The host assigns it and must not set the
+// InboundRequest bit.
 type RequestID = partition.RequestID
 
-// Identity is what the store of a node says about itself, and which of the node's loops this
-// Node is: each owns the replicas of the partitions whose PartitionID.Loop it is.
+// Identity holds the persistent identity of a node's store and says which of the node's event loops
+// a Node is. A loop owns the replicas of the partitions that PartitionID.Loop assigns to it.
 type Identity struct {
-	Loop, Loops int // 0 of 0 is 0 of 1
+	Loop, Loops int // index of this loop and number of loops; Loops 0 means 1
 	Cluster     uint64
 	Node        kv.NodeID
-	Incarnation uint64 // bumped and synced at every start, before New
-	Fresh       bool   // this very process created the store: nothing was ever promised from it (L6)
+	Incarnation uint64 // incremented and synced at every start, before New
+	Fresh       bool   // this process created the store, so it has no earlier promises (L6)
 	Info        kv.NodeInfo
-	Founders    []kv.NodeInfo // of the cluster, on its founders only: kept in the store for ever
-	Peers       []kv.NodeInfo // the nodes known at the last stop; the registry is newer once it is here
-	Speaks      kv.Version    // the newest that the program speaks; 0 = kv.VersionNewest
+	Founders    []kv.NodeInfo // the cluster's founding nodes; stored permanently, on founders only
+	Peers       []kv.NodeInfo // nodes known at the last shutdown; superseded by the registry
+	Speaks      kv.Version    // newest version that this binary supports; 0 means kv.VersionNewest
 	Versions
 }
 
-// Boot is what was found on the disk (rule 52).
+// Boot is the state recovered from disk at startup (rule 52).
 type Boot struct {
 	Log      *wal.Recovered
-	Replicas []mvcc.ReplicaState // as flushed
+	Replicas []mvcc.ReplicaState // replica states as flushed by the engine
 	System   func(yield func(key string, value []byte) bool)
 }
 
 // Config is the configuration of a node.
 type Config struct {
 	Replication replication.Params
-	QuorumReads bool   // --read-mode=quorum: no lease serves a read
-	Seed        uint64 // of the node's random source
+	QuorumReads bool   // --read-mode=quorum: never serve reads under a lease
+	Seed        uint64 // seed of the node's random source
 	Partition   partition.Options
-	// RecentBytesMax bounds the newest changes of a revisioned keyspace that are in memory for those who follow it; 0 = revision.RecentBytesMaxDefault.
+	// RecentBytesMax limits the recent changes that a revisioned keyspace keeps in memory for its
+	// watchers. 0 means revision.RecentBytesMaxDefault.
 	RecentBytesMax int
-	// RangeKeysMax is revision.Options.RangeKeysMax.
+	// RangeKeysMax sets revision.Options.RangeKeysMax.
 	RangeKeysMax int
-	// ReceiptWindow is how long the outcome of a write to a revisioned keyspace is kept; 0 = kv.ReceiptWindow.
+	// ReceiptWindow is how long the outcome of a write to a revisioned keyspace is retained. 0
+	// means kv.ReceiptWindow.
 	ReceiptWindow time.Duration
 	Flow          replication.Flow
 	Core          core.Options
-	// LogKeepBytes is how much log may stand before groups that hold it back are flushed or rewritten forward.
+	// LogKeepBytes is the amount of log data that triggers an engine flush, after which the log can
+	// be truncated.
 	LogKeepBytes    int64
-	LogSegmentBytes int64  // size of the log's segments; 0 = wal.SegmentBytesDefault
-	DataDir         string // how errors name the disk
-	// Retention is how long the old versions of keyspaces are kept that do not say how long; 0 = RetentionDefault.
+	LogSegmentBytes int64  // size of a log segment; 0 means wal.SegmentBytesDefault
+	DataDir         string // data directory, used only in error messages
+	// Retention is how long old versions are kept in keyspaces that have no retention setting. 0
+	// means RetentionDefault.
 	Retention time.Duration
-	// RetainInterval is how often it is looked whether some can go; 0 = RetainIntervalDefault.
+	// RetainInterval is the interval between checks for old versions to collect. 0 means
+	// RetainIntervalDefault.
 	RetainInterval time.Duration
-	// ReadEntry reads an old log entry back: wal.Log.Read. It is the one blocking read that the loop does, for followers that lag.
+	// ReadEntry reads an old entry from the log; it is normally wal.Log.Read. It serves lagging
+	// followers and is the only blocking read in the event loop.
 	ReadEntry func(p wal.Position, e *wal.Entry) error
-	// EntryCacheBytes bounds the cache of the newest log entries of all groups.
+	// EntryCacheBytes limits the cache of recent log entries that all groups share.
 	EntryCacheBytes int64
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// coreReplica is this node's replica of the cluster's core, whose state lives in the loop. While it leads, this node
-// is the timestamp oracle.
+// coreReplica is this node's replica of the cluster's core. Its state lives in the event loop.
+// While the replica is the leader, this node is the timestamp oracle.
 type coreReplica struct {
 	loop       *loop
 	reads      *leaderReads
 	locator    *coreLocator
 	health     *health
 	machine    *core.Machine
-	commands   [][]byte    // for the next entry
-	announced  kv.Revision // of the state whose nodes were last announced
-	notifiedAt kv.Instant  // when the silent nodes were last sent the registry
+	commands   [][]byte    // commands queued for the next entry
+	announced  kv.Revision // core revision at the last call to announce
+	notifiedAt kv.Instant  // when the registry was last sent to unresponsive nodes
 }
 
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
@@ -54,7 +54,7 @@ func (c *coreReplica) load(keys func(yield func(key string, value []byte) bool))
 	return c.machine.Load(keys)
 }
 
-// form makes the cluster, at the first leadership of its core.
+// form initializes the cluster when its core has a leader for the first time.
 func (c *coreReplica) form() {
 	if c.machine.Initialized() || len(c.loop.id.Founders) == 0 {
 		return
@@ -64,10 +64,11 @@ func (c *coreReplica) form() {
 		c.health.fault(kv.SystemPartition, err)
 		return
 	}
-	c.machine.InitVersion(c.loop.id.Marked) // only the founding can have marked a store so far
+	// At this point, only cluster founding can have marked the store with a version.
+	c.machine.InitVersion(c.loop.id.Marked)
 }
 
-// draw is a request of another node to this one as the oracle.
+// draw handles a timestamp request sent to this node as the oracle.
 func (c *coreReplica) draw(from kv.NodeID, d *core.Draw) {
 	r := c.loop.replicas[kv.SystemPartition]
 	if r == nil || !r.leading {
@@ -81,10 +82,11 @@ func (c *coreReplica) draw(from kv.NodeID, d *core.Draw) {
 	c.machine.DrawAt(c.loop.now, from, *d)
 }
 
-// grant sends the oracle's answer, under the lease of the system partition: it is dropped if
-// the lease does not hold by a clock that is read just before it leaves.
+// grant sends the oracle's response, guarded by the system partition's lease. The host drops the
+// message if the lease has expired by the time it is sent.
 func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
-	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1) // never granted again, whatever becomes of the message
+	// These timestamps are used up even if the message is dropped.
+	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
 	s := Send{To: to, Message: Message{Grant: &g}}
 	if !c.loop.cfg.QuorumReads {
 		guard, ok := c.loop.replicas[kv.SystemPartition].group.Guard()
@@ -96,15 +98,18 @@ func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
 	c.loop.out.Sends = append(c.loop.out.Sends, s)
 }
 
-// drawProven goes on with a request once this node has proven that it leads the core.
+// drawProven serves a timestamp request after ReadIndex has confirmed that this node leads the
+// core.
 func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) {
 	c.machine.DrawAt(c.loop.now, from, *d)
 }
 
-// held reports whether the machine is that of a replica. After one is gone its state stays as it was, and must lead nobody astray (rule L81).
+// hasReplica reports whether this loop currently has a replica of the core. After the replica is
+// removed, the state machine keeps its stale state, which must not be used to locate partitions
+// (rule L81).
 func (c *coreReplica) hasReplica() bool { return c.loop.replicas[kv.SystemPartition] != nil }
 
-// descriptor is that of a partition, as far as the core's state is here.
+// descriptor returns a partition's descriptor from the local core replica, if there is one.
 func (c *coreReplica) descriptor(p kv.PartitionID) (*kv.Descriptor, bool) {
 	if !c.hasReplica() {
 		return nil, false
@@ -112,7 +117,8 @@ func (c *coreReplica) descriptor(p kv.PartitionID) (*kv.Descriptor, bool) {
 	return c.machine.Descriptor(p)
 }
 
-// locate is that of the partition with a key, likewise.
+// locate returns the descriptor of the partition that contains key from the local core replica, if
+// there is one.
 func (c *coreReplica) locate(key kv.Key) (*kv.Descriptor, bool) {
 	if !c.hasReplica() {
 		return nil, false
@@ -128,8 +134,8 @@ func (c *coreReplica) admin(id RequestID, req *kv.AdminRequest) {
 
 func (c *coreReplica) cancel(id RequestID) { c.machine.Cancel(core.RequestID(id)) }
 
-// tick keeps the clocks on every node, and drives the core on its leader. grantedAt is when the
-// oracle last answered this loop.
+// tick maintains the core's clock state on every node and drives the core on its leader. grantedAt
+// is when this loop last received a timestamp from the oracle.
 func (c *coreReplica) tick(wallMillis int64, grantedAt kv.Instant) {
 	if c.loop.id.Loop != 0 {
 		return
@@ -146,7 +152,8 @@ func (c *coreReplica) tick(wallMillis int64, grantedAt kv.Instant) {
 	}
 }
 
-// callSilent sends the registry to the nodes that do not report: they may never have heard of this node's address (rule L80).
+// notifySilentNodes sends the node registry to nodes that are not reporting, because they may never
+// have learned this node's address (rule L80).
 func (c *coreReplica) notifySilentNodes() {
 	if c.loop.now-c.notifiedAt < coreSilence {
 		return
@@ -168,7 +175,8 @@ func (c *coreReplica) reported(from kv.NodeID, rep *core.Report) {
 	c.sendRegistry(from, rep)
 }
 
-// sendRegistry sends the registry to a node that reports to hold no sound replica of the core.
+// sendRegistry sends the node registry to a node whose report shows that it has no healthy replica
+// of the core.
 func (c *coreReplica) sendRegistry(to kv.NodeID, r *core.Report) {
 	system := func(x core.ReplicaRef) bool { return x.Partition == kv.SystemPartition }
 	if to == c.loop.id.Node || r.Loop != 0 || !r.Complete || slices.ContainsFunc(r.Held, system) && !slices.ContainsFunc(r.Damaged, system) {
@@ -183,7 +191,7 @@ func (c *coreReplica) orderDone(from kv.NodeID, d *core.OrderDone) {
 	}
 }
 
-// announce names new nodes to the world.
+// announce passes the node registry to the host whenever the core's state has changed.
 func (c *coreReplica) announce() {
 	if c.machine.Revision() == c.announced {
 		return
@@ -194,7 +202,7 @@ func (c *coreReplica) announce() {
 	}
 }
 
-// self is the registry entry of this node.
+// self returns this node's entry in the node registry.
 func (c *coreReplica) self() kv.NodeInfo {
 	if i, ok := c.machine.Node(c.loop.id.Node); ok && c.hasReplica() {
 		return i

@@ -8,53 +8,62 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A node that holds no replica of the system partition (the sixth and later ones, or one
-// whose replica is damaged) has to find the core's leader: it asks one node after the other until
-// somebody grants, or says who leads (rule L78). So does a node whose replica may have been removed without knowing it (L79).
-// Only loop 0 asks; the others get it from there (CoreLeader).
+// A node without a usable replica of the system partition has to search for the core's leader. This
+// applies to the sixth and later nodes of a cluster and to a node whose replica is damaged. The
+// node tries one peer after another until a peer grants a timestamp or names the leader (rule L78).
+// A node whose replica may have been removed without its knowledge searches in the same way (L79).
+// Only loop 0 searches; it passes the result to the other loops as a CoreLeader event.
 
-// CoreHint tells who leads the core, as far as the sender knows; 0 = it does not.
+// CoreHint names the core's leader as known to the sender. Leader is 0 if the sender does not know
+// it.
 type CoreHint struct{ Leader kv.NodeID }
 
-// Registry is the node registry, from the core's leader to nodes without the core's state, and to those that it does not hear.
+// Registry is the list of the cluster's nodes. The core's leader sends it to nodes that have no
+// replica of the core and to nodes that are not reporting.
 type Registry struct{ Nodes []kv.NodeInfo }
 
-// coreLocator knows which node leads the cluster's core, or looks for it.
+// coreLocator tracks which node leads the cluster's core, and searches for that node when
+// necessary.
 type coreLocator struct {
 	loop     *loop
 	draws    *draws
-	presumed kv.NodeID     // the leader, asked next; may be a guess; in loops other than 0 what loop 0 said
-	answered bool          // the presumed one has answered as the leader: it is no guess
-	tried    kv.NodeID     // how far the search has come, whatever hints have said meanwhile; 0: it has not begun
-	term     kv.Term       // of the core, as loop 0 said
-	contact  kv.Instant    // when the newest word of the core came, or when it was asked for
-	nodes    []kv.NodeInfo // sorted by id
-	// leaderless is since when this node's own replica of the system partition has known no leader; 0: it knows one, or there is no replica.
-	leaderless     kv.Instant
-	distrustedTerm kv.Term    // that replica's leader in this term has said that it leads no more, or grants nothing
-	sent           CoreLeader // to the other loops
+	presumed kv.NodeID     // presumed leader, possibly a guess; other loops get it from loop 0
+	answered bool          // the presumed node has responded as leader, so it is not a guess
+	tried    kv.NodeID     // position of the search, unaffected by hints; 0 if not searching
+	term     kv.Term       // the core's term, as reported by loop 0
+	contact  kv.Instant    // when the presumed leader last responded or was chosen
+	nodes    []kv.NodeInfo // sorted by ID
+	// leaderless is when the local replica of the system partition lost its leader. It is 0 if the
+	// replica knows a leader or does not exist.
+	leaderless kv.Instant
+	// distrustedTerm is a term whose leader, as known to the local replica, has denied being the
+	// leader or has stopped granting timestamps.
+	distrustedTerm kv.Term
+	sent           CoreLeader // last value sent to the other loops
 }
 
 const (
 	coreSilence = kv.Instant(time.Second)
-	// orphanedAfter is longer than any election takes.
+	// orphanedAfter is longer than any election should take.
 	orphanedAfter = kv.Instant(10 * time.Second)
 )
 
-// isMember reports whether this node has the core's state itself.
+// isMember reports whether this node has a usable replica of the core.
 func (o *coreLocator) isMember() bool {
 	return o.loop.replicas[kv.SystemPartition] != nil && !o.orphaned()
 }
 
-// orphaned reports whether this node's replica of the system partition has been without a leader for so long that its state is of no use.
+// orphaned reports whether the local replica of the system partition has been leaderless for so
+// long that its state is too stale to use.
 func (o *coreLocator) orphaned() bool { return o.leaderlessFor(orphanedAfter) }
 
 func (o *coreLocator) leaderlessFor(d kv.Instant) bool {
 	return o.leaderless != 0 && o.loop.now-o.leaderless >= d
 }
 
-// byReplica is the leader that this node's replica of the system partition knows, and whether to go by that. Nobody speaks to a replica
-// that was removed. If it has missed that, it keeps its last leader for as long as that one's node lives, and has none afterwards.
+// byReplica returns the leader known to the local replica of the system partition, and whether to
+// trust that information. A removed replica receives no messages. If it missed its removal, it
+// keeps its last leader for as long as that leader's node is alive, and has no leader afterwards.
 func (o *coreLocator) byReplica() (leader kv.NodeID, trusted bool) {
 	switch r := o.loop.replicas[kv.SystemPartition]; {
 	case r == nil:
@@ -68,7 +77,8 @@ func (o *coreLocator) byReplica() (leader kv.NodeID, trusted bool) {
 	}
 }
 
-// noteLeaderless notes since when the replica of the system partition has known no leader.
+// noteLeaderless updates the time since which the local replica of the system partition has had no
+// leader.
 func (o *coreLocator) noteLeaderless() {
 	r := o.loop.replicas[kv.SystemPartition]
 	switch {
@@ -79,7 +89,8 @@ func (o *coreLocator) noteLeaderless() {
 	}
 }
 
-// noteSilence gives the replica's leader up if that has not answered for long.
+// noteSilence stops trusting the local replica's leader if that leader has not responded for
+// orphanedAfter.
 func (o *coreLocator) noteSilence() {
 	switch l, trusted := o.byReplica(); {
 	case !trusted || l == 0 || l == o.loop.id.Node:
@@ -90,7 +101,7 @@ func (o *coreLocator) noteSilence() {
 	}
 }
 
-// tick tries the next node when nothing came from the core for a while.
+// tick advances the search to the next node if the presumed leader has not responded for a while.
 func (o *coreLocator) tick() {
 	o.noteLeaderless()
 	o.noteSilence()
@@ -102,13 +113,15 @@ func (o *coreLocator) tick() {
 		nodes = o.loop.id.Peers
 	}
 	order := searchOrder(nodes, o.loop.id.Node)
-	if o.tried = after(order, o.tried); o.tried == o.presumed { // that one has just had its turn
+	if o.tried = after(order, o.tried); o.tried == o.presumed { // that node was just tried
 		o.tried = after(order, o.tried)
 	}
 	o.presumed, o.answered, o.contact = o.tried, false, o.loop.now
 }
 
-// searchOrder is the other nodes: first the voters of the core, which know its leader, then the rest, since the list may be old.
+// searchOrder returns the other nodes in the order in which to try them. The core's voters come
+// first, because they know its leader. The other nodes follow, because the list of voters may be
+// outdated.
 func searchOrder(nodes []kv.NodeInfo, self kv.NodeID) []kv.NodeID {
 	var voters, rest []kv.NodeID
 	for _, n := range nodes {
@@ -123,7 +136,8 @@ func searchOrder(nodes []kv.NodeInfo, self kv.NodeID) []kv.NodeID {
 	return append(voters, rest...)
 }
 
-// after is the next node of a list, round and round; the first if the list lacks n, and 0 if it is empty.
+// after returns the node that follows n in order, wrapping around. It returns the first node if n
+// is not in the list, and 0 if the list is empty.
 func after(order []kv.NodeID, n kv.NodeID) kv.NodeID {
 	if len(order) == 0 {
 		return 0
@@ -131,7 +145,8 @@ func after(order []kv.NodeID, n kv.NodeID) kv.NodeID {
 	return order[(slices.Index(order, n)+1)%len(order)]
 }
 
-// contacted notes an answer that only the leader gives. It ends the search if it is from the node that was taken for that.
+// contacted records a response that only the core's leader sends. If it comes from the presumed
+// leader, the search ends.
 func (o *coreLocator) contacted(from kv.NodeID) {
 	if l, _ := o.byReplica(); l == from {
 		o.presumed, o.distrustedTerm = from, 0
@@ -141,14 +156,14 @@ func (o *coreLocator) contacted(from kv.NodeID) {
 	}
 }
 
-// set takes over what loop 0 knows.
+// set adopts the core's leader as reported by loop 0.
 func (o *coreLocator) set(l CoreLeader) {
 	o.presumed, o.term = l.Node, l.Term
 	o.draws.retry()
 }
 
-// redirect answers a node that took this one for the core's leader. It passes no guess on: two nodes would keep each other waiting for
-// a leader that is gone.
+// redirect responds to a node that mistook this node for the core's leader. It never passes on a
+// guess, because two nodes could then keep pointing each other to a dead leader.
 func (o *coreLocator) redirect(to kv.NodeID) {
 	if to == o.loop.id.Node {
 		return
@@ -169,14 +184,15 @@ func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 	}
 	o.answered, o.contact = false, o.loop.now
 	if h.Leader == 0 || h.Leader == o.loop.id.Node {
-		o.contact -= coreSilence // it does not know either: the next one is asked
+		// The peer does not know the leader either, so try the next node at the next tick.
+		o.contact -= coreSilence
 		return
 	}
 	o.presumed = h.Leader
 	o.draws.retry()
 }
 
-// registry takes over the list of nodes from the core's leader.
+// registry handles the node registry sent by the core's leader.
 func (o *coreLocator) registry(from kv.NodeID, r *Registry) {
 	if _, trusted := o.byReplica(); !trusted {
 		if o.presumed != from {
@@ -191,13 +207,13 @@ func (o *coreLocator) registry(from kv.NodeID, r *Registry) {
 	}
 }
 
-// learn makes the nodes of the registry known, also to a later search.
+// learn connects to the nodes of the registry and stores them for later searches.
 func (o *coreLocator) learn(nodes []kv.NodeInfo) {
 	o.nodes = nodes
 	o.loop.connect(nodes)
 }
 
-// node is a node of the registry that the core's leader has sent.
+// node looks up a node in the most recently learned registry.
 func (o *coreLocator) node(id kv.NodeID) (kv.NodeInfo, bool) {
 	i := slices.IndexFunc(o.nodes, func(i kv.NodeInfo) bool { return i.ID == id })
 	if i < 0 {
@@ -206,7 +222,7 @@ func (o *coreLocator) node(id kv.NodeID) (kv.NodeInfo, bool) {
 	return o.nodes[i], true
 }
 
-// leader is the node that leads the core, 0 if it is not known.
+// leader returns the node that is believed to lead the core, or 0 if it is unknown.
 func (o *coreLocator) leader() kv.NodeID {
 	if l, trusted := o.byReplica(); trusted {
 		return l
@@ -214,7 +230,7 @@ func (o *coreLocator) leader() kv.NodeID {
 	return o.presumed
 }
 
-// coreTerm is the term of the core, 0 if it is not known here.
+// coreTerm returns the core's term, or 0 if it is unknown on this node.
 func (o *coreLocator) coreTerm() kv.Term {
 	if g := o.loop.groups.Group(kv.SystemPartition); g != nil {
 		return g.Term()
@@ -222,7 +238,7 @@ func (o *coreLocator) coreTerm() kv.Term {
 	return o.term
 }
 
-// sendToLoops tells the other loops when the core's leader has changed.
+// sendToLoops notifies the other event loops when the core's leader or term has changed.
 func (o *coreLocator) sendToLoops() {
 	if o.loop.id.Loops <= 1 || o.loop.id.Loop != 0 {
 		return

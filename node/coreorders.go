@@ -5,7 +5,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// coreOrders are what the core, or the leader of a partition, wants this node to do.
+// coreOrders executes the orders that this node receives from the core or from a partition's
+// leader.
 type coreOrders struct {
 	loop       *loop
 	changes    *replicaChanges
@@ -15,7 +16,7 @@ type coreOrders struct {
 	damage     *damage
 }
 
-// receive is what the core (or a partition's leader) wants this node to do.
+// receive dispatches an order by its type.
 func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 	switch {
 	case o.Create != nil:
@@ -42,8 +43,9 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 	}
 }
 
-// change begins a change of replicas, unless one is under way. The core may take its own back, by having the new replica removed: else
-// a node that died under its copy would hold up all repairs of the partition.
+// change starts a membership change unless one is in progress. As an exception, the core may cancel
+// its own change by ordering the removal of the new replica. Otherwise a node that died while
+// receiving a snapshot would block all repairs of the partition.
 func (k *coreOrders) change(from kv.NodeID, c *core.ReplicaChange) {
 	r := k.loop.replicas[c.Partition]
 	if r == nil || !r.leading || r.group.Descriptor().Generation > c.Generation {
@@ -55,7 +57,8 @@ func (k *coreOrders) change(from kv.NodeID, c *core.ReplicaChange) {
 	}
 }
 
-// create makes the replica that the descriptor gives this node; as a learner if one is named.
+// create creates the replica that descriptor d assigns to this node. If learner is not 0, it must
+// be that replica's ID, and the replica starts empty.
 func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.ReplicaID) {
 	rep, ok := d.ReplicaOn(k.loop.id.Node)
 	p := d.Partition
@@ -77,7 +80,8 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 	r := k.loop.replicas[o.Partition]
 	if r != nil && r.group.Replica() == o.Replica {
-		if !r.group.Replaying() { // a cut may be among it; the order comes again
+		// The entries being replayed may include a split. The core will repeat the order.
+		if !r.group.Replaying() {
 			k.tombstones.destroy(r)
 		}
 		return

@@ -12,10 +12,11 @@ const (
 	reportInterval   = kv.Instant(500 * time.Millisecond)
 	reportSoonest    = kv.Instant(50 * time.Millisecond)
 	completeInterval = kv.Instant(5 * time.Second)
-	completePerHeld  = kv.Instant(2 * time.Millisecond) // a long list is sent, and gone through, less often
+	completePerHeld  = kv.Instant(2 * time.Millisecond) // lengthens the interval per replica, as long reports are costly
 )
 
-// coreReports are what the core's leader was sent of this loop's replicas, and what has changed since.
+// coreReports sends reports about this loop's replicas to the core's leader and tracks the changes
+// since the last report.
 type coreReports struct {
 	loop       *loop
 	damage     *damage
@@ -23,18 +24,18 @@ type coreReports struct {
 	locator    *coreLocator
 	health     *health
 	load       *loadReports
-	to         kv.NodeID // the core's leader that had the newest one
-	term       kv.Term   // of the core, as far as it is known here
+	to         kv.NodeID // recipient of the last complete report
+	term       kv.Term   // the core's term at that time, if known
 	at         kv.Instant
 	complete   kv.Instant
-	unreported []*replica // not reported yet
-	bytes      int64      // of all replicas, as last summed up
+	unreported []*replica // replicas that changed since the last report
+	bytes      int64      // total size of all replicas at the last complete report
 	findings   findings
 
-	unresolvedAt kv.Instant // when unresolved transactions were last looked for
+	unresolvedAt kv.Instant // when unresolved transactions were last collected
 }
 
-// changed has a replica in the next report.
+// changed marks a replica for inclusion in the next report.
 func (p *coreReports) changed(r *replica) {
 	if !r.unreported {
 		r.unreported = true
@@ -42,8 +43,9 @@ func (p *coreReports) changed(r *replica) {
 	}
 }
 
-// tick reports to the core what this node holds and leads: all of it now and then and to a new
-// leader of the core, what is new soon.
+// tick reports to the core which replicas this loop holds and leads. It sends a complete report
+// periodically and whenever the core has a new leader, and an incremental report soon after a
+// change.
 func (p *coreReports) tick() {
 	p.findings.tick(p.loop)
 	to := p.locator.leader()
@@ -68,7 +70,8 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 		for _, g := range p.loop.groups.Groups() {
 			r := p.loop.replicas[g.Partition()]
 			p.bytes += r.applied.Bytes
-			r.generation = 0 // an earlier report may not have been kept
+			// Resend the descriptor, because the core may not have kept an earlier report.
+			r.generation = 0
 			p.add(rep, r)
 		}
 		rep.Bytes = p.bytes
@@ -114,7 +117,8 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	}
 }
 
-// sendAbility tells the core's leader, after each report, that this node speaks more than the cluster.
+// sendAbility tells the core's leader, after each report, if this node supports a newer version
+// than the cluster uses.
 func (p *coreReports) sendAbility(to kv.NodeID) {
 	if p.loop.id.Loop == 0 && p.loop.id.Speaks > p.loop.id.Version() {
 		p.loop.send(to, Message{Ability: &core.Ability{Speaks: p.loop.id.Speaks, Marked: p.loop.id.Marked}})

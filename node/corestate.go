@@ -2,9 +2,10 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// CoreState is the map and so many of the newest events, as this loop's replica of the core has applied them; nil without one.
-// It needs no leader. The replica may be far behind, or removed without knowing it, so the map's
-// Heard is the time of the applied state.
+// CoreState returns the topology and the given number of most recent events from this loop's
+// replica of the core, or nil if there is no such replica. It works without a leader. The replica
+// may be far behind, or may have been removed without its knowledge, so the topology's Heard field
+// is set to the time of the applied state.
 func (n *Node) CoreState(events int) *kv.AdminResponse {
 	m := n.core.replica.machine
 	if !n.core.replica.hasReplica() || !m.Initialized() {

@@ -14,14 +14,14 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// firstIndex and firstTerm are where the log of a partition made by the core begins: all
-// its first replicas start from the same empty state at that index.
+// firstIndex and firstTerm are the initial log position of a partition created by the core. All of
+// its initial replicas start from the same empty state at that index.
 const (
 	firstIndex kv.LogIndex = 1
 	firstTerm  kv.Term     = 1
 )
 
-// creations are the replicas of this node that are made or opened.
+// creations creates and opens the replicas of this loop.
 type creations struct {
 	loop       *loop
 	core       *coreReplica
@@ -34,26 +34,28 @@ type creations struct {
 	sink       partitionSink
 	creating   map[kv.PartitionID]*creation
 	resetting  map[kv.PartitionID]*resetting
-	// stopped are groups that the log knows and that do not run. What the log holds of them must stay as well.
+	// stopped holds the log views of groups that exist in the log but are not running. Their log
+	// records must be retained as well.
 	stopped map[kv.PartitionID]*wal.View
 	logOnly logOnly
 }
 
-// creation is a replica that the core ordered and that is on its way to the disk: first its keys are
-// claimed, then the log, then the engine, flushed; only then it is opened and the order is answered.
+// creation is a replica that is being created. Its key span is reserved first, then it is recorded
+// in the log, and then it is written to the engine and flushed. Only then is the replica opened and
+// the core's order acknowledged.
 type creation struct {
 	desc      *kv.Descriptor
 	replica   kv.ReplicaID
-	learner   bool // begins empty and waits for a snapshot
+	learner   bool // the replica starts empty and waits for a snapshot
 	from      kv.NodeID
 	mark      *replication.Append
-	view      *wal.View          // once the mark is stored
-	claims    bool               // it waits for its keys
-	fromSplit *mvcc.ReplicaState // by a split: the engine has it already
-	first     bool               // born: it is the first to campaign
+	view      *wal.View          // set once the marker record is in the log
+	claims    bool               // waiting for its key span to be reserved
+	fromSplit *mvcc.ReplicaState // set if a split has already written the state to the engine
+	first     bool               // after a split: this replica campaigns first
 }
 
-// formCore makes this founder's replica of the system partition.
+// formCore creates this founding node's replica of the system partition.
 func (x *creations) formCore(founders []kv.NodeInfo) {
 	for _, f := range founders {
 		x.loop.groups.Connect(f.ID)
@@ -64,14 +66,16 @@ func (x *creations) formCore(founders []kv.NodeInfo) {
 	}
 }
 
-// claim asks the applier, which sees the replicas of all loops, for the keys of a new replica: one is
-// never made over another one's keys. Nothing is on the disk before they are free.
+// claim asks the applier to reserve the key span of a new replica, so that it never overlaps
+// another replica. Only the applier sees the replicas of all loops. Nothing is written to disk
+// until the span is reserved.
 func (x *creations) claim(c *creation) {
 	x.creating[c.desc.Partition], c.claims = c, true
 	x.applies.add(&Apply{kind: applyClaim, state: c.state(), making: making{creation: c}})
 }
 
-// claimed goes on with the creation, or says who has the keys: the order comes again.
+// claimed continues the creation if the span was reserved. Otherwise it reports which partition
+// holds the keys, and the core repeats the order later.
 func (x *creations) claimed(a *Apply) {
 	p := a.state.Descriptor.Partition
 	c, holder := a.making.creation, a.making.holder
@@ -83,7 +87,7 @@ func (x *creations) claimed(a *Apply) {
 		return
 	}
 	delete(x.creating, p)
-	x.damage.replicaMade(p) // it is not missing, but to come
+	x.damage.replicaMade(p) // the replica is pending, not lost
 	if holder == p {
 		x.birth(&Birth{Partition: p})
 		return
@@ -104,7 +108,8 @@ func (x *creations) create(c *creation) {
 	}
 	x.creating[c.desc.Partition] = c
 	if v := x.stopped[c.desc.Partition]; v != nil && v.ReplicaID() == c.replica {
-		c.view = v // the log has it; the engine is what is missing
+		// The replica is already in the log and is missing only from the engine.
+		c.view = v
 		x.applies.add(&Apply{kind: applyCreate, state: c.state()})
 		return
 	}
@@ -112,7 +117,7 @@ func (x *creations) create(c *creation) {
 	x.loop.out.Appends = append(x.loop.out.Appends, c.mark)
 }
 
-// markStored goes on when a mark is in the log.
+// markStored handles the completed write of a marker record.
 func (x *creations) markStored(a *replication.Append, pos []wal.Position) {
 	p := a.Partition()
 	if a.Log.Mark.Kind == wal.MarkForget {
@@ -131,7 +136,7 @@ func (x *creations) markStored(a *replication.Append, pos []wal.Position) {
 	}
 }
 
-// state is what a new replica begins with.
+// state returns the initial state of the new replica.
 func (c *creation) state() *mvcc.ReplicaState {
 	s := &mvcc.ReplicaState{Replica: c.replica, Descriptor: *c.desc}
 	if c.learner {
@@ -146,7 +151,7 @@ func (c *creation) state() *mvcc.ReplicaState {
 	return s
 }
 
-// created opens the replica that is now on the disk.
+// created opens a new replica once it is on disk.
 func (x *creations) created(s *mvcc.ReplicaState) {
 	p := s.Descriptor.Partition
 	c := x.creating[p]
@@ -171,7 +176,7 @@ func (x *creations) created(s *mvcc.ReplicaState) {
 	x.reports.changed(x.loop.replicas[p])
 }
 
-// open starts the group of a replica whose state is on the disk.
+// open starts the Raft group of a replica whose state is on disk.
 func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) (*replica, error) {
 	conf, err := confOf(s)
 	if err != nil {
@@ -202,15 +207,16 @@ func memberOf(c *raftpb.ConfState, id kv.ReplicaID) bool {
 	return false
 }
 
-// keepLog has what the log holds of a partition stay, though no replica runs.
+// keepLog retains the log records of a partition that has no running replica.
 func (x *creations) keepLog(p kv.PartitionID, v *wal.View) { x.stopped[p] = v }
 
 func (x *creations) logOf(p kv.PartitionID) *wal.View { return x.stopped[p] }
 
-// oldestSegment is the lowest segment of the log that a replica needs which does not run.
+// oldestSegment returns the lowest log segment needed by a replica that is not running.
 func (x *creations) oldestSegment() uint64 {
 	oldest := uint64(wal.SegmentNone)
-	for _, v := range x.stopped { // a minimum: the order does not show
+	// Map order does not affect a minimum.
+	for _, v := range x.stopped {
 		oldest = min(oldest, v.OldestSegment())
 	}
 	for _, c := range x.creating {
@@ -224,13 +230,14 @@ func (x *creations) oldestSegment() uint64 {
 	return oldest
 }
 
-// making reports whether a replica of the partition is on its way to the disk.
+// making reports whether a replica of the partition is being created.
 func (x *creations) making(p kv.PartitionID) bool { return x.creating[p] != nil }
 
-// begun reports whether a replica of the partition is made, or waits to be opened.
+// begun reports whether a replica of the partition is being created or is waiting to be opened.
 func (x *creations) begun(p kv.PartitionID) bool { return x.making(p) || x.resetting[p] != nil }
 
-// has reports whether the node has, had or is getting a replica of a partition.
+// has reports whether the node has or once had a replica of the partition, including one that is
+// damaged or waiting to be opened.
 func (x *creations) has(p kv.PartitionID) bool {
 	return x.loop.replicas[p] != nil || x.resetting[p] != nil || x.tombstones.of(p) != 0 || x.damage.of(p) != nil
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// damage has the replicas of this node that must not run any more (rule 56), and finds those that are gone.
+// damage tracks the damaged replicas of this loop, which must never run again (rule 56), and
+// detects replicas that have been lost entirely.
 type damage struct {
 	loop        *loop
 	health      *health
@@ -22,7 +23,7 @@ type damage struct {
 	handovers   []*handover
 }
 
-// stopIfDamaged stops a replica if an error of the engine says that it is damaged.
+// stopIfDamaged stops the replica of partition p if err reports corruption.
 func (d *damage) stopIfDamaged(p kv.PartitionID, err error) {
 	if d.loop.tooNew(err) {
 		return
@@ -32,7 +33,7 @@ func (d *damage) stopIfDamaged(p kv.PartitionID, err error) {
 	}
 }
 
-// stop stops a replica that was found damaged while it ran (rule 56).
+// stop permanently stops a running replica that was found damaged (rule 56).
 func (d *damage) stop(g *replication.Group, err error) {
 	if d.loop.tooNew(err) {
 		return
@@ -43,17 +44,18 @@ func (d *damage) stop(g *replication.Group, err error) {
 		return
 	}
 	d.leaderships.retire(r, d.handOver)
-	d.creations.keepLog(p, g.View()) // what the log holds of it stays until the replica is destroyed
+	// Keep its log records until the replica is destroyed.
+	d.creations.keepLog(p, g.View())
 	d.add(&mvcc.ReplicaState{Replica: g.Replica(), Descriptor: *g.Descriptor().Clone()}, err)
 }
 
-// add notes a replica that stays closed, until the core has it replaced.
+// add records a damaged replica, which stays closed until the core replaces it.
 func (d *damage) add(s *mvcc.ReplicaState, err error) {
 	d.replicas = append(d.replicas, s)
 	d.health.fault(s.Descriptor.Partition, kv.Errorf(kv.KindOf(err), "replica %d is damaged and stays stopped; it is replaced from its peers, or, if it is the only one, restored by hand: %v", s.Replica, err))
 }
 
-// of is the damaged replica of a partition that the node holds, nil if there is none.
+// of returns the damaged replica of partition p, or nil if there is none.
 func (d *damage) of(p kv.PartitionID) *mvcc.ReplicaState {
 	for _, s := range d.replicas {
 		if s.Descriptor.Partition == p {
@@ -63,7 +65,7 @@ func (d *damage) of(p kv.PartitionID) *mvcc.ReplicaState {
 	return nil
 }
 
-// refs names them for the core.
+// refs lists the damaged replicas for a report to the core.
 func (d *damage) refs() (refs []core.ReplicaRef) {
 	for _, s := range d.replicas {
 		refs = append(refs, core.ReplicaRef{Partition: s.Descriptor.Partition, Replica: s.Replica})
@@ -71,14 +73,15 @@ func (d *damage) refs() (refs []core.ReplicaRef) {
 	return refs
 }
 
-// replace makes room for a new replica in place of a damaged one.
+// replace destroys a damaged replica, so that a new replica can take its place.
 func (d *damage) replace(s *mvcc.ReplicaState) {
 	d.replicas = slices.DeleteFunc(d.replicas, func(d *mvcc.ReplicaState) bool { return d == s })
 	d.tombstones.begin(s, true)
 }
 
-// handover is a leader that was stopped as damaged and whose followers are asked to take over: one after the other, again
-// and again for a while, since a message may be lost and nobody answers.
+// handover tracks a damaged leader that has stopped and is asking its followers to take over. The
+// requests go to one follower after another and are repeated for handoverTime, because they may be
+// lost and are not acknowledged.
 type handover struct {
 	takeovers []replication.Takeover
 	next      int
@@ -101,7 +104,7 @@ func (d *damage) sendNextTakeover(f *handover) {
 	d.loop.send(w.To, Message{Raft: &w.Frame})
 }
 
-// tick asks the next follower of each.
+// tick sends the next takeover request of each handover.
 func (d *damage) tick() {
 	d.handovers = slices.DeleteFunc(d.handovers, func(f *handover) bool { return d.loop.now > f.until })
 	for _, f := range d.handovers {

@@ -6,11 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// deferredSendsMax is how many messages are deferred at once; then all go.
+// deferredSendsMax is the number of deferred messages at which all of them are sent.
 const deferredSendsMax = 256
 
-// sendDeferred sends a message that nobody waits for: with the next other one to its node, or at a slow tick. A
-// message of its own costs both ends a turn and the system's calls.
+// sendDeferred queues a message that no request waits for. It is sent with the next other message
+// to the same node, or at the next slow tick. Sending it alone would cost both nodes an event-loop
+// iteration and system calls.
 func (l *loop) sendDeferred(to kv.NodeID, m Message) {
 	if to == l.id.Node {
 		l.send(to, m)
@@ -22,7 +23,7 @@ func (l *loop) sendDeferred(to kv.NodeID, m Message) {
 	}
 }
 
-// releaseSends sends those along whose node is sent something.
+// releaseSends releases the deferred messages to nodes that are being sent other messages anyway.
 func (l *loop) releaseSends() {
 	if len(l.deferred.Items) == 0 {
 		return

@@ -1,69 +1,78 @@
-// Package node is one server, or one event loop of a server, as a deterministic machine: events in, effects out.
+// Package node implements one event loop of a kvd server as a deterministic state machine: it
+// consumes events and produces effects. Packages host (production) and sim (simulation) drive the
+// same Node. Comments call that driver "the host".
 //
-// Node has the events, and the order of what happens at a tick and at the end of a turn. Everything else is done by its
-// parts. Each part owns its state, and its fields name the parts that it speaks to; assemble.go puts them together.
+// Node defines the events and the order of the steps in a tick and in Flush. All other work is done
+// by its components. Each component owns its state, and its fields point to the components that it
+// calls. assemble.go wires them together.
 //
 //	 event.go  Tick Request Admin Receive Stored Applied ReadDone …
 //	     │
-//	┌────▼──────────────────────────── Node ───────────────────────────────────┐
-//	│ loop.go            what all parts share: time, identity, replicas, effects│
+//	┌────▼──────────────────────────── Node ────────────────────────────────────┐
+//	│ loop.go            shared state: time, identity, replicas, effects        │
 //	│                                                                           │
-//	│ requests           requests.go       from clients; each gets one answer   │
-//	│                    waiting.go        those that wait for a leader         │
-//	│ admin              admin.go          from administrators                  │
-//	│ remote.inbound     inbound.go        from partitions on other nodes       │
-//	│ remote.outbound    outbound.go       to partitions on other nodes         │
-//	│ reads.leader       leaderreads.go    under the lease, or by ReadIndex     │
-//	│ reads.follower     followerreads.go  of what is closed                    │
+//	│ requests           requests.go       routes client requests               │
+//	│                    waiting.go        queues requests without a leader     │
+//	│ admin              admin.go          handles admin requests               │
+//	│ remote.inbound     inbound.go        requests from other partitions       │
+//	│ remote.outbound    outbound.go       requests to other partitions         │
+//	│ reads.leader       leaderreads.go    lease reads and ReadIndex reads      │
+//	│ reads.follower     followerreads.go  reads at closed timestamps           │
 //	│                                                                           │
-//	│ leading.terms      leadership.go     begins and ends leaderships          │
-//	│ leading.proposer   leadership.go     what leaders decide, into the log    │
-//	│ leading.changes    changes.go        one replica more, one less           │
-//	│ leading.splits     splits.go         one partition becomes two            │
-//	│                    keysample.go      at the key that halves its load      │
-//	│ draws              draws.go          timestamps from the oracle           │
-//	│ closed.sender      closedsender.go   closes timestamps as a leader        │
-//	│ closed.receiver    closedreceiver.go what other leaders have closed       │
-//	│ applies            applies.go        what is committed, to the engine     │
+//	│ leading.terms      leadership.go     starts and ends leaderships          │
+//	│ leading.proposer   leadership.go     proposes commands to Raft            │
+//	│ leading.changes    changes.go        adds and removes replicas            │
+//	│ leading.splits     splits.go         splits partitions                    │
+//	│                    keysample.go      picks a split key by load            │
+//	│ draws              draws.go          requests timestamps from the oracle  │
+//	│ closed.sender      closedsender.go   publishes closed timestamps          │
+//	│ closed.receiver    closedreceiver.go tracks others' closed timestamps     │
+//	│ applies            applies.go        schedules committed entries          │
 //	│                                                                           │
-//	│ lifecycle          creations.go      replicas are made                    │
-//	│                    births.go         or born by a split                   │
-//	│                    boot.go           and opened after a restart           │
-//	│                    snapshots.go      copied from node to node             │
-//	│                    damage.go         stopped when damaged                 │
-//	│                    missing.go        or found to be gone                  │
-//	│                    tombstones.go     and destroyed                        │
-//	│ core.replica       core.go           the core's replica on this node      │
-//	│ core.locator       corelocator.go    which node leads the core            │
-//	│ core.reports       corereports.go    what the core must know              │
-//	│ core.load          loadreports.go    how much there is to do, for whom    │
-//	│                    writers.go        and from where partitions are written│
-//	│ core.orders        coreorders.go     what the core wants done             │
-//	│ maintenance        sizes.go          how much replicas hold               │
-//	│                    garbage.go        old versions: how long, and their end│
-//	│                    truncation.go     how much log may stand               │
-//	│                    checks.go         replicas compared at one index       │
-//	│ health             health.go         disks that are full or slow          │
+//	│ lifecycle          creations.go      creates replicas                     │
+//	│                    births.go         starts replicas created by a split   │
+//	│                    boot.go           reopens replicas after a restart     │
+//	│                    snapshots.go      sends and installs replica snapshots │
+//	│                    damage.go         stops damaged replicas               │
+//	│                    missing.go        detects lost replicas                │
+//	│                    tombstones.go     destroys replicas                    │
+//	│ core.replica       core.go           the local replica of the core        │
+//	│ core.locator       corelocator.go    finds the core's leader              │
+//	│ core.reports       corereports.go    reports replicas to the core         │
+//	│ core.load          loadreports.go    reports load to the core             │
+//	│                    writers.go        tracks the localities of writers     │
+//	│ core.orders        coreorders.go     executes the core's orders           │
+//	│ maintenance        sizes.go          measures replica sizes               │
+//	│                    garbage.go        garbage-collects old versions        │
+//	│                    truncation.go     truncates the log                    │
+//	│                    checks.go         checks replicas for consistency      │
+//	│ health             health.go         tracks full and slow disks           │
 //	└────┬──────────────────────────────────────────────────────────────────────┘
 //	     │
 //	 effect.go  Sends Appends Applies Reads Replies Snapshots …
 //
-// A replica (replica.go) is a raft group, a state machine that applies, and the side that decides while this node leads.
-// What the deciding side can do is said by interfaces (leader.go). The core implements leader; a partition answers
-// clients, too, and its versions are timestamps. Another kind of state machine implements what it can do.
+// A replica (replica.go) consists of a Raft group, a state machine that applies committed entries,
+// and the leader logic that evaluates requests while this node leads the group. The leader logic is
+// accessed through the interfaces in leader.go. The core implements leader. A partition also serves
+// clients (server), and an ordinary partition versions its data with timestamps (timestamped). A
+// new kind of state machine implements the interfaces that apply to it.
 //
-// What nobody waits for is deferred (deferred.go; lead.Deferred): it goes together with other work.
+// Work that no request waits for is deferred and batched with other work (deferred.go,
+// lead.Deferred).
 //
-// Off the loop run Apply (apply.go, applyreplica.go), Read (effect.go), DigestTask and CollectTask. Messages between nodes are in
-// message.go, their encoding in wire.go and bulk.go. What falls to which loop of a server is in loops.go.
+// Apply (apply.go, applyreplica.go), Read (effect.go), DigestTask and CollectTask run outside the
+// event loop. message.go defines the messages between nodes, and wire.go and bulk.go encode them.
+// loops.go routes inputs to the event loops of a server.
 //
-// The real world (host) and the pretend world (sim) drive the same Node. Invariants:
+// Invariants:
 //
-//   - A turn is any number of events and then one Flush. Nothing leaves between.
-//   - The node starts no goroutine, reads no clock, opens nothing, and draws randomness from its
-//     own seeded source only; no map order reaches an effect.
-//   - What a replica decides is bound to the term in which it was decided.
-//   - A replica is created by the core's order, over keys that it has claimed, or by a split, and by nothing else.
-//   - A loop holds the replicas of the partitions that fall to it, and nothing of another loop's; loop 0 has
-//     the core and asks other nodes for support.
+//   - An event-loop iteration is any number of events followed by one Flush. Only Flush returns
+//     effects.
+//   - A Node starts no goroutine, reads no clock, opens no file or socket, and uses only its own
+//     seeded random source. Map iteration order never influences an effect.
+//   - A leader's decisions are valid only in the term in which it made them.
+//   - A replica is created only by an order from the core, over keys that the node has reserved for
+//     it, or by a split.
+//   - An event loop holds only the replicas of the partitions assigned to it. Loop 0 also holds the
+//     core's replica and requests support from other nodes.
 package node

@@ -9,49 +9,50 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// draws merges the timestamps that the partitions of this loop wait for.
+// draws batches this loop's timestamp requests to the oracle. A draw is the request for one
+// timestamp, and a grant is the oracle's response to a batch.
 //
-// Invariants: a draw is served by a grant that was requested after the draw was asked for
-// (B1); draws are served in the order in which they were asked for, so that the commands of
-// a partition get ascending timestamps in the order of its decisions.
+// Invariants: a draw is served only from a batch that was sent after the draw was added (B1). Draws
+// are served in the order in which they were added, so a partition's commands get ascending
+// timestamps in the order in which the leader evaluated them.
 type draws struct {
 	loop         *loop
 	locator      *coreLocator
 	closedSender *closedSender
 	clients      clientDraws
-	waiting      []draw        // not in a request yet
-	requests     []drawRequest // requests under way, oldest first
-	seq          uint64        // begins with the incarnation; a grant also names the loop
-	idleAt       kv.Instant    // when something was last asked for
-	// patience is how long a request stays without an answer before everything is asked for again: twice as long as
-	// the newest answer took. 0 = drawTimeout.
+	waiting      []draw        // draws that have not been sent yet
+	requests     []drawRequest // batches in flight, oldest first
+	seq          uint64        // last batch number; starts from the incarnation and is per loop
+	idleAt       kv.Instant    // when the last batch was sent
+	// retryTimeout is how long a batch may go without a response before all batches are resent. It
+	// is twice the latest round-trip time. 0 means drawTimeout.
 	retryTimeout kv.Instant
-	grantedAt    kv.Instant  // when the newest answer came; 0 = none did
-	oracle       kv.NodeID   // who was last asked
-	took         windowedMin // from a request to the oracle to its answer
+	grantedAt    kv.Instant  // when the latest grant was processed; 0 if never
+	oracle       kv.NodeID   // node that the last batch was sent to
+	took         windowedMin // round-trip time to the oracle
 }
 
 type draw struct {
 	rep     *replica
 	term    kv.Term
 	token   uint64
-	closes  bool   // a round of closed timestamps, instead of a partition
-	clients uint64 // instead of a partition: a token of clientDraws
+	closes  bool   // the draw is for a closed timestamp round, not for a partition
+	clients uint64 // if not 0, the draw is for this clientDraws token, not for a partition
 }
 
 type drawRequest struct {
 	seq   uint64
 	at    kv.Instant
 	draws []draw
-	grant *core.Grant // came before that of an older request
+	grant *core.Grant // held here until all older batches have their grants
 }
 
 const (
-	drawRequestsMax = 8                                  // under way at once
-	drawTimeout     = kv.Instant(150 * time.Millisecond) // then everything is asked for again, at least
-	drawTimeoutMax  = kv.Instant(2 * time.Second)        // and at most: an oracle may be far away, or its answers lost
-	drawCountMax    = 1 << 16                            // timestamps in one request
-	drawIdle        = kv.Instant(time.Second)            // a loop 0 that asked for nothing asks for one, to know the time
+	drawRequestsMax = 8                                  // batches in flight
+	drawTimeout     = kv.Instant(150 * time.Millisecond) // minimum retry timeout
+	drawTimeoutMax  = kv.Instant(2 * time.Second)        // maximum retry timeout; the oracle may be distant or responses lost
+	drawCountMax    = 1 << 16                            // timestamps per batch
+	drawIdle        = kv.Instant(time.Second)            // an idle loop 0 requests a timestamp this often to track cluster time
 )
 
 func (d *draws) add(r *replica, token uint64) {
@@ -59,10 +60,11 @@ func (d *draws) add(r *replica, token uint64) {
 	d.waiting = append(d.waiting, draw{rep: r, term: r.term, token: token})
 }
 
-// addRound asks for the timestamp of a round of closed timestamps.
+// addRound requests the timestamp for a closed timestamp round.
 func (d *draws) addRound() { d.waiting = append(d.waiting, draw{closes: true}) }
 
-// askTime asks for a timestamp that nobody gets, to know the time of now. It takes the place of an earlier such question.
+// requestCurrentTime requests a timestamp only to advance the loop's observed timestamp. It
+// replaces any earlier such request.
 func (d *draws) requestCurrentTime() {
 	d.drop(func(w draw) bool { return w == draw{} })
 	d.waiting = append(d.waiting, draw{})
@@ -70,10 +72,10 @@ func (d *draws) requestCurrentTime() {
 
 func (d *draws) idle() bool { return len(d.waiting)+len(d.requests) == 0 }
 
-// forget drops what a replica waited for; a term that ended wants no timestamps.
+// forget drops a replica's pending draws when its leadership ends.
 func (d *draws) forget(r *replica) { d.drop(func(w draw) bool { return w.rep == r }) }
 
-// drop forgets some draws. A request under way then gets more than it needs.
+// drop removes the matching draws. A batch in flight then receives more timestamps than it needs.
 func (d *draws) drop(these func(draw) bool) {
 	d.waiting = slices.DeleteFunc(d.waiting, these)
 	for i := range d.requests {
@@ -81,9 +83,11 @@ func (d *draws) drop(these func(draw) bool) {
 	}
 }
 
-// send sends one request for all that waits; it is called once a turn.
+// send sends the waiting draws to the oracle as a batch. It is called once per event-loop
+// iteration.
 func (d *draws) send() {
-	if token := d.clients.due(); token != 0 { // it also serves the clients of an unsent draw
+	// The new draw also covers the clients of any earlier unsent draw.
+	if token := d.clients.due(); token != 0 {
 		d.waiting = slices.DeleteFunc(d.waiting, func(w draw) bool { return w.clients != 0 })
 		d.waiting = append(d.waiting, draw{clients: token})
 	}
@@ -108,11 +112,11 @@ func (d *draws) send() {
 	}
 }
 
-// granted hands out timestamps, in the order of the requests.
+// granted handles a grant from the oracle and distributes timestamps in the order of the batches.
 func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 	d.locator.contacted(from)
 	if g.Loop != d.loop.id.Loop {
-		return // an earlier life had more loops
+		return // meant for an earlier incarnation that ran more loops
 	}
 	for i := range d.requests {
 		if d.requests[i].seq == g.Seq {
@@ -126,7 +130,8 @@ func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 		a := d.requests[0]
 		d.requests = d.requests[1:]
 		if int(a.grant.Count) < len(a.draws) {
-			d.waiting = append(a.draws, d.waiting...) // an oracle that grants less than asked for is asked again
+			// The oracle granted too few timestamps, so request them again.
+			d.waiting = append(a.draws, d.waiting...)
 			continue
 		}
 		d.distribute(a)
@@ -151,7 +156,8 @@ func (d *draws) distribute(a drawRequest) {
 	}
 }
 
-// retry asks anew for everything under way: nothing may be served out of order.
+// retry requeues all batches in flight. It cannot retry only some, because draws must be served in
+// order.
 func (d *draws) retry() {
 	if len(d.requests) == 0 {
 		return
@@ -183,7 +189,8 @@ func (d *draws) gauges() []Gauge {
 		under += len(a.draws)
 	}
 	return []Gauge{
-		{"timestamps waited for", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2), 2}, // one to know the time, one to close
+		// The two extra draws are for requestCurrentTime and for a closed timestamp round.
+		{"timestamps waited for", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2), 2},
 		{"draw requests under way", int64(len(d.requests)), drawRequestsMax, 1},
 	}
 }

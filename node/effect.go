@@ -12,81 +12,95 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// Effects is all that one turn of the loop wants done. The world may do the kinds
-// independently of each other; within a kind the order is binding where the comment says so.
-// The slices belong to the world until it hands the struct back with Recycle.
+// Effects is the work that one event-loop iteration asks the host to do. The host may process the
+// different fields independently of each other. Within a field, the order matters where its comment
+// says so. The slices belong to the host until it returns the struct with Recycle.
 type Effects struct {
-	// Sends leave in this order per receiver. They do not wait for Appends: what must wait is sent by a later turn.
+	// Sends must be sent in this order for each recipient. They need not wait for Appends; a
+	// message that depends on a log write is emitted by a later iteration.
 	Sends []Send
-	// Appends go to the log in this order, all in one batch with at most one sync (needed if any has Sync).
-	// Then Stored is called with all of them in this order.
+	// Appends must be written to the log in this order, as one batch with at most one sync. The
+	// sync is required if any of them has Sync set. The host then passes all of them to Stored, in
+	// the same order.
 	Appends []*replication.Append
-	// Applies are run in this order against the engine (RunApplies), then Applied is called in this order.
+	// Applies must be run against the engine in this order with RunApplies, and then passed to
+	// Applied in the same order.
 	Applies []*Apply
-	// Reads run in any order: in the loop what RunAtHand can do, the others off it by Run. Then, if Serve, answer when
-	// Finish says so; else ReadDone.
+	// Reads may run in any order: in the event loop if RunAtHand succeeds, and otherwise outside it
+	// with Run. The host then sends the reply if Finish returns one, and otherwise passes the read
+	// to ReadDone.
 	Reads []*Read
-	// Digests are sums over a partition: Run off the loop, then DigestDone.
+	// Digests compute the checksums of replicas. The host calls Run outside the event loop and then
+	// DigestDone.
 	Digests []*DigestTask
-	// Collects delete old versions, or measure a replica: Run off the loop, at low priority, then Collected.
+	// Collects delete old versions or measure a replica. The host calls Run outside the event loop,
+	// at low priority, and then Collected.
 	Collects []*CollectTask
-	// Plan decides where partitions go: Run off the loop, which grants all timestamps, then Planned. Loop 0 only.
+	// Plan computes the placement of partitions. The host calls Run outside the event loop, which
+	// must stay free to allocate timestamps, and then Planned. Only loop 0 sets it.
 	Plan *core.PlanTask
-	// Replies to clients.
+	// Replies are the responses to clients.
 	Replies      []Reply
 	AdminReplies []AdminReply
-	// Snapshots to be built and streamed to other nodes; SnapshotSent is called at the end of each.
+	// Snapshots must be built and streamed to other nodes. The host calls SnapshotSent when each
+	// transfer ends.
 	Snapshots []SendSnapshot
-	// Discards are received snapshots that are done with: their Sinks can be closed.
+	// Discards are received snapshots that are no longer needed. The host closes their Sinks.
 	Discards []*Snapshot
-	// ReleaseLog is a segment number: this loop needs no log segment below it. 0 = nothing new. LowWater
-	// says what can go.
+	// ReleaseLog is the lowest log segment that this loop still needs, or 0 if that is unchanged.
+	// LowWater combines the values of all loops.
 	ReleaseLog uint64
-	// FlushEngine asks for the engine's memtable to be flushed in the background, since it holds back the log.
+	// FlushEngine requests a background flush of the engine's memtable, so that the log can be
+	// truncated.
 	FlushEngine bool
-	// Faulty are replicas that were found damaged while running (rule 56): for the log and the operator.
+	// Faulty describes replicas that were found damaged (rule 56), for the operator log.
 	Faulty []string
-	// LeaderChanges says which leaderships this loop won and lost, and why: for the log, at most once a second.
+	// LeaderChanges summarizes which leaderships this loop won and lost, and why, for the operator
+	// log. It is set at most once per second.
 	LeaderChanges string
-	// Warnings are sentences for the operator.
+	// Warnings are messages for the operator log.
 	Warnings []string
-	// Nodes is set when the registry changed: the world connects to these. Loop 0 only.
+	// Nodes is set when the node registry has changed. The host connects to these nodes. Only loop
+	// 0 sets it.
 	Nodes []kv.NodeInfo
-	// Versions is set when the store is to be marked, or the cluster has reached another version: Marked is called
-	// once that is durable. Loop 0 only.
+	// Versions is set when the store must be marked with a version or the cluster version has
+	// advanced. The host persists it and then calls Marked. Only loop 0 sets it.
 	Versions *Versions
-	// Unknown says that the node found what only a newer program knows: it ends.
+	// Unknown is set when the node has found data that only a newer release understands. The host
+	// must shut the node down.
 	Unknown *kv.Error
-	// Core is set when the core's leader changed: the other loops must know. Loop 0 of several only.
+	// Core is set when the core's leader has changed. The host passes it to the other loops. Only
+	// loop 0 sets it, and only if there are several loops.
 	Core *CoreLeader
 }
 
-// Send is a message to a node, which may be the sender itself.
+// Send is an outgoing message. The recipient may be the sending node itself.
 type Send struct {
 	To      kv.NodeID
 	Message Message
-	// Guard, if set, must hold by a clock read just before the message is handed to the network;
-	// otherwise it is dropped (an oracle's grant, B1 and L17).
+	// Guard, if set, must still hold at a clock reading taken just before the message is passed to
+	// the network. Otherwise the host drops the message. This protects the oracle's timestamp
+	// grants (B1, L17).
 	Guard *replication.Guard
 }
 
-// Reply answers a client's request.
+// Reply is the response to a client request.
 type Reply struct {
 	ID       RequestID
 	Response *kv.Response
 	Err      *kv.Error
 }
 
-// AdminReply answers an admin request.
+// AdminReply is the response to an admin request.
 type AdminReply struct {
 	ID       RequestID
 	Response *kv.AdminResponse
 	Err      *kv.Error
 }
 
-// SendSnapshot streams the state of a replica to another one: the world opens a
-// mvcc.SnapshotSource with Args, lets FillSnapshot put its state into Message, and sends Args,
-// Message and the chunks.
+// SendSnapshot requests a snapshot transfer to another replica. The host opens an
+// mvcc.SnapshotSource with Args, calls FillSnapshot to put the source's state into Message, and
+// sends Args, Message and the chunks.
 type SendSnapshot struct {
 	Args      mvcc.SnapshotArgs
 	To        kv.NodeID
@@ -94,25 +108,27 @@ type SendSnapshot struct {
 	Message   *raftpb.Message // MsgSnap
 }
 
-// Snapshot is a received snapshot: Message is its MsgSnap, as FillSnapshot made it; Sink has
-// seen and verified the last chunk. The world closes the Sink when it is discarded.
+// Snapshot is a received replica snapshot. Message is its MsgSnap, as completed by FillSnapshot.
+// Sink has received and verified all chunks. The host closes Sink when the snapshot appears in
+// Effects.Discards.
 type Snapshot struct {
 	Partition kv.PartitionID
 	Message   *raftpb.Message
 	Sink      *mvcc.SnapshotSink
 }
 
-// Read is a look at the engine: in the loop if all of it is at hand, else by the reader pool.
+// Read is a read from the engine. It runs in the event loop if all of its data is cached in memory,
+// and otherwise in the reader pool.
 type Read struct {
 	Task   *view.Task
-	Guard  replication.Guard // of the lease under which it may be answered
+	Guard  replication.Guard // the lease under which the result may be returned
 	Result *view.Result
-	Bare   bool // leadership was confirmed by ReadIndex after the request arrived: no lease is needed
-	// Meter limits the memory that the read keeps; nil: no limit. The host sets it.
+	Bare   bool // no lease check is needed: ReadIndex confirmed the leader, or it is a follower read
+	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
 	Meter mvcc.Meter
 }
 
-// Run executes the read on a consistent view of the engine that is opened now.
+// Run executes the read on a newly opened engine snapshot.
 func (x *Read) Run(e *mvcc.Engine) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -123,8 +139,9 @@ func (x *Read) Run(e *mvcc.Engine) {
 	x.Result = x.Task.Execute(r)
 }
 
-// RunReads executes several reads on one view. A clock, which may be nil, measures those that are Timed; yield, which
-// may be nil, is called by scans now and then (mvcc.Reader.SetYield).
+// RunReads executes several reads on one engine snapshot. If clock is not nil, it is used to
+// measure the reads whose task is Timed. If yield is not nil, scans call it periodically (see
+// mvcc.Reader.SetYield).
 func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func()) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -147,14 +164,16 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	}
 }
 
-// RunAtHand is Run for a read of which all is at hand: it may be called in the loop. false: Run must be called.
+// RunAtHand tries to execute the read from in-memory data only, so it may be called in the event
+// loop. If it returns false, the caller must call Run.
 func (x *Read) RunAtHand(n mvcc.Newest) (ok bool) {
 	x.Result, ok = x.Task.ExecuteAtHand(n)
 	return ok
 }
 
-// Finish is the reply to a serving read, if it may be given: fresh is this node's clock, read
-// after Run or RunAtHand. If not, the read goes back to the node by ReadDone.
+// Finish returns the reply to a read that serves a client directly. fresh is this node's clock,
+// read after Run or RunAtHand. If Finish returns false, the host must pass the read to ReadDone
+// instead.
 func (x *Read) Finish(fresh kv.Instant) (Reply, bool) {
 	if !x.Task.Serve || !x.Bare && !x.Guard.Holds(fresh) {
 		return Reply{}, false
@@ -163,7 +182,7 @@ func (x *Read) Finish(fresh kv.Instant) (Reply, bool) {
 		return Reply{}, false
 	}
 	if e := x.Result.Err; e != nil && (e.Kind == kv.Corruption || e.Kind == kv.TooNew) {
-		return Reply{}, false // the node must know
+		return Reply{}, false // the node has to handle this error
 	}
 	x.Task.Tell(x.Result)
 	return Reply{ID: x.Task.Request, Response: x.Result.Response, Err: x.Result.Err}, true

@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// env is the node as its groups see it.
+// env implements replication.Env for the node's Raft groups.
 type env struct{ n *Node }
 
 func (e env) Now() kv.Instant    { return e.n.loop.now }
@@ -30,8 +30,8 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 	e.n.loop.send(to, Message{Ack: &a})
 }
 
-// SendHealth does not wait for the cluster's version: a report leaves nothing on disk, and a link
-// drops it for a node that does not know it.
+// SendHealth sends a health report. It is not gated on the cluster version: a report stores nothing
+// on disk, and a peer link drops it if the peer does not know the message.
 func (e env) SendHealth(to kv.NodeID, h replication.Health) {
 	if e.n.loop.id.Speaks >= kv.VersionHealth {
 		e.n.health.space.report(&h)
@@ -62,7 +62,7 @@ func (e env) ReadReady(g *replication.Group, ctx uint64, index kv.LogIndex) {
 func (e env) ReadEntry(p wal.Position, out *wal.Entry) error { return e.n.loop.cfg.ReadEntry(p, out) }
 func (e env) Faulty(g *replication.Group, err error)         { e.n.lifecycle.damage.stop(g, err) }
 
-// partitionSink is the node as its partitions see it.
+// partitionSink carries out the side effects of the node's partition leaders.
 type partitionSink struct{ n *Node }
 
 func (s partitionSink) Now() kv.Instant     { return s.n.loop.now }
@@ -104,7 +104,7 @@ func (s partitionSink) hasten(p kv.PartitionID) {
 	}
 }
 
-// revisionSink is the node as the partitions of revisioned keyspaces see it.
+// revisionSink carries out the side effects of the leaders of revisioned keyspaces.
 type revisionSink struct{ partitionSink }
 
 func (s revisionSink) Propose(p *revision.Partition) { s.propose(p.ID()) }
@@ -112,7 +112,7 @@ func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
 func (s revisionSink) Version() kv.Version           { return s.n.loop.id.Version() }
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
 
-// coreSink is the node as the core's machine sees it.
+// coreSink carries out the side effects of the core's state machine.
 type coreSink struct{ n *Node }
 
 func (s coreSink) Propose(cmd []byte) {

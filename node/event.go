@@ -8,66 +8,68 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// The events. Each begins with the node's own clock; a turn of the loop is any number of
-// events and then one Flush, which returns what they caused. Nothing else enters a node.
+// The events below are the inputs of a Node. Each takes the node's monotonic clock as its first
+// argument. An event-loop iteration is any number of events followed by one Flush, which returns
+// their effects.
 //
 //	Tick(now, wallMillis)              every 10 ms
-//	Request(now, id, *kv.Request)      from a client
-//	Admin(now, id, *kv.AdminRequest)
-//	Cancel(now, id, partition)         nobody waits for id any more
-//	Receive(now, from, Message)        from another node (or from itself)
-//	PeerLost(now, node)                the stream to a node broke, or dropped something
+//	Request(now, id, *kv.Request)      a client request
+//	Admin(now, id, *kv.AdminRequest)   an admin request
+//	Cancel(now, id, partition)         the caller no longer waits for request id
+//	Receive(now, from, Message)        a message from another node or from this one
+//	PeerLost(now, node)                the connection to a node broke or dropped a message
 //	Stored(now, []*replication.Append, [][]wal.Position)
 //	Applied(now, []*Apply)             in the order of the effects
-//	ReadDone(now, []*Read)             those that the world could not answer itself
+//	ReadDone(now, []*Read)             reads that the host could not reply to directly
 //	SnapshotReceived(now, from, *Snapshot)
 //	SnapshotSent(now, partition, replica, ok)
 //	DigestDone(now, *DigestTask)
 //	Collected(now, *CollectTask)
-//	Flushed(now, []Flushed)            what an engine flush made durable, of all loops' replicas
-//	DiskTimes(now, delay.Times)        how long the log's writes take, before each Tick (L83)
-//	DiskSlow(now, slow)                the log takes no writes at all (L9)
-//	DiskFull(now, full)                the log finds no space
-//	EngineFull(now, full)              the engine finds no space
+//	Flushed(now, []Flushed)            an engine flush completed; covers all loops' replicas
+//	DiskTimes(now, delay.Times)        the log's write latencies, before each Tick (L83)
+//	DiskSlow(now, slow)                the log accepts no writes at all (L9)
+//	DiskFull(now, full)                the log is out of space
+//	EngineFull(now, full)              the engine is out of space
 //	Damaged(now, partition, error)     the engine cannot read a replica
-//	Marked(now, Versions)              what Effects.Versions asked for is durable
-//	InUse(now, thousandths)            of the CPUs, every half a second or so
-//	DiskSpace(now, kv.DiskSpace)       every second or so
+//	Marked(now, Versions)              Effects.Versions is now durable
+//	InUse(now, thousandths)            CPU utilization, about twice per second
+//	DiskSpace(now, kv.DiskSpace)       about once per second
 //	Planned(now, *core.PlanTask)
 //	Flush(now) *Effects
 //
-// Of a node with several loops:
+// A node with several event loops has these additional events:
 //
-//	LoopStalled(now, stalled)          to loop 0: another loop does not turn (L9)
-//	CoreLeader(now, CoreLeader)        to the others: what loop 0's Effects.Core said
-//	Observe(now, timestamp)            the newest that another loop has observed
-//	LogGrew(now, segment)              the newest segment of the log, when there is a new one
-//	LogRoom(now, free)                 what is free on its disk then
+//	LoopStalled(now, stalled)          to loop 0: another loop is stalled (L9)
+//	CoreLeader(now, CoreLeader)        to the other loops: loop 0's Effects.Core
+//	Observe(now, timestamp)            the newest timestamp observed by another loop
+//	LogGrew(now, segment)              the log has started a new segment
+//	LogRoom(now, free)                 free space on the log's disk at that time
 //
-// The world hands a message to the loop that Message.Loop names, an admin request to that of
-// AdminLoop, a client's request to that of its partition; PeerLost, DiskSlow, DiskFull and Drain concern all loops.
+// The host delivers a message to the loop given by Message.Loop, an admin request to the loop given
+// by AdminLoop, and a client request to the loop of its partition. PeerLost, DiskSlow, DiskFull and
+// Drain go to all loops.
 
-// Request is a client's request.
+// Request handles a client request.
 func (n *Node) Request(now kv.Instant, id RequestID, req *kv.Request) {
 	n.at(now)
 	n.requests.route(id, req)
 }
 
-// Admin is an administrator's request.
+// Admin handles an admin request.
 func (n *Node) Admin(now kv.Instant, id RequestID, req *kv.AdminRequest) {
 	n.at(now)
 	n.admin.handle(id, req)
 }
 
-// Cancel says that nobody waits for the request any more: a deadline passed, or a caller went
-// away, with all that it asked for. p is the partition that the request named; 0 for an
-// administrator's, which may wait in the core or for any replica.
+// Cancel notifies the node that the caller no longer waits for a request, because its deadline
+// passed or the caller disconnected. p is the request's partition. It is 0 for an admin request,
+// which may be waiting in the core or at any replica.
 func (n *Node) Cancel(now kv.Instant, id RequestID, p kv.PartitionID) {
 	n.at(now)
 	n.requests.cancel(id, p)
 }
 
-// Receive is a message from another node, or from this one.
+// Receive handles a message from another node or from this node.
 func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	n.at(now)
 	switch {
@@ -131,7 +133,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	}
 }
 
-// PeerLost says that the stream to a node broke, or that something was dropped from it.
+// PeerLost notifies the node that the connection to a peer broke or dropped a message.
 func (n *Node) PeerLost(now kv.Instant, node kv.NodeID) {
 	n.at(now)
 	n.loop.groups.PeerLost(node)
@@ -143,7 +145,7 @@ func (n *Node) PeerLost(now kv.Instant, node kv.NodeID) {
 	n.closed.sender.peerLost(node)
 }
 
-// Stored takes back log writes, in the order in which they were given out.
+// Stored reports completed log writes, in the order in which they were emitted.
 func (n *Node) Stored(now kv.Instant, appends []*replication.Append, pos [][]wal.Position) {
 	n.at(now)
 	for i, a := range appends {
@@ -161,7 +163,7 @@ func (n *Node) Stored(now kv.Instant, appends []*replication.Append, pos [][]wal
 	}
 }
 
-// Applied takes back the effects that were run, in order.
+// Applied reports completed applies, in the order in which they were emitted.
 func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 	n.at(now)
 	for _, a := range applies {
@@ -184,7 +186,8 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 	}
 }
 
-// ReadDone takes back evaluations, serving reads whose lease did not hold any more, and those that found damage.
+// ReadDone reports completed reads that the host could not reply to directly, such as reads that
+// evaluate a write, reads whose lease had expired, and reads that found damage.
 func (n *Node) ReadDone(now kv.Instant, reads []*Read) {
 	n.at(now)
 	for _, x := range reads {
@@ -192,7 +195,7 @@ func (n *Node) ReadDone(now kv.Instant, reads []*Read) {
 	}
 }
 
-// SnapshotSent says how the streaming of a snapshot ended.
+// SnapshotSent reports whether an outgoing snapshot transfer succeeded.
 func (n *Node) SnapshotSent(now kv.Instant, p kv.PartitionID, to kv.ReplicaID, ok bool) {
 	n.at(now)
 	if g := n.loop.groups.Group(p); g != nil {
@@ -200,13 +203,13 @@ func (n *Node) SnapshotSent(now kv.Instant, p kv.PartitionID, to kv.ReplicaID, o
 	}
 }
 
-// SnapshotReceived is a whole and verified snapshot for a replica of this node.
+// SnapshotReceived delivers a complete, verified snapshot for a replica on this node.
 func (n *Node) SnapshotReceived(now kv.Instant, from kv.NodeID, s *Snapshot) {
 	n.at(now)
 	n.lifecycle.snapshots.receive(from, s)
 }
 
-// DigestDone takes back a sum over a replica.
+// DigestDone reports a completed replica checksum.
 func (n *Node) DigestDone(now kv.Instant, t *DigestTask) {
 	n.at(now)
 	if t.err != nil {
@@ -216,7 +219,8 @@ func (n *Node) DigestDone(now kv.Instant, t *DigestTask) {
 	n.maintenance.checks.send(t.digest)
 }
 
-// Collected takes back one step of a collection, or a measurement.
+// Collected reports a completed CollectTask: a garbage collection step, a size measurement or a
+// search for a split key.
 func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 	n.at(now)
 	r := n.loop.replicas[t.partition]
@@ -236,107 +240,108 @@ func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 	}
 }
 
-// Flushed says how far each replica's state is durable in the engine: the log may be cut up
-// to there and no further (rule 51).
+// Flushed reports the applied index of each replica that is now durable in the engine. The log may
+// be truncated up to that index and no further (rule 51).
 func (n *Node) Flushed(now kv.Instant, flushed []Flushed) {
 	n.at(now)
 	n.maintenance.log.flushed(flushed)
 }
 
-// LogGrew says which segment of the log is the newest: a loop that writes nothing must know, to
-// write what it still needs forward (rule S5).
+// LogGrew reports the newest log segment. A loop that writes nothing needs it to decide when to
+// rewrite its live records, so that old segments can be deleted (rule S5).
 func (n *Node) LogGrew(now kv.Instant, segment uint64) {
 	n.at(now)
 	n.maintenance.log.grew(segment)
 }
 
-// LogRoom says how many bytes are free on the log's disk.
+// LogRoom reports the number of free bytes on the log's disk.
 func (n *Node) LogRoom(now kv.Instant, free int64) {
 	n.at(now)
 	n.maintenance.log.setRoom(free)
 }
 
-// DiskFull says that the disk of the log is full, or is no more: commits are refused where
-// this node leads, until another one does.
+// DiskFull reports whether the log's disk is full. While it is, the partitions that this node leads
+// reject writes, until another node takes over.
 func (n *Node) DiskFull(now kv.Instant, full bool) {
 	n.at(now)
 	n.health.logFull = full
 }
 
-// EngineFull says that the engine's disk is full, or is no more. What is applied waits for space, so this
-// node gives its leaderships away, and refuses commits until it has.
+// EngineFull reports whether the engine's disk is full. Applies wait for free space, so the node
+// transfers its leaderships and rejects writes in the meantime.
 func (n *Node) EngineFull(now kv.Instant, full bool) {
 	n.at(now)
 	n.health.engineFull = full
 	n.loop.groups.DiskSlow(n.health.slow || full)
 }
 
-// DiskTimes passes in how long the writes of the log have lately taken (L83).
+// DiskTimes reports the recent write latencies of the log (L83).
 func (n *Node) DiskTimes(now kv.Instant, t delay.Times) {
 	n.at(now)
 	n.loop.groups.DiskTimes(t)
 }
 
-// DiskSlow reports that the log takes no writes at all, or that it does again (L9).
+// DiskSlow reports whether the log is currently unable to accept any writes (L9).
 func (n *Node) DiskSlow(now kv.Instant, slow bool) {
 	n.at(now)
 	n.health.slow = slow
 	n.loop.groups.DiskSlow(slow || n.health.engineFull)
 }
 
-// Damaged says that the engine cannot read what it holds of a replica: it stops for good, as one whose log is
-// damaged does (rule 56), and is replaced from its peers.
+// Damaged reports that the engine cannot read a replica's data. The replica stops permanently, like
+// a replica with a damaged log (rule 56), and is replaced from its peers.
 func (n *Node) Damaged(now kv.Instant, p kv.PartitionID, err error) {
 	n.at(now)
 	n.lifecycle.damage.stopIfDamaged(p, err)
 }
 
-// Drain makes the node give away what it leads, and take no new leaderships' requests. It
-// reports how many partitions it still leads.
+// Drain makes the node transfer its leaderships and reject requests for partitions that it does not
+// lead. It returns the number of leaderships that remain to be transferred.
 func (n *Node) Drain(now kv.Instant) int {
 	n.at(now)
 	n.health.draining = true
 	return n.leading.terms.handOver()
 }
 
-// Marked says what the store says of versions now, durably.
+// Marked reports the versions that are now durably recorded in the store.
 func (n *Node) Marked(now kv.Instant, v Versions) {
 	n.at(now)
 	n.loop.id.Versions = n.loop.id.Join(v)
 }
 
-// InUse says how much was in use since the last time, in thousandths: of the CPUs that the process may use, or of the one
-// that this loop can, whichever is more. Unless the world says so, leaders do not move for their load.
+// InUse reports the CPU utilization since the last call, in thousandths. The value is the higher of
+// the process's utilization of its available CPUs and this loop's utilization of one CPU. If the
+// host never calls InUse, leaders are not moved to balance load.
 func (n *Node) InUse(now kv.Instant, thousandths int) {
 	n.at(now)
 	n.core.load.inUse(thousandths)
 }
 
-// DiskSpace says how much room the disk of the engine has.
+// DiskSpace reports the free and total space of the engine's disk.
 func (n *Node) DiskSpace(now kv.Instant, d kv.DiskSpace) {
 	n.at(now)
 	n.core.load.disk = d
 }
 
-// Planned takes back a plan of the core.
+// Planned reports a completed placement plan to the core.
 func (n *Node) Planned(now kv.Instant, t *core.PlanTask) {
 	n.at(now)
 	n.core.replica.machine.Planned(t)
 }
 
-// CoreLeader says to a loop other than 0 who leads the core.
+// CoreLeader tells a loop other than loop 0 which node leads the core.
 func (n *Node) CoreLeader(now kv.Instant, l CoreLeader) {
 	n.at(now)
 	n.core.locator.set(l)
 }
 
-// Observe brings the newest timestamp that another loop of this node has observed.
+// Observe reports the newest timestamp that another loop of this node has observed.
 func (n *Node) Observe(now kv.Instant, t kv.Timestamp) {
 	n.at(now)
 	n.loop.observe(t)
 }
 
-// LoopStalled says that another loop of this node does not turn, or that all do again (L9).
+// LoopStalled reports whether another event loop of this node is stalled (L9).
 func (n *Node) LoopStalled(now kv.Instant, stalled bool) {
 	n.at(now)
 	n.loop.groups.LoopStalled(stalled)

@@ -11,20 +11,22 @@ import (
 )
 
 const (
-	// frozenAfter is the gap between two ticks that counts as a freeze. It is the default time after
-	// which the core suspects a silent node.
+	// frozenAfter is the gap between two ticks that counts as a freeze. It equals the default time
+	// after which the core suspects an unresponsive node.
 	frozenAfter = kv.Instant(3 * time.Second)
-	// noticeKept is how long a notice is repeated. One is lost if the core has no leader for longer.
+	// noticeKept is how long a notice is resent. A notice is lost if the core has no leader for
+	// longer than that.
 	noticeKept = kv.Instant(time.Hour)
 )
 
-// findings are the problems and notices of this node, for the core's leader. Loop 0 keeps them.
+// findings holds the ongoing problems and one-time notices that this node reports to the core's
+// leader. Only loop 0 sends them.
 type findings struct {
 	problems []kv.Problem
-	notices  []notice // the oldest first
-	changed  bool     // since they were last sent
+	notices  []notice // oldest first
+	changed  bool     // changed since they were last sent
 	started  kv.Instant
-	ticked   kv.Instant // 0: never
+	ticked   kv.Instant // time of the last tick; 0 before the first
 }
 
 type notice struct {
@@ -32,7 +34,8 @@ type notice struct {
 	at kv.Instant
 }
 
-// Problems replaces the problems that the world has found on this node. It is for loop 0.
+// Problems replaces the list of problems that the host has detected on this node. Call it on loop
+// 0.
 func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
 	n.at(now)
 	f, kept := &n.core.reports.findings, []kv.Problem(nil)
@@ -44,7 +47,8 @@ func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
 
 func clip(s string, bytesMax int) string { return strings.ToValidUTF8(s[:min(len(s), bytesMax)], "") }
 
-// tick notices a restart at the first tick, and a freeze by the gap since the previous one.
+// tick records a restart notice at the first tick, and a freeze notice after a long gap between
+// ticks.
 func (f *findings) tick(l *loop) {
 	switch id, gap := &l.id, l.now-f.ticked; {
 	case f.ticked == 0:
@@ -65,8 +69,8 @@ func (f *findings) notice(now kv.Instant, kind, text string) {
 	f.notices, f.changed = append(f.notices, notice{core.Notice{Kind: kind, Text: text}, now}), true
 }
 
-// send follows a report. Repeating the findings with every complete one makes up for lost messages
-// and informs a new leader.
+// send sends the findings after a report. It repeats them with every complete report, to make up
+// for lost messages and to inform a new leader.
 func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
 	if l.id.Loop != 0 || l.id.Version() < kv.VersionFindings || !complete && !f.changed {
 		return

@@ -8,17 +8,18 @@ import (
 	"github.com/kvd-db/kvd/revision"
 )
 
-// followerReads are the reads of replicas that do not lead which wait for what anchors say (rule G5).
+// followerReads serves reads on replicas that are not the leader. It tracks the reads that found
+// locks and are waiting for the anchor partitions to report the transactions' outcomes (rule G5).
 type followerReads struct {
 	loop           *loop
 	closedReceiver *closedReceiver
 	outbound       *outboundRequests
 	requests       *requests
 	open           map[RequestID]*followerRead // never iterated
-	list           []*followerRead             // in the order of beginning; ended ones are not open
+	list           []*followerRead             // in start order; finished reads are no longer in open
 }
 
-// followerRead is one of them.
+// followerRead is a follower read that is waiting for anchor partitions.
 type followerRead struct {
 	id   RequestID
 	rep  *replica
@@ -27,12 +28,14 @@ type followerRead struct {
 }
 
 const (
-	followerReadsMax = 1 << 14 // waiting at once
-	// followerReadTimeout is after how long the leader is named. It is less than what a client waits for a near replica.
+	followerReadsMax = 1 << 14 // maximum number of waiting reads
+	// followerReadTimeout is how long a read waits before it is redirected to the leader. It is
+	// shorter than a client's timeout for a nearby replica.
 	followerReadTimeout = kv.Instant(500 * time.Millisecond)
 )
 
-// staleness is what a read says of how old it may be; false: only the leader may answer.
+// staleness returns the exact timestamp or the lower bound at which req may be served by a
+// follower. ok is false if only the leader may serve it.
 func staleness(req *kv.Request) (at, notBefore kv.Timestamp, ok bool) {
 	var s kv.Stale
 	switch {
@@ -47,8 +50,9 @@ func staleness(req *kv.Request) (at, notBefore kv.Timestamp, ok bool) {
 	return 0, s.NotBefore, s.NotBefore != 0
 }
 
-// answer has a replica that does not lead answer a read, if any replica may. One that has not closed
-// enough says so at once and does not wait for a leader: another replica may have.
+// answer handles a read that a follower may serve, and reports whether it did. If the replica's
+// closed timestamp is too old, it rejects the read immediately instead of waiting for a leader,
+// because another replica may be able to serve it.
 func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 	at, notBefore, ok := staleness(req)
 	if !ok {
@@ -60,14 +64,14 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 	}
 	if at == 0 || at > closed {
 		if r.group.Leads() {
-			return false // it is about to serve
+			return false // the new leader is about to start serving
 		}
 		if r.group.LeaderNode() == 0 {
 			r.group.Wanted()
 		}
 		e := s.notClosed(r)
 		if req.Trace {
-			e.Timing = &kv.Timing{Node: s.loop.id.Node} // it waited for nothing
+			e.Timing = &kv.Timing{Node: s.loop.id.Node} // no time was spent waiting
 		}
 		s.requests.reply(id, nil, e)
 		return true
@@ -78,7 +82,7 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 	return true
 }
 
-// answerRevised has a replica answer a question to a revisioned keyspace that any replica may answer: from what it has applied.
+// serveRevisioned serves a local read of a revisioned keyspace from the state that r has applied.
 func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Request) {
 	t, err := revision.FromReplica(req.Revised, r.group.Descriptor())
 	if err != nil {
@@ -89,20 +93,23 @@ func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Reques
 	s.read(t)
 }
 
-// notClosed hands a read to another replica, and tells what this one has closed: if that covers the read, only the
-// leader can say what became of a lock that it found.
+// notClosed returns the error that redirects a read to another replica. The error includes this
+// replica's closed timestamp. If that timestamp covers the read, the client can tell that the read
+// found a lock that only the leader can resolve.
 func (s *followerReads) notClosed(r *replica) *kv.Error {
 	e := notLeader(r.group)
 	e.Closed = s.closedReceiver.closedOn(r)
 	return e
 }
 
-// read needs neither lease nor proof: what is closed does not change.
+// read submits a follower read. It needs neither a lease nor ReadIndex, because data at a closed
+// timestamp cannot change.
 func (s *followerReads) read(t *view.Task) {
 	s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t, Bare: true})
 }
 
-// askAnchors goes on with a read that has found locks: their anchors are asked.
+// queryAnchors continues a read that found locks by asking their anchor partitions for the
+// transactions' outcomes.
 func (s *followerReads) queryAnchors(r *replica, x *Read) {
 	t := x.Task
 	questions, ok := t.Questions(x.Result)
@@ -118,7 +125,7 @@ func (s *followerReads) queryAnchors(r *replica, x *Read) {
 	}
 }
 
-// answered brings the answer of one anchor.
+// answered handles the response from one anchor partition.
 func (s *followerReads) answered(f *followerRead, i int, resp *kv.Response, err *kv.Error) {
 	if s.open[f.id] != f {
 		return
@@ -134,17 +141,17 @@ func (s *followerReads) answered(f *followerRead, i int, resp *kv.Response, err 
 	}
 }
 
-// refuse hands the read to the leader.
+// refuse redirects the read to the leader.
 func (s *followerReads) refuse(f *followerRead) {
 	delete(s.open, f.id)
 	f.task.Waited(time.Duration(s.loop.now - f.at))
 	s.requests.reply(f.id, nil, f.task.Refuse(s.notClosed(f.rep), nil))
 }
 
-// cancel forgets a read that nobody waits for any more.
+// cancel forgets a read whose caller is no longer waiting.
 func (s *followerReads) cancel(id RequestID) { delete(s.open, id) }
 
-// tick ends what waits too long.
+// tick redirects the reads that have timed out.
 func (s *followerReads) tick() {
 	for len(s.list) > 0 && (s.open[s.list[0].id] != s.list[0] || s.loop.now-s.list[0].at > followerReadTimeout) {
 		f := s.list[0]
@@ -155,7 +162,7 @@ func (s *followerReads) tick() {
 	}
 }
 
-// drop answers the reads of a replica that goes.
+// drop fails the waiting reads of a replica that is being closed.
 func (s *followerReads) drop(r *replica) {
 	for _, f := range s.list {
 		if f.rep == r && s.open[f.id] == f {

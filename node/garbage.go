@@ -8,17 +8,20 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// How long old versions are kept, and how often it is looked whether they can go.
+// These constants control how long old versions are retained and how often garbage collection is
+// considered.
 const (
-	RetentionDefault      = time.Hour // of old versions
+	RetentionDefault      = time.Hour // default retention of old versions
 	RetainIntervalDefault = 30 * time.Second
-	strides               = 60 // the GC threshold and the outcome horizon are raised in steps of such a part of the retention, or of a second
-	// garbageShare: old versions are worth a look at a partition's tables if they are one in so many, or if the
-	// partition is small.
+	// The GC threshold and the outcome horizon advance in steps of 1/strides of the retention, but
+	// at least one second.
+	strides = 60
+	// A garbage collection pass is worthwhile if at least 1/garbageShare of a partition is garbage,
+	// or if the partition is small.
 	garbageShare = 100
 )
 
-// garbageCollection decides how long old versions are kept, and deletes them afterwards.
+// garbageCollection decides how long old versions are retained and deletes them afterwards.
 type garbageCollection struct {
 	loop      *loop
 	sizes     *sizes
@@ -26,18 +29,19 @@ type garbageCollection struct {
 	horizon   horizonWait
 }
 
-// horizonWait keeps the outcome horizon from passing commits that are recent in real time, after
-// cluster time has stepped forward (rule T9).
+// horizonWait pauses the outcome horizon after cluster time has jumped forward, so that the horizon
+// does not pass commits that are recent in real time (rule T9).
 type horizonWait struct {
-	observed kv.Timestamp // when it last changed
+	observed kv.Timestamp // the observed timestamp at its last change
 	at       kv.Instant
 	until    kv.Instant
 }
 
-// stepMin is the smallest step that matters to an outcome horizon of ten minutes.
+// stepMin is the smallest jump in cluster time that matters for an outcome horizon of ten minutes.
 const stepMin = time.Minute
 
-// look notices a step by comparing the observed timestamps with the monotonic clock.
+// refresh detects a jump in cluster time by comparing the observed timestamps with the monotonic
+// clock.
 func (h *horizonWait) refresh(l *loop) {
 	if l.observed == h.observed {
 		return
@@ -49,22 +53,23 @@ func (h *horizonWait) refresh(l *loop) {
 	h.observed, h.at = l.observed, l.now
 }
 
-// retention is what the core has said of old versions, and when it is looked at them next.
+// retention holds the retention and upkeep settings received from the core, and the times at which
+// to act on them next.
 type retention struct {
 	at       kv.Instant
-	ceiling  kv.Timestamp // of the GC threshold; 0 = the core has said nothing yet
+	ceiling  kv.Timestamp // upper bound for the GC threshold; 0 until the core has sent one
 	revision kv.Revision
-	own      map[kv.KeyspaceID]time.Duration // of keyspaces that have one of their own
+	own      map[kv.KeyspaceID]time.Duration // retention of the keyspaces that override the default
 
-	expiry      kv.KeyspaceID // of the expiry index; 0: there is none
+	expiry      kv.KeyspaceID // keyspace of the expiry index; 0 if there is none
 	coreVoters  []kv.NodeID
-	quotas      bool // some keyspace has one
+	quotas      bool // at least one keyspace has a quota
 	compactions map[kv.KeyspaceID]kv.AutoCompaction
 	upkeepAt    kv.Instant
 }
 
-// update takes over what the core says. Every ceiling is a promise for ever, so the highest one holds, whoever
-// gave it; of the keyspaces the newest word counts.
+// update applies a Retain message from the core. A ceiling stays valid forever, so the highest one
+// applies, whichever leader sent it. For the keyspace settings, the highest revision wins.
 func (x *retention) update(r *core.Retain) {
 	x.ceiling = max(x.ceiling, r.Ceiling)
 	if r.Revision < x.revision {
@@ -81,7 +86,7 @@ func (x *retention) update(r *core.Retain) {
 	}
 }
 
-// retentionOf is how long the versions of a keyspace are kept.
+// retentionOf returns how long a keyspace retains old versions.
 func (k *garbageCollection) retentionOf(id kv.KeyspaceID) time.Duration {
 	if d := k.retention.own[id]; d != 0 {
 		return d
@@ -92,26 +97,26 @@ func (k *garbageCollection) retentionOf(id kv.KeyspaceID) time.Duration {
 	return RetentionDefault
 }
 
-// CollectTask is background work on the data of one replica: it deletes old versions, in bounded
-// steps, or measures what there is. What it deletes no permitted read can see, so each
-// replica does it in its own time.
+// CollectTask is background work on one replica's data: one bounded step of garbage collection, a
+// size measurement, or a search for a split key. Garbage collection deletes only versions that no
+// permitted read can see, so each replica runs it independently.
 type CollectTask struct {
 	partition kv.PartitionID
 	rep       *replica
 	args      mvcc.GCArgs
 	result    mvcc.GCResult
 	measure   bool
-	review    bool // of a measurement: of what the last pass has left
+	review    bool // the measurement checks how much garbage the last pass left
 	size      mvcc.Measured
 	extras    extras
-	middle    *middle // instead: where it can be split
+	middle    *middle // if set, the task searches for a split key
 	err       error
 }
 
-// Partition is the partition that is collected.
+// Partition returns the partition that the task works on.
 func (t *CollectTask) Partition() kv.PartitionID { return t.partition }
 
-// Run does one step, off the loop.
+// Run executes the task. Call it outside the event loop.
 func (t *CollectTask) Run(e *mvcc.Engine) {
 	if m := t.middle; m != nil {
 		m.key, m.lone, t.err = e.MiddleKey(t.args.Span)
@@ -124,18 +129,18 @@ func (t *CollectTask) Run(e *mvcc.Engine) {
 	t.result, t.err = e.CollectGarbage(t.args)
 }
 
-// collecting is the garbage collection of one replica. What was measured decides: a pass that looks only at
-// blocks with garbage is made if there is enough below the GC threshold, and one over everything
-// if such a pass has left enough.
+// collecting is the garbage collection state of one replica. Measurements drive it. If there is
+// enough garbage below the GC threshold, a fast pass reads only the blocks known to contain
+// garbage. If that pass leaves too much behind, a full pass reads everything.
 type collecting struct {
-	done   kv.Timestamp // the GC threshold up to which enough was collected
-	review kv.Timestamp // the GC threshold of a pass of which it is not known yet what it has left; 0 = none
-	full   bool         // it has left enough
+	done   kv.Timestamp // GC threshold up to which collection is sufficiently complete
+	review kv.Timestamp // threshold of a fast pass whose leftovers are not measured yet; 0 if none
+	full   bool         // the fast pass left enough garbage to justify a full pass
 	busy   bool
 }
 
-// tick moves the outcome horizon and the GC threshold of the partitions that are led here, and
-// starts to collect what fell below an applied threshold.
+// tick advances the outcome horizon and the GC threshold of the partitions that this loop leads,
+// and starts garbage collection on replicas whose applied threshold has advanced.
 func (k *garbageCollection) tick() {
 	k.horizon.refresh(k.loop)
 	k.upkeep()
@@ -154,7 +159,8 @@ func (k *garbageCollection) tick() {
 			continue
 		}
 		if !r.sizing.known && r.applied.Garbage > 0 {
-			k.sizes.changed(r) // by what the disk says, which may be long ago
+			// The stored counters may be very old, so measure the replica.
+			k.sizes.changed(r)
 		}
 		if r.leading && r.timestamped != nil && k.loop.now >= k.horizon.until {
 			k.advance(r)
@@ -163,8 +169,9 @@ func (k *garbageCollection) tick() {
 	}
 }
 
-// advance moves both for a partition, in strides: the outcome horizon until it has passed the newest write, the GC
-// threshold while there is garbage for it. Then the partition is left asleep.
+// advance raises a partition's outcome horizon and GC threshold in steps. It raises the horizon
+// until it has passed the latest write, and the threshold while there is garbage to collect. After
+// that it proposes nothing, so the partition can sleep.
 func (k *garbageCollection) advance(r *replica) {
 	keep := k.retentionOf(r.group.Descriptor().Keyspace)
 	stride := kv.MakeTimestamp(max(keep/strides, time.Second).Milliseconds(), 0)
@@ -182,14 +189,14 @@ func (k *garbageCollection) advance(r *replica) {
 	}
 }
 
-// worthwhile reports whether so many of the versions that were measured are worth a look at the tables, by their number
-// or by their bytes.
+// worthwhile reports whether the given number of garbage versions justifies a collection pass, by
+// either their count or their estimated size relative to the measurement m.
 func worthwhile(garbage int64, m *mvcc.Measured) bool {
 	all := m.Keys + m.Garbage
 	return garbage > 0 && (all <= mvcc.GCExaminedDefault || garbage*garbageShare >= all || garbage*(m.OldBytes/max(m.Garbage, 1))*garbageShare > m.Bytes+m.OldBytes)
 }
 
-// ago is the timestamp of so long before the newest observed one, 0 if there is none.
+// ago returns the timestamp d before the newest observed timestamp, or 0 if there is none.
 func (k *garbageCollection) ago(d time.Duration) kv.Timestamp {
 	if ms := k.loop.observed.UnixMillis() - d.Milliseconds(); ms > 0 {
 		return kv.MakeTimestamp(ms, 0)
@@ -197,7 +204,8 @@ func (k *garbageCollection) ago(d time.Duration) kv.Timestamp {
 	return 0
 }
 
-// collect begins a pass if one is worth it. Before that it has the replica measured, as of the threshold in question.
+// collect starts a garbage collection pass if one is worthwhile. It first has the replica measured
+// at the current GC threshold.
 func (k *garbageCollection) collect(r *replica) {
 	c, s := &r.garbage, &r.sizing
 	switch {
@@ -224,15 +232,15 @@ func (k *garbageCollection) begin(r *replica, full bool) {
 	})
 }
 
-// Collection is the progress of CollectNow. It starts as the zero value.
+// Collection tracks the progress of CollectNow. Start with the zero value.
 type Collection struct {
-	commit    kv.LogIndex  // when it was asked for
-	threshold kv.Timestamp // once commit was applied
+	commit    kv.LogIndex  // commit index at the first call
+	threshold kv.Timestamp // GC threshold after that index was applied
 	known     bool
 }
 
-// CollectNow collects the garbage of a replica without waiting for a measurement, up to the threshold
-// that is committed at the first call. It is called repeatedly, until it reports that this is done.
+// CollectNow garbage-collects a replica without waiting for a measurement, up to the GC threshold
+// that was committed at the first call. Call it repeatedly with the same c until it returns true.
 func (n *Node) CollectNow(p kv.PartitionID, c *Collection) (done bool) {
 	r := n.loop.replicas[p]
 	if r == nil || r.server == nil {
@@ -256,19 +264,22 @@ func (n *Node) CollectNow(p kv.PartitionID, c *Collection) (done bool) {
 	return false
 }
 
-// reviewed judges what a pass has left.
+// reviewed decides from a measurement whether the last pass left enough garbage to need a full
+// pass.
 func (c *collecting) reviewed(t *CollectTask) {
 	if !t.review || t.args.Threshold != c.review {
-		return // it was begun before the pass had ended
+		return // the measurement started before the pass ended
 	}
 	c.review = 0
 	c.full = worthwhile(t.size.Due, &t.size)
 }
 
-// collected takes a step back; the next one follows until the span is done.
+// collected handles a completed garbage collection step and starts the next one, until the whole
+// span is done.
 func (k *garbageCollection) collected(r *replica, t *CollectTask) (failed bool) {
 	if own := r.group.Descriptor().Span; t.err == nil && len(t.result.Resume) > 0 && own.Contains(t.result.Resume) {
-		t.args.Span = kv.Span{Start: t.result.Resume, End: own.End} // it may have been split meanwhile
+		// The partition may have been split in the meantime.
+		t.args.Span = kv.Span{Start: t.result.Resume, End: own.End}
 		k.loop.out.Collects = append(k.loop.out.Collects, t)
 		return false
 	}
@@ -281,7 +292,7 @@ func (k *garbageCollection) collected(r *replica, t *CollectTask) (failed bool) 
 	if !t.args.Full {
 		c.review = t.args.Threshold
 	}
-	r.sizing.due = k.loop.now // what was measured is not true any more
+	r.sizing.due = k.loop.now // the last measurement is now outdated
 	k.sizes.changed(r)
 	return false
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// health is what stands in this node's way.
+// health tracks the conditions that keep this node from working normally.
 type health struct {
 	loop       *loop
 	space      space
 	logFull    bool
 	engineFull bool
-	slow       bool // the log takes no writes
+	slow       bool // the log accepts no writes
 	draining   bool
-	faulty     []string // replicas that must not run (rule 56)
+	faulty     []string // descriptions of the damaged replicas (rule 56)
 }
 
 func (h *health) full() bool { return h.logFull || h.engineFull }
 
-// fault notes a replica that must not run (rule 56).
+// fault records and logs that a replica is damaged and must not run (rule 56).
 func (h *health) fault(p kv.PartitionID, err error) {
 	s := fmt.Sprintf("partition %d: %v", p, err)
 	h.faulty = append(h.faulty, s)
@@ -31,8 +31,8 @@ func (h *health) fault(p kv.PartitionID, err error) {
 // reportedDelayMax bounds the delays in a health report, so that sums of them cannot overflow.
 const reportedDelayMax = time.Hour
 
-// appendHealth encodes a health report: one byte of flags, four delays in microseconds, and
-// the room if it is known.
+// appendHealth encodes a health report: one byte of flags, four latencies in microseconds, and the
+// free space if it is known.
 func appendHealth(b []byte, h *replication.Health) []byte {
 	b = append(b, flag(h.Blocked)|flag(h.Resting)<<1|flag(h.RoomKnown)<<2)
 	for _, d := range [...]time.Duration{h.Disk.Median, h.Disk.Pending, h.Disk.Recent, h.Disk.Worst} {

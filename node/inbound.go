@@ -2,12 +2,12 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// InboundRequest is set in the ids that the node gives to the requests of other partitions' leaders. The
-// world's ids never have it.
+// InboundRequest is a bit that the node sets in the IDs that it assigns to requests from other
+// partitions' leaders. IDs assigned by the host never have it.
 const InboundRequest RequestID = 1 << 57
 
-// inboundRequests are those of other partitions' leaders that this loop works on. Nobody cancels one: each leaves with its answer,
-// of which every request gets one.
+// inboundRequests tracks the requests from other partitions' leaders that this loop is processing.
+// They are never canceled. Every request gets a response and is removed at that point.
 type inboundRequests struct {
 	loop     *loop
 	core     *coreReplica
@@ -17,18 +17,18 @@ type inboundRequests struct {
 	open     map[RequestID]inboundRequest // never iterated
 }
 
-// inboundRequest says where the answer goes.
+// inboundRequest records where to send the response.
 type inboundRequest struct {
 	node     kv.NodeID
 	number   uint64
 	loop     int
-	deferred bool // nobody waits for the answer: nothing but the end of a record follows
+	deferred bool // the response is not urgent: it only lets the sender delete its record
 }
 
-// inboundMax is how many are worked on at once.
+// inboundMax is the maximum number of inbound requests in progress.
 const inboundMax = 1 << 14
 
-// receive takes a request of another partition's leader. It becomes a request like any other.
+// receive handles a request from another partition's leader by routing it like a client request.
 func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	b.loop.observe(c.Observed)
 	w := inboundRequest{node: from, number: c.Number, loop: c.Loop, deferred: c.Request != nil && c.Request.Resolve != nil}
@@ -47,7 +47,7 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	}
 }
 
-// reply answers one.
+// reply sends the response to an inbound request.
 func (b *inboundRequests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
 	w, ok := b.open[id]
 	if !ok {
@@ -66,8 +66,10 @@ func (b *inboundRequests) respond(w inboundRequest, resp *kv.Response, err *kv.E
 	b.loop.send(w.node, m)
 }
 
-// locate says which replicas a partition has, or the one with a key, as far as the core's state is here. That there is no such
-// partition only the core's leader can say.
+// locate looks up partition p, or the partition that contains key if key is set, in the local core
+// replica. The result is always an error value: WrongPartition with the descriptor if the partition
+// is found. Only the core's leader may state that a partition does not exist; other nodes redirect
+// to it.
 func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 	e := kv.Errorf(kv.WrongPartition, "the core knows no partition %d", p)
 	d, ok := b.core.descriptor(p)

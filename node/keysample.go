@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/partition/limits"
 )
 
-// keySample is a uniform sample of the keys that requests ask for.
+// keySample is a uniform reservoir sample of the keys that requests access.
 type keySample struct {
 	keys []sampledKey
 	seen int
@@ -17,15 +17,15 @@ type keySample struct {
 
 type sampledKey struct {
 	key    kv.Key
-	number int // of its request
+	number int // arrival number of the request
 }
 
 const (
 	sampleKeysMax = 512
-	sampleKeysMin = 32 // fewer say nothing
+	sampleKeysMin = 32 // smaller samples are unreliable
 )
 
-// add may note one of the keys of a request.
+// add offers one randomly chosen key of request q to the sample.
 func (s *keySample) add(q *kv.Request, rng *rand.Rand) {
 	key := someKey(q, rng)
 	if key == nil || len(key) > limits.FullKeyBytesMax {
@@ -53,14 +53,16 @@ func someKey(q *kv.Request, rng *rand.Rand) kv.Key {
 	return nil
 }
 
-// judge is the key that halves the requests, nil if they are too few. Or it says why no key does, and which one shows that.
+// splitKey returns the median sampled key, or nil if the sample is too small. If no split would
+// divide the load, it returns the kind of skew and a key that illustrates it.
 func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	n := len(s.keys)
 	if n < sampleKeysMin {
 		return nil, kv.SkewNone
 	}
 	slices.SortStableFunc(s.keys, func(a, b sampledKey) int { return bytes.Compare(a.key, b.key) })
-	ascending := 0 // early and low, or late and high
+	// Count the keys that arrived early and sort low, or arrived late and sort high.
+	ascending := 0
 	for i, k := range s.keys {
 		if last := i + n/3; last < n && bytes.Equal(k.key, s.keys[last].key) {
 			return k.key, kv.SkewHotKey

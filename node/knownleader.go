@@ -2,8 +2,8 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// KnownLeader returns the leader of a partition as this loop's replica knows it, or 0 if it knows
-// none. ok is false if the loop runs no replica of the partition.
+// KnownLeader returns the leader of a partition as known to this loop's replica, or 0 if the
+// replica knows no leader. ok is false if the loop runs no replica of the partition.
 func (n *Node) KnownLeader(p kv.PartitionID) (leader kv.NodeID, ok bool) {
 	r := n.loop.replicas[p]
 	if r == nil {

@@ -11,19 +11,21 @@ import (
 	"github.com/kvd-db/kvd/revision"
 )
 
-// leader is the side of a replica that decides, while its node leads the group: every kind has one.
+// leader is the logic that a replica runs while it leads its Raft group. Every kind of replica
+// implements it.
 type leader interface {
-	// Lead begins a term, once everything that earlier leaders committed is applied (A6).
+	// Lead starts a leadership term. It is called once everything that earlier leaders committed is
+	// applied (A6).
 	Lead(term kv.Term, d *kv.Descriptor, gc, horizon kv.Timestamp)
-	// Unlead drops what was decided in it (A5).
+	// Unlead ends the term and discards its volatile state (A5).
 	Unlead(leader kv.NodeID, term kv.Term)
-	// TakeProposal is the data of the next entry; nil: nothing is queued.
+	// TakeProposal returns the data of the next entry to propose, or nil if nothing is queued.
 	TakeProposal(maxBytes int) []byte
-	// Waiting is how much is under way: while it is not 0 the replica is ticked.
+	// Waiting returns the amount of work in progress. The replica is ticked while it is not 0.
 	Waiting() int
 }
 
-// server is a leader that answers the requests of clients; the core has none.
+// server is a leader that serves client requests. The core is not a server.
 type server interface {
 	leader
 	Request(id RequestID, req *kv.Request)
@@ -38,22 +40,24 @@ type server interface {
 	Load() lead.Load
 }
 
-// timestamped is a server whose versions are timestamps of the core's oracle: that of a partition.
+// timestamped is a server that versions its data with timestamps from the oracle. Ordinary
+// partitions implement it; revisioned keyspaces do not.
 type timestamped interface {
 	server
-	// Drawn brings a timestamp, Answered the answer of another partition: both were asked for under a token.
+	// Drawn delivers a requested timestamp, and Answered delivers the response from another
+	// partition. The token identifies the request.
 	Drawn(token uint64, t kv.Timestamp)
 	Answered(token uint64, resp *kv.Response, err *kv.Error)
-	// Close has nothing commit at or below a timestamp any more (G1).
+	// Close closes timestamp t: no further commit gets a timestamp at or below it (G1).
 	Close(t kv.Timestamp) bool
 	// ProposeGC and ProposeHorizon raise the GC threshold and the outcome horizon.
 	ProposeGC(t kv.Timestamp) bool
 	ProposeHorizon(t kv.Timestamp) bool
-	// Drain, Shut and Reopen are the gate of a split.
+	// Drain, Shut and Reopen block and unblock the upper half of the partition during a split.
 	Drain(from kv.Key)
 	Shut() (left string)
 	Reopen(upper *kv.Descriptor)
-	// Seal, Unresolved and Settle end the transactions of dropped keyspaces.
+	// Seal, Unresolved and Settle finish the transactions of dropped keyspaces.
 	Seal(generation kv.Generation) (drained bool)
 	Unresolved() kv.Unresolved
 	Settle(s *kv.Settlement)
@@ -61,22 +65,23 @@ type timestamped interface {
 	Transactions(most int) (list []kv.TransactionStatus, more int)
 }
 
-// resident is a leader whose state lives in the loop, on followers too: that of the core. The engine only keeps it.
+// resident is a leader whose state lives in the event loop, on followers as well. The engine only
+// persists that state. The core is the only resident.
 type resident interface {
 	leader
-	// apply returns what the engine is to write.
+	// apply applies an entry and returns the writes for the engine.
 	apply(e *raftpb.Entry) ([]core.Write, error)
-	// load takes the state of a snapshot over.
+	// load replaces the state with that of a snapshot.
 	load(keys func(yield func(key string, value []byte) bool)) error
 }
 
-// decider is the side of a replica that decides while it leads, by what its kind of state machine can do. A new kind
-// has a case in deciderOf.
+// decider holds a replica's leader logic under each of the interfaces that it implements. A new
+// kind of state machine needs a case in deciderOf.
 type decider struct {
 	leader      leader
-	server      server      // the same, if it answers clients; else nil
-	timestamped timestamped // the same, if it is that; else nil
-	resident    resident    // the same, if it is that; else nil
+	server      server      // leader as a server, or nil
+	timestamped timestamped // leader as a timestamped, or nil
+	resident    resident    // leader as a resident, or nil
 }
 
 func (x *creations) deciderOf(d *kv.Descriptor) decider {

@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// leaderReads are answered under the lease, or after a proof of leadership by ReadIndex.
+// leaderReads serves reads on leaders, either under the lease or after ReadIndex has confirmed the
+// leadership.
 type leaderReads struct {
 	loop      *loop
 	applies   *applies
@@ -20,8 +21,8 @@ type leaderReads struct {
 	followers *followerReads
 	damage    *damage
 	next      uint64
-	unproven  map[uint64]*indexRead // by the context handed to the group
-	unapplied []*indexRead          // proven, waiting until index is applied
+	unproven  map[uint64]*indexRead // waiting for ReadIndex, keyed by its context
+	unapplied []*indexRead          // confirmed, waiting for their index to be applied
 }
 
 func (s *leaderReads) len() int { return len(s.unproven) + len(s.unapplied) }
@@ -30,18 +31,20 @@ type indexRead struct {
 	ctx   uint64
 	rep   *replica
 	term  kv.Term
-	index kv.LogIndex // proven
+	index kv.LogIndex // the index that ReadIndex returned
 	task  *view.Task
-	draw  *core.Draw // in quorum mode the oracle proves itself as well
+	draw  *core.Draw // in quorum mode, timestamp requests use ReadIndex too
 	from  kv.NodeID
 	since kv.Instant
 }
 
-// read takes a read that a partition has cleared: evaluations go to the engine as they are,
-// answers need the lease or a proof of leadership (L17, L19).
+// read submits a read that a partition leader has admitted. A read that evaluates a write goes
+// directly to the engine. A read that serves a client needs the lease or a ReadIndex round (L17,
+// L19).
 func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
-	// What is said about a commit needs no lease (E6), and other partitions ask nothing else: no serving task, which the world answers, is for one.
+	// Other partitions only ask about transactions, and such responses need no lease (E6). A
+	// serving task, whose reply the host sends, is therefore never for an inbound request.
 	invariant.Check(!t.Serve || t.Request&InboundRequest == 0, "partition %d answers a call by a serving task", t.Partition)
 	if !t.Serve {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
@@ -56,7 +59,8 @@ func (s *leaderReads) read(t *view.Task) {
 	s.prove(r, &indexRead{task: t})
 }
 
-// proofsMax bounds the reads that wait for a proof of leadership, or for what it named to be applied.
+// proofsMax limits the number of reads that are waiting for ReadIndex or for its index to be
+// applied.
 const proofsMax = 1 << 16
 
 func (s *leaderReads) prove(r *replica, x *indexRead) {
@@ -87,7 +91,8 @@ func (s *leaderReads) timeProof(x *indexRead) {
 	x.task.Proven(time.Duration(s.loop.now - x.since))
 }
 
-// leadershipProven is raft's proof: this node led when the question was asked.
+// leadershipProven handles a ReadIndex result, which proves that this node was the leader when the
+// read arrived.
 func (s *leaderReads) leadershipProven(ctx uint64, index kv.LogIndex) {
 	x := s.unproven[ctx]
 	if x == nil {
@@ -103,12 +108,12 @@ func (s *leaderReads) leadershipProven(ctx uint64, index kv.LogIndex) {
 	s.applies.release(x.rep)
 }
 
-// awaits reports whether reads wait until a replica has applied more.
+// awaits reports whether any reads are waiting for r to apply more entries.
 func (s *leaderReads) awaits(r *replica) bool {
 	return slices.ContainsFunc(s.unapplied, func(x *indexRead) bool { return x.rep == r })
 }
 
-// goOn goes on with what waited for the proof and for the index to be applied.
+// proceed executes a read or timestamp request whose ReadIndex is confirmed and applied.
 func (s *leaderReads) proceed(x *indexRead) {
 	switch {
 	case !x.rep.leading || x.rep.term != x.term:
@@ -121,7 +126,7 @@ func (s *leaderReads) proceed(x *indexRead) {
 	}
 }
 
-// applied goes on with the proven reads of a replica that has applied more.
+// applied resumes the confirmed reads whose index r has now applied.
 func (s *leaderReads) applied(r *replica) {
 	if len(s.unapplied) == 0 {
 		return
@@ -137,7 +142,7 @@ func (s *leaderReads) applied(r *replica) {
 	}
 }
 
-// drop answers the waiting reads of a replica whose leadership ended.
+// drop fails the waiting reads of a replica whose leadership has ended.
 func (s *leaderReads) drop(r *replica) {
 	var gone []*indexRead
 	for ctx, x := range s.unproven {
@@ -158,12 +163,13 @@ func (s *leaderReads) drop(r *replica) {
 	}
 }
 
-// done takes back a read that the world has not answered itself.
+// done handles a completed read that the host did not reply to directly.
 func (s *leaderReads) done(x *Read) {
 	t := x.Task
 	if err := x.Result.Err; err != nil && s.loop.tooNew(err) {
 		return
-	} else if err != nil && err.Kind == kv.Corruption { // what an evaluation decides is answered when the leadership ends
+	} else if err != nil && err.Kind == kv.Corruption {
+		// The request behind an evaluation read gets its response when the leadership ends.
 		if t.Serve {
 			s.requests.reply(t.Request, nil, t.Refuse(err, x.Result))
 		}
@@ -178,7 +184,8 @@ func (s *leaderReads) done(x *Read) {
 		s.requests.reply(t.Request, nil, s.requests.wrongPartition(t.Partition))
 	case !t.Serve && r != nil && r.leading:
 		r.server.ReadDone(t, x.Result)
-	case !t.Serve: // the term ended: the request was answered then
+	case !t.Serve:
+		// The term has ended, and the request got its response at that point.
 	case r == nil || !r.leading || r.term != t.Term:
 		s.requests.reply(t.Request, nil, t.Refuse(s.lostLead(r, t.Partition), x.Result))
 	default:

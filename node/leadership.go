@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// leaderships are what the replicas of this loop do while they lead: they begin and end with the terms of raft.
+// leaderships starts and stops the leader logic of this loop's replicas as they gain and lose Raft
+// leadership.
 type leaderships struct {
 	loop           *loop
 	admin          *admin
@@ -23,9 +24,10 @@ type leaderships struct {
 	closedReceiver *closedReceiver
 }
 
-// inUse are those that lead and are in use.
+// inUse returns the active leaders, after removing the replicas that have gone idle or lost
+// leadership from the active list.
 func (l *leaderships) inUse() []*replica {
-	const quiet = kv.Instant(20 * time.Second) // longer than the window of seen ids
+	const quiet = kv.Instant(20 * time.Second) // longer than the deduplication window for request IDs
 	kept := l.loop.active[:0]
 	for _, r := range l.loop.active {
 		if r.leading && (r.change != nil || l.loop.now-r.usedAt < quiet || r.leader.Waiting() > 0) {
@@ -39,7 +41,7 @@ func (l *leaderships) inUse() []*replica {
 	return kept
 }
 
-// changed follows the group's role: it is called whenever role, term or leader change.
+// changed handles a change of the group's role, term or leader.
 func (l *leaderships) changed(g *replication.Group) {
 	r := l.loop.replicas[g.Partition()]
 	if r == nil || r.group != g {
@@ -58,7 +60,7 @@ func (l *leaderships) changed(g *replication.Group) {
 	}
 }
 
-// begin tells the partition that it leads, once everything that earlier leaders committed is applied (A6).
+// begin starts the leader logic, once everything that earlier leaders committed is applied (A6).
 func (l *leaderships) begin(r *replica) {
 	if r.leading || !r.group.Serves() {
 		return
@@ -66,7 +68,8 @@ func (l *leaderships) begin(r *replica) {
 	r.leading, r.term = true, r.group.Term()
 	l.reports.changed(r)
 	r.leader.Lead(r.term, r.group.Descriptor(), r.applied.gc, r.applied.horizon)
-	if r.leader.Waiting() > 0 { // leases end though nobody asks for anything
+	// For example, client leases must expire even if no request arrives.
+	if r.leader.Waiting() > 0 {
 		l.loop.activate(r)
 	}
 	if r.timestamped != nil {
@@ -82,7 +85,7 @@ func (l *leaderships) begin(r *replica) {
 	}
 }
 
-// end discards what the partition decided in the term that ended (A5).
+// end stops the leader logic and discards the volatile state of the term (A5).
 func (l *leaderships) end(r *replica) {
 	r.leading, r.refused, r.demand = false, nil, demand{}
 	l.changes.abandon(r.change)
@@ -96,7 +99,8 @@ func (l *leaderships) end(r *replica) {
 	r.leader.Unlead(r.group.LeaderNode(), r.group.Term())
 }
 
-// retire ends all that a replica does for others, and closes it. last may still speak through its group.
+// retire fails all pending work of a replica and closes it. If last is not nil, it is called just
+// before the group closes and may still use it.
 func (l *leaderships) retire(r *replica, last func(*replication.Group)) {
 	g := r.group
 	if r.leading {
@@ -113,7 +117,7 @@ func (l *leaderships) retire(r *replica, last func(*replication.Group)) {
 	l.closedReceiver.forget(g.Partition())
 }
 
-// tick goes on with what is in use.
+// tick ticks the active leaders and their membership changes.
 func (l *leaderships) tick() {
 	for _, r := range l.inUse() {
 		if r.server != nil {
@@ -123,7 +127,8 @@ func (l *leaderships) tick() {
 	}
 }
 
-// handOver gives every leadership away that another node can take. It returns how many are left.
+// handOver starts a transfer of every leadership that another voter could take, and returns the
+// number of such leaderships.
 func (l *leaderships) handOver() (left int) {
 	for _, g := range l.loop.groups.Groups() {
 		if g.Leads() && len(g.Conf().Voters) > 1 {
@@ -134,10 +139,10 @@ func (l *leaderships) handOver() (left int) {
 	return left
 }
 
-// proposer packs what the leaders here have decided into entries of their logs.
+// proposer packs the commands that this loop's leaders have queued into Raft entries.
 type proposer struct{ queued []*replica }
 
-// proposalBytesMax is how much of what is queued goes into one entry, unless one command is larger.
+// proposalBytesMax limits the size of one entry, unless a single command is larger.
 const proposalBytesMax = 1 << 20
 
 func (p *proposer) queue(r *replica) {
@@ -147,8 +152,8 @@ func (p *proposer) queue(r *replica) {
 	}
 }
 
-// propose packs what each partition has queued into one entry (and so one log write, one
-// message a follower).
+// propose proposes the queued commands of each partition together in one entry, which needs only
+// one log write and one message per follower.
 func (p *proposer) propose() {
 	list := p.queued
 	p.queued = nil
@@ -158,9 +163,11 @@ func (p *proposer) propose() {
 	}
 }
 
-// proposeFrom keeps what raft does not take now: the order of a partition's commands is
-// the order in which it decided them. A leader that hands over is left alone: what it knows to be in no entry can be asked of
-// the next leader, without a doubt about what became of it.
+// proposeFrom proposes r's queued commands. If Raft rejects an entry, it is kept and retried first,
+// because a partition's commands must be logged in the order in which they were evaluated.
+//
+// No commands are taken from a leader that is transferring leadership. It then knows for certain
+// that they are in no entry, so their requests can safely be retried on the next leader.
 func (p *proposer) proposeFrom(r *replica) {
 	for r.leading {
 		if r.refused == nil && r.group.HandsOver() {

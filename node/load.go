@@ -5,20 +5,21 @@ import (
 	"slices"
 )
 
-// Gauge is how full one queue is. A gauge of a group or a partition is that of the fullest one.
+// Gauge is the occupancy of one queue. For a per-group or per-partition queue, it describes the
+// fullest one.
 type Gauge struct {
 	Name string
 	Now  int64
-	Max  int64 // by Config, or by the constant beside the queue
-	Idle int64 // the most that may be left once nothing is asked for and nothing fails
+	Max  int64 // limit, from Config or from the queue's constant
+	Idle int64 // maximum occupancy when there are no requests and no faults
 }
 
-// unbounded is the Max of what only the number of partitions bounds.
+// unbounded is the Max of a gauge that is limited only by the number of partitions.
 const unbounded = math.MaxInt64
 
-// Load is how full everything is that grows with what the node is asked, or with what goes wrong around
-// it. The simulator holds it against the limits all the time. It walks the groups: it is not
-// for every turn.
+// Load returns a gauge for every queue that can grow with load or with faults. The simulator
+// continually checks them against their limits. Load visits all groups, so it is too expensive to
+// call in every event-loop iteration.
 func (n *Node) Load() []Gauge {
 	return slices.Concat(
 		n.draws.gauges(), n.core.replica.gauges(), n.reads.leader.gauges(), n.remote.outbound.gauges(), n.remote.inbound.gauges(),
@@ -30,15 +31,18 @@ func (l *loop) gauges() []Gauge {
 	return []Gauge{{"cached bytes of the log", l.groups.Cache().Bytes(), l.cfg.EntryCacheBytes, l.cfg.EntryCacheBytes}}
 }
 
-// drawsMax is how many draws one partition may have under way: those of the requests that it has admitted,
-// and as many that were given up and are not answered.
+// drawsMax returns the maximum number of timestamp requests that one partition can have in flight:
+// one for each admitted request, and as many again for abandoned requests that have no response
+// yet.
 func drawsMax(requestsMax int) int { return 2 * requestsMax }
 
-// groupGauges are what replication holds for the fullest group.
+// groupGauges returns the gauges of the replication queues, each for its fullest group.
 func (l *loop) groupGauges() []Gauge {
 	f := l.cfg.Flow.WithDefaults()
-	entry := int64(min(proposalBytesMax, l.cfg.Partition.WithDefaults().CommitBytesMax)) // raft looks at a limit before it adds one
-	// What one leader may have under way. Another one may have come before it.
+	// Raft checks a limit before it adds an entry, so it can overshoot by one entry.
+	entry := int64(min(proposalBytesMax, l.cfg.Partition.WithDefaults().CommitBytesMax))
+	// writes is the amount that one leader may have in flight. It is doubled below, because the
+	// previous leader's writes may still be pending.
 	writes := int64(f.UncommittedBytesMax+f.InflightBytesMax+f.MessageBytesMax) + entry
 	g := []Gauge{
 		{"bytes proposed and not committed", 0, int64(f.UncommittedBytesMax), 0},
@@ -52,7 +56,8 @@ func (l *loop) groupGauges() []Gauge {
 	}
 	for _, x := range l.groups.Groups() {
 		load, r := x.Load(), l.replicas[x.Partition()]
-		if load.Uncommitted > 1 { // one command may be larger than the limit, and is alone then
+		// A single command may exceed the limit, but then it is the only one.
+		if load.Uncommitted > 1 {
 			g[0].most(load.UncommittedBytes)
 		}
 		if load.Writes > 1 {
@@ -73,13 +78,15 @@ func (l *loop) groupGauges() []Gauge {
 	return g
 }
 
-// partitionGauges are what the fullest partition holds that is led here.
+// partitionGauges returns the gauges of the partition leaders' queues, each for its fullest
+// partition.
 func (l *loop) partitionGauges() []Gauge {
 	o := l.cfg.Partition.WithDefaults()
 	g := []Gauge{
 		{"requests of a partition without an answer", 0, int64(o.RequestsMax), 0},
 		{"bytes of commits that are not applied", 0, int64(o.CommitBytesMax), 0},
-		{"ids in the window of a partition", 0, int64(o.SeenIDsMax), int64(o.SeenIDsMax)}, // they leave by the oracle's time, which may stand still
+		// The IDs expire by cluster time, which may stall.
+		{"ids in the window of a partition", 0, int64(o.SeenIDsMax), int64(o.SeenIDsMax)},
 		{"draws of a partition", 0, int64(drawsMax(o.RequestsMax)), 0},
 	}
 	for _, x := range l.groups.Groups() {

@@ -8,39 +8,39 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// loadReports tell the core's leader what this loop has to do: by that leaders go where they work best
-// (placement/gather.go).
+// loadReports reports this loop's load to the core's leader, which uses it to place leaders where
+// they perform best (placement/gather.go).
 type loadReports struct {
 	loop    *loop
 	locator *coreLocator
 	draws   *draws
-	latest  int  // CPU in use, in thousandths
-	usual   int  // the same, smoothed
-	known   bool // the world measures it
+	latest  int  // latest CPU utilization, in thousandths
+	usual   int  // smoothed CPU utilization
+	known   bool // the host measures CPU utilization
 	disk    kv.DiskSpace
 	at      kv.Instant
 }
 
-// inUse learns how much is in use.
+// inUse records the current CPU utilization.
 func (x *loadReports) inUse(thousandths int) {
 	x.latest, x.known = thousandths, true
 	x.usual += (thousandths - x.usual) / 4
 }
 
-// speaks reports whether the core is told anything.
+// enabled reports whether load reports are sent to the core.
 func (x *loadReports) enabled() bool {
-	const since = kv.Version(8) // of the cluster
+	const since = kv.Version(8) // cluster version that introduced load reports
 	return x.known && x.loop.id.Version() >= since
 }
 
-// moved tells that an administrator has moved a leader.
+// moved notifies the core that an administrator has moved a partition's leader.
 func (x *loadReports) moved(p kv.PartitionID) {
 	if to := x.locator.leader(); to != 0 && x.enabled() {
 		x.loop.send(to, Message{LeaderMoved: &core.LeaderMoved{Partition: p}})
 	}
 }
 
-// send follows a report of the replicas, unless the last time was a moment ago.
+// send sends a load report after a replica report, unless one was sent very recently.
 func (x *loadReports) send(to kv.NodeID) {
 	const soonest = reportInterval - reportInterval/10
 	span := x.loop.now - x.at
@@ -48,7 +48,7 @@ func (x *loadReports) send(to kv.NodeID) {
 		return
 	}
 	x.at = x.loop.now
-	// Work that comes shows at once, so that no leader is sent where there is no room any more.
+	// Report a rise in load immediately, so that no leader is moved to a node that is already busy.
 	rep := &core.LoadReport{Loop: x.loop.id.Loop, CPU: max(x.latest, x.usual), Draw: time.Duration(x.draws.took.least()), Disk: x.disk}
 	for _, r := range x.loop.active {
 		if !r.leading {
@@ -65,22 +65,26 @@ func (x *loadReports) send(to kv.NodeID) {
 	x.loop.send(to, Message{LoadReport: rep})
 }
 
-// demand is what the leader of a partition is asked for. Whoever counts only adds one.
+// demand tracks the request rates of a partition's leader. Recording an event costs only an
+// increment.
 type demand struct {
 	requests, draws, writes rate
-	bytes                   rate // of what it has proposed
+	bytes                   rate // bytes proposed
 	writers                 writers
 }
 
-// request counts one. A client that writes has most to gain from a leader nearby: each of its writes waits for it.
-// A client's copy of a Prepare is not counted: the coordinator's own comes, too.
+// request counts a request. Writes are also counted by locality, because a writing client gains the
+// most from a nearby leader: each of its writes waits for that leader. A Prepare that a client
+// sends ahead is not counted, because the coordinator sends the same Prepare.
 func (d *demand) request(q *kv.Request) {
 	if q.Prepare != nil && q.Prepare.Ahead {
 		return
 	}
 	d.requests.count++
 	if q.Prepare != nil {
-		d.draws.count++ // who coordinates the transaction draws, and waits for this; once, whether a Stage follows or not
+		// The coordinator requests a timestamp and waits for this partition. Count that once,
+		// whether or not a Stage follows.
+		d.draws.count++
 	}
 	if q.Writes() {
 		d.writes.count++
@@ -98,24 +102,26 @@ func (d *demand) measure(span kv.Instant) {
 	d.writers.measure(span)
 }
 
-// rate is how often something happened lately.
+// rate is an exponentially smoothed event rate.
 type rate struct {
-	count int64 // since it was last measured
-	milli int64 // a thousand seconds; smoothed
+	count int64 // events since the last measurement
+	milli int64 // smoothed rate, in events per 1000 seconds
 }
 
 func (r *rate) measure(span kv.Instant) {
 	now := min(r.count, 1<<33) * int64(time.Second) / max(int64(span)/1000, 1)
-	r.milli += (now - r.milli) / 4 // about half of it is news of the last second
+	// The last second accounts for about half of the value.
+	r.milli += (now - r.milli) / 4
 	r.count = 0
 }
 
 func (r *rate) perSecond() int { return int(r.milli / 1000) }
 
-// quickest is the least of what took some time in the last seconds. What took longer has waited for more than the way.
+// windowedMin is the minimum of the latencies measured in the last few seconds. It estimates the
+// network round trip, because longer latencies include queueing.
 type windowedMin struct {
-	now, before kv.Instant // 0 = nothing was measured
-	since       kv.Instant // of now
+	now, before kv.Instant // minimum of the current and the previous window; 0 if no sample
+	since       kv.Instant // start of the current window
 }
 
 const minWindow = kv.Instant(5 * time.Second)
@@ -147,7 +153,7 @@ func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 	return b
 }
 
-// decodeLoadReport refuses figures with which the planner could not count.
+// decodeLoadReport decodes a load report. It rejects values too large for the planner's arithmetic.
 func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
 	const most, mostBytes = 1 << 30, 1<<63 - 1
 	r := &core.LoadReport{Loop: loopNumber(d), CPU: int(d.Uvarint(most)), Draw: time.Duration(d.Uvarint(uint64(time.Hour)))}

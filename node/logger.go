@@ -2,8 +2,8 @@ package node
 
 import "fmt"
 
-// raftLogger drops what raft says, except that it is about to break: that becomes a panic,
-// as raft means it. What the operator needs to know is told by the node itself.
+// raftLogger discards Raft's log output, except that Fatal and Panic messages become panics. The
+// node itself logs everything that an operator needs.
 type raftLogger struct{}
 
 func (raftLogger) Debug(...any)            {}

@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// loop is what all parts of a Node share: the time, who it is, its replicas, and what it wants done.
+// loop is the state that all components of a Node share: the clock, the identity, the replicas and
+// the pending effects.
 type loop struct {
 	now      kv.Instant
 	id       Identity
@@ -18,7 +19,7 @@ type loop struct {
 	observed kv.Timestamp // the newest observed timestamp
 	groups   *replication.Set
 	replicas map[kv.PartitionID]*replica
-	active   []*replica // lead a partition that is in use: ticked
+	active   []*replica // leaders that are in use and therefore ticked
 	out      *Effects
 	deferred lead.Deferred[Send]
 }
@@ -29,7 +30,7 @@ func (l *loop) send(to kv.NodeID, m Message) {
 
 func (l *loop) observe(t kv.Timestamp) { l.observed = max(l.observed, t) }
 
-// owns reports whether a partition is this loop's.
+// owns reports whether partition p is assigned to this loop.
 func (l *loop) owns(p kv.PartitionID) bool { return p.Loop(l.id.Loops) == l.id.Loop }
 
 func (l *loop) activate(r *replica) {
@@ -39,7 +40,8 @@ func (l *loop) activate(r *replica) {
 	}
 }
 
-// tooNew ends the node if an error says that a newer program is needed: that is no damage.
+// tooNew reports whether err says that a newer release is required, and if so makes the host shut
+// the node down. Such an error does not indicate damage.
 func (l *loop) tooNew(err error) bool {
 	if kv.KindOf(err) != kv.TooNew {
 		return false
@@ -48,7 +50,7 @@ func (l *loop) tooNew(err error) bool {
 	return true
 }
 
-// connect makes nodes known to the world and to the heartbeats.
+// connect tells the host about the nodes and starts sending heartbeats to them.
 func (l *loop) connect(nodes []kv.NodeInfo) {
 	l.out.Nodes = nodes
 	for _, i := range nodes {
@@ -58,7 +60,8 @@ func (l *loop) connect(nodes []kv.NodeInfo) {
 	}
 }
 
-// advanceVersion has the store marked, and what the cluster has reached written down.
+// advanceVersion asks the host to persist the store's version mark and the cluster version from a,
+// if either has advanced.
 func (l *loop) advanceVersion(a *core.Advance) {
 	if next := l.id.Join(Versions{Marked: min(a.Mark, l.id.Speaks), Reached: a.Reached}); next != l.id.Versions {
 		l.out.Versions = &next

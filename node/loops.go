@@ -7,15 +7,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A server runs one Node, or several beside each other: its loops. Each owns the replicas of the
-// partitions that fall to it and speaks with the others by messages only; loop 0 has the system
-// partition as well, and asks other nodes for support in the name of all. What the world must
-// bring to the right loop is named here (docs/adr/0008).
+// A server runs one Node per event loop. Each loop owns the replicas of the partitions assigned to
+// it and communicates with the other loops only by messages. Loop 0 also owns the system partition
+// and requests support from other nodes on behalf of all loops. This file tells the host which loop
+// each input belongs to (docs/adr/0008).
 
-// EveryLoop is a message or request for all loops of a node.
+// EveryLoop means that a message or request must be delivered to all loops of a node.
 const EveryLoop = -1
 
-// Loop is which loop, of a node with so many, a message is for.
+// Loop returns the loop that must receive the message on a node with the given number of loops, or
+// EveryLoop.
 func (m *Message) Loop(loops int) int {
 	switch {
 	case m.Raft != nil:
@@ -46,7 +47,7 @@ func (m *Message) Loop(loops int) int {
 	return 0
 }
 
-// AdminLoop is which loop an admin request is for.
+// AdminLoop returns the loop that must receive an admin request, or EveryLoop.
 func AdminLoop(req *kv.AdminRequest, loops int) int {
 	switch {
 	case req.NodeStatus != nil && loops > 1:
@@ -57,9 +58,9 @@ func AdminLoop(req *kv.AdminRequest, loops int) int {
 	return 0
 }
 
-// JoinStatus makes the status of a node out of those of its loops, in their order.
+// JoinStatus merges the statuses of a node's loops, given in loop order, into one status.
 func JoinStatus(loops []*kv.NodeStatus) *kv.NodeStatus {
-	all := *loops[0] // who the node is, only loop 0 knows
+	all := *loops[0] // only loop 0 has the node's registry entry
 	for _, s := range loops[1:] {
 		all.Replicas = append(all.Replicas, s.Replicas...)
 		all.Faulty = append(all.Faulty, s.Faulty...)
@@ -70,20 +71,22 @@ func JoinStatus(loops []*kv.NodeStatus) *kv.NodeStatus {
 	return &all
 }
 
-// LowWater is what the loops of a node need of the log that they share.
+// LowWater tracks the lowest segment of the shared log that each loop of a node still needs.
 type LowWater struct{ marks []uint64 }
 
-// NewLowWater is of so many loops, of which none has spoken: until it has, a loop needs everything.
+// NewLowWater returns a LowWater for the given number of loops. A loop needs the whole log until it
+// first calls Raise.
 func NewLowWater(loops int) *LowWater { return &LowWater{make([]uint64, loops)} }
 
-// Raise notes that a loop needs no segment below one, and returns the segment below which no loop
-// needs any.
+// Raise records that a loop needs no segment below the given one. It returns the lowest segment
+// that any loop needs.
 func (w *LowWater) Raise(loop int, segment uint64) uint64 {
 	w.marks[loop] = max(w.marks[loop], segment)
 	return slices.Min(w.marks)
 }
 
-// CoreLeader is who leads the core, as far as loop 0 knows; its term is 0 on a node without the core's state.
+// CoreLeader is the core's leader as known to loop 0. Term is 0 on a node without a replica of the
+// core.
 type CoreLeader struct {
 	Node kv.NodeID
 	Term kv.Term

@@ -6,14 +6,15 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// Message is what nodes say to each other. Exactly one pointer is set. AppendMessage and
-// DecodeMessage (wire.go) are its encoding.
+// Message is a message between nodes. Exactly one pointer field is set. AppendMessage and
+// DecodeMessage (wire.go) encode and decode it.
 type Message struct {
 	Heartbeat *replication.Heartbeat
 	Ack       *replication.HeartbeatAck
 	Raft      *replication.Frame
-	// Observed goes with Raft: the newest timestamp that the sender has observed. It was drawn, so whoever is asked to read at it
-	// need not prove that by a draw of his own (rule D1).
+	// Observed accompanies Raft messages. It is the newest timestamp that the sender has observed.
+	// The oracle is known to have allocated it, so a node that is asked to read at that timestamp
+	// need not verify it with a timestamp request of its own (rule D1).
 	Observed       kv.Timestamp
 	Draw           *core.Draw
 	Grant          *core.Grant
@@ -41,7 +42,8 @@ type Message struct {
 	Transactions   *core.TransactionReport
 }
 
-// Since is the version of the cluster's language that has the message: it is not sent to who speaks an older one.
+// Since returns the protocol version that introduced the message. The message is not sent to peers
+// with an older version.
 func (m *Message) Since() kv.Version {
 	if m.Health != nil {
 		return kv.VersionHealth
@@ -67,16 +69,18 @@ func (m *Message) Since() kv.Version {
 	return kv.VersionOldest
 }
 
-// Urgent messages overtake all others on a stream (L8).
+// Urgent reports whether the message must overtake all other messages queued on a connection (L8).
 func (m *Message) Urgent() bool {
 	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil || m.ClockQuery != nil || m.ClockReply != nil
 }
 
-// Digest is one replica's sum over its versions at the index of a digest command.
+// Digest is one replica's checksum over its versions at the index of a digest command.
 type Digest struct {
 	Partition kv.PartitionID
-	Check     uint64 // the id of the check; 0: a snapshot carried the replica to Index, and over all commands before it
-	Index     kv.LogIndex
-	Replica   kv.ReplicaID
-	Sum       kv.ReplicaDigest
+	// Check is the ID of the consistency check. If it is 0, the message instead reports that a
+	// snapshot advanced the replica to Index, skipping all earlier digest commands.
+	Check   uint64
+	Index   kv.LogIndex
+	Replica kv.ReplicaID
+	Sum     kv.ReplicaDigest
 }

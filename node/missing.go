@@ -9,25 +9,28 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// missing is a replica that a leader counts on and that is not here.
+// missing is a replica that a leader sends messages to but that does not exist on this node.
 type missing struct {
 	replica kv.ReplicaID
 	since   kv.Instant
-	last    kv.Instant // when the leader spoke to it last
+	last    kv.Instant // when the leader's last heartbeat arrived
 }
 
 const (
-	// missingAfter is how long a node waits for the order to make a replica that a leader speaks to already: orders
-	// are repeated twice a second, but the core may be out of reach for a while.
+	// missingAfter is how long a node waits for the order to create a replica that a leader is
+	// already sending messages to. Orders are repeated twice per second, but the core may be
+	// unreachable for a while.
 	missingAfter = kv.Instant(20 * time.Second)
-	// missingPause begins the wait anew: the node itself may have stood still.
+	// missingPause is the gap between heartbeats that restarts the wait, because this node itself
+	// may have been paused.
 	missingPause = kv.Instant(2 * time.Second)
 )
 
-// lookForMissing finds out that a whole replica is gone from this node: its disks are an older image of themselves, from
-// before the replica was made. The leader goes on speaking to it. The commit index of its heartbeats is never above what
-// the receiver has acknowledged: one above 0 proves it; a leader that is newer than the loss says 0, and then time
-// does. The replica is replaced like a damaged one (rule 56).
+// lookForMissing detects that a whole replica has disappeared from this node, which happens if the
+// disks were restored from an image that predates the replica. The leader keeps sending heartbeats
+// to it. A heartbeat's commit index never exceeds the index that its recipient acknowledged, so a
+// commit index above 0 proves the loss. A leader elected after the loss sends 0; the replica is
+// then considered lost after missingAfter. It is replaced like a damaged replica (rule 56).
 func (d *damage) lookForMissing(f *replication.Frame) {
 	p, id := f.Partition, kv.ReplicaID(f.Message.GetTo())
 	if r := d.loop.replicas[p]; r != nil && r.group.Replica() >= id {
@@ -54,10 +57,10 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		kv.Errorf(kv.Corruption, "its leader counts on this replica, and nothing of it is here: the disks of this node are an older image of themselves"))
 }
 
-// replicaMade notes that the replica is here.
+// replicaMade records that the replica of partition p is not missing.
 func (d *damage) replicaMade(p kv.PartitionID) { delete(d.missing, p) }
 
-// awaited reports whether a replica of the partition is being made, or waits to be replaced.
+// awaited reports whether a replica of the partition is being created or is waiting to be replaced.
 func (d *damage) awaited(p kv.PartitionID) bool {
 	return d.creations.begun(p) || d.of(p) != nil
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Node is one loop of a server, of which many have one only. It belongs to one goroutine.
+// Node is the state of one event loop. Most servers run only one. A Node must be used by a single
+// goroutine.
 type Node struct {
 	loop        loop
 	core        coreLink
@@ -25,19 +26,19 @@ type Node struct {
 	applies     applies
 	leading     leading
 	lifecycle   lifecycle
-	tickAt      kv.Instant // next slow tick
+	tickAt      kv.Instant // time of the next slow tick
 }
 
-// coreLink is what this node has to do with the cluster's core.
+// coreLink groups the components that interact with the cluster's core.
 type coreLink struct {
-	replica coreReplica // here, if there is one
+	replica coreReplica // the local replica, if there is one
 	locator coreLocator
 	reports coreReports
 	load    loadReports
 	orders  coreOrders
 }
 
-// maintenance is what a loop does for its replicas now and then, whatever is asked of them.
+// maintenance groups the periodic background work on replicas.
 type maintenance struct {
 	sizes   sizes
 	garbage garbageCollection
@@ -45,25 +46,25 @@ type maintenance struct {
 	checks  checks
 }
 
-// closedTimestamps are up to where partitions are closed, by leaders here and elsewhere.
+// closedTimestamps groups the sending and receiving of closed timestamps.
 type closedTimestamps struct {
 	sender   closedSender
 	receiver closedReceiver
 }
 
-// remoteRequests are what partitions on different nodes, or in different loops, ask each other.
+// remoteRequests groups the requests between partitions, which may be on different nodes or loops.
 type remoteRequests struct {
 	outbound outboundRequests
 	inbound  inboundRequests
 }
 
-// reads are those that are answered from the engine.
+// reads groups the reads that are served from the engine.
 type reads struct {
 	leader   leaderReads
 	follower followerReads
 }
 
-// leading is what the replicas that lead do beyond answering.
+// leading groups the work of leaders other than serving requests.
 type leading struct {
 	terms    leaderships
 	proposer proposer
@@ -71,7 +72,7 @@ type leading struct {
 	splits   splits
 }
 
-// lifecycle is how replicas come and go.
+// lifecycle groups the creation, repair and destruction of replicas.
 type lifecycle struct {
 	creations  creations
 	tombstones tombstones
@@ -79,7 +80,8 @@ type lifecycle struct {
 	snapshots  snapshots
 }
 
-// New starts a node from what its disk holds. The incarnation in id must be durable.
+// New starts a node from the state recovered from disk. The incarnation in id must already be
+// durable.
 func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 	if err := cfg.Replication.Validate(); err != nil {
 		return nil, err
@@ -91,7 +93,8 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 		n.loop.id.Speaks = kv.VersionNewest
 	}
 	n.loop.rng = rand.New(rand.NewPCG(cfg.Seed, uint64(id.Loop)<<56|id.Incarnation<<16|uint64(id.Node)))
-	n.draws.seq = id.Incarnation << 32 // a grant that an earlier life asked for is nobody's (B1)
+	// A grant requested before the restart must match no request (B1).
+	n.draws.seq = id.Incarnation << 32
 	n.loop.groups = replication.NewSet(now, replication.Options{
 		Self: id.Node, Incarnation: id.Incarnation, Fresh: id.Fresh, Params: cfg.Replication, Flow: cfg.Flow,
 		Loop: id.Loop, Loops: id.Loops, Cache: wal.NewCache(cfg.EntryCacheBytes), Logger: raftLogger{},
@@ -111,12 +114,14 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 		return nil, err
 	}
 	if n.loop.owns(kv.SystemPartition) && !n.lifecycle.creations.has(kv.SystemPartition) {
-		n.lifecycle.creations.formCore(id.Founders) // also when the first attempt was cut short by a crash
+		// This also repeats an attempt that a crash interrupted.
+		n.lifecycle.creations.formCore(id.Founders)
 	}
 	return n, nil
 }
 
-// at begins an event: the clock moves and promises lapse before anything is looked at (L4).
+// at must be called at the start of every event. It advances the clock and expires promises of
+// support before anything else happens (L4).
 func (n *Node) at(now kv.Instant) {
 	n.loop.now = max(n.loop.now, now)
 	n.loop.groups.Advance()
@@ -124,11 +129,11 @@ func (n *Node) at(now kv.Instant) {
 
 const (
 	tickEvery      = 10 * time.Millisecond
-	quietTickEvery = 50 * time.Millisecond // at most
+	quietTickEvery = 50 * time.Millisecond // upper bound
 )
 
-// TickEvery is how often Tick should come as things are now: seldom while nothing is under way that a tick
-// would let go on. Waking up is most of what an idle node costs.
+// TickEvery returns the interval at which the host should currently call Tick. The interval is
+// longer while no work depends on ticks, because wakeups are most of the cost of an idle node.
 func (n *Node) TickEvery() time.Duration {
 	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() {
 		return tickEvery
@@ -136,14 +141,15 @@ func (n *Node) TickEvery() time.Duration {
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)
 }
 
-// Tick is the passing of time; wallMillis is the wall clock, in ms since the Unix epoch.
+// Tick runs the node's timers. wallMillis is the wall clock in milliseconds since the Unix epoch.
 func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.at(now)
 	n.loop.groups.Tick()
 	n.draws.tick()
 	n.remote.outbound.tick()
 	n.applies.tick()
-	const slowTick = kv.Instant(45 * time.Millisecond) // less than quietTickEvery: each of those is one
+	// Shorter than quietTickEvery, so that every quiet tick is also a slow tick.
+	const slowTick = kv.Instant(45 * time.Millisecond)
 	if n.loop.now < n.tickAt {
 		return
 	}
@@ -165,14 +171,14 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.maintenance.garbage.tick()
 }
 
-// Flush ends a turn: what was queued is packed and proposed, raft is asked, and everything
-// that the turn caused is returned.
+// Flush ends an event-loop iteration. It proposes the queued commands, processes Raft's output, and
+// returns all effects of the iteration.
 func (n *Node) Flush(now kv.Instant) *Effects {
 	n.at(now)
 	n.leading.splits.advance()
 	n.leading.proposer.propose()
 	n.loop.groups.Drain()
-	n.leading.proposer.propose() // what committed entries let go on
+	n.leading.proposer.propose() // commands that the committed entries have unblocked
 	n.loop.groups.Drain()
 	n.closed.sender.publish()
 	n.draws.send()
@@ -184,7 +190,7 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 	return out
 }
 
-// Recycle takes back the slices of effects that are done with.
+// Recycle returns processed effects to the node, which reuses their slices.
 func (n *Node) Recycle(e *Effects) {
 	if len(n.loop.out.Sends)+len(n.loop.out.Appends)+len(n.loop.out.Applies)+len(n.loop.out.Reads)+len(n.loop.out.Replies) > 0 {
 		return
@@ -197,16 +203,17 @@ func (n *Node) Recycle(e *Effects) {
 	n.loop.out.Sends, n.loop.out.Appends, n.loop.out.Applies, n.loop.out.Reads, n.loop.out.Replies = e.Sends[:0], e.Appends[:0], e.Applies[:0], e.Reads[:0], e.Replies[:0]
 }
 
-// Info is the registry entry of this node.
+// Info returns this node's entry in the node registry.
 func (n *Node) Info() kv.NodeInfo { return n.core.replica.self() }
 
-// Answered is when the oracle last answered a draw of this loop, in this life; 0 = never. Loop 0 asks every second or so.
+// Answered returns when this loop last received a timestamp from the oracle, or 0 if it has
+// received none since startup. Loop 0 requests one about once per second.
 func (n *Node) Answered() kv.Instant { return n.draws.grantedAt }
 
-// Observed is the newest timestamp that the node knows to have been drawn.
+// Observed returns the newest timestamp that the node knows the oracle to have allocated.
 func (n *Node) Observed() kv.Timestamp { return n.loop.observed }
 
-// Lease tells the simulator what a replica believes of its lease.
+// Lease returns a replica's own view of its term, lease and leadership. The simulator uses it.
 func (n *Node) Lease(p kv.PartitionID) (term kv.Term, until kv.Instant, leads bool) {
 	g := n.loop.groups.Group(p)
 	if g == nil {
@@ -215,7 +222,9 @@ func (n *Node) Lease(p kv.PartitionID) (term kv.Term, until kv.Instant, leads bo
 	return g.Term(), g.LeaseUntil(), g.Leads()
 }
 
-// Unfinished tells the simulator what a replica has in hand: nothing if nobody waits, and all that is committed is applied.
+// Unfinished returns the number of a replica's pending requests and commands, and of its pending
+// applies. Both are 0 if no request is waiting and all committed entries are applied. The simulator
+// uses it.
 func (n *Node) Unfinished(p kv.PartitionID) (waiting, applies int) {
 	r := n.loop.replicas[p]
 	if r == nil {
@@ -228,8 +237,8 @@ func (n *Node) Unfinished(p kv.PartitionID) (waiting, applies int) {
 	return waiting, r.applying.batches
 }
 
-// Elections are the leaderships that began here since the last call.
+// Elections returns the elections that this loop's replicas have won since the last call.
 func (n *Node) Elections() []replication.Election { return n.loop.groups.Elections() }
 
-// LeadershipsWon is how many this loop has won since its start.
+// LeadershipsWon returns the number of elections that this loop's replicas have won since startup.
 func (n *Node) LeadershipsWon() int64 { return n.loop.groups.LeadershipsWon() }

@@ -10,82 +10,95 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// RemoteRequest is what the leader of one partition asks that of another. Exactly one of Request and Find is set.
+// RemoteRequest is a request from one partition to the leader of another. Exactly one of Request
+// and Find is set.
 type RemoteRequest struct {
-	Number   uint64         // the asking loop's own
-	Loop     int            // of the asking node, echoed
-	Observed kv.Timestamp   // the newest that the asking node has observed
-	Request  *kv.Request    // a Prepare, a Stage, a Resolve or an Outcome
-	Find     kv.PartitionID // instead: who has this partition? Loop 0 answers WrongPartition, with the descriptor that the core knows
-	Key      kv.Key         // with Find: or rather the one that has this key, which was split off
+	Number   uint64       // request number, unique within the requesting loop
+	Loop     int          // the requesting loop; echoed in the response
+	Observed kv.Timestamp // newest timestamp that the requesting node has observed
+	Request  *kv.Request  // a Prepare, Stage, Resolve or Outcome request
+	// Find asks which nodes have this partition. Loop 0 responds with a WrongPartition error that
+	// carries the descriptor known to the core.
+	Find kv.PartitionID
+	// Key modifies Find to look up the partition that now contains this key, after a split.
+	Key kv.Key
 }
 
-// RemoteResponse answers the RemoteRequest of the same Number. Exactly one of Response and Err is set.
+// RemoteResponse is the response to the RemoteRequest with the same Number. Exactly one of Response
+// and Err is set.
 type RemoteResponse struct {
 	Number   uint64
 	Loop     int
-	Observed kv.Timestamp // the newest that the answering node has observed; Response has it, too
+	Observed kv.Timestamp // newest timestamp that the responder has observed; also in Response
 	Response *kv.Response
 	Err      *kv.Error
 }
 
-// outboundRequests are what the partitions of this loop ask others. Each is one attempt: it looks for the leader, over
-// a few nodes if it must, and then it has the answer or is given up; the partition asks again if it wants to.
+// outboundRequests tracks the requests that this loop's partitions send to other partitions. Each
+// request is a single attempt: it follows a few redirects to find the leader, and then either gets
+// a response or fails. Retrying is up to the partition.
 //
-// Invariants: a number is used for one message only, so no answer is taken for that to another
-// question, or given twice; what a term asked is not answered in another one (A5).
+// Invariants: each message gets a new number, so a response is never matched to the wrong request
+// or delivered twice. A response to a request from one term is never delivered in another term
+// (A5).
 type outboundRequests struct {
 	loop      *loop
 	core      *coreReplica
 	locator   *coreLocator
 	followers *followerReads
-	seq       uint64                       // begins with the incarnation: an answer to an earlier life is nobody's
-	byNumber  map[uint64]*outboundRequest  // under way; never iterated
-	awaited   map[kv.NodeID]int            // of those, which somebody waits for, by node: all but Resolves
-	list      []*outboundRequest           // in the order of asking; ended ones have no rep
-	failed    []*outboundRequest           // to be answered at the next tick: an answer must not come while the partition asks
-	leaders   map[kv.PartitionID]kv.NodeID // as far as answers have said
-	answered  func(r *replica, token uint64, resp *kv.Response, err *kv.Error)
+	seq       uint64                      // last number; starts from the incarnation, so old responses never match
+	byNumber  map[uint64]*outboundRequest // requests in flight; never iterated
+	awaited   map[kv.NodeID]int           // requests in flight per node, excluding Resolves, which nothing waits for
+	list      []*outboundRequest          // in start order; finished requests have a nil rep
+	// failed holds requests whose error is delivered at the next tick, because a partition must not
+	// receive a response while it is still sending the request.
+	failed   []*outboundRequest
+	leaders  map[kv.PartitionID]kv.NodeID // leader cache, learned from responses
+	answered func(r *replica, token uint64, resp *kv.Response, err *kv.Error)
 }
 
 type outboundRequest struct {
-	rep    *replica // that asks; nil: the request has ended
-	term   kv.Term  // in which it leads
+	rep    *replica // the requesting replica; nil once the request has finished
+	term   kv.Term  // the requester's leadership term
 	token  uint64
-	read   *followerRead // for which a replica asks that need not lead; token is the number of the question
-	at     kv.Instant    // when it was asked
-	until  kv.Instant    // when it is given up
+	read   *followerRead // set if the request is for a follower read; token is then its query index
+	at     kv.Instant    // start time
+	until  kv.Instant    // deadline
 	req    *kv.Request
 	number uint64
-	node   kv.NodeID // that was asked last
-	find   bool      // that one was asked where the partition is
-	heard  bool      // that one answered heartbeats when it was asked
-	moved  kv.Key    // an anchor that was split off its partition, and is looked for
+	node   kv.NodeID // node that the request was last sent to
+	find   bool      // the last message was a lookup of the partition's location
+	heard  bool      // the node was responding to heartbeats at that time
+	moved  kv.Key    // anchor key being looked up after a split moved it
 	hops   int
-	err    *kv.Error // why it has failed
+	err    *kv.Error // why the request failed
 }
 
 const (
-	outboundMax     = 1 << 14                 // under way at once
-	outboundTimeout = kv.Instant(time.Second) // for all hops together, of a small one; above leaderWaitMax, so that a replica without a leader can say so
-	hopsMax         = 3                       // beyond the node asked first: the core, a replica, the leader
-	leadersMax      = 1 << 12                 // hints kept
-	// deferFrom is from how many requests on, whose answers somebody waits for from a node, a Resolve to that node is
-	// deferred: each of them is followed by more messages. At the latest it goes at the next slow tick. Whoever finds
-	// its lock before that asks what became of the transaction.
+	outboundMax = 1 << 14 // requests in flight
+	// outboundTimeout covers all hops of a small request. It exceeds leaderWaitMax, so that a
+	// replica without a leader has time to report that.
+	outboundTimeout = kv.Instant(time.Second)
+	hopsMax         = 3       // redirects after the first node: the core, a replica, the leader
+	leadersMax      = 1 << 12 // size of the leader cache
+	// A Resolve to a node is deferred if at least deferFrom awaited requests to that node are in
+	// flight, because each of them will be followed by further messages that can carry it. It is
+	// sent at the next slow tick at the latest. A request that encounters the lock before then
+	// queries the transaction's outcome.
 	deferFrom = 3
 )
 
-// send asks the leader of another partition.
+// send sends a request from leader r to the leader of partition to.
 func (c *outboundRequests) send(r *replica, token uint64, to kv.PartitionID, req *kv.Request) {
 	c.loop.activate(r)
-	r.usedAt = c.loop.now // who asks again and again is ticked
+	// Keep a replica that is retrying in the active list, so that it is ticked.
+	r.usedAt = c.loop.now
 	q := *req
 	q.Partition = to
 	c.begin(&outboundRequest{rep: r, term: r.term, token: token, at: c.loop.now, req: &q})
 }
 
-// sendForFollower asks an anchor for a read at a replica that does not lead.
+// sendForFollower sends an outcome query to an anchor partition on behalf of a follower read.
 func (c *outboundRequests) sendForFollower(f *followerRead, i int, req *kv.Request) {
 	c.begin(&outboundRequest{rep: f.rep, token: uint64(i), read: f, at: c.loop.now, req: req})
 }
@@ -105,7 +118,7 @@ func (c *outboundRequests) begin(x *outboundRequest) {
 	c.dispatch(x, node, find)
 }
 
-// idle reports whether nothing is under way, or was of late.
+// idle reports whether no request is in flight or has finished since the last cleanup.
 func (c *outboundRequests) idle() bool { return len(c.list)+len(c.failed) == 0 }
 
 func outboundError(k kv.Kind, p kv.PartitionID, format string, args ...any) *kv.Error {
@@ -114,14 +127,16 @@ func outboundError(k kv.Kind, p kv.PartitionID, format string, args ...any) *kv.
 	return e
 }
 
-// whereIs is the node to ask for a partition: its leader as far as it is known here, or else a replica, or else
-// (find) the core's leader, which knows the replicas. 0: nobody is known.
+// pickTarget returns the node to send a request for partition p to: the known leader or, failing
+// that, a replica. If neither is known, it returns the core's leader with find set, because the
+// core knows the replicas. It returns 0 if no node is known.
 func (c *outboundRequests) pickTarget(p kv.PartitionID) (node kv.NodeID, find bool) {
 	if r := c.loop.replicas[p]; r != nil {
 		if to := r.group.LeaderNode(); to != 0 && !r.group.Leads() {
 			return to, false
 		}
-		return c.loop.id.Node, false // it leads, or waits there until somebody does
+		// The local replica is the leader, or it queues the request until there is one.
+		return c.loop.id.Node, false
 	}
 	if to := c.leaders[p]; to != 0 && !c.loop.groups.Silent(to, p) {
 		return to, false
@@ -132,8 +147,8 @@ func (c *outboundRequests) pickTarget(p kv.PartitionID) (node kv.NodeID, find bo
 	return c.locator.leader(), true
 }
 
-// ledHere reports whether this node leads a partition, as far as is known without asking. What other loops lead is known
-// from their last answer.
+// ledHere reports whether this node is known to lead partition p. For partitions of other loops, it
+// relies on the leader cache.
 func (c *outboundRequests) ledHere(p kv.PartitionID) bool {
 	if r := c.loop.replicas[p]; r != nil {
 		return r.leading
@@ -141,7 +156,8 @@ func (c *outboundRequests) ledHere(p kv.PartitionID) bool {
 	return c.leaders[p] == c.loop.id.Node
 }
 
-// voterOf is a voter of a partition: this node, or any; a silent one only if all are. It is not the one excepted; 0: there is none.
+// voterOf returns the node of a voter other than except, or 0 if there is none. It prefers this
+// node, and otherwise picks a random responsive node, or any node if none is responsive.
 func (c *outboundRequests) voterOf(d *kv.Descriptor, except kv.NodeID) kv.NodeID {
 	var nodes []kv.NodeID
 	for _, r := range d.Replicas {
@@ -163,7 +179,7 @@ func (c *outboundRequests) voterOf(d *kv.Descriptor, except kv.NodeID) kv.NodeID
 	return nodes[c.loop.rng.IntN(len(nodes))]
 }
 
-// dispatch sends the question, under a number of its own, to a node.
+// dispatch sends the request to a node under a new number.
 func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find bool) {
 	if node == 0 {
 		c.fail(x, outboundError(kv.Unavailable, x.req.Partition, "no node is known that could say who leads it"))
@@ -190,7 +206,7 @@ func (c *outboundRequests) add(x *outboundRequest) {
 	}
 }
 
-// remove comes before x.req is forgotten.
+// remove removes x from the requests in flight. It must be called before x.req is cleared.
 func (c *outboundRequests) remove(x *outboundRequest) {
 	if c.byNumber[x.number] == nil {
 		return
@@ -204,7 +220,8 @@ func (c *outboundRequests) remove(x *outboundRequest) {
 	}
 }
 
-// fail has a request answered at the next tick; if too many wait for that already, never.
+// fail schedules an error response for the next tick. If too many errors are already scheduled, it
+// drops the request without a response.
 func (c *outboundRequests) fail(x *outboundRequest, err *kv.Error) {
 	c.remove(x)
 	if len(c.failed) >= outboundMax {
@@ -215,7 +232,7 @@ func (c *outboundRequests) fail(x *outboundRequest, err *kv.Error) {
 	c.failed = append(c.failed, x)
 }
 
-// end answers a request, if the term that asked it still lasts.
+// end finishes a request and delivers its result, unless the requester's term has ended.
 func (c *outboundRequests) end(x *outboundRequest, resp *kv.Response, err *kv.Error) {
 	r := x.rep
 	c.remove(x)
@@ -230,12 +247,12 @@ func (c *outboundRequests) end(x *outboundRequest, resp *kv.Response, err *kv.Er
 	}
 }
 
-// answered brings a partition the answer.
+// answered delivers a response to the partition leader that requested it.
 func answered(r *replica, token uint64, resp *kv.Response, err *kv.Error) {
 	r.timestamped.Answered(token, resp, err)
 }
 
-// forget drops what a replica asked; a term that ended wants no answers.
+// forget drops the requests of a replica whose leadership has ended.
 func (c *outboundRequests) forget(r *replica) {
 	for _, list := range [][]*outboundRequest{c.list, c.failed} {
 		for _, x := range list {
@@ -247,12 +264,13 @@ func (c *outboundRequests) forget(r *replica) {
 	}
 }
 
-// peerLost gives up what a node was asked.
+// peerLost fails all requests in flight to a node.
 func (c *outboundRequests) peerLost(node kv.NodeID) {
 	c.giveUp("the connection to node %d broke", func(x *outboundRequest) bool { return x.node == node })
 }
 
-// giveUp ends the requests under way whose node will not answer. why has a verb for that node.
+// giveUp fails the matching requests in flight. why is a format string with one verb, for the
+// request's node.
 func (c *outboundRequests) giveUp(why string, match func(*outboundRequest) bool) {
 	var gone []*outboundRequest
 	for _, x := range c.list {
@@ -262,7 +280,8 @@ func (c *outboundRequests) giveUp(why string, match func(*outboundRequest) bool)
 	}
 	for _, x := range gone {
 		if x.rep == nil {
-			continue // the answer to one before it ended this one's term
+			// Delivering an earlier error ended this request's term.
+			continue
 		}
 		p := x.req.Partition
 		c.forgetLeader(p, x.node)
@@ -270,13 +289,14 @@ func (c *outboundRequests) giveUp(why string, match func(*outboundRequest) bool)
 	}
 }
 
-// fellSilent reports whether the node of a request has stopped answering heartbeats since it was asked: another leader is elected
-// just then. One that was silent before has the whole time, since it was asked for want of a better one.
+// fellSilent reports whether the request's node has stopped responding to heartbeats since the
+// request was sent, which is when a new leader gets elected. A node that was already unresponsive
+// gets the full timeout, because it was chosen for lack of an alternative.
 func (c *outboundRequests) fellSilent(x *outboundRequest) bool {
 	return x.heard && c.loop.groups.Silent(x.node, x.req.Partition)
 }
 
-// tick answers what has failed, and gives up what waits too long.
+// tick delivers the scheduled errors and fails the requests that have timed out.
 func (c *outboundRequests) tick() {
 	failed := c.failed
 	c.failed = nil
@@ -284,7 +304,7 @@ func (c *outboundRequests) tick() {
 		c.end(x, nil, x.err)
 	}
 	c.giveUp("node %d has fallen silent", c.fellSilent)
-	var large []*outboundRequest // that have more time than those behind them
+	var large []*outboundRequest // large requests, whose deadlines are later than those after them
 	for len(c.list) > 0 && (c.list[0].rep == nil || c.loop.now-c.list[0].at > outboundTimeout) {
 		x := c.list[0]
 		c.list[0] = nil
@@ -307,17 +327,17 @@ func (c *outboundRequests) tick() {
 	}
 }
 
-// tidy takes those that have ended out of the list.
+// removeEnded removes finished requests from the list.
 func (c *outboundRequests) removeEnded() {
 	c.list = slices.DeleteFunc(c.list, func(x *outboundRequest) bool { return x.rep == nil })
 }
 
-// receive takes an answer, or asks another node.
+// receive handles a response by delivering it or by following its redirect.
 func (c *outboundRequests) receive(from kv.NodeID, d *RemoteResponse) {
 	c.loop.observe(d.Observed)
 	x := c.byNumber[d.Number]
 	if x == nil || x.node != from || d.Loop != c.loop.id.Loop {
-		return // answered, given up, or of an earlier life
+		return // already finished, abandoned, or from before a restart
 	}
 	p := x.req.Partition
 	if d.Err == nil {
@@ -341,8 +361,9 @@ func (c *outboundRequests) receive(from kv.NodeID, d *RemoteResponse) {
 	}
 }
 
-// next is whom to ask after an error, or else the error that ends the request. WrongPartition ends it if the
-// keys are not there, or if the core knows no such partition.
+// next returns the node to try after error e, or the error that ends the request. A WrongPartition
+// error is final if the partition does not contain the keys or the core does not know the
+// partition.
 func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID, find bool, err *kv.Error) {
 	p := x.req.Partition
 	switch {
@@ -381,8 +402,10 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	return node, find, err
 }
 
-// followAnchor sends the question for an outcome to the partition that has its anchor after a split, under a term that is
-// nobody's. The answer is final: nothing undecided was split off (rule X9). Ids only grow on that way, so it ends.
+// followAnchor redirects an outcome query to the partition that contains the anchor key after a
+// split. The query uses term 0, which matches no leader. The response is final, because a split
+// never moves undecided transactions (rule X9). Partition IDs increase with each redirect, so the
+// chain terminates.
 func (c *outboundRequests) followAnchor(x *outboundRequest, e *kv.Error) (node kv.NodeID, find bool, err *kv.Error) {
 	q := *x.req.Outcome
 	for _, d := range e.Descriptors {
@@ -399,7 +422,7 @@ func (c *outboundRequests) followAnchor(x *outboundRequest, e *kv.Error) (node k
 	return c.locator.leader(), true, nil
 }
 
-// learn notes who leads a partition; when there are too many notes, all are thrown away.
+// learn caches the leader of a partition. When the cache is full, it is cleared.
 func (c *outboundRequests) learn(p kv.PartitionID, node kv.NodeID) {
 	if len(c.leaders) >= leadersMax && c.leaders[p] == 0 {
 		clear(c.leaders)

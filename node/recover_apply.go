@@ -14,11 +14,13 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// recoveredKey is the system key with the cluster id of the newest plan that the engine has taken.
+// recoveredKey is the system key that holds the cluster ID of the last recovery plan applied to the
+// engine.
 const recoveredKey = "recovered"
 
-// Recover does this node's part of a plan: it applies the logs, changes the engine in one batch, and then makes the log
-// agree with the engine. After a crash it can be called again; the node must not run in between.
+// Recover executes this node's part of a recovery plan. It replays the logs, updates the engine in
+// one batch, and then makes the log consistent with the engine. It can be called again after a
+// crash, provided that the node has not run in between.
 func (s *Stopped) Recover(plan *recovery.Plan, now kv.Timestamp) error {
 	x := &rewrite{Stopped: s, plan: plan, parts: map[kv.PartitionID]*recovery.Partition{}}
 	for i := range plan.Partitions {
@@ -35,21 +37,21 @@ func (s *Stopped) Recover(plan *recovery.Plan, now kv.Timestamp) error {
 	return x.log()
 }
 
-// rewrite is one Recover.
+// rewrite is the state of one call to Recover.
 type rewrite struct {
 	*Stopped
 	plan  *recovery.Plan
 	parts map[kv.PartitionID]*recovery.Partition
-	old   map[kv.PartitionID]*mvcc.ReplicaState // the replicas that go
+	old   map[kv.PartitionID]*mvcc.ReplicaState // the replicas being removed
 	batch *mvcc.Batch
 }
 
-// planned reports whether the recovered cluster has this replica here.
+// planned reports whether the plan places this replica on this node.
 func (x *rewrite) planned(p kv.PartitionID, id kv.ReplicaID) bool {
 	return x.parts[p] != nil && x.parts[p].Descriptor.NodeOf(id) == x.Node
 }
 
-// own is the partitions that have a replica here, in key order.
+// own returns the partitions that the plan gives a replica on this node, in key order.
 func (x *rewrite) own() (own []*recovery.Partition) {
 	for i := range x.plan.Partitions {
 		if _, here := x.plan.Partitions[i].Descriptor.ReplicaOn(x.Node); here {
@@ -76,7 +78,8 @@ func (x *rewrite) engine(id []byte, records *core.Records) error {
 	return x.Engine.Flush()
 }
 
-// removeReplicas ends the replicas that the plan does not have. It leaves their data.
+// removeReplicas deletes the state of the replicas that are not in the plan and writes their
+// tombstones. It keeps their data.
 func (x *rewrite) removeReplicas(all []*replay) error {
 	noKeys := kv.Span{Start: kv.Key{0}, End: kv.Key{0}}
 	x.old = map[kv.PartitionID]*mvcc.ReplicaState{}
@@ -93,7 +96,7 @@ func (x *rewrite) removeReplicas(all []*replay) error {
 	return nil
 }
 
-// removeData deletes all keys that no replica here goes on with.
+// removeData deletes all keys that no planned replica on this node retains.
 func (x *rewrite) removeData() error {
 	const noPartition = 0
 	from := kv.SystemSpan().Start
@@ -109,7 +112,8 @@ func (x *rewrite) removeData() error {
 	return x.batch.DeleteReplica(noPartition, kv.Span{Start: from})
 }
 
-// writeCore removes the core's state, and writes the new one if this node gets it.
+// writeCore deletes the core's old state, and writes the new state if the plan gives this node a
+// replica of the core.
 func (x *rewrite) writeCore(records *core.Records) error {
 	err := x.Engine.SystemScan(corePrefix, func(key string, _ []byte) error { return x.batch.DeleteSystem(key) })
 	if _, here := x.plan.Partitions[0].Descriptor.ReplicaOn(x.Node); err != nil || !here {
@@ -134,18 +138,19 @@ func (x *rewrite) makeReplicas() error {
 	return nil
 }
 
-// makeReplica writes the state of the one replica of a new group.
+// makeReplica writes the state of the sole replica of a new Raft group.
 func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	d := &p.Descriptor
 	s := (&creation{desc: d, replica: d.Replicas[0].ID}).state()
-	s.Applied, s.AppliedTerm = firstIndex+1, x.plan.Term // at the first index it would pass for the half of a split
+	// At firstIndex, the replica would be mistaken for one created by a split.
+	s.Applied, s.AppliedTerm = firstIndex+1, x.plan.Term
 	if p.Action != recovery.Empty {
 		from := x.old[p.Source]
 		if from == nil || !from.Descriptor.Span.ContainsSpan(d.Span) {
 			return kv.Errorf(kv.Corruption, "node %d does not have the replica of partition %d that it was described with: go back to copies of the data directories, and make a new plan", x.Node, p.Source)
 		}
 		s.Applied, s.GC, s.Horizon, s.Counters = from.Applied+1, from.GC, from.Horizon, from.Counters
-		// Damage has been reported, and must not keep the other partitions from coming back.
+		// Damage was already reported and must not prevent the recovery of other partitions.
 		if err := x.endOrphans(d.Span); err != nil && kv.KindOf(err) != kv.Corruption {
 			return err
 		}
@@ -158,8 +163,9 @@ func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	return x.batch.SetReplicaState(d.Partition, s)
 }
 
-// endOrphans ends the transactions that would wait for ever for a partition that does not exist. All others end by
-// themselves: an anchor without a record answers "aborted".
+// endOrphans ends the transactions that would wait forever for a partition that no longer exists.
+// All other transactions resolve on their own, because an anchor partition without a record reports
+// "aborted".
 func (x *rewrite) endOrphans(span kv.Span) error {
 	reader, err := x.Engine.NewReader()
 	if err != nil {
@@ -184,7 +190,7 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 	}))
 }
 
-// log ends the logs of the replicas that have gone, and begins those of the new ones.
+// log writes tombstones for the removed replicas and starts the logs of the new ones.
 func (x *rewrite) log() error {
 	var marks []wal.Append
 	for _, g := range x.Groups.Groups {

@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/revision"
 )
 
-// Describe adds the replicas and the core's records to a description. It applies entries that may never be
-// committed, so the engine must be a copy that is thrown away.
+// Describe adds the node's replicas and the core's records to d. It applies entries that may never
+// be committed, so the engine must be a disposable copy.
 func (s *Stopped) Describe(d *recovery.Description) error {
 	all, err := s.replayAll(func(*mvcc.ReplicaState) bool { return false })
 	if err != nil {
@@ -30,7 +30,8 @@ func (s *Stopped) Describe(d *recovery.Description) error {
 	return nil
 }
 
-// inspect finds the replica's newest version, and the partitions that its transactions wait for.
+// inspect finds the replica's newest version and the partitions that its transactions are waiting
+// for.
 func (r *replay) inspect() error {
 	reader, err := r.store.Engine.NewReader()
 	if err != nil {
@@ -62,7 +63,8 @@ func (r *replay) inspect() error {
 	return err
 }
 
-// newestVersion is the highest timestamp in a span. It bisects, since the engine passes over blocks that have nothing newer.
+// newestVersion returns the highest timestamp in a span. It uses binary search, which is fast
+// because the engine skips blocks that contain no newer versions.
 func newestVersion(r *mvcc.Reader, span kv.Span) (newest kv.Timestamp, _ error) {
 	for atMost := mvcc.MaxTimestamp; newest < atMost; {
 		middle := newest + (atMost-newest)/2

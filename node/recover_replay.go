@@ -17,7 +17,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Stopped is the log and the engine of a node that does not run, for a recovery from a lost majority.
+// Stopped gives access to the log and engine of a node that is not running, for recovery after the
+// loss of a majority.
 type Stopped struct {
 	Node   kv.NodeID
 	Log    *wal.Log
@@ -25,18 +26,18 @@ type Stopped struct {
 	Engine *mvcc.Engine
 }
 
-// replay is one replica whose log is applied without its group.
+// replay applies the log of one replica offline, without a Raft group.
 type replay struct {
 	recovery.Replica
 	store     *Stopped
-	state     mvcc.ReplicaState // as in the engine
-	core      *coreReplica      // nil but for the system partition
-	parent    *replay           // whose log has made it, by a split that may not be committed
-	fromSplit []*replay         // by the splits in its own log
+	state     mvcc.ReplicaState // current state in the engine
+	core      *coreReplica      // set only for the system partition
+	parent    *replay           // set if a possibly uncommitted split in that replica's log created this one
+	fromSplit []*replay         // replicas created by the splits in this replica's log
 }
 
-// replayAll applies the logs of all replicas, and of those that splits make on the way, to their ends. Of a replica
-// that stays in its group it applies only what is committed.
+// replayAll applies the complete logs of all replicas, including the replicas that splits create
+// along the way. For a replica for which stays returns true, it applies only committed entries.
 func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, error) {
 	states, err := s.Engine.Replicas()
 	if err != nil {
@@ -61,8 +62,8 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 	return all, nil
 }
 
-// noteDamage passes on all errors but corruption: what the engine has of a damaged replica is still a state that the
-// partition was in, and may be the best that is left.
+// noteDamage records a corruption error and returns any other error. The engine still holds an
+// earlier valid state of a damaged replica, which may be the best one left.
 func (r *replay) noteDamage(err error) error {
 	if kv.KindOf(err) != kv.Corruption {
 		return err
@@ -83,7 +84,8 @@ func (r *replay) run(committedOnly bool) error {
 	case g == nil:
 		return kv.Errorf(kv.Corruption, "its log is lost")
 	}
-	r.parent = nil // a log is only begun after a committed split
+	// The replica has a log, so its split was committed.
+	r.parent = nil
 	hard, reset, err := reconcile(g, &r.state)
 	r.Term = hard.Term
 	if err != nil {
@@ -113,7 +115,7 @@ func (r *replay) loadCore() error {
 	return r.core.load(a.system)
 }
 
-// noteVoters notes the applied configuration as one that may be in force.
+// noteVoters records the voters of the applied configuration as a set that may be in effect.
 func (r *replay) noteVoters() error {
 	conf, err := confOf(&r.state)
 	for _, half := range [][]uint64{conf.GetVoters(), conf.GetVotersOutgoing()} {
@@ -128,7 +130,7 @@ func (r *replay) noteVoters() error {
 	return err
 }
 
-// applyUpTo applies entries in batches, each of which ends at a configuration change at the latest.
+// applyUpTo applies the entries up to last in batches. A configuration change always ends a batch.
 func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error {
 	const readBytes = 1 << 20
 	for r.state.Applied < last {
@@ -154,8 +156,8 @@ func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error 
 	return nil
 }
 
-// apply does what the event loop does with committed entries, and has the applier do the rest. What they
-// split off gets the parent.
+// apply processes entries as the event loop would and then runs the applier on them. Replicas that
+// the entries split off get the given parent.
 func (r *replay) apply(entries []wal.Entry, parent *replay) (err error) {
 	a := &Apply{
 		kind: applyEntries, rep: &replica{applier: applier{machine: machine.New(&r.state)}}, summary: summaryOf(&r.state),
@@ -195,7 +197,7 @@ func (r *replay) apply(entries []wal.Entry, parent *replay) (err error) {
 	return nil
 }
 
-// confAfter is the configuration that raft would bring into force by an entry.
+// confAfter returns the configuration that Raft would have after applying e.
 func confAfter(s *mvcc.ReplicaState, e *raftpb.Entry) (*raftpb.ConfState, error) {
 	before, err := confOf(s)
 	if err != nil {

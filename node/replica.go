@@ -7,54 +7,54 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// replica is one partition on this node: the group that agrees, the leader that decides while this node leads the group,
-// and the machine that applies.
+// replica is this node's replica of one partition. It combines the Raft group, the leader logic
+// that runs while this node leads the group, and the state machine that applies committed entries.
 type replica struct {
 	group *replication.Group
 	decider
 	applier
 	leadership
 	applying   applying
-	applied    applied // as last applied
+	applied    applied // summary of the state after the last apply
 	garbage    collecting
 	sizing     sizing
-	unreported bool          // in the list of those that the next report to the core has
-	generation kv.Generation // of the newest descriptor in a report
-	inbound    *Snapshot     // received and not yet installed or discarded
-	removed    bool          // from the configuration: to be destroyed once that is applied
-	usedAt     kv.Instant    // of the newest request
-	wrote      kv.Timestamp  // not before the newest commit asked for here; 0 = all of it is old and collected
-	active     bool          // in the list of replicas that are ticked
+	unreported bool          // the replica is queued for the next report to the core
+	generation kv.Generation // generation of the last descriptor reported to the core
+	inbound    *Snapshot     // snapshot that was received but not yet installed or discarded
+	removed    bool          // removed from the configuration; destroyed once that is applied
+	usedAt     kv.Instant    // time of the latest request
+	wrote      kv.Timestamp  // observed timestamp at the latest write; 0 once the outcome horizon passed it
+	active     bool          // the replica is in the loop's active list
 }
 
-// applier is the part of a replica that belongs to the applier while an Apply is under way.
+// applier is the part of a replica that the applier owns while an Apply is in progress.
 type applier struct {
 	machine *machine.Machine // applied state
-	damage  error            // why nothing can be applied any more; nil: it can
+	damage  error            // if not nil, the reason why no more entries can be applied
 }
 
-// leadership is what a replica has in hand while it leads, or is about to.
+// leadership is the state of a replica that is the leader or is about to be.
 type leadership struct {
 	leading bool
 	term    kv.Term
-	waiting waitingList    // requests that came between election and readiness
-	change  *replicaChange // of the replicas, under way
-	split   *split         // under way
+	waiting waitingList    // requests waiting for an election or for the new leader to be ready
+	change  *replicaChange // membership change in progress
+	split   *split         // split in progress
 	demand  demand
 
-	queued  bool   // in the list of those with commands for the next entry
-	refused []byte // an entry that raft did not take: goes before all others of the term
+	queued  bool   // the replica is in the proposer's queue
+	refused []byte // entry that Raft rejected; retried before any other in this term
 
-	closing   bool // has not closed the timestamp of the round
-	republish bool // to the nodes of its replicas, which may be others
+	closing   bool // has not yet closed the current round's timestamp
+	republish bool // publish the closed timestamp again, as the replicas may have changed
 }
 
-// applying is what is committed and not applied, as far as the loop knows.
+// applying counts a replica's applies that are committed but not yet reported as complete.
 type applying struct {
 	batches  int
 	bytes    int64
-	deferred int  // of the batches
-	awaited  bool // since the last commit: somebody waits for what is committed
+	deferred int  // number of those batches that are deferred
+	awaited  bool // a request has started waiting for an apply since the last commit
 }
 
 func (x *applying) add(a *Apply, sign int) {
@@ -64,9 +64,9 @@ func (x *applying) add(a *Apply, sign int) {
 	}
 }
 
-// applied is what the loop knows of the applied state.
+// applied is the event loop's summary of a replica's applied state.
 type applied struct {
 	gc, horizon   kv.Timestamp
-	flushed       kv.LogIndex // durably, as far as is known
+	flushed       kv.LogIndex // applied index known to be durable
 	mvcc.Counters             // as last measured
 }

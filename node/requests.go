@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// requests are what clients and the leaders of other partitions ask of the partitions here. Each gets one answer.
+// requests routes the requests of clients and of other partitions' leaders to this loop's replicas.
+// Each request gets exactly one response.
 type requests struct {
 	loop      *loop
 	damage    *damage
@@ -17,10 +18,10 @@ type requests struct {
 	inbound   *inboundRequests
 	followers *followerReads
 	draws     *draws
-	waiting   []*replica // have requests that wait for a leader
+	waiting   []*replica // replicas that have requests waiting for a leader
 }
 
-// route brings a request of a client, or of another partition's leader, to its replica.
+// route passes a request to the replica of its partition, or rejects it.
 func (q *requests) route(id RequestID, req *kv.Request) {
 	r := q.loop.replicas[req.Partition]
 	switch {
@@ -38,7 +39,8 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 		q.serve(r, id, req)
 	case req.Revised != nil && req.Revised.Local:
 		q.followers.serveRevisioned(r, id, req)
-	case req.Prepare != nil && req.Prepare.Ahead: // if it waited for a leader, it would come late
+	case req.Prepare != nil && req.Prepare.Ahead:
+		// A Prepare sent ahead is useless if it has to wait for a leader.
 		q.reply(id, nil, notLeader(r.group))
 	case q.followers.answer(r, id, req):
 	default:
@@ -74,7 +76,8 @@ func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
 	q.loop.out.Replies = append(q.loop.out.Replies, Reply{ID: id, Response: resp, Err: err})
 }
 
-// wait keeps a request until the replica leads; it is turned away as soon as another does.
+// wait queues a request until the replica becomes the leader. The request is rejected as soon as
+// another replica is known to lead.
 func (q *requests) wait(r *replica, w waitingRequest) {
 	g := r.group
 	if g.LeaderNode() != 0 && !g.Leads() || r.waiting.len() >= waitingMax {
@@ -89,11 +92,11 @@ func (q *requests) wait(r *replica, w waitingRequest) {
 	r.waiting.add(w)
 }
 
-// leaderWaitMax is how long a request waits for the replica to have a leader: then its sender is
-// answered, and may ask elsewhere.
+// leaderWaitMax is how long a request waits for a leader to be elected. It then fails, and the
+// sender can try another node.
 const leaderWaitMax = kv.Instant(500 * time.Millisecond)
 
-// tick answers the requests that waited too long.
+// tick fails the requests that have waited too long for a leader.
 func (q *requests) tick() {
 	list := q.waiting
 	q.waiting = nil
@@ -114,7 +117,7 @@ func leaderless(r *replica) *kv.Error {
 	return e
 }
 
-// turnAway answers the requests that waited for this replica to lead.
+// rejectWaiting rejects the requests that were waiting for this replica to become the leader.
 func (q *requests) rejectWaiting(r *replica) {
 	for _, w := range r.waiting.takeAll() {
 		q.refuse(w, notLeader(r.group))
@@ -157,7 +160,7 @@ func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 	return e
 }
 
-// cancel forgets a request that nobody waits for any more.
+// cancel forgets a request whose caller is no longer waiting.
 func (q *requests) cancel(id RequestID, p kv.PartitionID) {
 	q.followers.cancel(id)
 	q.draws.clients.waiting.cancel(id)

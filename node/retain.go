@@ -23,7 +23,8 @@ func decodeRetain(d *kv.Decoder) *core.Retain {
 
 func keyspaceID(d *kv.Decoder) kv.KeyspaceID { return kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
 
-// hasUpkeep reports whether the fields of kv.VersionUpkeep are set. The core always has a voter.
+// hasUpkeep reports whether r has the fields added in kv.VersionUpkeep. CoreVoters serves as the
+// marker, because the core always has a voter.
 func hasUpkeep(r *core.Retain) bool { return len(r.CoreVoters) > 0 }
 
 func appendUpkeep(b []byte, r *core.Retain) []byte {

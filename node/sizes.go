@@ -9,52 +9,54 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// How often it is looked how much a replica holds. A write only puts its replica in a list; the
-// counting is done off the loop, and bounded for the node.
+// These constants control how often a replica's size is measured. A write only adds its replica to
+// a list. The measurement runs outside the event loop and is rate-limited.
 const (
 	measureInterval    = kv.Instant(time.Second)
-	measurePerVersion  = kv.Instant(5 * time.Millisecond) // longer for each version that the last measurement had to look at
+	measurePerVersion  = kv.Instant(5 * time.Millisecond) // added to the interval for each version last examined
 	measureIntervalMax = kv.Instant(time.Minute)
-	measureVersionsMax = 500_000 // looked at in one second, of all replicas: below a tenth of a CPU
+	measureVersionsMax = 500_000 // versions examined per second over all replicas; under 10% of a CPU
 )
 
-// sizes measures how much the replicas hold.
+// sizes schedules the measurement of replica sizes.
 type sizes struct {
 	loop      *loop
 	reports   *coreReports
 	retention *retention
-	at        kv.Instant // next look
-	stale     []*replica // have changed since they were measured
+	at        kv.Instant // time of the next check
+	stale     []*replica // replicas that changed since their last measurement
 }
 
-// sizing is when a replica is measured.
+// sizing is the measurement state of one replica.
 type sizing struct {
-	stale    bool // in the list of those that changed since they were measured
+	stale    bool // the replica is in sizes.stale
 	busy     bool
 	due      kv.Instant
-	written  int64 // bytes applied since then
-	counting int64 // bytes applied before the measurement that is under way, and after the one before it
-	examined int   // versions that the last measurement looked at
+	written  int64 // bytes applied since the latest measurement started
+	counting int64 // bytes applied between the last completed measurement and the current one
+	examined int   // number of versions that the last measurement examined
 
-	known     bool // measured since the process began
+	known     bool // the replica has been measured since startup
 	threshold kv.Timestamp
-	found     mvcc.Measured // as of threshold
+	found     mvcc.Measured // result of the last measurement, at GC threshold threshold
 	extras
 }
 
-// extras count against quotas, although they are no versions of a keyspace.
+// extras is the data that counts against quotas although it is not stored as versions of the
+// keyspace.
 type extras struct {
 	leaseBytes int64
 	charged    bool // the measurement includes charges
 	charges    []core.Charge
 }
 
-// stored estimates the bytes of all versions of a replica. Every write adds one, so the estimate need not wait for a measurement.
+// stored estimates the size of all versions in a replica. Every write adds a version, so the
+// estimate adds the bytes applied since the last measurement.
 func (r *replica) stored() int64 {
 	return r.applied.Bytes + r.sizing.found.OldBytes + r.sizing.leaseBytes + r.sizing.counting + r.sizing.written
 }
 
-// changed notes that what is known of a replica's size is not true any more.
+// changed marks a replica's measured size as outdated.
 func (m *sizes) changed(r *replica) {
 	if !r.sizing.stale {
 		r.sizing.stale = true
@@ -62,7 +64,8 @@ func (m *sizes) changed(r *replica) {
 	}
 }
 
-// grew notes what was applied. A replica that may have become too large by that is measured soon, so that it is split soon.
+// grew records applied bytes. A replica that may now exceed the partition size limit is measured
+// early, so that it can be split promptly.
 func (m *sizes) grew(r *replica, bytes int64) {
 	s, limit := &r.sizing, cmp.Or(m.loop.cfg.Core.PartitionBytes, core.PartitionBytesDefault)
 	s.written += bytes
@@ -72,14 +75,14 @@ func (m *sizes) grew(r *replica, bytes int64) {
 	m.changed(r)
 }
 
-// halve guesses what a split has left of a replica, and has that measured.
+// halve estimates a replica's size after a split and schedules a measurement.
 func (m *sizes) halve(r *replica) {
 	r.applied.Counters, r.sizing.due = halved(r.applied.Counters), 0
 	r.sizing.found.OldBytes /= 2
 	m.changed(r)
 }
 
-// tick has the replicas measured that are due, in the order in which they changed.
+// tick starts the measurements that are due, in the order in which the replicas changed.
 func (m *sizes) tick() {
 	if m.loop.now < m.at {
 		return
@@ -106,7 +109,7 @@ func (m *sizes) tick() {
 	m.stale = kept
 }
 
-// runMeasure counts what is live in the replica, and what is garbage.
+// runMeasure measures the live data and the garbage in the replica.
 func (t *CollectTask) runMeasure(e *mvcc.Engine) {
 	if t.partition == kv.SystemPartition {
 		t.size, t.err = e.MeasureSystem(corePrefix)
@@ -122,11 +125,11 @@ func (t *CollectTask) runMeasure(e *mvcc.Engine) {
 	}
 }
 
-// measured takes a measurement back. The next apply puts it in the replica's state.
+// measured records a completed measurement. The next apply persists it in the replica's state.
 func (m *sizes) measured(r *replica, t *CollectTask) {
 	s := &r.sizing
 	s.busy, s.examined = false, t.size.Examined
-	if !r.group.Descriptor().Span.ContainsSpan(t.args.Span) { // it was split meanwhile
+	if !r.group.Descriptor().Span.ContainsSpan(t.args.Span) { // the partition was split in the meantime
 		m.changed(r)
 		return
 	}
@@ -145,8 +148,8 @@ func (m *sizes) measured(r *replica, t *CollectTask) {
 	s.extras = t.extras
 }
 
-// StoredBytes returns the span of this loop's replica of a partition, and an estimate of the bytes of
-// all its versions. ok is false if the loop runs no replica of the partition.
+// StoredBytes returns the span of this loop's replica of a partition and the estimated size of all
+// its versions. ok is false if the loop runs no replica of the partition.
 func (n *Node) StoredBytes(p kv.PartitionID) (span kv.Span, bytes int64, ok bool) {
 	r := n.loop.replicas[p]
 	if r == nil {

@@ -15,8 +15,9 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// FillSnapshot makes a MsgSnap say what an engine snapshot holds: s is the replica state read
-// from that same engine snapshot, which is as new as the one raft asked for, or newer.
+// FillSnapshot sets the metadata of a MsgSnap to match the engine snapshot that is being sent. s is
+// the replica state read from that engine snapshot, which is at least as new as the snapshot that
+// Raft requested.
 func FillSnapshot(m *raftpb.Message, s mvcc.ReplicaState) error {
 	conf, err := confOf(&s)
 	if err != nil {
@@ -36,7 +37,7 @@ func confOf(s *mvcc.ReplicaState) (*raftpb.ConfState, error) {
 	return raftpb.EnsureConfState(conf), nil
 }
 
-// snapshots are the copies of replicas that are sent and received.
+// snapshots sends and receives replica snapshots.
 type snapshots struct {
 	loop    *loop
 	sizes   *sizes
@@ -53,23 +54,25 @@ func (s *snapshots) send(g *replication.Group, to kv.ReplicaID, m *raftpb.Messag
 	s.loop.out.Snapshots = append(s.loop.out.Snapshots, SendSnapshot{Args: args, To: g.NodeOf(to), ToReplica: to, Message: m})
 }
 
-// refusedSnapshot is a replica that could not be sent a snapshot. raft sends the next one as soon as it knows of
-// the failure; so it is let know later each time: a full node must not be sent the same copy over and over.
+// refusedSnapshot is the backoff state of a replica to which a snapshot transfer failed. Raft sends
+// another snapshot as soon as it learns of a failure, so failures are reported to it with
+// increasing delay. Otherwise a node with a full disk would be sent the same snapshot over and
+// over.
 type refusedSnapshot struct {
 	group *replication.Group
 	to    kv.ReplicaID
 	term  kv.Term
-	wait  kv.Instant // this time
-	due   kv.Instant // 0: a snapshot is on its way
+	wait  kv.Instant // current backoff
+	due   kv.Instant // when to report the failure to Raft; 0 while a snapshot is in flight
 }
 
 const (
 	snapshotRetryMin = kv.Instant(50 * time.Millisecond)
 	snapshotRetryMax = kv.Instant(5 * time.Second)
-	outdatedRetry    = kv.Instant(10 * time.Second) // the log did not wait for the copy
+	outdatedRetry    = kv.Instant(10 * time.Second) // used if the log was truncated past the snapshot
 )
 
-// sent goes on after a snapshot.
+// sent handles the end of an outgoing snapshot transfer.
 func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
 	i := slices.IndexFunc(s.refused, func(x *refusedSnapshot) bool { return x.group == g && x.to == to && x.term == g.Term() })
 	if i < 0 {
@@ -79,7 +82,8 @@ func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
 	x := s.refused[i]
 	switch {
 	case ok && g.Leads() && g.SnapshotOutdated(to):
-		// The log may still have what follows the copy, which can be newer than raft knows. The replica's answer says so.
+		// The snapshot that was sent can be newer than Raft knows, so the log may still have the
+		// entries after it. The replica's response will show that.
 		x.due = s.loop.now + outdatedRetry
 	case ok || !g.Leads():
 		s.refused = slices.Delete(s.refused, i, i+1)
@@ -90,12 +94,14 @@ func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
 	}
 }
 
-// putOff reports whether the next snapshot for a replica is put off, rather than on its way.
+// retryDelayed reports whether the next snapshot for a replica is waiting for its backoff instead
+// of being in flight.
 func (s *snapshots) retryDelayed(g *replication.Group, to kv.ReplicaID) bool {
 	return slices.ContainsFunc(s.refused, func(x *refusedSnapshot) bool { return x.group == g && x.to == to && x.due != 0 })
 }
 
-// tick lets raft know of the failures whose time has come, and forgets those of other terms.
+// tick reports failures to Raft once their backoff has elapsed, and drops the state of earlier
+// terms.
 func (s *snapshots) tick() {
 	s.refused = slices.DeleteFunc(s.refused, func(x *refusedSnapshot) bool {
 		return !x.group.Leads() || x.group.Term() != x.term || s.loop.groups.Group(x.group.Partition()) != x.group
@@ -125,15 +131,17 @@ func (s *snapshots) receive(from kv.NodeID, in *Snapshot) {
 	}
 }
 
-// fits reports whether a copy may take the place of a replica as far as splits are concerned (rule X7). One that has other keys than
-// its state says, or more than the replica, was taken around a cut. And what was applied in an earlier life is not skipped: a replica
-// that a cut has made then may have voted.
+// fits reports whether a snapshot is compatible with the splits that the replica has seen (rule
+// X7). A snapshot whose keys differ from the span in its own state, or extend beyond the replica's
+// span, was taken around the time of a split. A replica that is still replaying its log after a
+// restart accepts no snapshot, because it could skip a split whose new replica may already have
+// voted.
 func fits(g *replication.Group, in *mvcc.SnapshotSink) bool {
 	keys, own := in.Span(), in.State().Descriptor.Span
 	return bytes.Equal(keys.End, own.End) && g.Descriptor().Span.ContainsSpan(keys) && !g.Replaying()
 }
 
-// install hands a received snapshot to the engine (rule 50, step 2).
+// install passes a received snapshot to the applier for ingestion (rule 50, step 2).
 func (s *snapshots) install(g *replication.Group, _ *raftpb.Snapshot) {
 	r := s.loop.replicas[g.Partition()]
 	in := r.inbound
@@ -174,7 +182,7 @@ func (s *snapshots) discard(g *replication.Group) {
 	}
 }
 
-// systemKeys are the keys of the system partition as of an installed snapshot.
+// systemKeys holds the keys of the system partition after a snapshot was installed.
 type systemKeys []core.Write
 
 func (a *Apply) system(yield func(key string, value []byte) bool) {

@@ -10,18 +10,20 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// space refuses writes that add data before they fill the disks of a quorum (rule S14). A full
-// quorum could not even commit the deletion that would make room.
+// space rejects writes that add data before they can fill the disks of a quorum (rule S14). A
+// quorum with full disks could not even commit a deletion to free space.
 //
-// Every node reports its room, the free bytes beyond its headroom, with its health. A node that
-// reports none, because it runs an older release or has no headroom, has unlimited room.
+// Every node includes its room in its health report. Room is the number of free bytes beyond the
+// reserved headroom. A node that reports no room, because it runs an older release or has no
+// headroom configured, counts as having unlimited room.
 type space struct {
 	loop      *loop
 	retention *retention
-	rooms     map[kv.NodeID]room // including this node's
-	least     int64              // of all rooms
+	rooms     map[kv.NodeID]room // room of each node, including this one
+	least     int64              // minimum over rooms
 
-	// Bytes admitted in the current window and in the one before. The reports may not show them yet.
+	// admitted and before are the bytes admitted in the current and the previous window. The nodes'
+	// reports may not reflect them yet.
 	admitted, before int64
 	windowEnd        kv.Instant
 }
@@ -33,25 +35,28 @@ type room struct {
 
 const (
 	unlimitedRoom = math.MaxInt64
-	// roomWindow covers a measurement of the disk and a heartbeat, each of which comes every 100 ms.
+	// roomWindow is long enough for one disk measurement and one heartbeat, each of which occurs
+	// every 100 ms.
 	roomWindow = 250 * time.Millisecond
-	// roomStaleAfter is when a silent node stops counting as a place for writes.
+	// roomStaleAfter is how long after its last report a node stops counting as having room.
 	roomStaleAfter = kv.Instant(3 * time.Second)
-	// roomShare is the part of the room that one node admits between reports. Each byte is stored in
-	// the log and in the engine, and other leaders write to the same disks.
+	// One node admits at most 1/roomShare of the room between two reports, because each byte is
+	// stored in both the log and the engine, and other leaders write to the same disks.
 	roomShare = 8
-	// roomOverdraft is how far a write may reach into the headroom, so that the room does reach 0 and
-	// all writers get the same error.
+	// roomOverdraft is how far a write may extend into the headroom. It lets the room actually
+	// reach 0, so that all writers get the same error.
 	roomOverdraft = 1 << 20
 )
 
-// Room passes in how many bytes this node's disks can take before they reach into their headroom.
+// Room reports how many bytes this node's disks can accept before they reach their reserved
+// headroom.
 func (n *Node) Room(now kv.Instant, bytes int64) {
 	n.at(now)
 	n.health.space.set(n.loop.id.Node, max(bytes, 0))
 }
 
-// OutOfSpace reports whether this loop's replica of a partition would refuse all new data if it led.
+// OutOfSpace reports whether this loop's replica of a partition would reject all new data if it
+// were the leader.
 func (n *Node) OutOfSpace(p kv.PartitionID) bool {
 	r := n.loop.replicas[p]
 	return r != nil && n.health.space.roomFor(r.group) == 0
@@ -76,13 +81,13 @@ func (s *space) reported(from kv.NodeID, h *replication.Health) {
 	}
 }
 
-// report adds this node's room to its health.
+// report adds this node's room to its health report.
 func (s *space) report(h *replication.Health) {
 	own, known := s.rooms[s.loop.id.Node]
 	h.Room, h.RoomKnown = own.bytes, known
 }
 
-// of returns the room of a node, or -1 if it is silent.
+// of returns the room of a node, or -1 if the node is not reporting.
 func (s *space) of(n kv.NodeID) int64 {
 	switch r, known := s.rooms[n]; {
 	case !known && (n == s.loop.id.Node || s.loop.id.Version() < kv.VersionHealth):
@@ -94,8 +99,9 @@ func (s *space) of(n kv.NodeID) int64 {
 	}
 }
 
-// ofQuorum returns the most that a majority of the voters can take. If the majority is silent,
-// space is not the reason why writes fail.
+// ofQuorum returns the number of bytes that a majority of the voters can accept. If a majority is
+// not reporting, it returns unlimitedRoom, because writes will then fail for a reason other than
+// space.
 func (s *space) ofQuorum(voters []kv.NodeID) int64 {
 	rooms := make([]int64, 0, 8)
 	for _, n := range voters {
@@ -108,8 +114,8 @@ func (s *space) ofQuorum(voters []kv.NodeID) int64 {
 	return rooms[(len(rooms)-1)/2]
 }
 
-// roomFor returns the room of a partition. It may fill a minority of its disks, unless the core
-// needs one of those for its own quorum.
+// roomFor returns the number of bytes that a partition can accept. A partition may fill the disks
+// of a minority of its voters, unless the core needs one of those disks for its own quorum.
 func (s *space) roomFor(g *replication.Group) int64 {
 	voters, bytes := make([]kv.NodeID, 0, 8), int64(unlimitedRoom)
 	for _, id := range g.Conf().Voters {
@@ -122,14 +128,16 @@ func (s *space) roomFor(g *replication.Group) int64 {
 	return min(bytes, s.ofQuorum(voters))
 }
 
-// admit counts a request to a leader, or returns why it is refused.
+// admit charges a leader's request against the available room, or returns the error with which to
+// reject it.
 func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 	if s.least == unlimitedRoom {
 		return nil
 	}
 	var bytes int64
 	req.EachWrite(func(key kv.Key, n int, grows bool) {
-		// The sweeper must be able to move entries of the expiry index. A new one comes with its key.
+		// Writes to the expiry index are exempt, so that the sweeper can always move its entries. A
+		// new entry is written together with its key, which is charged.
 		if grows && (key == nil || key.Keyspace() != s.retention.expiry) {
 			bytes += int64(n)
 		}
@@ -159,7 +167,7 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 
 func (*space) fits(bytes, room int64) bool { return room > 0 && bytes-roomOverdraft <= room/2 }
 
-// spent reports whether this loop has used its share of a room since that was measured.
+// spent reports whether this loop has used up its share of the room since the room was measured.
 func (s *space) spent(room int64) bool {
 	return (s.admitted+s.before)*int64(s.loop.id.Loops) > max(room/roomShare, roomOverdraft)
 }

@@ -12,48 +12,53 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// splits are those that the leaders here drive (docs/design/splits.md):
+// splits drives the splits of the partitions that this loop leads (docs/design/splits.md). A split
+// has these steps:
 //
-//	a key is chosen ─► writes from there on are held back ─► what runs there ends ─► reads are held back, and the cut is proposed
-//	─► it is applied: the new replica is born (births.go), and who was held back is sent there
+//   - The leader chooses the split key. The keys from there on are the upper half.
+//   - It blocks new writes to the upper half and waits for the writes in progress to finish.
+//   - It blocks reads of the upper half as well and proposes the split entry.
+//   - When the entry is applied, the new replica starts (births.go), and the blocked requests are
+//     redirected to it.
 type splits struct {
 	loop  *loop
 	sizes *sizes
 	all   []*split
 }
 
-// split is one that is under way. It ends with the term.
+// split is a split in progress. It is abandoned when the leadership ends.
 type split struct {
 	core.SplitOrder
 	rep      *replica
-	core     kv.NodeID // that has ordered it
+	core     kv.NodeID // node of the core leader that ordered the split
 	phase    splitPhase
-	until    kv.Instant  // sampling, draining
-	sample   keySample   // sampling
-	proposed kv.LogIndex // cutting: the cut is not above it; 0 = not known yet
+	until    kv.Instant  // deadline of the sampling or draining phase
+	sample   keySample   // used in the sampling phase
+	proposed kv.LogIndex // upper bound on the split entry's index; 0 if not known yet
 }
 
 type splitPhase uint8
 
 const (
-	splitMeasuring splitPhase = iota // the engine looks for the middle
-	splitSampling                    // the keys of requests are noted
+	splitMeasuring splitPhase = iota // the engine is searching for the middle key
+	splitSampling                    // the keys of requests are being sampled
 	splitDraining
 	splitCutting
 )
 
 const (
 	sampleTime = kv.Instant(2 * time.Second)
-	drainMax   = kv.Instant(time.Second) // for so long writers may wait for a split that does not happen
+	drainMax   = kv.Instant(time.Second) // longest time that a failing split may block writers
 )
 
-// begin takes an order. It comes again until it is done.
+// begin handles a split order. The core repeats the order until the split is done.
 func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 	r := s.loop.replicas[o.Partition]
 	if r == nil || !r.leading || r.timestamped == nil || r.change != nil || r.group.Descriptor().Generation != o.Generation {
 		return
 	}
-	if x := r.split; x != nil && (x.New != 0 || o.New == 0) { // a mere look for a skew gives way
+	// A real split replaces an order that only checks for skew (New == 0).
+	if x := r.split; x != nil && (x.New != 0 || o.New == 0) {
 		return
 	}
 	x := &split{SplitOrder: *o, rep: r, core: from}
@@ -70,13 +75,14 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 	}
 }
 
-// middle is where the bytes of a partition can be halved, or its only key.
+// middle is the result of a search for a split key: the key that halves the partition's bytes, or
+// the partition's only key.
 type middle struct {
 	of        *split
 	key, lone kv.Key
 }
 
-// measured goes on when the engine has looked for the middle.
+// measured continues a split after the engine has searched for the middle key.
 func (s *splits) measured(m *middle, err error) {
 	switch x := m.of; {
 	case x.rep.split != x:
@@ -102,7 +108,8 @@ func (s *splits) drain(x *split, at kv.Key) {
 	x.rep.timestamped.Drain(at)
 }
 
-// advance does the next step of each split. It is called at the end of each turn: writers wait.
+// advance performs the next step of each split. It runs at the end of every event-loop iteration,
+// not only on ticks, because writers are blocked.
 func (s *splits) advance() {
 	s.all = slices.DeleteFunc(s.all, func(x *split) bool { return x.rep.split != x })
 	for _, x := range s.all {
@@ -118,13 +125,14 @@ func (s *splits) advance() {
 			s.cut(x)
 		case x.phase == splitCutting && x.proposed == 0:
 			x.proposed = g.LastProposed()
-		case x.phase == splitCutting && g.Applied() >= x.proposed: // raft has put an empty entry in its place
+		case x.phase == splitCutting && g.Applied() >= x.proposed:
+			// Raft replaced the split entry with an empty entry.
 			s.giveUp(x, "its replicas were changing")
 		}
 	}
 }
 
-// cut proposes the cut once nothing runs in the upper half any more.
+// cut proposes the split entry once no work is in progress in the upper half.
 func (s *splits) cut(x *split) {
 	g := x.rep.group
 	if g.Descriptor().Generation != x.Generation || len(g.Conf().Learners) > 0 {
@@ -138,20 +146,22 @@ func (s *splits) cut(x *split) {
 		return
 	}
 	if g.HandsOver() || g.ProposeConf(replication.Cut(g.Descriptor().Split(x.At, x.New))) != nil {
-		s.end(x, nil) // the order comes again
+		s.end(x, nil) // the core will repeat the order
 		return
 	}
 	x.phase = splitCutting
 }
 
-// announce has the replicas opened that cuts have made.
+// announce sends a Birth message for each replica that r's splits have created, so that the owning
+// loop opens it.
 func (s *splits) announce(r *replica, fromSplit []*kv.Descriptor) {
 	for _, d := range fromSplit {
 		s.loop.send(s.loop.id.Node, Message{Birth: &Birth{Partition: d.Partition, First: r.group.Leads(), Again: r.group.Replaying()}})
 	}
 }
 
-// applied follows the cuts that a replica has applied.
+// applied updates r's size estimate after it has applied split entries, and completes its split in
+// progress.
 func (s *splits) applied(r *replica, fromSplit []*kv.Descriptor) {
 	for _, d := range fromSplit {
 		s.sizes.halve(r)

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// tombstones are the replicas of this node that were destroyed, or are just then. A replica never comes back under its id.
+// tombstones destroys replicas and remembers the destroyed ones. A replica never returns under the
+// same ID.
 type tombstones struct {
 	loop        *loop
 	locator     *coreLocator
@@ -18,19 +19,20 @@ type tombstones struct {
 	creations   *creations
 	leaderships *leaderships
 	log         *logTruncation
-	newest      map[kv.PartitionID]kv.ReplicaID // the newest destroyed id of each partition
+	newest      map[kv.PartitionID]kv.ReplicaID // highest destroyed replica ID of each partition
 	destroying  []*mvcc.ReplicaState
-	unflushed   []tombstone // stay in the log until the engine has flushed its own
-	flushing    []tombstone // the same, and the flush was asked for
+	unflushed   []tombstone // kept in the log until the engine has flushed its tombstone
+	flushing    []tombstone // like unflushed, but the flush has been requested
 }
 
-// tombstone is a replica that was destroyed here.
+// tombstone identifies a replica that was destroyed on this node.
 type tombstone struct {
 	partition kv.PartitionID
 	replica   kv.ReplicaID
 }
 
-// destroy removes a replica for ever: first its tombstone goes to the log, then its data go.
+// destroy permanently removes a running replica. It first writes a tombstone to the log and then
+// deletes the data.
 func (t *tombstones) destroy(r *replica) {
 	g := r.group
 	t.leaderships.retire(r, nil)
@@ -38,8 +40,9 @@ func (t *tombstones) destroy(r *replica) {
 	t.begin(stubState(g.Partition(), g.Replica()), g.LastCut() > r.applied.flushed)
 }
 
-// begin destroys a replica that does not run. If it may have applied a cut that is not flushed, that is made durable first: once the
-// tombstone is in the log the cut is never applied again, and a crash would take the other half along (rule X6).
+// begin destroys a replica that is not running. Set flush if the replica may have applied a split
+// that is not flushed yet; the engine is then flushed first. Once the tombstone is in the log, the
+// split is never reapplied, so a crash would otherwise lose the other half as well (rule X6).
 func (t *tombstones) begin(s *mvcc.ReplicaState, flush bool) {
 	t.add(s.Descriptor.Partition, s.Replica)
 	delete(t.creations.logOnly.groups, s.Descriptor.Partition)
@@ -51,24 +54,26 @@ func (t *tombstones) begin(s *mvcc.ReplicaState, flush bool) {
 	t.write(s)
 }
 
-// destroys reports whether the tombstone of a replica of the partition is on its way to the log.
+// isDestroying reports whether a replica of the partition is waiting for its tombstone to be
+// written to the log.
 func (t *tombstones) isDestroying(p kv.PartitionID) bool {
 	return slices.ContainsFunc(t.destroying, func(s *mvcc.ReplicaState) bool { return s.Descriptor.Partition == p })
 }
 
-// add notes that a replica is destroyed.
+// add records that a replica is destroyed.
 func (t *tombstones) add(p kv.PartitionID, id kv.ReplicaID) { t.newest[p] = max(t.newest[p], id) }
 
-// of is the newest replica of a partition that was destroyed here, 0 if there was none.
+// of returns the highest ID of partition p's replicas destroyed on this node, or 0 if there is
+// none.
 func (t *tombstones) of(p kv.PartitionID) kv.ReplicaID { return t.newest[p] }
 
-// write writes the tombstone of a replica; its data go once that is durable.
+// write writes a replica's tombstone to the log. The data is deleted once the tombstone is durable.
 func (t *tombstones) write(s *mvcc.ReplicaState) {
 	p := s.Descriptor.Partition
 	t.loop.out.Appends = append(t.loop.out.Appends, replication.MarkAppend(p, wal.Mark{Kind: wal.MarkTombstone, Replica: s.Replica}, nil))
 }
 
-// stored goes on when the tombstone is durable.
+// stored starts the deletion of a replica's data now that its tombstone is durable.
 func (t *tombstones) stored(a *replication.Append, pos []wal.Position) {
 	v := wal.NewView(a.Partition(), nil)
 	v.Stored(&a.Log, pos)
@@ -83,22 +88,25 @@ func (t *tombstones) stored(a *replication.Append, pos []wal.Position) {
 	t.destroying = slices.Delete(t.destroying, i, i+1)
 }
 
-// destroyed has a tombstone stay in the log until the engine has flushed its own.
+// destroyed handles the completed deletion of a replica and reports it to the core. The tombstone
+// stays in the log until the engine has flushed its own tombstone.
 func (t *tombstones) destroyed(a *Apply) {
 	t.unflushed = append(t.unflushed, tombstone{a.Partition(), a.state.Replica})
 	t.log.flushEngine()
 	t.loop.send(t.locator.leader(), Message{OrderDone: &core.OrderDone{Partition: a.state.Descriptor.Partition, Replica: a.state.Replica, Dropped: true}})
 }
 
-// forget lets the log drop the tombstones that the engine now keeps durably.
+// forget lets the log drop the tombstones that are now durable in the engine.
 func (t *tombstones) forget(flushed []Flushed) {
 	for _, g := range t.flushing {
 		v := t.creations.logOf(g.partition)
 		switch {
 		case t.loop.replicas[g.partition] != nil || v == nil || v.ReplicaID() != 0 || v.Tombstone() != g.replica:
-			// A newer replica has come; should it go as well, that has a tombstone of its own.
+			// A newer replica exists. If it is destroyed too, it gets its own tombstone.
 		case t.creations.making(g.partition) || slices.ContainsFunc(flushed, func(f Flushed) bool { return f.Partition == g.partition }):
-			t.unflushed = append(t.unflushed, g) // or that was a flush from before the end of the replica
+			// A new replica is being created, or the flush predates the deletion. Wait for the next
+			// flush.
+			t.unflushed = append(t.unflushed, g)
 		case v.OldestSegment() != wal.SegmentNone:
 			t.loop.out.Appends = append(t.loop.out.Appends, replication.MarkAppend(g.partition, wal.Mark{Kind: wal.MarkForget}, nil))
 		}
@@ -109,10 +117,10 @@ func (t *tombstones) forget(flushed []Flushed) {
 	}
 }
 
-// wait reports whether the log keeps tombstones until the engine is flushed.
+// wait reports whether any tombstones in the log are waiting for an engine flush to be requested.
 func (t *tombstones) wait() bool { return len(t.unflushed) > 0 }
 
-// engineFlushes notes that the engine begins to flush what it has by now.
+// engineFlushes records that an engine flush is starting, which covers all deletions so far.
 func (t *tombstones) engineFlushes() {
 	t.flushing, t.unflushed = append(t.flushing, t.unflushed...), nil
 }

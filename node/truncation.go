@@ -11,22 +11,22 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// logTruncation cuts the log of this loop's partitions where nobody needs it any more.
+// logTruncation discards the log entries of this loop's partitions that are no longer needed.
 type logTruncation struct {
 	loop       *loop
 	creations  *creations
 	tombstones *tombstones
 	health     *health
-	at         kv.Instant // next look at the log
-	released   uint64     // segments below it were released
-	newest     uint64     // segment, as far as it is known here
-	appended   int64      // bytes handed to the log since the last flush request
-	flushing   bool       // a flush was asked for and is not done
-	room       int64      // free on its disk; 0 = not known
-	data       int64      // bytes of all replicas with their old versions, about
+	at         kv.Instant // time of the next check
+	released   uint64     // segments below this one have been released
+	newest     uint64     // newest segment known to this loop
+	appended   int64      // bytes written to the log since the last flush request
+	flushing   bool       // a requested engine flush has not completed yet
+	room       int64      // free bytes on the log's disk; 0 if unknown
+	data       int64      // estimated size of all replicas, including old versions
 }
 
-// Flushed is what a flush of the engine made durable.
+// Flushed is the applied index of one partition that an engine flush made durable.
 type Flushed struct {
 	Partition kv.PartitionID
 	Applied   kv.LogIndex
@@ -34,7 +34,7 @@ type Flushed struct {
 
 const keepInterval = kv.Instant(time.Second)
 
-// flushed cuts the log up to what the engine has.
+// flushed truncates the logs up to the indexes that the engine has flushed.
 func (t *logTruncation) flushed(flushed []Flushed) {
 	t.flushing = false
 	t.tombstones.forget(flushed)
@@ -47,10 +47,10 @@ func (t *logTruncation) flushed(flushed []Flushed) {
 	t.release()
 }
 
-// grew notes which segment is the newest.
+// grew records the newest log segment.
 func (t *logTruncation) grew(segment uint64) { t.newest = max(t.newest, segment) }
 
-// wrote notes what was handed to the log.
+// wrote counts the bytes of a log write.
 func (t *logTruncation) wrote(a *replication.Append) {
 	for i := range a.Log.Entries {
 		t.appended += int64(len(a.Log.Entries[i].Data))
@@ -59,7 +59,7 @@ func (t *logTruncation) wrote(a *replication.Append) {
 
 func (t *logTruncation) setRoom(free int64) { t.room = max(free, 1) }
 
-// oldest is the lowest segment that any group of this loop needs.
+// oldest returns the lowest log segment that any group of this loop needs.
 func (t *logTruncation) oldest() uint64 {
 	oldest := t.creations.oldestSegment()
 	for _, g := range t.loop.groups.Groups() {
@@ -68,20 +68,22 @@ func (t *logTruncation) oldest() uint64 {
 	return oldest
 }
 
-// tick looks, once a second, at which segments of the log can go.
+// tick checks once per second whether to flush the engine and which log segments can be released.
 func (t *logTruncation) tick() {
 	if t.loop.now < t.at {
 		return
 	}
 	t.at = t.loop.now + keepInterval
 	t.estimateDataSize()
-	if t.appended > t.loop.cfg.LogKeepBytes/int64(t.loop.id.Loops) || t.tombstones.wait() { // together the loops keep to it; tombstones found at the start wait, too
+	// Each loop gets an equal share of LogKeepBytes. Tombstones, including those found at startup,
+	// also need a flush.
+	if t.appended > t.loop.cfg.LogKeepBytes/int64(t.loop.id.Loops) || t.tombstones.wait() {
 		t.flushEngine()
 	}
 	t.release()
 }
 
-// flushEngine asks for what was applied to become durable, so that the log can be cut.
+// flushEngine requests an engine flush, so that the log can be truncated.
 func (t *logTruncation) flushEngine() {
 	if !t.flushing {
 		t.flushing, t.appended = true, 0
@@ -90,12 +92,13 @@ func (t *logTruncation) flushEngine() {
 	}
 }
 
-// release lets the segments go that no group of this loop needs, and writes the few records forward that
-// hold one back (rule S5).
+// release releases the segments that no group of this loop needs. If a group pins an old segment
+// with only a few records, it rewrites them at the end of the log (rule S5).
 func (t *logTruncation) release() {
-	const checkpointsMax = 64 // in one look
+	const checkpointsMax = 64 // per call
 	oldest := t.oldest()
-	if oldest == wal.SegmentNone { // nothing is needed: what is on its way to the log comes into the newest segment, or a later one
+	// No segment is needed. Writes in flight go to the newest segment or a later one.
+	if oldest == wal.SegmentNone {
 		oldest = t.newest
 	}
 	if oldest > t.released {
@@ -108,38 +111,44 @@ func (t *logTruncation) release() {
 		if left == 0 || v.OldestSegment() != oldest || t.newest <= oldest+segmentsKept {
 			continue
 		}
-		t.truncate(t.loop.replicas[g.Partition()]) // what was recent at the last flush may not be any more
+		// Entries that were recent at the last flush may be old by now.
+		t.truncate(t.loop.replicas[g.Partition()])
 		if v.LiveBytes() < checkpointBytesMax && g.Checkpoint() || g.WriteLowWater() {
 			left--
 		}
 	}
 }
 
-// checkpointBytesMax bounds the records of a group that are written forward.
+// checkpointBytesMax is the size limit for rewriting a group's live records at the end of the log.
 const checkpointBytesMax = 64 << 10
 
-// segmentsKept is how many segments a group's last write may lie behind before it is written forward.
+// segmentsKept is how many segments a group's oldest record may lag behind the newest segment
+// before it is rewritten.
 const segmentsKept = 2
 
-// The log waits for followers that do not have all of it yet: else a copy under load is followed by the next one, for
-// ever. It waits for a copy from the index of its snapshot on. How long it may get follows from
-//   - the data of this node: to catch up on more is no better than a new copy, and writers that write so much during a
-//     copy are faster than it;
-//   - the room on its disk, of which it leaves half;
-//   - log-keep-bytes, for a follower that is away: nobody knows for how long.
+// The log retains entries for followers that lag behind, and for a snapshot in flight it retains
+// the entries after the snapshot's index. Otherwise, under load, each snapshot would be outdated on
+// arrival and be followed by another one forever. The retained size is limited by:
+//
+//   - the size of this node's data, because catching up on more than that is no cheaper than a new
+//     snapshot, and writers that produce so much during a transfer outpace it anyway;
+//   - the free space on the log's disk, half of which is left unused;
+//   - log-keep-bytes, for an unreachable follower, which may stay away indefinitely.
 const (
-	logWaitFlushes = 4       // times log-keep-bytes
-	logWaitEntries = 1 << 21 // of one partition: each takes 32 bytes of memory
+	logWaitFlushes = 4       // limit as a multiple of log-keep-bytes
+	logWaitEntries = 1 << 21 // limit per partition; each entry takes 32 bytes of memory
 )
 
-// Every replica keeps its newest entries, whether it leads or not: the next leader needs them for those that were away for a
-// moment. Nothing else tells a replica that does not lead, or has just started, what the others lack.
+// Every replica, leader or not, retains its most recent entries, because a future leader needs them
+// for followers that were briefly unavailable. A follower or a freshly started replica has no way
+// of knowing which entries the others lack.
 const (
-	recentSegments = 2       // of the log, the current one included: a start reads that much
-	recentEntries  = 1 << 16 // of one partition: each takes 32 bytes of memory
+	recentSegments = 2       // log segments, including the current one; startup reads this much
+	recentEntries  = 1 << 16 // limit per partition; each entry takes 32 bytes of memory
 )
 
-// old is the last entry of a replica that is not among those. Without room on the disk all are old.
+// old returns the index of the last entry that is not retained as recent. If the disk is short of
+// space, no entries count as recent.
 func (t *logTruncation) old(v *wal.View) kv.LogIndex {
 	if t.health.full() || t.room > 0 && t.room < recentSegments*t.segmentBytes() {
 		return v.LastIndex()
@@ -148,8 +157,8 @@ func (t *logTruncation) old(v *wal.View) kv.LogIndex {
 	return max(recent-1, v.LastIndex()-min(v.LastIndex(), recentEntries))
 }
 
-// truncate forgets log entries that no replica needs any more: old, applied and flushed here, and known to every follower
-// that the log may wait for.
+// truncate discards the log entries that no replica needs: those that are not recent, are applied
+// and flushed locally, and have reached every follower that the log still waits for.
 func (t *logTruncation) truncate(r *replica) {
 	g := r.group
 	if r.applied.flushed == 0 || g.Installing() {
@@ -168,9 +177,12 @@ func (t *logTruncation) truncate(r *replica) {
 	g.Compact(to)
 }
 
-// behind are the followers that lack entries up to an index and that the log can still wait for, the one that is farthest
-// behind first. While a replica is being made, all stays that is there, on every node: a leader that begins meanwhile does not
-// know of which index the copy is that the one before it has sent. That is replica 0.
+// behind returns the followers that lack entries up to index to and can still catch up from the
+// log, the furthest behind first.
+//
+// While the group has a learner, every replica retains its whole log, because a new leader would
+// not know the index of a snapshot that its predecessor sent. The result represents this as a
+// follower with replica ID 0.
 func (t *logTruncation) behind(r *replica, to kv.LogIndex) (all []replication.FollowerLog) {
 	g, first := r.group, r.group.View().FirstIndex()
 	if len(g.Conf().Learners) > 0 {
@@ -188,15 +200,16 @@ func (t *logTruncation) behind(r *replica, to kv.LogIndex) (all []replication.Fo
 	return all
 }
 
-// outlasts reports whether the log is kept for a follower of a partition for too long: for one that catches up, or one
-// that is away.
+// keptTooLong reports whether the log retained for a follower has exceeded its limit. catchesUp
+// distinguishes a follower that is catching up from one that is unreachable.
 func (t *logTruncation) keptTooLong(r *replica, catchesUp bool) bool {
 	v := r.group.View()
 	if t.health.full() || v.LastIndex()-v.FirstIndex() > logWaitEntries {
 		return true
 	}
 	segment := v.FirstSegment()
-	if segment == 0 || v.LiveBytes() < checkpointBytesMax { // it will be written forward
+	// The records will be rewritten, so they pin no segment.
+	if segment == 0 || v.LiveBytes() < checkpointBytesMax {
 		return false
 	}
 	return int64(t.newest-min(segment, t.newest))*t.segmentBytes() > t.waitMax(catchesUp)
@@ -206,7 +219,7 @@ func (t *logTruncation) segmentBytes() int64 {
 	return cmp.Or(t.loop.cfg.LogSegmentBytes, wal.SegmentBytesDefault)
 }
 
-// waitMax is how many bytes of the log, which all loops share, may be kept for a follower.
+// waitMax returns how many bytes of the log, which all loops share, may be retained for a follower.
 func (t *logTruncation) waitMax(catchesUp bool) int64 {
 	most := logWaitFlushes * t.loop.cfg.LogKeepBytes
 	if catchesUp {
@@ -218,7 +231,8 @@ func (t *logTruncation) waitMax(catchesUp bool) int64 {
 	return most
 }
 
-// weigh sums up what the replicas of this loop hold, with old versions, which are copied as well.
+// estimateDataSize estimates the total size of this loop's replicas. It includes old versions,
+// because snapshots contain them too.
 func (t *logTruncation) estimateDataSize() {
 	t.data = 0
 	for _, g := range t.loop.groups.Groups() {
@@ -227,7 +241,7 @@ func (t *logTruncation) estimateDataSize() {
 	}
 }
 
-// outdatedWarning tells the operator of a copy that may have come too late.
+// outdatedWarning returns the operator warning for a snapshot that may be outdated when it arrives.
 func (t *logTruncation) outdatedWarning(r *replica, to kv.ReplicaID) string {
 	return fmt.Sprintf("the log is kept no longer for the copy of partition %d on its way to node %d, since it is too long or its disk is full: "+
 		"another copy may have to follow. Raise snapshot-bytes-per-second, or write less until the copy is there",

@@ -8,22 +8,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// seal passes an order to seal a partition to its leader, and responds once it has drained.
+// seal passes a seal order to the partition's leader and responds to the core if the partition has
+// drained.
 func (k *coreOrders) seal(from kv.NodeID, o *core.SealOrder) {
 	if r := k.loop.replicas[o.Partition]; r != nil && r.timestamped != nil && r.timestamped.Seal(o.Generation) {
 		k.loop.send(from, Message{Transactions: &core.TransactionReport{Drained: o.Partition}})
 	}
 }
 
-// settle tells a partition's leader which of the keyspaces that it waits for are gone.
+// settle tells a partition's leader which of the keyspaces that its transactions wait for have been
+// dropped.
 func (k *coreOrders) settle(s *kv.Settlement) {
 	if r := k.loop.replicas[s.Partition]; r != nil && r.timestamped != nil {
 		r.timestamped.Settle(s)
 	}
 }
 
-// reportUnresolved tells the core's leader about transactions that have been unresolved for some
-// time. A leader that has any is among the active replicas.
+// reportUnresolved reports long-unresolved transactions to the core's leader. It checks only the
+// active replicas, because a leader with such transactions is always active.
 func (p *coreReports) reportUnresolved(to kv.NodeID) {
 	if p.loop.now < p.unresolvedAt+reportInterval || p.loop.id.Version() < kv.VersionSeals {
 		return
@@ -35,7 +37,8 @@ func (p *coreReports) reportUnresolved(to kv.NodeID) {
 			continue
 		}
 		switch u := r.timestamped.Unresolved(); {
-		case len(u.Lost) > 0: // values may be large, so each page is a message of its own
+		case len(u.Lost) > 0:
+			// Lost writes may have large values, so each page is sent as a separate message.
 			p.loop.send(to, Message{Transactions: &core.TransactionReport{Unresolved: []kv.Unresolved{u}}})
 		case u.Count > 0:
 			all = append(all, u)

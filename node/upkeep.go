@@ -13,7 +13,7 @@ import (
 
 const upkeepInterval = kv.Instant(time.Second)
 
-// upkeep has the leaders here act on the settings of their keyspaces.
+// upkeep makes this loop's leaders act on their keyspaces' auto-compaction and quota settings.
 func (k *garbageCollection) upkeep() {
 	x := &k.retention
 	if k.loop.now < x.upkeepAt || len(x.compactions) == 0 && !x.quotas {
@@ -37,13 +37,15 @@ func (k *garbageCollection) upkeep() {
 	}
 }
 
-// charges reports whether a replica must find out which keyspaces its entries count against.
+// charges reports whether r must attribute its entries to keyspaces for quota accounting. This
+// applies to leaders of the expiry index while any quota is set.
 func (x *retention) charges(r *replica) bool {
 	return x.quotas && r.leading && x.expiry != 0 && r.group.Descriptor().Keyspace == x.expiry
 }
 
-// measureCharges sums up the entries in a span of the expiry index by the keyspaces of their keys.
-// It reads them all: they are ordered by time, so a sample would miss the long-lived ones.
+// measureCharges sums the sizes of the entries in a span of the expiry index, per keyspace of the
+// expiring key. It reads all entries, because they are ordered by time and a sample would miss the
+// long-lived ones.
 func measureCharges(e *mvcc.Engine, span kv.Span) (all []core.Charge, err error) {
 	sums := map[kv.KeyspaceID]int64{}
 	for len(span.Start) > 0 {
@@ -66,14 +68,16 @@ func chargePage(e *mvcc.Engine, span kv.Span, sums map[kv.KeyspaceID]int64) (res
 	rows, resume, _, err := r.Scan(mvcc.ScanArgs{Span: span, Timestamp: mvcc.MaxTimestamp})
 	for _, row := range rows {
 		x, err := kv.DecodeExpiry(row.Key[kv.KeyspacePrefixBytes:], row.Value, row.Version)
-		if err == nil && len(x.Key) >= kv.KeyspacePrefixBytes { // the sweeper deals with the others
+		// Malformed entries are left to the sweeper.
+		if err == nil && len(x.Key) >= kv.KeyspacePrefixBytes {
 			sums[x.Key.Keyspace()] += int64(len(row.Key) + len(row.Value))
 		}
 	}
 	return resume, err
 }
 
-// measureLeases returns the bytes of a revisioned keyspace's leases, and adds their rows to m.Examined.
+// measureLeases returns the total size of a revisioned keyspace's leases and adds their number of
+// rows to m.Examined.
 func measureLeases(e *mvcc.Engine, k kv.KeyspaceID, m *mvcc.Measured) (bytes int64, err error) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -88,7 +92,7 @@ func measureLeases(e *mvcc.Engine, k kv.KeyspaceID, m *mvcc.Measured) (bytes int
 	return bytes, err
 }
 
-// appendCharges appends nothing if there are none.
+// appendCharges encodes charges. It appends nothing if the list is empty.
 func appendCharges(b []byte, all []core.Charges) []byte {
 	if len(all) > 0 {
 		b = words(b, uint64(len(all)))

@@ -4,22 +4,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Versions are what a store knows of the cluster's upgrades (core/version.go); zeros: of none.
+// Versions is a store's record of the cluster's upgrades (core/version.go). The zero value means
+// that the store knows of no upgrade.
 type Versions struct {
-	// Marked is the oldest version that a program must speak to open the store, and a peer to be listened to. It is
-	// durable before anything of that version is said or written in the cluster.
+	// Marked is the minimum version that a binary must support to open the store, and that a peer
+	// must support to be accepted. It is durable before any node sends or writes data of that
+	// version.
 	Marked kv.Version
-	// Reached is the cluster's version, as far as is known: what is newer is neither said nor written.
+	// Reached is the cluster version as known to this store. The node neither sends nor writes data
+	// of a newer version.
 	Reached kv.Version
 }
 
-// Oldest is the version that programs must speak.
+// Oldest returns the minimum version that a binary must support.
 func (v Versions) Oldest() kv.Version { return max(v.Marked, kv.VersionOldest) }
 
-// Version is that of the cluster.
+// Version returns the cluster version.
 func (v Versions) Version() kv.Version { return max(v.Reached, kv.VersionOldest) }
 
-// Join adds what another source knows. No store is marked for the first version, which all know.
+// Join merges v with the versions known to another source. A store is never marked with the oldest
+// version, which every release supports.
 func (v Versions) Join(w Versions) Versions {
 	known := Versions{Marked: max(v.Marked, w.Marked, v.Reached, w.Reached), Reached: max(v.Reached, w.Reached)}
 	if known.Marked == kv.VersionOldest {
@@ -28,7 +32,7 @@ func (v Versions) Join(w Versions) Versions {
 	return known
 }
 
-// Version is that of the cluster, as this node knows it.
+// Version returns the cluster version as known to this node.
 func (n *Node) Version() kv.Version {
 	return max(n.core.replica.machine.Version(), n.loop.id.Version())
 }

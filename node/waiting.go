@@ -2,24 +2,24 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// waitingMax bounds the requests of one replica that wait for it to be ready.
+// waitingMax limits the number of requests waiting for one replica to become a ready leader.
 const waitingMax = 4096
 
 type waitingRequest struct {
 	id    RequestID
 	req   *kv.Request
 	admin *kv.AdminRequest
-	at    kv.Instant // since when it waits
+	at    kv.Instant // when the request started waiting
 }
 
-// waitingList is the requests of one replica that wait, in the order in which they came.
+// waitingList is a FIFO queue of waiting requests that supports cancellation by ID.
 type waitingList struct {
-	list  []waitingRequest // canceled ones have no request any more
-	first uint64           // number of list[0]
+	list  []waitingRequest // canceled elements are zeroed
+	first uint64           // sequence number of list[0]
 	byID  map[RequestID]uint64
 }
 
-// len is how many wait.
+// len returns the number of waiting requests, excluding canceled ones.
 func (p *waitingList) len() int { return len(p.byID) }
 
 func (p *waitingList) add(w waitingRequest) {
@@ -37,7 +37,7 @@ func (p *waitingList) cancel(id RequestID) {
 	}
 }
 
-// takeSince removes and returns those that have waited since before a time.
+// takeOlderThan removes and returns the requests that started waiting before the given time.
 func (p *waitingList) takeOlderThan(before kv.Instant) []waitingRequest {
 	n := 0
 	for n < len(p.list) && p.list[n].at < before {
@@ -48,7 +48,7 @@ func (p *waitingList) takeOlderThan(before kv.Instant) []waitingRequest {
 
 func (p *waitingList) takeAll() []waitingRequest { return p.take(len(p.list)) }
 
-// take removes the first n of the list, and returns those that were not canceled.
+// take removes the first n elements and returns the requests among them that were not canceled.
 func (p *waitingList) take(n int) []waitingRequest {
 	var taken []waitingRequest
 	for _, w := range p.list[:n] {

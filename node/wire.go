@@ -15,7 +15,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// What the first byte of an encoded Message says. Numbers cross the wire: do not reorder.
+// These constants are the first byte of an encoded Message. They are part of the wire protocol and
+// must not change.
 const (
 	wireHeartbeat      byte = 1
 	wireAck            byte = 2
@@ -33,21 +34,21 @@ const (
 	wireClosed         byte = 14
 	wireClosedGap      byte = 15
 	wireRetain         byte = 16
-	wireAbility        byte = 17 // since version 8, as all that follow
+	wireAbility        byte = 17 // this and the following kinds: since version 8
 	wireAdvance        byte = 18
 	wireLoadReport     byte = 19
 	wireLeaderMoved    byte = 20
 	wireSplitDeclined  byte = 21
 	wireBirth          byte = 22
-	wireHealth         byte = 23 // since version 9
+	wireHealth         byte = 23 // this and the following kinds: since version 9
 	wireFindings       byte = 24
 	wireClockQuery     byte = 25
 	wireClockReply     byte = 26
 	wireTransactions   byte = 27
-	wireUpkeep         byte = 28 // a Retain with more fields
+	wireUpkeep         byte = 28 // a Retain with additional fields
 )
 
-// What the first byte of an encoded order says.
+// These constants are the first byte of an encoded order.
 const (
 	orderCreate byte = 1
 	orderJoin   byte = 2
@@ -64,9 +65,9 @@ const (
 	wordMax          = ^uint64(0)
 )
 
-// AppendMessage appends the encoding of a message: a byte for its kind, then its fields,
-// numbers as unsigned varints, raft's messages in protobuf, what a call asks and is answered as
-// package wire lays it out.
+// AppendMessage appends the encoding of m to b: one byte for the kind, followed by the fields.
+// Numbers are unsigned varints, Raft messages are protobuf, and remote requests and responses use
+// the format of package wire.
 func AppendMessage(b []byte, m *Message) []byte {
 	switch {
 	case m.Raft != nil:
@@ -157,7 +158,9 @@ func appendFrame(b []byte, f *replication.Frame, heard kv.Timestamp) []byte {
 	b = words(b, uint64(f.Partition), f.Tag, uint64(f.Commit), uint64(heard))
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, f.Message)
 	if err != nil {
-		return nil // a raft message always has an encoding; the receiver drops an empty one
+		// Unreachable: a Raft message can always be encoded. The receiver would drop an empty
+		// message.
+		return nil
 	}
 	return b
 }
@@ -222,7 +225,7 @@ func appendOrder(b []byte, o *core.Order) []byte {
 	return b
 }
 
-// DecodeMessage reads what AppendMessage wrote.
+// DecodeMessage decodes a message encoded by AppendMessage.
 func DecodeMessage(b []byte) (Message, error) {
 	if len(b) > 0 {
 		switch b[0] {
@@ -304,7 +307,7 @@ func version(d *kv.Decoder) kv.Version { return kv.Version(d.Uvarint(1<<32 - 1))
 
 func loopNumber(d *kv.Decoder) int { return int(d.Uvarint(kv.LoopsMax - 1)) }
 
-// loopOf is one of so many.
+// loopOf decodes and validates a loop index and a loop count.
 func loopOf(d *kv.Decoder) (l, loops int) {
 	l, loops = loopNumber(d), int(d.Uvarint(kv.LoopsMax))
 	if l >= loops {
@@ -330,7 +333,7 @@ func decodeFrame(b []byte) (Message, error) {
 	return Message{Raft: f, Observed: kv.Timestamp(ws[3])}, nil
 }
 
-// takeWords reads so many numbers, and returns what follows them.
+// takeWords decodes len(ws) varints into ws and returns the rest of b.
 func takeWords(b []byte, ws []uint64) ([]byte, error) {
 	r := codec.NewReader(b)
 	for i := range ws {
@@ -342,7 +345,8 @@ func takeWords(b []byte, ws []uint64) ([]byte, error) {
 	return r.Rest(), nil
 }
 
-// decodeRemoteRequest reads a RemoteRequest. What it keeps shares no memory with b, as everywhere here.
+// decodeRemoteRequest decodes a RemoteRequest. As with all decoders in this file, the result does
+// not alias b.
 func decodeRemoteRequest(b []byte) (Message, error) {
 	ws := make([]uint64, 4)
 	b, err := takeWords(b, ws)
@@ -385,7 +389,8 @@ func decodeRemoteResponse(b []byte) (Message, error) {
 	return Message{RemoteResponse: d}, nil
 }
 
-// fromPeers lists what one replica may say to another; raft's local messages are not among them.
+// fromPeers reports whether one replica may send a message of type t to another. Raft's local
+// message types are excluded.
 func fromPeers(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,

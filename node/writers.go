@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// writers are the places from which a partition is written to, by the localities that clients have told. Only a few are
-// counted: those that came first and still write.
+// writers tracks the write rates of a partition by the locality that clients report. It tracks at
+// most writersMax localities: the first ones seen that are still writing.
 type writers []writer
 
 type writer struct {
@@ -37,7 +37,7 @@ func (w *writers) measure(span kv.Instant) {
 	*w = slices.DeleteFunc(*w, func(x writer) bool { return x.writes.milli < 100 })
 }
 
-// shares are their parts of all writes.
+// shares returns each locality's share of all writes, in thousandths.
 func (w writers) shares(all rate) (shares []placement.WriteShare) {
 	for i := range w {
 		if share := min(1000, 1000*w[i].writes.milli/max(all.milli, 1)); share > 0 {
