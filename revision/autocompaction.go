@@ -7,37 +7,39 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// autoCompaction is the state of rule R37. It is kept in memory only: a new leader has fewer samples,
-// and so keeps more history, never less.
+// autoCompaction samples the committed revision over time, so that the leader can compact history
+// that has reached the configured age (rule R37). The samples are kept in memory only. A new leader
+// has fewer of them, and therefore keeps more history, never less.
 type autoCompaction struct {
-	samples   txn.FIFO[sample] // the oldest first
-	aged      sample           // the newest one that has reached the age
+	samples   txn.FIFO[sample] // oldest first
+	aged      sample           // the newest sample that has reached the age
 	term      kv.Term
 	heldUntil kv.Instant
 }
 
-// sample is a revision that was committed by a certain time.
+// sample records that a revision was committed no later than a given time.
 type sample struct {
 	revision kv.Revision
 	at       kv.Instant
 }
 
 const (
-	// samplesPerAge bounds the samples in memory, and the surplus of history.
+	// samplesPerAge bounds both the number of samples and the history kept beyond the age.
 	samplesPerAge = 10
-	// revisionsAge applies if only a number of revisions is kept. Under load those may be the writes
-	// of some milliseconds, and every listing in several pages would be overtaken.
+	// revisionsAge is the minimum age of compacted history when only a revision count is
+	// configured. Under load that count may cover just a few milliseconds, and every paginated
+	// listing would fail as compacted.
 	revisionsAge = 10 * time.Second
 )
 
-// AutoCompact proposes a compaction if one is due. The node calls it about once a second while the
-// keyspace has automatic compaction.
+// AutoCompact proposes a compaction if one is due. The node calls it about once per second while
+// automatic compaction is enabled for the keyspace.
 func (p *Partition) AutoCompact(keep kv.AutoCompaction) {
 	l, a, now := p.lead, p.auto, p.sink.Now()
 	if l == nil || l.restoring || l.imports.inProgress || keep.Off() {
 		return
 	}
-	if a.term != l.term { // the previous leader may have granted a hold
+	if a.term != l.term { // the previous leader may have granted a compaction hold
 		a.term = l.term
 		a.hold(now)
 	}
@@ -53,7 +55,8 @@ func (p *Partition) AutoCompact(keep kv.AutoCompaction) {
 
 func (a *autoCompaction) hold(now kv.Instant) { a.heldUntil = now.Add(kv.CompactionHold) }
 
-// sample notes the committed revision, and returns one that was committed at least age ago, or 0.
+// sample records the committed revision. It returns a revision that was committed at least age ago,
+// or 0 if none is known.
 func (a *autoCompaction) sample(now kv.Instant, age time.Duration, committed kv.Revision) kv.Revision {
 	q := &a.samples
 	for q.Len() > 0 && now >= q.At(0).at.Add(age) {
@@ -62,7 +65,7 @@ func (a *autoCompaction) sample(now kv.Instant, age time.Duration, committed kv.
 	if q.Len() == 0 || now >= q.At(q.Len()-1).at.Add(age/samplesPerAge) {
 		q.Push(sample{committed, now})
 	}
-	if now < a.aged.at.Add(age) { // the age was raised
+	if now < a.aged.at.Add(age) { // the configured age was increased
 		return 0
 	}
 	return a.aged.revision

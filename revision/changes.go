@@ -9,13 +9,13 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// page is one response to a request for changes.
+// page is a single response to a request for changes.
 type page struct {
 	changes []kv.Change
-	upTo    kv.Revision // complete, but for omitted and resume
-	omitted *kv.Span    // contains the keys of revision upTo, whose changes are left out
-	resume  kv.Key      // of a piece: where the next one starts
-	unknown bool        // the engine must supply the previous values
+	upTo    kv.Revision // changes are complete up to here, except as omitted and resume say
+	omitted *kv.Span    // if set, revision upTo is left out, and its keys lie in this span
+	resume  kv.Key      // for a piece of a revision, the first key of the next piece
+	unknown bool        // previous values must still be read from the engine
 }
 
 func (p *page) empty() bool { return len(p.changes) == 0 && p.omitted == nil }
@@ -24,13 +24,14 @@ func (p *page) answer(compacted kv.Revision) *kv.RevisedAnswer {
 	return &kv.RevisedAnswer{Revision: p.upTo, Compacted: compacted, Changes: p.changes, Omitted: p.omitted, Result: kv.Result{Resume: p.resume}}
 }
 
-// omit is the page that stands for the changes of one revision (rule R35).
+// omit returns a page that replaces the changes of one oversized revision by the span of their keys
+// (rule R35).
 func omit(changes []kv.Change) page {
 	span := spanOf(len(changes), func(i int) kv.Key { return changes[i].Key })
 	return page{upTo: changes[0].ModRevision, omitted: &span}
 }
 
-// spanOf is the smallest span that contains n keys. It does not alias them.
+// spanOf returns the smallest span that contains n keys. The span does not alias the keys.
 func spanOf(n int, key func(int) kv.Key) kv.Span {
 	first, last := key(0), key(0)
 	for i := 1; i < n; i++ {
@@ -43,7 +44,8 @@ func spanOf(n int, key func(int) kv.Key) kv.Span {
 	return kv.Span{Start: bytes.Clone(first), End: last.Next()}
 }
 
-// hull is the smallest span that contains some spans of one keyspace; nil: there are none.
+// boundingSpan returns the smallest span that contains the given spans of one keyspace, or nil if
+// there are none.
 func boundingSpan(spans []kv.Span) *kv.Span {
 	if len(spans) == 0 {
 		return nil
@@ -67,7 +69,7 @@ func pageBytes(q *kv.Changes) int {
 	return q.Bytes
 }
 
-// changeBytes is what a change counts against pageBytes.
+// changeBytes returns the size of a change as counted against pageBytes.
 func changeBytes(q *kv.Changes, c *kv.Change) int {
 	n := len(c.Key) + len(c.Value)
 	if c.Previous != nil {
@@ -112,7 +114,7 @@ func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
 }
 
-// find returns the versions of a page, and the page without them.
+// find returns the stored versions for one page, and the page with every field but changes set.
 func (x *changesLook) find(r *mvcc.Reader) ([]mvcc.Changed, page, error) {
 	q, span := x.q, x.q.Span()
 	after, upTo := kv.Timestamp(q.After), kv.Timestamp(x.upTo)
@@ -145,7 +147,7 @@ func changeOf(c *mvcc.Changed) (kv.Change, error) {
 	return kv.Change{KeyValue: x}, err
 }
 
-// previousLook adds the previous values to a page, and shortens it if they do not fit.
+// previousLook adds the previous values to a page, and truncates the page if they do not fit.
 type previousLook struct {
 	q         *kv.Changes
 	page      page
@@ -159,7 +161,7 @@ func (x *previousLook) Length() view.Length { return view.Long }
 func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	gc, _ := r.GCThreshold(t.Partition)
 	p, left := x.page, pageBytes(x.q)
-	first := 0 // the first change of the revision at hand
+	first := 0 // index of the first change of the current revision
 	for i := 0; i < len(p.changes); i++ {
 		c := &p.changes[i]
 		if c.ModRevision != p.changes[first].ModRevision {
@@ -187,7 +189,7 @@ func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
 	before := kv.Timestamp(c.ModRevision - 1)
 	if c.Previous = nil; before < gc {
-		return nil // compacted
+		return nil // the previous value has been compacted
 	}
 	v, ok, err := r.Get(c.Key, before)
 	if err == nil && ok {

@@ -4,9 +4,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// check refuses a request with a key outside of the keyspace, or with something that is too long for the engine. Such a thing must not
-// come into the log: each replica would take it for damage of its own. The limits of whole requests are checked by package server, for
-// those of this very node as well.
+// check rejects a malformed request, such as one with a key outside the keyspace or with a key or
+// value too long for the engine. Such data must never reach the log, because every replica would
+// treat it as local corruption. Limits on whole requests are enforced by package server, including
+// for requests that originate on this node.
 func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 	switch {
 	case q.ID != kv.WriteID{} && (q.ID.Seq == 0 || !q.TakesID()):
@@ -90,7 +91,7 @@ func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
 	return nil
 }
 
-// checkKeys is for keys that are asked for: of those that are too long there are none.
+// checkKeys validates keys that are only looked up. It accepts overlong keys, which match nothing.
 func checkKeys(k kv.Keys, keyspace kv.Span) *kv.Error {
 	if len(k.End) == 0 && keyspace.Contains(k.Key) || len(k.End) != 0 && keyspace.ContainsSpan(kv.Span{Start: k.Key, End: k.End}) {
 		return nil

@@ -9,12 +9,14 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// thresholdOf is the GC threshold of a compaction: the revision before it. A deletion at the
-// revision itself must stay, because a watch that starts there must receive it.
+// thresholdOf returns the GC threshold for a compaction, which is the preceding revision. A
+// deletion at the compacted revision must be kept, because a watch that starts there must receive
+// it.
 func thresholdOf(compacted kv.Revision) kv.Timestamp { return kv.Timestamp(max(compacted, 1) - 1) }
 
-// compact refuses reads below a revision from its commit on (rule R9). One in a gap counts as the
-// gap's end, so that the compacted revision can always be read.
+// compact proposes a compaction. Once it is committed, reads below the revision are rejected (rule
+// R9). A revision inside a gap is moved to the end of the gap, so that the compacted revision is
+// always readable.
 func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	h := &l.history
 	at = h.gaps.Skip(at)
@@ -35,25 +37,26 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	l.sequencer.propose(e)
 }
 
-// compaction returns the entry of a compaction, which the caller must propose.
+// compaction returns the entry for a compaction, which the caller must propose.
 func (l *leader) compaction(at kv.Revision) *entry {
 	l.history.compacting = at
 	row := command.Row{Key: rowKey(l.desc.Keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(at))}
 	return &entry{leader: l, gc: l.raiseThreshold(), compacted: at, rows: []command.Row{row}}
 }
 
-// holdsBack reports whether the GC threshold has yet to follow the newest compaction.
+// holdsBack reports whether the GC threshold lags behind the newest compaction.
 func (h *history) holdsBack() bool { return h.threshold < thresholdOf(h.compacting) }
 
-// raiseThreshold moves the GC threshold as close to the compaction as the pins allow. The caller
-// must propose the result, unless it is 0.
+// raiseThreshold advances the GC threshold as close to the compaction as the pins allow. It returns
+// the new threshold, which the caller must propose, or 0 if the threshold is unchanged.
 func (l *leader) raiseThreshold() kv.Timestamp {
 	h, p := &l.history, l.partition
 	if !h.holdsBack() {
 		return 0
 	}
 	t := p.pins.limit(thresholdOf(h.compacting), p.sink.Now())
-	if g, ok := h.gaps.Around(kv.Revision(t) + 1); ok { // an overtaken read moves up to t + 1
+	// A read overtaken by the compaction moves up to t + 1, which must not lie in a gap.
+	if g, ok := h.gaps.Around(kv.Revision(t) + 1); ok {
 		t = thresholdOf(g.After)
 	}
 	if t <= h.threshold {
@@ -63,19 +66,19 @@ func (l *leader) raiseThreshold() kv.Timestamp {
 	return t
 }
 
-// release lets the GC threshold follow the compaction when pins have expired.
+// release advances the GC threshold toward the compaction after pins have expired.
 func (l *leader) release() {
 	if t := l.raiseThreshold(); t != 0 {
 		l.sequencer.propose(&entry{leader: l, gc: t})
 	}
 }
 
-// pins are the revisions that must stay readable so that recent responses can be rebuilt (rule
-// R25). They outlast a term: if each term pinned all stored receipts again, frequent changes of
-// leader would postpone garbage collection indefinitely.
+// pins holds the revisions that must stay readable so that the responses of recent writes can be
+// rebuilt (rule R25). Pins outlive a term. If every term pinned all stored receipts again, frequent
+// leader changes would postpone garbage collection indefinitely.
 type pins struct {
-	queue   txn.FIFO[pin] // by expiry
-	covered kv.Revision   // the stored receipts up to this revision have been pinned
+	queue   txn.FIFO[pin] // ordered by expiry
+	covered kv.Revision   // stored receipts up to this revision have already been pinned
 }
 
 type pin struct {
@@ -83,10 +86,11 @@ type pin struct {
 	expires  kv.Instant
 }
 
-// pinSteps bounds the number of pins: those within one such part of the window share an item.
+// pinSteps bounds the number of pins. The receipt window is divided into this many intervals, and
+// pins created in the same interval are merged.
 const pinSteps = 64
 
-// pin keeps a revision readable for a whole window from now on.
+// pin keeps a revision readable for at least one receipt window from now.
 func (p *Partition) pin(r kv.Revision) {
 	now, step, q := p.sink.Now(), kv.Instant(p.opts.ReceiptWindow/pinSteps+1), &p.pins.queue
 	expires := (now - now%step + step).Add(p.opts.ReceiptWindow)
@@ -104,7 +108,7 @@ func (s *pins) expire(now kv.Instant) {
 	}
 }
 
-// limit lowers a GC threshold to the oldest pinned revision.
+// limit returns t, or the oldest pinned revision if that is lower.
 func (s *pins) limit(t kv.Timestamp, now kv.Instant) kv.Timestamp {
 	s.expire(now)
 	for i := range s.queue.Len() {
@@ -113,7 +117,7 @@ func (s *pins) limit(t kv.Timestamp, now kv.Instant) kv.Timestamp {
 	return t
 }
 
-// compactedShown is the newest compaction that a replica has applied; 0: there is none.
+// appliedCompaction returns the newest compaction that the replica has applied, or 0 if none.
 func appliedCompaction(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
 	v, ok, err := r.Row(rowKey(k, rowCompacted))
 	switch {

@@ -8,17 +8,19 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// direct is the state of an evaluation that reads the engine itself, off the event loop. It reads
-// only the branch that is taken, one page at a time, and keeps only the rows of the response.
+// direct holds the state of an evaluation that runs off the event loop and reads the engine
+// directly. It reads only the branch that is taken, one page at a time, and retains only the rows
+// of the response.
 type direct struct {
 	reader *mvcc.Reader
-	at     kv.Revision // the state before the transaction
-	// erased are the ranges that the transaction has deleted. Their keys are not among its changes.
+	at     kv.Revision // the revision that the transaction reads
+	// erased holds the ranges that the transaction has deleted. Their keys are not listed
+	// individually in evaluation.changes.
 	erased []kv.Span
-	out    *largeWrite // nil: the transaction has no effect
+	out    *largeWrite // receives the changes; nil if they are discarded
 }
 
-// engine is the reader, or nil if d is.
+// engine returns the engine reader, or nil if d is nil.
 func (d *direct) engine() *mvcc.Reader {
 	if d == nil {
 		return nil
@@ -37,7 +39,7 @@ func (d *direct) erases(k kv.Key) bool {
 	return slices.ContainsFunc(d.erased, func(s kv.Span) bool { return s.Contains(k) })
 }
 
-// stored is what the engine has of a key, or nil.
+// stored returns the key as stored in the engine at a revision, or nil if it is absent.
 func (d *direct) stored(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	v, ok, err := d.reader.Get(k, d.timestamp(at))
 	if err != nil || !ok {
@@ -46,13 +48,14 @@ func (d *direct) stored(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	return decodeVersion(k, &v)
 }
 
-// unleased reports whether no stored key of a span has a lease.
+// unleased reports whether it is certain that no stored key in the span has a lease.
 func (d *direct) unleased(s kv.Span) bool {
 	return d.out != nil && (d.out.leasedKeys == nil || !d.out.leasedKeys.Overlaps(s))
 }
 
-// eachKey visits the stored keys of a span that are not erased, with nothing but their Key. The lease
-// of a key is stored with its value, and large values are in blob files, which this does not read.
+// eachKey calls fn for each stored key in the span that is not erased, with only Key set. It avoids
+// reading values, which may be in blob files. The lease is stored with the value, so it is not
+// reported either.
 func (d *direct) eachKey(s kv.Span, fn func(kv.KeyValue) error) error {
 	for {
 		rows, resume, _, err := d.reader.Scan(mvcc.ScanArgs{Span: s, Timestamp: d.timestamp(0), KeysOnly: true})
@@ -67,10 +70,11 @@ func (d *direct) eachKey(s kv.Span, fn func(kv.KeyValue) error) error {
 	}
 }
 
-// errEnough ends a visit of rows early.
+// errEnough stops an iteration over rows early.
 var errEnough = errors.New("no more rows are needed")
 
-// oneDirect returns a key as of a revision, 0: now, or nil if it is absent.
+// oneDirect returns a key as of a revision, or nil if it is absent. Revision 0 means the current
+// state, including the transaction's own changes.
 func (e *evaluation) oneDirect(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	switch c := e.changed(k); {
 	case at != 0, c == nil && !e.direct.erases(k):
@@ -83,7 +87,7 @@ func (e *evaluation) oneDirect(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	}
 }
 
-// eachDirect implements each.
+// eachDirect implements each for a direct evaluation.
 func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(kv.KeyValue) error) error {
 	d := e.direct
 	if len(k.End) == 0 {
@@ -113,8 +117,8 @@ func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(k
 	return err
 }
 
-// countsApart reports whether the engine can count a range, so that no rows beyond its limit need to
-// be read.
+// canCountInEngine reports whether the engine can count the range by itself, so that no rows beyond
+// the range's limit have to be read.
 func (e *evaluation) canCountInEngine(q *kv.Range) bool {
 	if e.direct == nil || len(q.End) == 0 || !q.CountOnly && (q.Limit <= 0 || !plain(q)) {
 		return false
@@ -123,7 +127,7 @@ func (e *evaluation) canCountInEngine(q *kv.Range) bool {
 	return q.Revision != 0 || len(e.newer(s, 0)) == 0 && !slices.ContainsFunc(e.direct.erased, s.Overlaps)
 }
 
-// readCounted is read for a range that countsApart.
+// readCounted reads a range for which canCountInEngine is true.
 func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 	d := e.direct
 	if r.Count, err = d.reader.CountAt(q.Span(), d.timestamp(q.Revision)); err != nil || q.CountOnly {
@@ -146,7 +150,7 @@ func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 	return r, err
 }
 
-// checkErased refuses to put a key that the transaction has deleted as part of a range.
+// checkErased rejects a put of a key that the transaction has already deleted as part of a range.
 func (e *evaluation) checkErased(k kv.Key) error {
 	if e.direct == nil || !e.direct.erases(k) {
 		return nil

@@ -1,39 +1,52 @@
-// Package revision is the partition of a revisioned keyspace as its leader sees it: one transaction after the other, each change with the
-// next revision, as etcd has them. The node's loop drives one Partition for each replica; it speaks through Sink, never blocks, and drops
-// all its state with the term.
+// Package revision implements the leader of a revisioned keyspace's single partition. The leader
+// executes transactions serially and assigns the next revision to each transaction that changes
+// data, as etcd does. The node's event loop drives one Partition per replica. A Partition never
+// blocks, produces all its effects through Sink, and discards its leader state when the term ends.
 //
-// What happens to a request:
+// A request takes this path:
 //
 //	kv.Revised ─► Partition.Request
 //	                  │
-//	   writes ────────┼──────── reads
-//	      │                       │
-//	   gather         asks the   reads           at the newest committed revision, or at an old one: from history if that has
-//	      │           engine      │              the key, else from the engine, once it shows that revision
-//	   sequencer      decides in order of arrival, on what the engine had and what history has since
+//	      ┌── writes ─┴─ reads ─► served from history, or from the engine once
+//	      │                       the requested revision is applied
+//	   gather      reads ahead from the engine
 //	      │
-//	   largeWrite     in place of the two, if it needs many rows: evaluated off the loop (direct)
+//	   sequencer   evaluates in arrival order, on the gathered rows plus history
+//	      │        (largeWrite evaluates off the event loop if many rows are needed)
+//	   entry       one log command: key versions and lease rows
 //	      │
-//	   entry          one command of the log: versions, and rows of leases
+//	   Committed   the client gets its response; feed notifies watchers
 //	      │
-//	   Committed      the client is answered; feed tells those who wait for changes
-//	      │
-//	   Applied        the engine shows it; history forgets it
+//	   Applied     the changes are in the engine; history drops them
 //
-// The parts of a leader own their state: history (the revisions of the term, and changes on their way to the engine), sequencer, reads,
-// leases (who keeps their time), feed. An evaluation decides one transaction, and has no effect of its own.
-// receipts and rebuild.go tell a node the outcome of a write whose response was lost.
-// moment.go ties revisions to timestamps, for backups. gaps.go has the revisions that a restore skips.
+// Each part of the leader owns its state:
+//
+//   - history holds the term's revision counters and the changes that are not yet applied.
+//   - sequencer orders the writes. It "decides" a transaction by running an evaluation, which has
+//     no side effects, and then proposing the resulting changes.
+//   - reads holds the reads that wait for a revision to be applied.
+//   - leases tracks client leases and their expiry.
+//   - feed serves requests for changes, on which watches are built.
+//   - receipts, with rebuild.go, reports the outcome of a write whose response was lost.
+//
+// timestamps.go relates revisions to timestamps for backups, and gaps.go handles the revisions that
+// a restore skips. Types whose names end in Look are engine reads (see view.Look). Rule numbers
+// refer to docs/design/revisions.md.
 //
 // # Invariants
 //
-//   - Revisions are dense, except for recorded gaps. The next one is given to what is queued for the log; the log keeps the order, and a later leader
-//     begins with what is applied. So at most a tail is lost, and given again.
-//   - What the log has are effects: replicas read nothing to apply them.
-//   - A decision sees everything that was proposed before. Its answer leaves once all of that is committed.
-//   - A read shows the state at one revision, and that is at least the newest one that was committed when it came.
-//   - What reveals the state and is no write is answered under the node's lease.
-//   - Changes are told when they are committed, in order and whole revisions, and the mark beside them promises nothing more.
-//   - A write ID is executed at most once, and never after a query was told "not executed".
-//   - A lease lasts for its TTL at least: see leases.
+//   - Revisions are consecutive, except for recorded gaps. A revision is assigned when its entry is
+//     queued for the log, the log preserves that order, and a new leader starts from the applied
+//     state. A leader change can therefore lose only the newest revisions, which are then
+//     reassigned.
+//   - The log contains effects, not requests, so replicas apply entries without evaluating them.
+//   - A transaction observes all earlier proposals, and its response is sent only after those have
+//     been committed.
+//   - A read returns the state at a single revision. Unless it names an older revision, that is at
+//     least the newest revision committed when the read arrived.
+//   - A response that reveals state and has no log entry is sent only under the leader's lease.
+//   - Changes are reported after they are committed, in order and as whole revisions. The revision
+//     in the response never claims more than was delivered.
+//   - A write ID is executed at most once, and never after a query has reported it as not executed.
+//   - A client lease lasts at least its TTL (see leases).
 package revision

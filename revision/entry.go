@@ -8,33 +8,34 @@ import (
 	"github.com/kvd-db/kvd/partition/lead"
 )
 
-// entry is a decision on its way through the log.
+// entry is a decided command. It tracks the command from its proposal until it is applied.
 type entry struct {
 	leader    *leader
-	id        kv.WriteID   // zero: it leaves no receipt
-	oldest    kv.Revision  // of a transaction: the oldest revision that it may have read
-	revision  kv.Revision  // 0: it uses none
-	gc        kv.Timestamp // the new GC threshold; 0: as it is
-	compacted kv.Revision  // what is compacted then; 0: as it is
+	id        kv.WriteID   // zero if no receipt is recorded
+	oldest    kv.Revision  // for a transaction, the oldest revision that it may have read
+	revision  kv.Revision  // 0 if the entry consumes no revision
+	gc        kv.Timestamp // the new GC threshold; 0 if unchanged
+	compacted kv.Revision  // the new compacted revision; 0 if unchanged
 	changes   []change
 	versions  []command.Version
 	rows      []command.Row
-	attached  kv.Key      // the prefix of the rows that name the keys to delete, in place of changes
-	large     *largeWrite // has the changes encoded, in place of changes
-	unlisted  *kv.Span    // contains the changed keys, with attached or large
-	admitted  int         // bytes
+	attached  kv.Key      // replaces changes: prefix of the lease rows that list the keys to delete
+	large     *largeWrite // replaces changes: holds them already encoded
+	unlisted  *kv.Span    // covers the changed keys if attached or large is set
+	admitted  int         // bytes counted in sequencer.admitted
 
-	ticket  *lead.Ticket // nil: nobody asked
+	ticket  *lead.Ticket // nil if no request waits for the entry
 	answer  *kv.RevisedAnswer
 	decided kv.Instant
 }
 
-// entryBytesMax bounds what one decision writes. A longer message no other node takes: the partition would wait for it for ever.
+// entryBytesMax bounds the size of one entry. Other nodes would reject a larger message, and the
+// partition would wait forever for it to be committed.
 const entryBytesMax = kv.CommitBytesMax + 16<<20
 
-// bytesWritten is how much a change has in the log at most, with the rows of its leases.
+// bytesWritten returns an upper bound on the size of a change in the log, including its lease rows.
 func (c *change) bytesWritten() int {
-	const around = 32 // of the key's prefix in a row, lengths and the head
+	const around = 32 // overhead per item: row prefix, lengths and value head
 	n := around + len(c.Key) + len(c.Value)
 	var before kv.LeaseID
 	if c.previous.value != nil {
@@ -96,7 +97,8 @@ func (e *entry) Committed() (waits bool) {
 	return len(l.reads.waiting) > 0 || e.attached != nil || l.sequencer.large != nil
 }
 
-// response is the answer. Until it is decided, a write waits for the engine: for its own reads, and for those of the writes before it.
+// response builds the client's response. The time before the decision is reported as storage time,
+// because a write spends it waiting for its own engine reads and those of earlier writes.
 func (e *entry) response() *kv.Response {
 	r, p := e.leader.response(e.answer), e.leader.partition
 	if p.opts.TimeAll {

@@ -8,29 +8,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// evaluation decides one transaction. On the event loop it works on what a gather has read and on
-// the newer changes in the history; off the loop it reads the engine directly. Either way it sees
-// what the transaction itself has done so far, and it has no effect before its end.
+// evaluation computes the result and the changes of one transaction. On the event loop it uses the
+// rows of a gather, overlaid with the newer changes in the history. Off the event loop it reads the
+// engine directly. In both modes it observes the transaction's own earlier operations, and it does
+// not modify the leader's state.
 type evaluation struct {
-	direct   *direct // nil: it works on gathered
+	direct   *direct // nil if the evaluation uses gathered
 	gathered *gather
-	next     int      // want of the next comparison or operation
+	next     int      // index of the lookup for the next comparison or operation
 	history  *history // nil if direct
 	readable readable
 	leases   *leases // nil if direct
 	scope    *kv.LeaseScope
 	revision kv.Revision
-	oldest   kv.Revision // the oldest revision that it has read
+	oldest   kv.Revision // the oldest revision read so far
 	changes  []change
-	byKey    map[string]int // position in changes, once there are many
-	bytes    int            // that the changes have in the log
-	returned int            // bytes of the rows in the response
+	byKey    map[string]int // index into changes; nil while there are few
+	bytes    int            // size of the changes in the log
+	returned int            // size of the rows in the response, in bytes
 }
 
-// manyChanges is from when on changes are found by a map.
+// manyChanges is the number of changes at which byKey replaces a linear search.
 const manyChanges = 16
 
-// transaction evaluates comparisons on the state before the outermost transaction, and does one branch.
+// transaction evaluates all comparisons against the state before the outermost transaction, and
+// then executes the selected branches.
 func (e *evaluation) transaction(t *kv.Transaction) (kv.TransactionResult, *kv.Error) {
 	c, err := e.compare(t)
 	if err != nil {
@@ -41,13 +43,13 @@ func (e *evaluation) transaction(t *kv.Transaction) (kv.TransactionResult, *kv.E
 	return r, kv.AsError(err)
 }
 
-// choice is which branch a transaction takes, and the same for those within it.
+// choice records which branch a transaction and each of its nested transactions take.
 type choice struct {
 	succeeded bool
-	within    []choice // for each transaction in the branch taken
+	within    []choice // one per nested transaction in the selected branch
 }
 
-// compare makes all choices, before anything is done.
+// compare selects the branches of t and of its nested transactions, before any operation runs.
 func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
 	c.succeeded = true
 	for i := range t.Compares {
@@ -79,7 +81,7 @@ func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
 }
 
 func (e *evaluation) holds(c *kv.Compare) (bool, error) {
-	holds := c.Target != kv.CompareValue && compares(c, &kv.KeyValue{}) // if there is no key
+	holds := c.Target != kv.CompareValue && compares(c, &kv.KeyValue{}) // the result if no key matches
 	err := e.each(c.Keys, 0, c.Target != kv.CompareValue, func(x kv.KeyValue) error {
 		if holds = compares(c, &x); !holds {
 			return errEnough
@@ -117,7 +119,7 @@ func compares(c *kv.Compare, x *kv.KeyValue) bool {
 	return order == 0
 }
 
-// branches does what was chosen.
+// branches executes the operations of the selected branches.
 func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResult, err error) {
 	e.next += len(t.Compares)
 	r.Succeeded = c.succeeded
@@ -187,7 +189,7 @@ func (e *evaluation) keep(r *kv.Result, x kv.KeyValue) error {
 	return checkResponse(e.direct.engine(), e.returned)
 }
 
-// refusesPut checks the lease of a put.
+// validatePut checks that the put's lease exists and may be used for its key.
 func (s *leases) validatePut(scope *kv.LeaseScope, q *kv.RevisionPut) *kv.Error {
 	err := s.validateAttach(scope, q.Lease, q.Key)
 	if err == nil && !q.KeepLease && q.Lease != 0 && !s.has(q.Lease) {
@@ -259,7 +261,8 @@ func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
 	return r, err
 }
 
-// write accounts for a change in the log entry. A key changes once in a revision.
+// write counts a change against the size limit of the log entry. It rejects a second change to the
+// same key, because a key can change only once per revision.
 func (e *evaluation) write(c *change) error {
 	switch {
 	case e.changed(c.Key) != nil:
@@ -272,7 +275,7 @@ func (e *evaluation) write(c *change) error {
 	if e.bytes > entryBytesMax {
 		return kv.LimitError("bytes that one transaction writes", entryBytesMax, int64(e.bytes), "write or delete in several transactions")
 	}
-	// The entry is copied twice as often as a response.
+	// The entry counts double, because it is copied twice as often as a response.
 	return e.direct.engine().Keep(e.returned + 2*e.bytes)
 }
 
@@ -280,7 +283,7 @@ func writtenTwice(k kv.Key) *kv.Error {
 	return kv.Errorf(kv.Invalid, "the key %q is written twice in one transaction", []byte(k[kv.KeyspacePrefixBytes:]))
 }
 
-// change writes a change and remembers it for the later operations.
+// change calls write, and makes the change visible to the transaction's later operations.
 func (e *evaluation) change(c change) error {
 	if err := e.write(&c); err != nil {
 		return err
@@ -298,7 +301,7 @@ func (e *evaluation) change(c change) error {
 	return nil
 }
 
-// changed is what the transaction itself has done to a key; nil: nothing.
+// changed returns the transaction's own change to a key, or nil if there is none.
 func (e *evaluation) changed(k kv.Key) *change {
 	if e.byKey != nil {
 		if i, ok := e.byKey[string(k)]; ok {
@@ -314,7 +317,7 @@ func (e *evaluation) changed(k kv.Key) *change {
 	return nil
 }
 
-// one is what a single key is now; nil: absent.
+// one returns the current state of a single key, or nil if it is absent.
 func (e *evaluation) one(k kv.Key) (*kv.KeyValue, error) {
 	if e.direct != nil {
 		return e.oneDirect(k, 0)
@@ -328,8 +331,8 @@ func (e *evaluation) one(k kv.Key) (*kv.KeyValue, error) {
 	return nil, nil
 }
 
-// each calls fn, in order, for the keys of the comparison or operation at hand as of a revision, 0:
-// now. With heads their values may be cut off.
+// each calls fn, in key order, for the keys of the current comparison or operation as of a
+// revision. Revision 0 means the current state. If heads is set, the values may be truncated.
 func (e *evaluation) each(k kv.Keys, at kv.Revision, heads bool, fn func(kv.KeyValue) error) error {
 	switch {
 	case e.direct != nil:
@@ -349,7 +352,8 @@ func visit(rows []kv.KeyValue, fn func(kv.KeyValue) error) error {
 	return nil
 }
 
-// rows are the gathered keys of the want at hand, as of a revision, 0: now.
+// rows returns the rows of the current lookup as of a revision, with newer changes overlaid.
+// Revision 0 means the current state.
 func (e *evaluation) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 	rows := e.gathered.rows(e.next)
 	if len(k.End) != 0 {
@@ -373,7 +377,8 @@ func present(c *change) []kv.KeyValue {
 	return []kv.KeyValue{c.KeyValue}
 }
 
-// newer returns the changes in a span that the engine does not show, by key and each key once.
+// newer returns the changes in a span that the engine may not contain yet. The result is sorted by
+// key, and has only the newest change of each key.
 func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	if e.history != nil {
 		e.history.in(s, at, func(r *recent) { newer = append(newer, &r.change) })
@@ -393,7 +398,7 @@ func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	return newer
 }
 
-// merged puts newer changes in the place of what the engine had in a span.
+// merged overlays the newer changes in a span on the rows read from the engine.
 func (e *evaluation) merged(rows []kv.KeyValue, s kv.Span, at kv.Revision) []kv.KeyValue {
 	newer := e.newer(s, at)
 	if len(newer) == 0 {

@@ -8,56 +8,59 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// feed tells what changes. The newest committed revisions are in memory while somebody asks for them; older ones are read from the engine.
-// All that is told is committed, so it needs no lease.
+// feed serves requests for changes. While requests keep arriving, it holds the newest committed
+// revisions in memory. Older revisions are read from the engine. It reports only committed changes,
+// so its responses do not need the leader's lease.
 //
-// Invariant: ring has all revisions in (from, committed], each whole or, if it has very many
-// changes, as the span of their keys.
+// Invariant: ring contains every revision in (from, committed], either with all its changes or, if
+// there are very many, as the span of their keys.
 type feed struct {
 	leader      *leader
 	ring        txn.FIFO[ringEntry]
 	from        kv.Revision
 	bytes       int
-	lastRequest kv.Instant // when somebody last asked; 0: nobody does
+	lastRequest kv.Instant // time of the latest request; 0 while the feed is idle
 	waiting     []*poll    // oldest first
-	// previous: some of them want what was there before. Then the transactions gather it, so that the engine need not be asked again.
+	// previous is set once a request has asked for previous values. Transactions then read those
+	// values ahead, which saves the feed a second engine read.
 	previous bool
 }
 
-// revised is one revision with what it has changed.
+// ringEntry holds the changes of one revision.
 type ringEntry struct {
 	revision kv.Revision
-	changes  []change // nil: they are too many to search for each request, and the engine has them
-	span     kv.Span  // contains their keys, if changes is nil
+	changes  []change // nil if there are too many; they are then read from the engine
+	span     kv.Span  // covers the changed keys if changes is nil
 	bytes    int
 }
 
-// ringBytesPerChange limits the changes that the ring keeps of one revision, to 4,096 by default.
-// The event loop searches them for every request.
+// ringBytesPerChange limits the number of changes that the ring keeps for one revision to
+// RecentBytesMax / ringBytesPerChange, which is 4,096 by default. The event loop searches them for
+// every request.
 const ringBytesPerChange = 8 << 10
 
-// quietAfter is how long the newest changes are kept though nobody asks.
+// feedIdleTimeout is how long the ring is kept after the last request.
 const feedIdleTimeout = kv.Instant(30 * time.Second)
 
-// poll is somebody who waits for a change.
+// poll is a long-polling request that waits for a change.
 type poll struct {
 	in       *feed
 	ticket   lead.Ticket
 	q        *kv.Changes
-	seen     kv.Revision // nothing up to it concerns them
+	seen     kv.Revision // no matching change exists up to this revision
 	until    kv.Instant
 	finished bool
 }
 
 func (f *feed) begin() { f.from = f.leader.history.committed }
 
-// add takes a revision that is committed, with its changes or else a span that contains their keys.
+// add appends a committed revision, given either its changes or a span that covers their keys.
 func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 	if f.lastRequest == 0 {
 		f.from = r
 		return
 	}
-	if len(changes) == 0 && unlisted == nil { // a jump: the ring is indexed by consecutive revisions, so it restarts
+	if len(changes) == 0 && unlisted == nil { // a revision jump; restart the ring, which must be consecutive
 		f.ring, f.from, f.bytes = txn.FIFO[ringEntry]{}, r, 0
 		return
 	}
@@ -95,7 +98,9 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 	h := &f.leader.history
 	f.lastRequest = f.leader.partition.sink.Now()
 	f.previous = f.previous || q.Previous
-	if q.After+1 < h.compacted && (q.Wait <= 0 || q.After < f.from) { // who waits follows the changes: a compaction must not overtake them
+	// A long-polling watcher is served from the ring even after a compaction, so that a compaction
+	// cannot cancel a watcher that is keeping up.
+	if q.After+1 < h.compacted && (q.Wait <= 0 || q.After < f.from) {
 		f.leader.replyUnderLease(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
@@ -120,7 +125,8 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 	f.waiting = append(f.waiting, p)
 }
 
-// fromEngine responds once all that is committed is applied: the engine may not show After yet.
+// fromEngine serves a request from the engine. It first waits until all committed revisions are
+// applied, because the engine may not have reached q.After yet.
 func (f *feed) fromEngine(id RequestID, q *kv.Changes) {
 	h := &f.leader.history
 	f.leader.reads.await(id, h.committed, &changesLook{q: q, upTo: h.committed, compacted: h.compacted})
@@ -130,7 +136,7 @@ func (f *feed) reply(id RequestID, p page) {
 	f.leader.partition.sink.Reply(id, f.leader.response(p.answer(f.leader.history.compacted)), nil)
 }
 
-// page is what is in memory behind a revision, if any of it is asked for.
+// page returns the changes in the ring that come after revision seen and match q.
 func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
 	left := pageBytes(q)
 	p, span := page{upTo: f.leader.history.committed}, q.Span()
@@ -162,7 +168,8 @@ func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
 	return p
 }
 
-// tell responds with a page that is not empty, after the engine has supplied what it lacks.
+// replyWithPage responds with a non-empty page. It first reads from the engine any previous values
+// or omitted changes that the request needs.
 func (f *feed) replyWithPage(id RequestID, q *kv.Changes, p page) {
 	if p.unknown {
 		f.leader.reads.await(id, p.upTo, &previousLook{q: q, page: p, compacted: f.leader.history.compacted})
@@ -185,7 +192,7 @@ func publicChange(c *change, previous bool) kv.Change {
 	return x
 }
 
-// run tells those who wait what has come since.
+// run responds to the waiting polls for which matching changes have been committed.
 func (f *feed) run() {
 	left := f.waiting[:0]
 	for _, p := range f.waiting {
@@ -197,7 +204,7 @@ func (f *feed) run() {
 	f.waiting = left
 }
 
-// waits reports whether there is still nothing for somebody.
+// waits responds to a poll if possible, and reports whether the poll must keep waiting.
 func (f *feed) waits(p *poll) bool {
 	committed := f.leader.history.committed
 	switch {
@@ -205,7 +212,7 @@ func (f *feed) waits(p *poll) bool {
 		return false
 	case p.seen >= committed:
 		return true
-	case p.seen < f.from: // memory has moved on: what they miss is read from the engine when they ask again
+	case p.seen < f.from: // dropped from the ring; the next request reads the engine
 		f.leader.requests.Remove(&p.ticket)
 		f.reply(p.ticket.ID, page{upTo: p.seen})
 		return false
@@ -220,7 +227,7 @@ func (f *feed) waits(p *poll) bool {
 	return false
 }
 
-// tick answers those who have waited long enough, and forgets what nobody asks for.
+// tick responds to the polls whose wait time has elapsed, and empties the ring if the feed is idle.
 func (f *feed) tick() {
 	now := f.leader.partition.sink.Now()
 	for _, p := range f.waiting {

@@ -9,13 +9,15 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// revisionMax bounds jumps. It leaves room below the largest revision that etcd's API can carry.
+// revisionMax bounds the target of a jump. It leaves headroom below the largest revision that
+// etcd's API can represent.
 const revisionMax kv.Revision = 1 << 62
 
-// jump raises the revision of a keyspace that is in use (rule R31).
+// jump advances the revision of a live keyspace, and records the skipped revisions as a gap (rule
+// R31).
 func (l *leader) jump(id RequestID, to kv.Revision) {
 	h := &l.history
-	// A gap is needed until the GC threshold has passed it: see raiseThreshold.
+	// A gap must be kept until the GC threshold has passed it (see raiseThreshold).
 	gaps := h.gaps.Between(kv.Revision(h.threshold), h.proposed)
 	switch {
 	case to <= h.proposed:
@@ -35,15 +37,17 @@ func tooManyGaps(n int) *kv.Error {
 	return kv.LimitError("gaps in the revisions of a keyspace", kv.RevisionGapsMax, int64(n), "compact the keyspace")
 }
 
-// skipped is the error for a revision in a gap. Clients treat it as a compaction and read again.
+// skipped returns the error for a revision inside a gap. Clients handle it like a compaction, and
+// read the keys again.
 func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
 	e := kv.Errorf(kv.TooOld, "revision %d was skipped by a restore, which went from revision %d to %d: read the keys again", at, g.After, g.To)
 	e.Oldest = kv.Timestamp(g.To)
 	return e
 }
 
-// checkFollower refuses a client that follows changes and has seen a revision in a gap, because it
-// saw a history that is lost (rule R30). It may start at the gap's end, which the error names.
+// checkWatchStart rejects a watcher that has seen a revision inside a gap, because that revision
+// belongs to a lost history (rule R30). The watcher may restart at the end of the gap, which the
+// error names.
 func checkWatchStart(gaps kv.RevisionGaps, after kv.Revision) *kv.Error {
 	if g, ok := gaps.Around(after); ok && after+1 < g.To {
 		return skipped(after+1, g)
@@ -69,7 +73,8 @@ func readGaps(value *codec.Reader) (gaps kv.RevisionGaps) {
 	return gaps
 }
 
-// readableShown is the revisions that a replica can serve, given the newest one that it has applied.
+// appliedReadable returns the revisions that a replica can serve, given its newest applied
+// revision.
 func appliedReadable(r *mvcc.Reader, k kv.KeyspaceID, newest kv.Revision) (shown readable, err error) {
 	shown.newest = newest
 	if shown.oldest, err = appliedCompaction(r, k); err != nil {

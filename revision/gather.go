@@ -8,29 +8,30 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// gather asks the engine for all that a transaction may need to know, whichever branch it takes: one want for each comparison and
-// operation, in the order of the request (plan). An evaluation uses them in the same order. Wants that exceed its room are
+// gather reads ahead from the engine all rows that a transaction may need, for both of its
+// branches. It has one lookup per comparison and operation, in request order (see plan), and an
+// evaluation consumes the lookups in the same order. Lookups that exceed the gatherBudget are
 // skipped, which matters only if the evaluation reaches one of them.
 type gather struct {
 	lookups   []lookup
-	found     [][]kv.KeyValue // for each want: the keys that are there, in order
-	small     [3]lookup       // room for most
-	whole     bool            // the values of overwritten keys are read too
-	rangeKeys int             // how many keys of ranges it may hold
+	found     [][]kv.KeyValue // the rows of each lookup, in key order
+	small     [3]lookup       // inline storage for lookups, enough for most transactions
+	whole     bool            // also read the values of overwritten keys
+	rangeKeys int             // maximum total number of keys read for ranges
 }
 
-// want is what one comparison or operation needs.
+// lookup describes the rows that one comparison or operation needs.
 type lookup struct {
 	kv.Keys
-	at      kv.Revision // 0: whatever is newest
-	heads   bool        // values are not needed
-	cut     bool        // of a single key: its value is not there
-	skipped bool        // its rows are not there
-	same    int         // 1 + the earlier want that has asked for the same; 0: none has
+	at      kv.Revision // 0 means the newest revision
+	heads   bool        // only the metadata is needed, not the values
+	cut     bool        // for a single key, the row was returned without its value
+	skipped bool        // the rows were not read
+	same    int         // 1 + the index of an earlier lookup of the same key; 0 if none
 }
 
-// newGather is for a transaction. With whole it has the values of the keys that are overwritten, also where nobody but those who watch
-// wants to know them.
+// newGather plans the lookups of a transaction. If whole is set, the values of overwritten keys are
+// read even if the transaction does not need them, so that watchers can receive them.
 func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
 	g := &gather{whole: whole, rangeKeys: rangeKeys}
 	g.lookups = g.small[:0]
@@ -38,7 +39,7 @@ func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
 	return g
 }
 
-// plan visits comparisons, then one branch, then the other.
+// plan adds the lookups for the comparisons, the Then branch and the Else branch, in that order.
 func (g *gather) plan(t *kv.Transaction) {
 	for i := range t.Compares {
 		c := &t.Compares[i]
@@ -52,7 +53,8 @@ func (g *gather) plan(t *kv.Transaction) {
 			case o.Put != nil:
 				g.add(lookup{Keys: kv.Keys{Key: o.Put.Key}, heads: !g.whole && !o.Put.Previous && !o.Put.KeepValue})
 			case o.Delete != nil:
-				// Whoever watches wants to know what a single key had; of many it is looked up if need be.
+				// The old value of a single key is read for watchers. Those of a range are read
+				// later, and only if a watcher requests them.
 				g.add(lookup{Keys: o.Delete.Keys, heads: !o.Delete.Previous && len(o.Delete.End) != 0})
 			case o.Transaction != nil:
 				g.plan(o.Transaction)
@@ -61,10 +63,10 @@ func (g *gather) plan(t *kv.Transaction) {
 	}
 }
 
-// lengthOf is how long the engine may take for a transaction.
+// lengthOf returns the scheduling class of a transaction's engine reads.
 func lengthOf(t *kv.Transaction) view.Length { return newGather(t, false, 0).Length() }
 
-// wantsOf is how many wants the operations have.
+// countLookups returns the number of lookups that plan adds for a branch.
 func countLookups(branch []kv.Operation) (n int) {
 	for i := range branch {
 		if t := branch[i].Transaction; t != nil {
@@ -76,7 +78,8 @@ func countLookups(branch []kv.Operation) (n int) {
 	return n
 }
 
-// sameKeysLook is how many wants before one are looked at: a guarded update names its key two or three times in a row.
+// sameKeyWindow is the number of preceding lookups that are searched for the same key. A
+// conditional update names its key two or three times in a row.
 const sameKeyWindow = 3
 
 func (g *gather) add(w lookup) {
@@ -96,7 +99,7 @@ func (g *gather) add(w lookup) {
 	g.lookups = append(g.lookups, w)
 }
 
-// first is the want that was read for want i.
+// first returns the index of the lookup that holds the rows for lookup i.
 func (g *gather) first(i int) int {
 	if same := g.lookups[i].same; same != 0 {
 		return same - 1
@@ -104,16 +107,16 @@ func (g *gather) first(i int) int {
 	return i
 }
 
-// rows is what the engine had for a want.
+// rows returns the rows that were read for lookup i.
 func (g *gather) rows(i int) []kv.KeyValue { return g.found[g.first(i)] }
 
-// lacksValue reports whether x is what the engine had for a want, without its value.
+// lacksValue reports whether x is the row of lookup i and was read without its value.
 func (g *gather) lacksValue(i int, x *kv.KeyValue) bool {
 	i = g.first(i)
 	return g.lookups[i].cut && x == &g.found[i][0]
 }
 
-// errNotGathered ends an evaluation that needs a skipped want. Clients never see it.
+// errNotGathered aborts an evaluation that needs a skipped lookup. It never reaches a client.
 var errNotGathered = kv.Errorf(kv.Internal, "a transaction needs rows that were not read: report this")
 
 func (g *gather) skipped(i int) bool { return g.lookups[g.first(i)].skipped }
@@ -164,7 +167,7 @@ func (g *gather) read(r *mvcc.Reader) error {
 	return nil
 }
 
-// take keeps what a single key has.
+// take stores v as the result of the single-key lookup i.
 func (g *gather) take(i int, v *mvcc.Version) error {
 	x, err := decodeVersion(g.lookups[i].Key, v)
 	if g.lookups[i].cut = v.Cut; x != nil {
@@ -176,10 +179,11 @@ func (g *gather) take(i int, v *mvcc.Version) error {
 	return err
 }
 
-// room is how much more a gather may hold.
+// gatherBudget is the number of keys and bytes that a gather may still read.
 type gatherBudget struct{ keys, bytes int }
 
-// gatherBytesMax bounds the memory that a transaction holds while it waits for its turn.
+// gatherBytesMax bounds the memory that a transaction holds while it waits in the sequencer's
+// queue.
 const gatherBytesMax = 16 << 20
 
 func (g *gather) scan(r *mvcc.Reader, i int, left *gatherBudget) error {
@@ -194,14 +198,14 @@ func (g *gather) scan(r *mvcc.Reader, i int, left *gatherBudget) error {
 		g.found[i] = append(g.found[i], x)
 		return r.Keep(gatherBytesMax - left.bytes)
 	})
-	if err == errEnough { // the keys stay used up, which bounds the work of later ranges
+	if err == errEnough { // the key budget is not refunded, which bounds later scans
 		w.skipped, g.found[i], left.bytes = true, nil, before
 		return nil
 	}
 	return err
 }
 
-// pages calls fn for all keys of a span as of a revision, in order.
+// pages scans a span page by page, and calls fn for each key in order.
 func pages(r *mvcc.Reader, args mvcc.ScanArgs, fn func(kv.KeyValue) error) error {
 	for {
 		rows, resume, _, err := r.Scan(args)

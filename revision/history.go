@@ -9,44 +9,46 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// history is how far the revisions of a term have come, and the changes that the engine may not show yet. Together with the engine's
-// state it is the state that proposals are decided on. That is exact, since entries are applied in the order of their revisions.
+// history holds the revision counters of a term, and the changes that the engine may not contain
+// yet. Transactions are evaluated on the engine's state overlaid with these changes. The result is
+// exact, because entries are applied in revision order.
 //
-// Invariant: a change that is proposed is here until it is applied, and for as long as a transaction waits that may have read the
-// engine before that.
+// Invariant: a proposed change stays in the history until it is applied, and for as long as any
+// waiting transaction may have read the engine before it was applied.
 type history struct {
-	proposed  kv.Revision // the newest revision that was given away
+	proposed  kv.Revision // the newest revision assigned
 	committed kv.Revision
 	applied   kv.Revision
-	compacted kv.Revision // reads below it are refused; 0: none are
-	// compacting is what compacted will be once all that is proposed is committed. Nobody is told before: it may be lost with this leader.
+	compacted kv.Revision // reads below this revision are rejected; 0 if never compacted
+	// compacting is the value that compacted will have once all proposals are committed. Clients
+	// must not learn it earlier, because a leader change may lose the proposal.
 	compacting kv.Revision
-	threshold  kv.Timestamp // of garbage collection, including what is proposed
-	// gaps include those that are proposed. The slice is replaced, never changed: reads share it.
+	threshold  kv.Timestamp // the GC threshold, including proposed changes to it
+	// gaps includes proposed gaps. Reads share the slice, so it is replaced and never modified.
 	gaps kv.RevisionGaps
 
 	byKey *btree.BTreeG[*recent]
 	order txn.FIFO[*recent]
-	probe recent // what byKey is asked with
+	probe recent // reusable search key for byKey
 }
 
-// recent is a change on its way to the engine.
+// recent is a change in the history.
 type recent struct {
 	change
-	older, newer *recent // changes of the same key
+	older, newer *recent // adjacent changes to the same key
 }
 
-// change is what a transaction does to one key.
+// change is the effect of a transaction on one key.
 type change struct {
-	kv.KeyValue // of a deletion only Key and ModRevision
+	kv.KeyValue // only Key and ModRevision are set for a deletion
 	deleted     bool
 	previous    previous
 }
 
-// previous is what was there before a change.
+// previous is the state of a key before a change.
 type previous struct {
 	known bool
-	value *kv.KeyValue // nil: nothing
+	value *kv.KeyValue // nil if the key was absent
 }
 
 func newHistory() history {
@@ -59,7 +61,7 @@ func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
 	h.compacted, h.compacting = compacted, compacted
 }
 
-// add takes a change that was decided. Those of a key come in the order of their revisions.
+// add records a decided change. Changes to one key must be added in revision order.
 func (h *history) add(c change) {
 	r := &recent{change: c}
 	if older, ok := h.byKey.ReplaceOrInsert(r); ok {
@@ -68,7 +70,7 @@ func (h *history) add(c change) {
 	h.order.Push(r)
 }
 
-// trim drops what the engine shows to everybody who asks it: what is applied, up to a revision.
+// trim drops the changes up to a revision, provided that they are applied.
 func (h *history) trim(upTo kv.Revision) {
 	upTo = min(upTo, h.applied)
 	for h.order.Len() > 0 && (*h.order.At(0)).ModRevision <= upTo {
@@ -81,7 +83,8 @@ func (h *history) trim(upTo kv.Revision) {
 	}
 }
 
-// newest is the newest change of a key at or below a revision, 0: of all; nil: the engine has it.
+// newest returns the newest change to a key at or below a revision, where 0 means no bound. It
+// returns nil if there is none, in which case the engine's version is current.
 func (h *history) newest(k kv.Key, at kv.Revision) *recent {
 	h.probe.Key = k
 	r, _ := h.byKey.Get(&h.probe)
@@ -95,7 +98,8 @@ func (r *recent) atOrBelow(at kv.Revision) *recent {
 	return r
 }
 
-// in calls fn for the newest change at or below a revision of each key of a span, in order.
+// in calls fn, in key order, with the newest change at or below a revision for each key in the
+// span.
 func (h *history) in(s kv.Span, at kv.Revision, fn func(*recent)) {
 	visit := func(r *recent) bool {
 		if len(s.End) != 0 && bytes.Compare(r.Key, s.End) >= 0 {
@@ -110,7 +114,7 @@ func (h *history) in(s kv.Span, at kv.Revision, fn func(*recent)) {
 	h.byKey.AscendGreaterOrEqual(&h.probe, visit)
 }
 
-// unappliedIn reports whether the engine lacks something of a span at a revision.
+// unappliedIn reports whether any of the keys has an unapplied change at or below a revision.
 func (h *history) unappliedIn(k kv.Keys, at kv.Revision) bool {
 	if at <= h.applied {
 		return false
@@ -120,18 +124,19 @@ func (h *history) unappliedIn(k kv.Keys, at kv.Revision) bool {
 	return lacks
 }
 
-// readable is the revisions that can be asked for.
+// readable returns the revisions that a read may request.
 func (h *history) readable() readable {
 	return readable{oldest: h.compacted, newest: h.proposed, gaps: h.gaps}
 }
 
-// readable is revisions, both ends included, except those in gaps; oldest 0: from the first one on.
+// readable is an inclusive range of revisions, excluding the gaps. An oldest of 0 means that the
+// range starts at the first revision.
 type readable struct {
 	oldest, newest kv.Revision
 	gaps           kv.RevisionGaps
 }
 
-// check refuses a revision that cannot be read.
+// check returns an error if the revision is compacted, in the future or inside a gap.
 func (r readable) check(at kv.Revision) *kv.Error {
 	switch {
 	case at == 0:

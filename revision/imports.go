@@ -8,15 +8,17 @@ import (
 	"github.com/kvd-db/kvd/partition/lead"
 )
 
-// imports are how a keyspace gets the history of another store. A row says that one is under way: a later leader goes on refusing all else.
+// imports loads the history of another store into an empty keyspace, one page at a time. A stored
+// row marks the import as in progress, so that a later leader also rejects other requests.
 type imports struct {
 	leader     *leader
 	inProgress bool
 	id         uint64
-	ends       bool // its last page is on its way to the engine: none may follow
+	ends       bool // the last page has been proposed, and no page may follow
 }
 
-// refuses reports whether the keyspace is not there yet for anything but its import.
+// validate returns an error if an import is in progress, unless q is a further page or a state
+// query.
 func (s *imports) validate(q *kv.Revised) *kv.Error {
 	if !s.inProgress || q.Import != nil && !s.ends || q.State != nil {
 		return nil
@@ -36,7 +38,7 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 		l.replyUnderLease(id, nil, err)
 		return
 	}
-	if l.sequencer.queue.Len() > 0 { // they may write, and came first
+	if l.sequencer.queue.Len() > 0 { // queued transactions arrived first and may write
 		e := kv.Errorf(kv.Unavailable, "transactions are under way in the keyspace: only one in which nothing was ever written can take the history of another store")
 		e.Partition = l.partition.id
 		l.partition.sink.Reply(id, nil, e)
@@ -57,7 +59,8 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 	l.proposals.Add(x)
 }
 
-// foreign refuses a page that does not go on with what is here.
+// checkSameImport rejects a page that neither continues the import in progress nor starts a new
+// import.
 func (s *imports) checkSameImport(q *kv.Import) *kv.Error {
 	switch {
 	case s.inProgress && s.id != q.ID:
@@ -68,7 +71,8 @@ func (s *imports) checkSameImport(q *kv.Import) *kv.Error {
 	return nil
 }
 
-// rows are the leases of a page, and whether more is to come.
+// rows returns the rows that a page writes: its leases, and the marker of an import in progress.
+// The last page deletes the marker, and stores the compacted revision and the gaps.
 func (s *imports) rows(q *kv.Import) (rows []command.Row) {
 	keyspace := s.leader.desc.Keyspace
 	for i := range q.Leases {
@@ -90,7 +94,7 @@ func (s *imports) rows(q *kv.Import) (rows []command.Row) {
 	return append(rows, command.Row{Key: rowKey(keyspace, rowImport)})
 }
 
-// importEntry is a page on its way through the log.
+// importEntry is the proposal for one page of an import.
 type importEntry struct {
 	in       *imports
 	ticket   lead.Ticket
@@ -114,7 +118,8 @@ func (x *importEntry) Taken() { x.versions, x.rows = nil, nil }
 // Committed implements lead.Proposal.
 func (x *importEntry) Committed() (waits bool) { return true }
 
-// Applied implements lead.Proposal. After the last page the term begins anew, with what was imported.
+// Applied implements lead.Proposal. After the last page, the leader reloads its state from the
+// engine.
 func (x *importEntry) Applied() {
 	l := x.in.leader
 	if l.requests.Has(&x.ticket) {

@@ -9,45 +9,46 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// largeWrite is a transaction that needs more rows than a gather holds (rule R5a). It is evaluated
-// and encoded off the event loop, on an engine that shows all earlier revisions, while no other
-// revision is given away. Its changes never enter the history.
+// largeWrite is a transaction that needs more rows than a gather can hold (rule R5a). It is
+// evaluated and encoded off the event loop, after all earlier revisions have been applied. Other
+// writes wait in the meantime. Its changes never enter the history.
 //
-// The fields below moved belong to Execute until the result is back.
+// While Execute runs, it owns all fields declared after moved.
 type largeWrite struct {
 	of    *transaction
 	phase largePhase
 	moved kv.Instant // when moveKeys last ran
 
-	leasedKeys *kv.Span // contains all keys that have a lease; nil: none has
+	leasedKeys *kv.Span // covers all keys that have a lease; nil if there are none
 
-	readable readable // its newest revision is the state that is evaluated
+	readable readable // the transaction is evaluated at readable.newest
 	result   kv.TransactionResult
 	err      *kv.Error
 	oldest   kv.Revision // the oldest revision that was read
 	encoded  *command.ReviseBuilder
-	written  []kv.Span         // cover all changes
-	leased   []*kv.RevisionPut // their leases are checked on the event loop
-	moves    []leaseMove       // not yet made in the leader's leases
+	written  []kv.Span         // spans that cover all changes
+	leased   []*kv.RevisionPut // puts whose leases must be validated on the event loop
+	moves    []leaseMove       // not yet reflected in the leader's leases
 }
 
 type largePhase uint8
 
 const (
-	largeWaiting   largePhase = iota // for earlier revisions to be applied
-	largeRunning                     // off the event loop
-	largeEvaluated                   // to be decided
+	largeWaiting   largePhase = iota // waiting for earlier revisions to be applied
+	largeRunning                     // being evaluated off the event loop
+	largeEvaluated                   // evaluated, and waiting to be decided
 	largeProposed
 	largeApplied
 )
 
-// leaseMove is a key that leaves a lease, joins one, or both.
+// leaseMove records that a key is detached from a lease, attached to a lease, or both.
 type leaseMove struct {
 	key      kv.Key
 	from, to kv.LeaseID
 }
 
-// writtenSpansMax bounds the spans that each request is compared with.
+// writtenSpansMax bounds largeWrite.written, which every request is checked against. Beyond the
+// limit, the whole keyspace counts as written.
 const writtenSpansMax = 128
 
 // Length implements view.Look.
@@ -72,7 +73,7 @@ func (w *largeWrite) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if len(w.written) > writtenSpansMax {
 		w.written = []kv.Span{kv.Keyspace{ID: w.written[0].Start.Keyspace()}.Span()}
 	}
-	if w.err != nil && w.err.Kind == kv.Corruption { // the node must see it
+	if w.err != nil && w.err.Kind == kv.Corruption { // corruption must be reported to the node
 		return view.Failed(w.err)
 	}
 	return &view.Result{}
@@ -97,33 +98,33 @@ func (w *largeWrite) add(c *change) int {
 	return w.encoded.Len(nil)
 }
 
-// read takes the end of Execute.
+// read handles the result of Execute on the event loop.
 func (w *largeWrite) read(r *view.Result) {
 	if w.phase = largeEvaluated; r.Err != nil {
 		w.of.err = r.Err
 	}
 }
 
-// hides reports whether keys may have changes that are not in the history, and that the engine or
-// the leases do not show yet. w may be nil.
+// hides reports whether w may change any of the keys. Such changes are not in the history, and may
+// not have reached the engine or the leases yet. w may be nil.
 func (w *largeWrite) hides(k kv.Keys) bool {
 	return w != nil && w.phase >= largeProposed && slices.ContainsFunc(w.written, k.Span().Overlaps)
 }
 
-// holdsBack reports whether a request must wait until the large write has ended, because it would
-// take a revision or see the keys of a lease. w may be nil.
+// holdsBack reports whether a request must wait until the large write has finished, because the
+// request would consume a revision or list the keys of a lease. w may be nil.
 func (w *largeWrite) holdsBack(q *kv.Revised) bool {
 	return w != nil && q.Lease != nil && (q.Lease.Revoke != 0 || q.Lease.Look != nil && q.Lease.Look.Keys)
 }
 
-// advanceLarge takes the next step of the large write, if there is one. It reports whether the
-// transactions behind it may be decided.
+// advanceLarge moves the current large write, if any, to its next phase. It reports whether the
+// transactions queued behind it may be decided.
 func (s *sequencer) advanceLarge() bool {
 	w, l, h := s.large, s.leader, &s.leader.history
 	if w == nil {
 		return true
 	}
-	// A jump or a compaction has overtaken the evaluation.
+	// Evaluate again if a jump or a compaction has invalidated the result.
 	if w.phase == largeEvaluated && w.of.err == nil && (w.readable.newest != h.proposed || w.oldest < h.compacting) {
 		w.phase = largeWaiting
 	}
@@ -142,7 +143,8 @@ func (s *sequencer) advanceLarge() bool {
 	if w.phase >= largeProposed {
 		s.moveKeys(w)
 	}
-	if s.large == nil { // before the next one begins, so that a series of them starves nothing
+	// Run expiries and parked requests now, so that consecutive large writes cannot starve them.
+	if s.large == nil {
 		l.leases.tick()
 		l.unpark()
 	}
@@ -156,7 +158,7 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 		return
 	}
 	err := w.err
-	for _, q := range slices.Backward(w.leased) { // the earliest error counts
+	for _, q := range slices.Backward(w.leased) { // iterate backward, so that the first put's error wins
 		if refused := l.leases.validatePut(x.scope, q); refused != nil {
 			err = refused
 		}
@@ -167,8 +169,9 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 	}
 }
 
-// moveKeys brings the leases up to date in steps, and ends the large write once it is also applied.
-// Each turn of the event loop takes one step, and there are ticks as long as there are leases.
+// moveKeys applies a bounded number of lease moves per event-loop iteration. It finishes the large
+// write once no moves remain and its entry is applied. Progress is guaranteed, because the
+// partition receives ticks as long as it has leases.
 func (s *sequencer) moveKeys(w *largeWrite) {
 	n := min(len(w.moves), 4*s.leader.partition.opts.RangeKeysMax)
 	now := s.leader.partition.sink.Now()
@@ -178,14 +181,14 @@ func (s *sequencer) moveKeys(w *largeWrite) {
 	w.moved = now
 	for _, m := range w.moves[:n] {
 		c := change{KeyValue: kv.KeyValue{Key: m.key, Lease: m.to}, previous: previous{value: &kv.KeyValue{Lease: m.from}}}
-		s.leader.leases.changed(nil, &c) // the entry has the rows already
+		s.leader.leases.changed(nil, &c) // the entry already contains the lease rows
 	}
 	if w.moves = w.moves[n:]; len(w.moves) == 0 && w.phase == largeApplied {
 		s.large = nil
 	}
 }
 
-// span contains all keys that have a lease; nil: none has.
+// span returns a span that covers all keys with a lease, or nil if there are none.
 func (s *leases) span() *kv.Span {
 	var all lease
 	s.byID.Ascend(func(x *lease) bool {

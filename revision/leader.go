@@ -8,14 +8,14 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// leader is what a partition knows in one term.
+// leader holds the state of a partition's leader for one term.
 type leader struct {
 	partition *Partition
 	term      kv.Term
 	desc      *kv.Descriptor
-	index     kv.LogIndex // applied
-	restoring bool        // what the term begins with is not known yet
-	failed    bool        // to read it: it is tried again
+	index     kv.LogIndex // the applied index
+	restoring bool        // the term's initial state is still being loaded
+	failed    bool        // loading failed, and the next tick retries it
 
 	requests  lead.Requests
 	proposals lead.Proposals
@@ -26,27 +26,27 @@ type leader struct {
 	feed      feed
 	imports   imports
 	receipts  receipts
-	endpoints []kv.Endpoint // by node
+	endpoints []kv.Endpoint // sorted by node ID
 }
 
-// parked is a request that came before the leader knew what the term begins with, or that waits for
-// the end of a large write.
+// parked is a request that waits until the leader has loaded its initial state, or until a large
+// write has finished.
 type parked struct {
 	leader  *leader
 	ticket  lead.Ticket
 	request *kv.Revised
 }
 
-// restore asks the engine for what the term begins with.
+// restore starts loading the term's initial state from the engine.
 func (l *leader) restore() {
 	l.failed = false
 	l.partition.sink.Read(&view.Task{Partition: l.partition.id, Term: l.term, Look: &restore{keyspace: l.desc.Keyspace}, Owner: l})
 }
 
-// read begins the term.
+// read installs the state loaded by restore, and admits the parked requests.
 func (l *leader) read(r *view.Result) {
 	if r.Err != nil {
-		l.failed = true // damage ends the replica: this is something else
+		l.failed = true // not corruption, which would have stopped the replica
 		return
 	}
 	found := r.Found.(*restored)
@@ -61,7 +61,7 @@ func (l *leader) read(r *view.Result) {
 	l.unpark()
 }
 
-// park keeps a request for unpark.
+// park defers a request until unpark is called.
 func (l *leader) park(id RequestID, q *kv.Revised) {
 	w := &parked{leader: l, request: q}
 	l.requests.Add(&w.ticket, id, w)
@@ -69,7 +69,7 @@ func (l *leader) park(id RequestID, q *kv.Revised) {
 
 // unpark admits the parked requests.
 func (l *leader) unpark() {
-	for _, t := range slices.Collect(l.requests.All()) { // admitting some adds others
+	for _, t := range slices.Collect(l.requests.All()) { // iterate over a copy, because admit adds requests
 		if w, ok := t.Work.(*parked); ok {
 			l.requests.Remove(t)
 			l.admit(t.ID, w.request)
@@ -77,13 +77,13 @@ func (l *leader) unpark() {
 	}
 }
 
-// admit begins a request.
+// admit validates a request and dispatches it by type.
 func (l *leader) admit(id RequestID, q *kv.Revised) {
 	err := check(q, l.desc.Span)
 	if err == nil {
 		err = l.imports.validate(q)
 	}
-	if err == nil && q.Transaction == nil { // a transaction is decided later, all else right here
+	if err == nil && q.Transaction == nil { // a transaction's write ID is validated when it is decided
 		err = l.receipts.validate(q.ID)
 	}
 	if err != nil {
@@ -116,7 +116,7 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	}
 }
 
-// run goes on with everything that may have become possible.
+// run resumes all work that may have become unblocked.
 func (l *leader) run() {
 	if l.restoring {
 		return
@@ -127,7 +127,8 @@ func (l *leader) run() {
 	l.feed.run()
 }
 
-// prove gives an answer that reveals the state and comes from memory: it needs the lease.
+// replyUnderLease sends a response that was computed from memory. The response reveals state, so
+// the node sends it only after confirming that it is still the leader.
 func (l *leader) replyUnderLease(id RequestID, a *kv.RevisedAnswer, err *kv.Error) {
 	r := &view.Result{Err: err}
 	if err == nil {
@@ -136,7 +137,8 @@ func (l *leader) replyUnderLease(id RequestID, a *kv.RevisedAnswer, err *kv.Erro
 	l.partition.sink.Read(&view.Task{Request: id, Partition: l.partition.id, Term: l.term, Serve: true, Known: r})
 }
 
-// look has the engine asked for an answer, which needs the lease.
+// look serves a request with an engine read. The node sends the result only after confirming that
+// it is still the leader.
 func (l *leader) look(id RequestID, x view.Look) {
 	l.partition.sink.Read(&view.Task{Request: id, Partition: l.partition.id, Term: l.term, Serve: true, Look: x})
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// leaseRequest is a request about leases that waits until what it has decided, or may reveal, is committed.
+// leaseRequest is a request that waits until its own entry, or the earlier entries that its
+// response may reveal, are committed. Compactions, jumps, state queries and receipt queries use it
+// too.
 type leaseRequest struct {
 	in       *leader
 	ticket   lead.Ticket
@@ -60,7 +62,7 @@ func (s *leases) validateRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.E
 	return nil
 }
 
-// say answers with what is decided, once it is committed.
+// reply responds with the current proposed state, once that state is committed.
 func (s *leases) reply(id RequestID, list []kv.LeaseState, err *kv.Error) {
 	w := s.wait(id, false)
 	s.leader.sequencer.replyAfterCommit(&w.ticket, &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: list}, err)
@@ -76,7 +78,8 @@ func (s *leases) state(x *lease) kv.LeaseState {
 	return kv.LeaseState{ID: x.id, TTL: x.ttl, Left: max(x.end-s.time, 0)}
 }
 
-// look reports a lease. Many keys are read from the engine, off the event loop.
+// look responds with the state of a lease. A long list of keys is read from the engine, off the
+// event loop.
 func (s *leases) look(id RequestID, q *kv.LeaseLook) {
 	l, x := s.leader, s.get(q.ID)
 	if x == nil {
@@ -96,7 +99,8 @@ func (s *leases) look(id RequestID, q *kv.LeaseLook) {
 	s.reply(id, []kv.LeaseState{state}, nil)
 }
 
-// leaseKeysLook adds its keys to the state of a lease, unless the lease has ended meanwhile.
+// leaseKeysLook adds the attached keys to the state of a lease, unless the lease has ended in the
+// meantime.
 type leaseKeysLook struct {
 	keyspace kv.KeyspaceID
 	state    kv.LeaseState
@@ -156,7 +160,7 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 	s.leader.sequencer.propose(&entry{leader: s.leader, id: write, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
 }
 
-// end ends a lease that somebody revokes.
+// end handles a client's request to revoke a lease.
 func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 	x := s.get(lease)
 	if x == nil {
@@ -173,7 +177,8 @@ func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 	e.answer.Revision = s.leader.history.proposed
 }
 
-// renew gives leases their whole TTL again. That is told under the leader's lease only: another leader would have begun to count by itself.
+// renew resets leases to their full TTL. The response is sent only under the leader's own lease,
+// because a newer leader would be counting down without knowing of the renewal.
 func (s *leases) renew(id RequestID, ids []kv.LeaseID) {
 	list, ended := make([]kv.LeaseState, len(ids)), false
 	for i, l := range ids {
@@ -184,7 +189,7 @@ func (s *leases) renew(id RequestID, ids []kv.LeaseID) {
 			list[i], ended = kv.LeaseState{ID: l}, true
 		}
 	}
-	if ended { // that may be on its way to the log
+	if ended { // the end of the lease may not be committed yet
 		s.reply(id, list, nil)
 		return
 	}
@@ -204,7 +209,8 @@ func (w *leaseRequest) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *
 	return w.failure(w.in.partition.notLeader(leader, term))
 }
 
-// fate is what is told of a request that was not answered: err if it changes nothing.
+// failure returns the error for a request that is abandoned. That is err if nothing was proposed,
+// and an unknown outcome otherwise.
 func (w *leaseRequest) failure(err *kv.Error) *kv.Error {
 	if w.proposed {
 		return w.in.unknown()

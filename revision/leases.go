@@ -11,61 +11,66 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// leases are those of the keyspace. The leader alone keeps their time; the log has only that they begin and end.
+// leases tracks the client leases of the keyspace. Only the leader keeps their remaining time. The
+// log records just the grant and the end of each lease.
 //
-// The TTL of a lease is a lower bound. A renewal is answered under the leader's own lease, and a later leader gives every
-// lease its whole TTL from its beginning on, which is after that. Only time in which this node listened counts: a pause of its own,
-// in which renewals could not come through, ends nobody's lease.
+// The TTL is a lower bound. A renewal is acknowledged only under the leader's own lease, and a new
+// leader, which starts later, resets every lease to its full TTL. The lease clock advances only
+// while this node is running, so a process pause that blocks renewals expires no lease.
 type leases struct {
 	leader *leader
 	byID   *btree.BTreeG[*lease]
 	probe  lease
 	ends   expiryHeap
-	time   time.Duration // that this node has listened in this term
+	time   time.Duration // the lease clock: running time in this term, excluding pauses
 	ticked kv.Instant
 
-	listed int // bytes of the keys that ended leases have listed since the last tick
-	// The deletions of an unlisted revision are never in the history (rule R14a).
-	unapplied []*lease    // the leases that end at such revisions, in order, until those are applied
-	unlisted  kv.Revision // the newest such revision that is applied
+	listed int // bytes of keys listed for deletion since the last tick
+	// The entry of an unlisted revision names only the lease that ends, not the keys that it
+	// deletes. Those deletions never enter the history (rule R14a).
+	unapplied []*lease    // leases whose unlisted revision is not yet applied, in order
+	unlisted  kv.Revision // the newest applied unlisted revision
 }
 
-// lease is one lease, as decided.
+// lease is the state of one lease, including proposed changes.
 type lease struct {
 	id   kv.LeaseID
 	ttl  time.Duration
-	end  time.Duration // in the time of leases
-	due  time.Duration // when it is looked at next; not after end
-	at   int           // its place in leaseEnds
+	end  time.Duration // expiry time on the lease clock
+	due  time.Duration // time of the next expiry check; never after end
+	at   int           // index in the expiryHeap
 	keys map[string]struct{}
 	size int // the sum of attachedBytes of its keys
 
-	first, last string // of the keys that it has ever had
+	first, last string // the lowest and highest keys ever attached
 
-	imported bool // its ID does not name an owner
+	imported bool // came from an import, so the ID does not encode an owner
 }
 
-// leaseImported ends the row of a lease that came by an import.
+// leaseImported is the last byte of the row of an imported lease.
 const leaseImported = 1
 
 const (
-	// leaseTTLMin is what a shorter TTL is raised to: an election takes as long.
+	// leaseTTLMin is the minimum TTL. Shorter TTLs are raised to it, because an election can take
+	// that long.
 	leaseTTLMin = 2 * time.Second
 	leaseTTLMax = 9_000_000_000 * time.Second
-	// listenedMax is how much of the time between two ticks counts.
+	// clockStepMax is the most that the lease clock advances between two ticks.
 	clockStepMax = 200 * time.Millisecond
-	// leasesEndedMax bounds the leases that end in one tick.
+	// leasesEndedMax bounds the number of leases that expire in one tick.
 	leasesEndedMax = 200
-	// leasesDueMax bounds those that are looked at in one tick. Most were renewed, and are due once in their TTL.
+	// leasesDueMax bounds the number of expiry checks in one tick. Most checks find a renewed
+	// lease, which is checked once per TTL.
 	leasesDueMax = 10_000
-	// leaseBytesMax bounds the keys of a lease, because every replica deletes them in one batch.
+	// leaseBytesMax bounds the total size of a lease's keys, because every replica deletes them in
+	// one batch.
 	leaseBytesMax = 128 << 20
 )
 
-// attachedBytes is what a key of this length counts towards the size of its lease.
+// attachedBytes returns the amount that a key of the given length adds to the size of its lease.
 func attachedBytes(keyBytes int) int { return 32 + keyBytes - kv.KeyspacePrefixBytes }
 
-// indexLeases prepares the leases of a new term. It runs off the event loop.
+// indexLeases builds the lease index for a new term. It runs off the event loop.
 func (found *restored) indexLeases() {
 	s := &found.indexed
 	s.byID = btree.NewG(32, func(a, b *lease) bool { return a.id < b.id })
@@ -90,7 +95,7 @@ func (s *leases) len() int {
 	return s.byID.Len()
 }
 
-// add takes a lease over, with its whole TTL.
+// add inserts a lease and starts its full TTL.
 func (s *leases) add(x *lease) {
 	x.end = s.time + x.ttl
 	x.due = x.end
@@ -106,8 +111,8 @@ func (s *leases) get(id kv.LeaseID) *lease {
 
 func (s *leases) has(id kv.LeaseID) bool { return s.get(id) != nil }
 
-// refuses checks the use of a lease against the scope of a caller, if there is one. A lease that does
-// not exist passes, so that the caller learns that it has ended.
+// validate checks that the caller's scope permits it to use or revoke a lease. A nil scope permits
+// everything. A nonexistent lease passes, so that the caller learns that the lease has ended.
 func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.Error {
 	if scope == nil || scope.Owns(id) && !revoke {
 		return nil
@@ -127,7 +132,8 @@ func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.
 	return nil
 }
 
-// refusesKey checks a put under a lease. s is nil while a response is rebuilt.
+// validateAttach checks that the caller may attach a key to a lease, and that the lease is not
+// full. s is nil while a response is rebuilt.
 func (s *leases) validateAttach(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key) *kv.Error {
 	if err := s.validate(scope, id, false); err != nil || s == nil || id == 0 {
 		return err
@@ -140,18 +146,19 @@ func (s *leases) validateAttach(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key)
 	return nil
 }
 
-// listen brings the time up to now: leases get their time from now on, not from the newest tick on.
+// advanceClock advances the lease clock to the present. Lease requests call it too, so that a TTL
+// starts at the request and not at the previous tick.
 func (s *leases) advanceClock() {
 	now := s.leader.partition.sink.Now()
 	s.time += min(time.Duration(now-s.ticked), clockStepMax)
 	s.ticked = now
 }
 
-// tick lets time pass, and ends what was not renewed.
+// tick advances the lease clock and revokes the expired leases.
 func (s *leases) tick() {
 	s.advanceClock()
 	s.listed = 0
-	if s.leader.sequencer.large != nil { // rule R5a
+	if s.leader.sequencer.large != nil { // expiries wait for a large write (rule R5a)
 		return
 	}
 	ended := 0
@@ -163,7 +170,7 @@ func (s *leases) tick() {
 		case x.end > s.time:
 			x.due = x.end
 			heap.Fix(&s.ends, 0)
-		case s.tooManyToList(x) && (s.listed > 0 || len(s.unapplied) > 0): // a later tick has room
+		case s.tooManyToList(x) && (s.listed > 0 || len(s.unapplied) > 0): // defer it to a later tick
 			return
 		default:
 			s.revoke(x, &entry{leader: s.leader})
@@ -172,7 +179,8 @@ func (s *leases) tick() {
 	}
 }
 
-// changed moves a key from the lease that it had to the one that it gets. It adds the rows that say so.
+// changed moves a changed key from its previous lease to its new lease, and appends the
+// corresponding row updates to rows.
 func (s *leases) changed(rows []command.Row, c *change) []command.Row {
 	var before kv.LeaseID
 	if c.previous.value != nil {
@@ -203,7 +211,7 @@ func noLease(id kv.LeaseID) *kv.Error {
 	return kv.Errorf(kv.NoLease, "lease %d has ended, or there never was one: grant another one", id)
 }
 
-// leaseEnds are leases by when they are looked at next.
+// expiryHeap orders leases by the time of their next expiry check.
 type expiryHeap []*lease
 
 func (h expiryHeap) Len() int { return len(h) }

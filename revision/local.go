@@ -9,7 +9,9 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// Local is the task that answers a question from what a replica has applied, whether it leads or not. The caller fills in whose it is.
+// Local returns a task that serves a range or digest request from a replica's applied state,
+// whether or not the replica is the leader. The caller must set the task's request ID and
+// partition.
 func Local(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	if q.Range == nil && q.Digest == nil {
 		return nil, kv.Errorf(kv.Invalid, "only ranges and digests can be asked of any replica: ask the leader")
@@ -20,7 +22,8 @@ func Local(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	return &view.Task{Serve: true, Look: &localLook{q: q, descriptor: d}}, nil
 }
 
-// localLook finds out which revision the engine shows, and reads that one or an older one.
+// localLook reads at the replica's newest applied revision, or at an older one that the request
+// names.
 type localLook struct {
 	q          *kv.Revised
 	descriptor *kv.Descriptor
@@ -51,7 +54,7 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		at = x.q.Digest.Revision
 	}
 	shown := readable{newest: newest}
-	if at != newest { // the GC threshold lags behind the compaction
+	if at != newest { // check the compaction row, because the GC threshold can lag behind it
 		if shown, err = appliedReadable(r, x.descriptor.Keyspace, newest); err != nil {
 			return view.Failed(err)
 		}

@@ -6,28 +6,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Options bound one partition. The zero value of a field means its default.
+// Options configure one partition. A zero limit or duration selects the default.
 type Options struct {
-	// RequestsMax bounds the requests that are not answered; watchers that wait for changes count.
+	// RequestsMax is the maximum number of requests in flight, including requests that wait for
+	// changes.
 	RequestsMax int
-	// CommitBytesMax bounds the keys and values of the transactions that are admitted and not yet applied; one that is larger runs alone.
+	// CommitBytesMax bounds the total size of the keys and values of transactions that are admitted
+	// but not yet applied. A larger transaction is admitted only when no other is in flight.
 	CommitBytesMax int
-	// RecentBytesMax bounds the newest changes that are kept in memory for those who ask for them.
+	// RecentBytesMax bounds the size of the recent changes that are kept in memory for watchers.
 	RecentBytesMax int
-	// RangeKeysMax bounds the keys of ranges that the event loop handles for one transaction. One that
-	// needs more is evaluated off the loop, while other writes wait.
+	// RangeKeysMax bounds the number of range keys that the event loop processes for one
+	// transaction. A transaction that needs more is evaluated off the event loop, while other
+	// writes wait.
 	RangeKeysMax int
-	// WaitMax is how long a request may wait for anything here.
+	// WaitMax is the longest time that a request may wait in the partition.
 	WaitMax time.Duration
 	// ReceiptWindow is how long receipts, and the versions needed to rebuild responses, are kept.
 	ReceiptWindow time.Duration
-	// Node is which one this is.
+	// Node is the ID of this node.
 	Node kv.NodeID
-	// TimeAll: the answers to writes say where the time went.
+	// TimeAll adds a latency breakdown to the response of every write.
 	TimeAll bool
 }
 
-// Defaults of Options.
+// Default values for Options.
 const (
 	RequestsMaxDefault    = 50_000
 	CommitBytesMaxDefault = 256 << 20

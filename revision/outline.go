@@ -7,8 +7,9 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// An outline is the response of a transaction that returns no keys. It is so short that the
-// receipt stores it, and then no old versions are needed to rebuild it. Durable, all uvarint:
+// An outline is a compact encoding of a transaction response that contains no keys. It is short
+// enough to be stored in the receipt, so no old versions are needed to rebuild the response. This
+// is a stored format, and all fields are uvarints:
 //
 //	outline = [2 * number of results + succeeded][result]...
 //	result  = [4 * count + 2 * more], or [1][outline] for a nested transaction
@@ -19,7 +20,8 @@ const (
 	outlineMore   = 2
 )
 
-// appendOutline reports false if the response has keys, or if its outline is too long.
+// appendOutline appends the outline of a response to dst. It returns false if the response contains
+// keys or the outline is too long.
 func appendOutline(dst []byte, succeeded bool, results []kv.Result) (_ []byte, ok bool) {
 	head := uint64(len(results)) << 1
 	if succeeded {
@@ -43,7 +45,7 @@ func appendOutline(dst []byte, succeeded bool, results []kv.Result) (_ []byte, o
 	return dst, true
 }
 
-// decodeOutline reports false if the outline is damaged.
+// decodeOutline decodes an outline, and returns false if it is malformed.
 func decodeOutline(b []byte) (kv.TransactionResult, bool) {
 	r := codec.NewReader(b)
 	t := readOutline(&r, 1)

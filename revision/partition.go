@@ -9,49 +9,55 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// RequestID is given by the host to each request that it admits.
+// RequestID identifies a request. The host assigns it when it admits the request.
 type RequestID = lead.RequestID
 
-// Sink takes a partition's decisions; the node implements it. Calls do not re-enter the partition.
+// Sink receives the effects of a partition. The node implements it. Its methods must not call back
+// into the partition.
 type Sink interface {
-	// Read runs a task on the applied state, now or later. A serving one is answered by the node itself, if the lease still
-	// holds afterwards; any other comes back as ReadDone.
+	// Read runs a task against the applied state, immediately or later. If the task has Serve set,
+	// the node itself sends the result to the client, provided that the leader's lease is still
+	// valid after the read. Otherwise it passes the result to ReadDone.
 	Read(t *view.Task)
-	// Reply answers a request. Every request gets one answer, unless it is canceled or was handed over with a serving task.
+	// Reply responds to a request. Every request gets exactly one reply, unless it is canceled or
+	// was passed to Read in a task with Serve set.
 	Reply(id RequestID, resp *kv.Response, err *kv.Error)
-	// Propose says that commands are queued: the node calls TakeProposal at the end of the turn, until it returns nil.
+	// Propose notifies the node that commands are queued. At the end of the event-loop iteration,
+	// the node calls TakeProposal until it returns nil.
 	Propose(p *Partition)
-	// Hasten says that somebody waits until what is committed is applied.
+	// Hasten asks the node to apply the committed entries promptly, because a request waits for
+	// them.
 	Hasten(p *Partition)
-	// Now is the time of the current event.
+	// Now returns the time of the current event.
 	Now() kv.Instant
-	// Heard is the newest timestamp that the node has observed.
+	// Heard returns the newest timestamp that the node has observed.
 	Heard() kv.Timestamp
-	// Rand draws a number for the id of a lease.
+	// Rand returns a random number, from which a lease ID is derived.
 	Rand() uint64
 }
 
-// Partition is the part of one replica that decides, while its node leads the partition's group. It belongs to the node's loop.
+// Partition processes the requests of one replica while its node leads the partition's Raft group.
+// It must be used only from the node's event loop.
 type Partition struct {
 	id   kv.PartitionID
 	opts Options
 	sink Sink
-	lead *leader // nil while the node does not lead
+	lead *leader // nil unless this node is the leader
 	pins *pins   // a pointer, so that Partition stays comparable
 	auto *autoCompaction
 }
 
-// New makes a partition that does not lead.
+// New returns a Partition that is not yet the leader.
 func New(id kv.PartitionID, opts Options, sink Sink) *Partition {
 	opts.setDefaults()
 	return &Partition{id: id, opts: opts, sink: sink, pins: &pins{}, auto: &autoCompaction{}}
 }
 
-// ID is the partition's number.
+// ID returns the partition's ID.
 func (p *Partition) ID() kv.PartitionID { return p.id }
 
-// Lead begins to serve in a term, once all that earlier leaders committed is applied. What the term begins with is read from the
-// engine; requests wait for that.
+// Lead starts serving in a term. All entries committed by earlier leaders must already be applied.
+// Requests wait until the initial state has been loaded from the engine.
 func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, _, _ kv.Timestamp) {
 	invariant.Check(p.lead == nil, "partition %d begins to lead once per term", p.id)
 	l := &leader{
@@ -65,7 +71,7 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, _, _ kv.Timestamp) {
 	l.restore()
 }
 
-// Unlead discards all volatile state and answers what waits.
+// Unlead ends the leadership. It discards the state of the term and fails all pending requests.
 func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 	l := p.lead
 	if l == nil {
@@ -74,13 +80,14 @@ func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 	p.lead = nil
 	for x := range l.proposals.Untaken() {
 		if e, ok := x.(*entry); ok && e.ticket != nil && l.requests.Has(e.ticket) {
-			l.requests.Answer(e.ticket, nil, p.notLeader(leader, term)) // it was decided, and will never be done
+			l.requests.Answer(e.ticket, nil, p.notLeader(leader, term)) // never reached the log, so it is safe to retry
 		}
 	}
 	l.requests.Depose(leader, term)
 }
 
-// Request admits a request. It is not changed, and must not be changed by others.
+// Request admits a request. The partition does not modify req, and the caller must not modify it
+// afterward.
 func (p *Partition) Request(id RequestID, req *kv.Request) {
 	l := p.lead
 	switch {
@@ -98,14 +105,15 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 	}
 }
 
-// Cancel says that nobody waits for a request any more: no answer follows. What is proposed goes on.
+// Cancel abandons a request, which then gets no reply. An entry that is already proposed still
+// takes effect.
 func (p *Partition) Cancel(id RequestID) {
 	if l := p.lead; l != nil && l.requests.Cancel(id) {
 		l.run()
 	}
 }
 
-// ReadDone brings the result of a task that does not serve.
+// ReadDone delivers the result of a task that does not have Serve set.
 func (p *Partition) ReadDone(t *view.Task, r *view.Result) {
 	l := p.lead
 	if l == nil || t.Term != l.term {
@@ -115,10 +123,11 @@ func (p *Partition) ReadDone(t *view.Task, r *view.Result) {
 	l.run()
 }
 
-// reader waits for the result of a task.
+// reader is the owner of a task, and receives its result.
 type reader interface{ read(r *view.Result) }
 
-// TakeProposal is the data of the next entry of the log, of at most maxBytes unless one command is larger; nil if nothing is queued.
+// TakeProposal returns the data of the next log entry, or nil if no command is queued. The data is
+// limited to maxBytes, unless a single command is larger.
 func (p *Partition) TakeProposal(maxBytes int) []byte {
 	if p.lead == nil {
 		return nil
@@ -126,7 +135,8 @@ func (p *Partition) TakeProposal(maxBytes int) []byte {
 	return p.lead.proposals.Take(maxBytes)
 }
 
-// Committed says that the next entry of those taken is committed. It reports whether somebody waits until it is applied.
+// Committed notifies the partition that the next entry returned by TakeProposal is committed. It
+// reports whether a request waits for that entry to be applied.
 func (p *Partition) Committed(term kv.Term, index kv.LogIndex) (waits bool) {
 	l := p.lead
 	if l == nil || term != l.term {
@@ -137,7 +147,7 @@ func (p *Partition) Committed(term kv.Term, index kv.LogIndex) (waits bool) {
 	return waits
 }
 
-// Applied says that everything up to index is in the engine of this node.
+// Applied notifies the partition that all entries up to index are applied to this node's engine.
 func (p *Partition) Applied(index kv.LogIndex, _, _ kv.Timestamp) {
 	l := p.lead
 	if l == nil {
@@ -155,7 +165,8 @@ func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 	}
 }
 
-// ProposeDigest queues a marker: each replica is asked for the digest of its state at the marker's index.
+// ProposeDigest proposes a marker record that makes every replica compute a digest of its state at
+// the marker's index. It returns false if this node is not the leader.
 func (p *Partition) ProposeDigest(id uint64) bool {
 	if p.lead == nil {
 		return false
@@ -164,7 +175,8 @@ func (p *Partition) ProposeDigest(id uint64) bool {
 	return true
 }
 
-// Tick lets time pass: leases end, and what waited too long. It is called every 10 ms to 100 ms while Waiting is not 0.
+// Tick expires leases and requests that have waited too long. The node calls it every 10 to 100 ms
+// while Waiting returns a nonzero value.
 func (p *Partition) Tick() {
 	l := p.lead
 	if l == nil {
@@ -182,7 +194,8 @@ func (p *Partition) Tick() {
 	l.run()
 }
 
-// Inflight is what is queued or proposed and not yet applied.
+// Inflight returns the number and size of the commands that are queued or proposed but not yet
+// applied.
 func (p *Partition) Inflight() (commands, bytes int) {
 	if p.lead == nil {
 		return 0, 0
@@ -190,8 +203,8 @@ func (p *Partition) Inflight() (commands, bytes int) {
 	return p.lead.proposals.InFlight()
 }
 
-// Waiting returns the number of requests in flight. Leases and a GC threshold that is held back count
-// too, because they need ticks, and so does the restore at the start of a term.
+// Waiting returns the number of items that need ticks: requests in flight, leases, a lagging GC
+// threshold, and the loading of state at the start of a term.
 func (p *Partition) Waiting() int {
 	switch {
 	case p.lead == nil:
@@ -204,7 +217,7 @@ func (p *Partition) Waiting() int {
 	return p.lead.requests.Len() + p.lead.leases.len()
 }
 
-// Load looks at the queues of the partition.
+// Load returns the current size of the partition's queues.
 func (p *Partition) Load() lead.Load {
 	if p.lead == nil {
 		return lead.Load{}
@@ -218,7 +231,8 @@ func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
 	return e
 }
 
-// digestMark concerns nobody once it is proposed.
+// digestMarker is the proposal of ProposeDigest. It needs no action when it is committed or
+// applied.
 type digestMarker struct{ command.Command }
 
 func (m *digestMarker) EncodedLen() int          { return command.TimestampBytes }
@@ -227,7 +241,8 @@ func (m *digestMarker) Taken()                   {}
 func (m *digestMarker) Committed() bool          { return true }
 func (m *digestMarker) Applied()                 {}
 
-// newestOf is the timestamp with which the engine is asked for the state at a revision; 0: the newest.
+// readTimestamp returns the engine timestamp for reading at a revision. Revision 0 means the
+// newest.
 func readTimestamp(at kv.Revision) kv.Timestamp {
 	if at == 0 {
 		return mvcc.MaxTimestamp

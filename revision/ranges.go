@@ -6,15 +6,16 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// rangeLook reads a range as of a revision from the engine, which shows all of it.
+// rangeLook reads a range from the engine at a revision. All changes to the range up to that
+// revision must be applied.
 type rangeLook struct {
 	q      *kv.Range
 	at     kv.Revision
-	newest kv.Revision // for the answer
+	newest kv.Revision // the revision reported in the response
 }
 
-// pageKeysMax is how many keys a page may have that does not give way to others: programs that list everything page by page, as
-// Kubernetes does, wait for each.
+// pageKeysMax is the largest page that is read without yielding to other work. Clients that list
+// with pagination, as Kubernetes does, wait for each page in turn.
 const pageKeysMax = 1000
 
 // Length implements view.Look.
@@ -38,7 +39,7 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		if x.q.Revision != 0 {
 			return view.Failed(compacted(x.at, oldest))
 		}
-		x.at, x.newest = oldest, max(x.newest, oldest) // a compaction has overtaken it: the engine shows newer revisions by now
+		x.at, x.newest = oldest, max(x.newest, oldest) // overtaken by a compaction; read the oldest revision left
 	}
 	result, err := x.read(r)
 	if err != nil {
@@ -71,7 +72,7 @@ func (x *rangeLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, bo
 	return x.answer(t, result), true
 }
 
-// checkShown refuses a revision that the engine does not show whole any more.
+// checkStored rejects a revision whose versions may have been garbage collected.
 func checkStored(r *mvcc.Reader, p kv.PartitionID, at kv.Revision) *kv.Error {
 	oldest, err := oldestStored(r, p)
 	if err == nil && at != 0 && at < oldest {
@@ -80,7 +81,8 @@ func checkStored(r *mvcc.Reader, p kv.PartitionID, at kv.Revision) *kv.Error {
 	return err
 }
 
-// oldestShown is the oldest revision that the engine shows whole; 0: it shows all.
+// oldestStored returns the oldest revision that garbage collection has left complete, or 0 if all
+// revisions are complete.
 func oldestStored(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
 	gc, ok := r.GCThreshold(p)
 	switch {
@@ -131,7 +133,7 @@ func (x *rangeLook) single(v *mvcc.Version, ok bool) (kv.Result, error) {
 	return s.result(), nil
 }
 
-// page is one page in the order of keys.
+// page reads one page in key order.
 func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error) {
 	args := scanOf(span, kv.Timestamp(x.at), x.q.KeysOnly)
 	args.Reverse, args.Bytes = x.q.Descending, x.q.Bytes
@@ -165,7 +167,8 @@ func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error
 	return res, err
 }
 
-// scanOf reads a span. With heads the values are cut off.
+// scanOf returns the arguments for scanning a span. If heads is set, each value is truncated to the
+// maximum length of its head, which holds the metadata.
 func scanOf(span kv.Span, at kv.Timestamp, heads bool) mvcc.ScanArgs {
 	a := mvcc.ScanArgs{Span: span, Timestamp: at}
 	if heads {
@@ -174,8 +177,8 @@ func scanOf(span kv.Span, at kv.Timestamp, heads bool) mvcc.ScanArgs {
 	return a
 }
 
-// count counts the whole range, of which a page does not show all. Whoever lists it page by page asks next for what begins
-// right behind the newest key: how many there are is known then.
+// count counts the keys of a range that did not fit into one page. It also caches the count of the
+// keys after the page, because a paginating client requests exactly that range next.
 func (x *rangeLook) count(r *mvcc.Reader, span kv.Span, res *kv.Result) error {
 	at := kv.Timestamp(x.at)
 	n, err := r.CountAt(span, at)
@@ -189,7 +192,7 @@ func (x *rangeLook) count(r *mvcc.Reader, span kv.Span, res *kv.Result) error {
 	return nil
 }
 
-// sorted is everything that is wanted, in another order than that of keys, or with filters.
+// sorted reads the whole result of a range that has filters or is not sorted by key.
 func (x *rangeLook) sorted(r *mvcc.Reader, span kv.Span) (kv.Result, error) {
 	s := newSelection(x.q)
 	err := pages(r, scanOf(span, kv.Timestamp(x.at), needsNoValues(x.q)), func(v kv.KeyValue) error {

@@ -7,10 +7,10 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// reads are the reads that wait until the engine shows what was committed when they came.
+// reads holds the reads that wait until the revisions committed before their arrival are applied.
 type reads struct {
 	leader *leader
-	// waiting are in no order; the revisions that they wait for are at most those of the last few milliseconds.
+	// waiting is unordered. Its reads wait only for revisions from the last few milliseconds.
 	waiting []*read
 }
 
@@ -23,7 +23,7 @@ type read struct {
 	finished bool
 }
 
-// admitRange reads at the newest committed revision, or at an old one.
+// admitRange starts a range read at the requested revision, by default the newest committed one.
 func (s *reads) admitRange(id RequestID, q *kv.Range) {
 	l, h := s.leader, &s.leader.history
 	at, err := s.state(q.Revision)
@@ -33,7 +33,7 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 	}
 	known := at <= h.committed && !l.leases.hides(q.Keys)
 	if len(q.End) == 0 && known {
-		if r := h.newest(q.Key, at); r != nil { // committed, and perhaps not applied
+		if r := h.newest(q.Key, at); r != nil { // committed, but possibly not yet applied
 			c := newSelection(q)
 			for _, x := range present(&r.change) {
 				c.add(x)
@@ -50,32 +50,34 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 	s.await(id, at, look)
 }
 
-// admitTransaction reads only, and so it is no entry of the log.
+// admitTransaction starts a read-only transaction, which needs no log entry.
 func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
 	g, h := newGather(t, false, 0), &s.leader.history
 	look := &transactionLook{t: t, length: g.Length(), at: h.committed, readable: h.readable()}
 	for i := range g.lookups {
-		if at := g.lookups[i].at; look.readable.check(at) == nil { // else it is refused if its branch is taken
+		if at := g.lookups[i].at; look.readable.check(at) == nil { // an unreadable revision fails only if its branch is taken
 			look.at = max(look.at, at)
 		}
 	}
 	s.await(id, look.at, look)
 }
 
-// state is the revision at which a question is answered; 0 asks for the newest one that is committed. One that was given away but is not
-// known to be committed is waited for: a replica that follows may have shown it already, while this node's disk was slow.
+// state returns the revision at which a read is served. If at is 0, that is the newest committed
+// revision. A revision that is assigned but not known to be committed is accepted, and the caller
+// must wait for it: if this node's disk is slow, a follower may already have returned it to a
+// client.
 func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 	h := &s.leader.history
 	if at == 0 {
 		return h.committed, nil
 	}
-	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the jump may still be lost
+	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the jump is not committed and may still be lost
 		return at, readable{newest: h.committed}.check(at)
 	}
 	return at, h.readable().check(at)
 }
 
-// admitDigest sums up all that there is at a revision, old versions included.
+// admitDigest starts computing a digest of the keyspace at a revision, including old versions.
 func (s *reads) admitDigest(id RequestID, at kv.Revision) {
 	at, err := s.state(at)
 	if err != nil {
@@ -85,7 +87,7 @@ func (s *reads) admitDigest(id RequestID, at kv.Revision) {
 	s.await(id, at, &digestLook{span: s.leader.desc.Span, at: at, newest: max(at, s.leader.history.committed)})
 }
 
-// await has the engine asked once a revision is applied.
+// await runs an engine read once revision upTo is applied.
 func (s *reads) await(id RequestID, upTo kv.Revision, look view.Look) {
 	if upTo <= s.leader.history.applied {
 		s.leader.look(id, look)
@@ -97,7 +99,7 @@ func (s *reads) await(id RequestID, upTo kv.Revision, look view.Look) {
 	s.leader.partition.sink.Hasten(s.leader.partition)
 }
 
-// run goes on with those whose revision is applied.
+// run starts the waiting reads whose revision has been applied.
 func (s *reads) run() {
 	if len(s.waiting) == 0 {
 		return
@@ -131,12 +133,12 @@ func (r *read) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error
 	return r.in.leader.partition.notLeader(leader, term)
 }
 
-// transactionLook evaluates a transaction that writes nothing.
+// transactionLook evaluates a read-only transaction.
 type transactionLook struct {
 	t        *kv.Transaction
 	length   view.Length
 	at       kv.Revision
-	readable readable // when it came
+	readable readable // as of the request's arrival
 }
 
 // Length implements view.Look.
@@ -148,7 +150,7 @@ func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err != nil {
 		return view.Failed(err)
 	}
-	at := max(x.at, oldest) // a compaction has overtaken it: the engine shows newer revisions by now
+	at := max(x.at, oldest) // overtaken by a compaction; read the oldest revision left
 	e := evaluation{direct: &direct{reader: r, at: at}, readable: readable{oldest: max(x.readable.oldest, oldest), newest: at, gaps: x.readable.gaps}}
 	done, err := e.transaction(x.t)
 	if err != nil {
@@ -163,7 +165,7 @@ func (x *transactionLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, 
 	return nil, false
 }
 
-// digestLook sums up the versions of a keyspace.
+// digestLook computes a digest of the versions in a keyspace.
 type digestLook struct {
 	span       kv.Span
 	at, newest kv.Revision
@@ -184,13 +186,14 @@ func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if x.at < oldest {
 		return view.Failed(compacted(x.at, oldest))
 	}
-	gc := thresholdOf(oldest) // the same on all replicas, whether or not the versions are gone yet
+	gc := thresholdOf(oldest) // equal on all replicas, regardless of GC progress
 	d, err := r.DigestVersions(x.span, gc, kv.Timestamp(x.at))
 	if err != nil {
 		return view.Failed(err)
 	}
 	a := &kv.RevisedAnswer{Revision: x.newest, Digest: d.Hash}
-	if gc != 0 { // what the digest leaves out: a compaction may be on its way to the engine
+	// Report the compaction that the digest used, since a newer one may not be applied yet.
+	if gc != 0 {
 		a.Compacted = kv.Revision(gc) + 1
 	}
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}

@@ -6,17 +6,18 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// admitQuery answers a query for the outcome of a write (rules R23 and R24).
+// admitQuery handles a query for the outcome of a write. It either reports that the write will
+// never be executed (rule R23), or reconstructs the write's response (rule R24).
 func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 	r, err := l.receipts.closeID(q.ID)
-	if err != nil { // it holds whether or not this node still leads
+	if err != nil { // the error is valid even if this node is no longer the leader
 		l.partition.sink.Reply(id, nil, err)
 		return
 	}
 	a := &kv.RevisedAnswer{Revision: r.revision}
 	switch w := q.Write; {
 	case len(r.outline) > 0:
-		t, _ := decodeOutline(r.outline) // it was checked when it was restored
+		t, _ := decodeOutline(r.outline) // validated when the receipt was loaded
 		a.Succeeded, a.Results = t.Succeeded, t.Results
 	case w.Transaction != nil: // once its revision is applied, the receipt is committed as well
 		l.reads.await(id, r.revision, &rebuild{t: w.Transaction, revision: r.revision})
@@ -52,7 +53,7 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	}
 	e := evaluation{direct: &direct{reader: r, at: stored.newest}, readable: stored, revision: x.revision}
 	done, err := e.transaction(x.t)
-	if err != nil && (err.Kind == kv.Corruption || err.Kind == kv.Internal || err.Kind == kv.Unavailable) { // of this node: the query is retried
+	if err != nil && (err.Kind == kv.Corruption || err.Kind == kv.Internal || err.Kind == kv.Unavailable) { // a local failure; the sender retries the query
 		return view.Failed(err)
 	}
 	if err != nil {

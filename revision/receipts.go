@@ -9,14 +9,15 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// receipts decides which write IDs may still be executed, and records the newest executed write of
-// each slot (rules R21 to R23 and R27). Like the leases, it includes what is proposed.
+// receipts makes writes exactly-once (rules R21 to R23 and R27). It determines which write IDs may
+// still be executed, and keeps a receipt for the newest executed write of each sender slot. Its
+// state includes entries that are proposed but not yet committed.
 //
-// Invariant: the sequence numbers of the receipts in a slot increase. A receipt below an ID
-// therefore proves that the ID was not executed.
+// Invariant: the sequence numbers of a slot's receipts increase. A receipt with a lower sequence
+// number than an ID therefore proves that the ID was not executed.
 type receipts struct {
 	leader  *leader
-	writers map[kv.NodeID]*writer // nil until the first restore of the term
+	writers map[kv.NodeID]*writer // nil until the term's initial state is loaded
 	swept   kv.Instant
 }
 
@@ -24,27 +25,28 @@ type receipts struct {
 type writer struct {
 	slots     map[uint16]*slot
 	discarded uint64     // the receipts up to this sequence number were deleted
-	closed    uint64     // applies to every slot, in addition to its own
-	used      kv.Instant // when it last sent a write or a query
+	closed    uint64     // like slot.closed, but for all slots
+	used      kv.Instant // time of the node's latest write or query
 }
 
 type slot struct {
 	receipt receipt
-	closed  uint64 // no sequence number up to this one is executed any more
+	closed  uint64 // sequence numbers up to this one can no longer be executed
 }
 
-// receipt holds the parts of a response that do not follow from the request and the history.
+// receipt holds the parts of a response that cannot be derived from the request and the stored
+// versions.
 type receipt struct {
-	seq      uint64 // 0: there is none
+	seq      uint64 // 0 if there is no receipt
 	revision kv.Revision
-	lease    kv.LeaseID // of a grant
-	// A transaction has one of these two.
+	lease    kv.LeaseID // the granted lease, if any
+	// For a transaction, either outline or oldest is set.
 	outline []byte
-	oldest  kv.Revision // the oldest revision from which its response is rebuilt
+	oldest  kv.Revision // the oldest revision needed to rebuild the response
 }
 
-// begin takes over the stored receipts. The restore after an import keeps the present state,
-// because that includes the IDs which were closed in this term.
+// begin installs the stored receipts. When the state is reloaded after an import, the in-memory
+// receipts are kept instead, because they include the IDs that were closed in this term.
 func (s *receipts) begin(stored map[kv.NodeID]*writer) {
 	if s.writers != nil {
 		return
@@ -86,8 +88,8 @@ func (s *receipts) use(id kv.WriteID) (*writer, *slot) {
 	return w, w.slot(id.Slot)
 }
 
-// refuses returns why a write may not be executed. It must be called when the write is decided,
-// because a query can close the ID while the write waits for the engine.
+// validate returns an error if the write must not be executed. It must be called when the write is
+// decided, because a query can close the ID while the write waits for the engine.
 func (s *receipts) validate(id kv.WriteID) *kv.Error {
 	if id.Seq == 0 {
 		return nil
@@ -98,7 +100,7 @@ func (s *receipts) validate(id kv.WriteID) *kv.Error {
 	w, x := s.use(id)
 	if closed := max(w.closed, x.closed); id.Seq <= closed {
 		e := notExecuted(id)
-		e.Got = int64(closed) // a node whose clock went back across a restart continues above it
+		e.Got = int64(closed) // lets a sender whose clock went back continue above it
 		return e
 	}
 	return nil
@@ -110,7 +112,7 @@ func (s *receipts) record(e *entry) {
 		return
 	}
 	_, x := s.use(e.id)
-	outline := x.receipt.outline // its memory is reused
+	outline := x.receipt.outline // reuse the buffer
 	x.closed, x.receipt = e.id.Seq, receipt{seq: e.id.Seq, revision: s.leader.history.proposed}
 	switch a := e.answer; {
 	case len(a.Leases) > 0:
@@ -125,7 +127,8 @@ func (s *receipts) record(e *entry) {
 	e.rows = append(e.rows, receiptRow(s.leader.desc.Keyspace, e.id.Node, e.id.Slot, x.receipt))
 }
 
-// settle closes an ID and returns its receipt. The error says that there is none, and why.
+// closeID prevents any future execution of a write ID, and returns its receipt. If there is no
+// receipt, the error says whether the write was not executed or its outcome is unknown.
 func (s *receipts) closeID(id kv.WriteID) (receipt, *kv.Error) {
 	if id.Term > s.leader.term { // a later leader may execute it
 		return receipt{}, s.leader.otherTerm(id)
@@ -141,8 +144,8 @@ func (s *receipts) closeID(id kv.WriteID) (receipt, *kv.Error) {
 	return receipt{}, notExecuted(id)
 }
 
-// sweep deletes the receipts of the nodes that have been silent for a whole window. Without it,
-// the slots of removed nodes would stay for ever.
+// sweep deletes the receipts of nodes that have sent nothing for a whole receipt window. Otherwise
+// the slots of removed nodes would be kept forever.
 func (s *receipts) sweep() {
 	p := s.leader.partition
 	before := p.sink.Now().Add(-p.opts.ReceiptWindow)
@@ -157,7 +160,8 @@ func (s *receipts) sweep() {
 	}
 }
 
-// discard replaces the receipts of a node by one row with their highest sequence number.
+// discard replaces the receipts of a node with a single row that holds their highest sequence
+// number.
 func (s *receipts) discard(n kv.NodeID, w *writer) {
 	keyspace := s.leader.desc.Keyspace
 	var rows []command.Row

@@ -8,12 +8,13 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// Jump takes a stopped replica that may have lost its newest changes to a far higher revision, and compacts it there. So no
-// revision gets a second meaning, and whoever watches from an older one has to read anew. The caller writes the state.
+// Jump advances a stopped replica, which may have lost its newest changes, to a much higher
+// revision and compacts it there. No revision is then reused for different data, and watchers at
+// older revisions must read the keys again. The caller must write the updated replica state s.
 func Jump(b *mvcc.Batch, s *mvcc.ReplicaState, to kv.Revision) error {
 	k := s.Descriptor.Keyspace
 	if _, importing, err := b.Row(rowKey(k, rowImport)); err != nil || importing {
-		return err // an import brings its own revisions
+		return err // an import sets its own revisions
 	}
 	s.GC, s.Horizon = thresholdOf(to), thresholdOf(to)
 	value := binary.BigEndian.AppendUint64(nil, uint64(to))
@@ -23,5 +24,6 @@ func Jump(b *mvcc.Batch, s *mvcc.ReplicaState, to kv.Revision) error {
 	return b.PutRow(rowKey(k, rowCompacted), value)
 }
 
-// Newest is the revision of a replica. After a jump it is above that of all versions.
+// Newest returns the newest revision of a replica. After a jump, it is higher than the revision of
+// any stored version.
 func Newest(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) { return appliedRevision(r, k) }

@@ -9,12 +9,12 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// FromReplica extends Local with the reads that a node needs when the keyspace has no leader: a
-// transaction without writes, changes, the state and the list of leases. The response reflects what
-// the replica has applied. It names no leader, and Changes never waits.
+// FromReplica is like Local, but also accepts the reads that a node needs while the keyspace has no
+// leader: read-only transactions, changes, the keyspace state and the list of leases. The response
+// reflects the replica's applied state and names no leader. A request for changes never waits.
 func FromReplica(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	switch {
-	case q.Transaction != nil && q.Transaction.WriteBytes() == 0: // a write has at least a key
+	case q.Transaction != nil && q.Transaction.WriteBytes() == 0: // read-only, since every write has a key
 	case q.Changes != nil:
 	case q.State != nil && *q.State == kv.StateQuery{Gaps: q.State.Gaps}:
 	case q.Lease != nil && q.Lease.List && !q.Writes():
@@ -71,7 +71,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return x.state(t, r, a, shown.gaps)
 	case q.Lease != nil:
 		err = x.rows(r, rowLease, func(id uint64, v *codec.Reader) {
-			ttl := time.Duration(v.Uvarint()) * time.Millisecond // only a leader counts down
+			ttl := time.Duration(v.Uvarint()) * time.Millisecond // only the leader tracks the remaining time
 			a.Leases = append(a.Leases, kv.LeaseState{ID: kv.LeaseID(id), TTL: ttl, Left: ttl})
 		})
 	case q.Changes.After+1 < a.Compacted:
@@ -91,7 +91,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 }
 
 func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer, gaps kv.RevisionGaps) *view.Result {
-	replica, _, err := r.ReplicaState(t.Partition) // stateLook reports a missing one
+	replica, _, err := r.ReplicaState(t.Partition) // stateLook reports a missing replica
 	if err != nil {
 		return view.Failed(err)
 	}
@@ -108,7 +108,7 @@ func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer, g
 	return (&stateLook{answer: a}).Execute(t, r)
 }
 
-// rows visits the keyspace's rows of one kind, each with the ID in its key.
+// rows calls visit for each of the keyspace's rows of one kind, passing the ID from the row's key.
 func (x *replicaLook) rows(r *mvcc.Reader, kind byte, visit func(id uint64, value *codec.Reader)) error {
 	prefix := rowKey(x.keyspace, kind)
 	return r.Rows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(k kv.Key, v []byte) error {

@@ -9,40 +9,44 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// A lease ends in one of two ways. The leader lists the deletions of a few keys, like those of a
-// transaction (rule R14). That costs the event loop microseconds per key, so for many keys it only
-// names the lease, and each replica finds the keys in its rows (rule R14a).
+// The keys of a lease that ends are deleted in one of two ways. If there are few, the leader lists
+// the deletions in the entry, as for a transaction (rule R14). Listing costs the event loop
+// microseconds per key, so for many keys the entry names only the lease, and each replica finds the
+// keys in the lease's rows (rule R14a). Such a revision is called unlisted.
 
-// listedBytesMax bounds the keys that ended leases list between two ticks: a few thousand.
+// listedBytesMax bounds the size of the keys that are listed for deletion between two ticks. It
+// allows a few thousand keys.
 const listedBytesMax = 256 << 10
 
-// versioned is a Sink that knows the version of the cluster. With any other, all keys are listed.
+// versioned is an optional interface of Sink that returns the cluster version. If the Sink does not
+// implement it, all deletions are listed.
 type versioned interface{ Version() kv.Version }
 
-// listedMax is listedBytesMax, or less if the partition may keep only few changes in memory.
+// listedMax returns listedBytesMax, or less if Options.RecentBytesMax is small.
 func (s *leases) listedMax() int {
 	return min(listedBytesMax, s.leader.partition.opts.RecentBytesMax/16)
 }
 
-// attachedPrefix begins the rows that name the keys of a lease.
+// attachedPrefix returns the key prefix of the rows that list a lease's keys.
 func attachedPrefix(k kv.KeyspaceID, id kv.LeaseID) kv.Key {
 	return leaseKeyRow(id, kv.MakeKey(k, nil))
 }
 
-// widen makes a lease's first and last key include another one.
+// widen extends the range from x.first to x.last to include key.
 func (x *lease) widen(key string) {
 	if x.last = max(x.last, key); x.first == "" || key < x.first {
 		x.first = key
 	}
 }
 
-// tooManyToList reports whether the keys of a lease exceed what is left of this tick's allowance.
+// tooManyToList reports whether the keys of a lease exceed the rest of this tick's allowance.
 func (s *leases) tooManyToList(x *lease) bool {
 	return x.size > 0 && s.listed+x.size > s.listedMax()
 }
 
-// endsUnlisted reports whether the replicas are to find the keys of a lease that ends now. One
-// transaction can take a lease beyond leaseBytesMax; only imports and older releases go further.
+// endsUnlisted reports whether a lease that ends now gets an unlisted revision. One transaction can
+// grow a lease beyond leaseBytesMax by up to entryBytesMax. Still larger leases come only from
+// imports and older releases, and their keys are listed.
 func (s *leases) endsUnlisted(x *lease) bool {
 	v, ok := s.leader.partition.sink.(versioned)
 	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax && ok && v.Version() >= kv.VersionRevoke
@@ -65,8 +69,8 @@ func (s *leases) revoke(x *lease, e *entry) {
 	heap.Remove(&s.ends, x.at)
 }
 
-// list adds the deletions of a lease's keys to an entry. Those that do not fit are proposed first,
-// at revisions of their own.
+// list adds the deletions of a lease's keys to an entry. If they do not all fit, the excess is
+// proposed first, in entries with their own revisions.
 func (s *leases) list(x *lease, e *entry) {
 	s.listed += x.size
 	keys := slices.Sorted(maps.Keys(x.keys))
@@ -76,7 +80,7 @@ func (s *leases) list(x *lease, e *entry) {
 	}
 }
 
-// deleteSome has an entry delete keys of a lease that ends, and returns those for which it has no room.
+// deleteSome adds deletions of a lease's keys to an entry, and returns the keys that do not fit.
 func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 	if len(keys) > 0 {
 		e.revision = s.leader.history.proposed + 1
@@ -96,19 +100,20 @@ func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 	return nil
 }
 
-// applied follows the oldest unlisted revision into the engine.
+// applied records that the oldest pending unlisted revocation has been applied.
 func (s *leases) applied(revision kv.Revision) {
 	s.unapplied = slices.Delete(s.unapplied, 0, 1)
 	s.appliedUnlisted(revision)
 }
 
-// appliedUnlisted is also called for the revision of a large write.
+// appliedUnlisted records that an unlisted revision, or that of a large write, has been applied.
 func (s *leases) appliedUnlisted(revision kv.Revision) {
 	s.unlisted = revision
-	s.leader.history.trim(revision) // older changes may show keys that it has deleted
+	s.leader.history.trim(revision) // older changes may contain keys that this revision deleted
 }
 
-// hides reports whether keys may have a deletion that is neither in the history nor in the engine.
+// hides reports whether any of the keys may have a change that is neither in the history nor in the
+// engine, because it belongs to an unlisted revision or a large write.
 func (s *leases) hides(k kv.Keys) bool {
 	for _, x := range s.unapplied {
 		if _, attached := x.keys[string(k.Key)]; attached || len(k.End) != 0 {
@@ -118,7 +123,7 @@ func (s *leases) hides(k kv.Keys) bool {
 	return s.leader.sequencer.large.hides(k)
 }
 
-// hidesFrom is hides for all keys that a transaction names.
+// hidesFrom reports whether hides is true for any keys that a transaction refers to.
 func (s *leases) hidesFrom(t *kv.Transaction) bool {
 	hidden := func(o kv.Operation) bool {
 		return o.Range != nil && s.hides(o.Range.Keys) || o.Put != nil && s.hides(kv.Keys{Key: o.Put.Key}) ||
@@ -128,8 +133,9 @@ func (s *leases) hidesFrom(t *kv.Transaction) bool {
 		slices.ContainsFunc(t.Then, hidden) || slices.ContainsFunc(t.Else, hidden)
 }
 
-// outdated reports whether the next transaction may have read keys that an unlisted revision deletes.
-// Once the engine shows that revision, all transactions that were read before are read again.
+// outdated reports whether the next transaction must wait, because it may have read keys that an
+// unlisted revision changes. Once that revision is applied, outdated repeats the read-ahead of
+// every queued transaction that was read before it.
 func (s *sequencer) outdated() bool {
 	leases, next := &s.leader.leases, *s.queue.At(0)
 	if next.state != ready {

@@ -9,23 +9,25 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// selection applies the options of a range to keys that come in order.
+// selection applies the filters, sort order and limit of a range to rows that arrive in key order.
 type selection struct {
 	q     *kv.Range
 	rows  []kv.KeyValue
-	count int64 // of all
-	fit   int64 // that pass the filters
-	bytes int   // of rows
+	count int64 // number of rows seen
+	fit   int64 // number of rows that passed the filters
+	bytes int   // total size of rows
 }
 
-// responseBytesMax bounds the rows of a response that has no pages: that of a transaction, or of a
-// sorted or filtered range. It is checked before any effect, and is well below what a link carries.
+// responseBytesMax bounds the rows of a response that cannot be paginated: that of a transaction,
+// or of a sorted or filtered range. The limit is checked before the request has any effect, and is
+// well below the message limit between nodes.
 const responseBytesMax = 1 << 30
 
-// rowBytes is the memory of a row, which exceeds its length in any message.
+// rowBytes returns the memory used by a row, which exceeds its encoded size in any message.
 func rowBytes(x *kv.KeyValue) int { return 80 + len(x.Key) + len(x.Value) }
 
-// checkResponse limits and charges a response. r is nil on the event loop, where rows are charged already.
+// checkResponse enforces responseBytesMax, and charges the response to the memory budget. r is nil
+// on the event loop, where the rows are already charged.
 func checkResponse(r *mvcc.Reader, bytes int) error {
 	if bytes > responseBytesMax {
 		return kv.LimitError("bytes of one response", responseBytesMax, int64(bytes), "use a limit, or read ranges in key order outside of a transaction")
@@ -37,7 +39,7 @@ func needsNoValues(q *kv.Range) bool { return q.KeysOnly && q.Sort != kv.SortVal
 
 func newSelection(q *kv.Range) *selection { return &selection{q: q} }
 
-// plain reports whether the keys are wanted in their own order, without filters.
+// plain reports whether the range is sorted by key and has no filters.
 func plain(q *kv.Range) bool {
 	return q.Sort == kv.SortKey && q.ModMin|q.ModMax|q.CreateMin|q.CreateMax == 0
 }
@@ -51,7 +53,7 @@ func (s *selection) add(x kv.KeyValue) {
 	s.rows = append(s.rows, x)
 	s.bytes += rowBytes(&x)
 	if n := s.q.Limit; n > 0 && int64(len(s.rows)-1)/2 >= n {
-		s.cut() // what comes later may go before what is here, so a few more are kept than asked for
+		s.cut() // later rows may sort first, so trim only at about twice the limit
 	}
 }
 
@@ -60,7 +62,7 @@ func passes(q *kv.Range, x *kv.KeyValue) bool {
 		(q.CreateMin == 0 || x.CreateRevision >= q.CreateMin) && (q.CreateMax == 0 || x.CreateRevision <= q.CreateMax)
 }
 
-// cut sorts what is there, and keeps as much as is wanted.
+// cut sorts the collected rows and truncates them to the limit.
 func (s *selection) cut() {
 	if s.q.Sort != kv.SortKey || s.q.Descending {
 		slices.SortStableFunc(s.rows, s.compare)

@@ -8,49 +8,51 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// sequencer decides the transactions that may write, one after the other. What they need to know of the engine is read ahead, for many
-// at once.
+// sequencer decides the transactions that may write, one at a time and in arrival order. Their
+// engine reads are issued ahead, concurrently for many transactions.
 type sequencer struct {
 	leader   *leader
 	queue    txn.FIFO[*transaction]
-	large    *largeWrite // the one that has left the queue and has not ended, or nil
-	admitted int         // bytes that the transactions ask to write which are not applied yet
+	large    *largeWrite // the large write in progress, or nil
+	admitted int         // bytes of admitted writes that are not yet applied
 
-	decided  uint64                  // commands
-	settled  uint64                  // of them, those that are committed
-	deferred txn.FIFO[deferredReply] // answers that wait until what they reveal is committed
+	decided  uint64                  // number of commands proposed in this term
+	settled  uint64                  // number of those commands that are committed
+	deferred txn.FIFO[deferredReply] // replies that wait for earlier commands to commit
 
-	observed    kv.Timestamp // as the log was last told
-	pausedUntil kv.Instant   // nothing is decided before; 0: no pause
+	observed    kv.Timestamp // the observed timestamp last written to the log
+	pausedUntil kv.Instant   // no transaction is decided before this time; 0 if not paused
 }
 
-// transaction is one that waits for its turn, or for the log.
+// transaction is a request that may write. It waits first in the sequencer's queue, and then for
+// its entry to be committed.
 type transaction struct {
 	in     *sequencer
 	ticket lead.Ticket
 	id     kv.WriteID
 	scope  *kv.LeaseScope
 	t      *kv.Transaction
-	gather *gather // nil until the engine has answered
+	gather *gather // nil until the read-ahead has finished
 	since  kv.Revision
 	size   int
 	state  transactionState
-	err    *kv.Error // of the engine
+	err    *kv.Error // error of the read-ahead or of the write ID check
 }
 
 type transactionState uint8
 
 const (
 	reading   transactionState = iota
-	ready                      // to be decided in its turn
-	proposed                   // on its way to the log: it may happen whatever comes
-	unchanged                  // it has changed nothing, and its answer waits
-	forgotten                  // nobody waits, and nothing was done
+	ready                      // read ahead, and waiting to be decided
+	proposed                   // proposed; may take effect even if the request fails
+	unchanged                  // changed nothing; its reply is deferred
+	forgotten                  // abandoned before it had any effect
 )
 
-// undecisive is the answer of a request that has changed nothing, but tells what others have done.
+// deferredReply is the reply to a request that changed nothing, but whose result may reveal
+// uncommitted changes of other requests.
 type deferredReply struct {
-	after  uint64 // commands that must be committed
+	after  uint64 // value of sequencer.settled at which the reply may be sent
 	ticket *lead.Ticket
 	answer *kv.RevisedAnswer
 	err    *kv.Error
@@ -74,13 +76,13 @@ func (s *sequencer) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, 
 	s.readAhead(x)
 }
 
-// readAhead asks the engine for all that a transaction needs to know.
+// readAhead starts the engine reads that a transaction needs.
 func (s *sequencer) readAhead(x *transaction) {
 	l := s.leader
 	l.partition.sink.Read(&view.Task{Request: x.ticket.ID, Partition: l.partition.id, Term: l.term, Look: newGather(x.t, l.feed.previous, l.partition.opts.RangeKeysMax), Owner: x})
 }
 
-// writes reports whether a transaction may write, in one branch or the other.
+// writes reports whether either branch of a transaction contains a write.
 func writes(t *kv.Transaction) bool {
 	for _, branch := range [...][]kv.Operation{t.Then, t.Else} {
 		for i := range branch {
@@ -93,7 +95,7 @@ func writes(t *kv.Transaction) bool {
 	return false
 }
 
-// read takes what the engine had.
+// read stores the result of the read-ahead.
 func (x *transaction) read(r *view.Result) {
 	if x.err = r.Err; r.Err == nil {
 		x.gather = r.Found.(*gather)
@@ -103,7 +105,8 @@ func (x *transaction) read(r *view.Result) {
 	}
 }
 
-// run decides what is next, as far as the engine has answered, and says what is settled.
+// run decides the queued transactions in order, as far as their read-ahead has finished. It then
+// trims the history, and sends the deferred replies that are due.
 func (s *sequencer) run() {
 	for open := s.advanceLarge(); open && s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() && !s.outdated(); {
 		x := *s.queue.At(0)
@@ -111,7 +114,7 @@ func (s *sequencer) run() {
 			s.queue.Pop()
 			continue
 		}
-		if s.large != nil { // one at a time
+		if s.large != nil { // only one large write runs at a time
 			break
 		}
 		s.queue.Pop()
@@ -132,7 +135,8 @@ func (s *sequencer) run() {
 	}
 }
 
-// decide reports false, and does nothing, if the transaction needs more rows than were gathered.
+// decide evaluates a transaction and proposes its changes. It returns false, and has no effect, if
+// the transaction needs more rows than were gathered.
 func (s *sequencer) decide(x *transaction) bool {
 	if s.refuse(x) {
 		return true
@@ -147,7 +151,8 @@ func (s *sequencer) decide(x *transaction) bool {
 	return true
 }
 
-// refuse answers a transaction that the engine has failed, or whose ID may not be executed.
+// refuse fails a transaction whose read-ahead failed or whose write ID must not be executed, and
+// reports whether it did so.
 func (s *sequencer) refuse(x *transaction) bool {
 	if x.err == nil {
 		x.err = s.leader.receipts.validate(x.id)
@@ -159,14 +164,16 @@ func (s *sequencer) refuse(x *transaction) bool {
 	return x.err != nil
 }
 
-// readable is what a transaction that is decided now may read.
+// readable returns the revisions that a transaction may read if it is decided now.
 func (s *sequencer) readable() readable {
 	h := &s.leader.history
-	// The answer waits for a proposed compaction, whose GC threshold no pin can hold back any more.
+	// A proposed compaction already counts, because no pin can hold back its GC threshold any more.
+	// The reply waits until the compaction is committed.
 	return readable{oldest: h.compacting, newest: h.proposed, gaps: h.gaps}
 }
 
-// conclude answers an evaluated transaction, or completes and proposes its entry and reports true.
+// conclude finishes an evaluated transaction. If it made changes, conclude proposes its entry and
+// returns true. Otherwise it defers the reply and returns false.
 func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult, err *kv.Error, changed bool) bool {
 	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Succeeded: done.Succeeded, Results: done.Results}
 	if err != nil || !changed {
@@ -182,12 +189,13 @@ func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult
 	return true
 }
 
-// sayOnceSettled answers a request that has changed nothing, once all is committed that its answer may reveal.
+// replyAfterCommit replies to a request that changed nothing, once all commands proposed so far are
+// committed.
 func (s *sequencer) replyAfterCommit(t *lead.Ticket, a *kv.RevisedAnswer, err *kv.Error) {
 	s.deferred.Push(deferredReply{after: s.decided, ticket: t, answer: a, err: err})
 }
 
-// propose takes a decision over into the state, and queues it for the log.
+// propose applies an entry to the leader's in-memory state, and queues it for the log.
 func (s *sequencer) propose(e *entry) {
 	h := &s.leader.history
 	if e.revision != 0 {
@@ -213,10 +221,10 @@ func version(c *change) command.Version {
 	return command.Version{Key: c.Key, Head: appendHead(nil, &c.KeyValue), Value: c.Value}
 }
 
-// Canceled implements lead.Work: what is not proposed never happens.
+// Canceled implements lead.Work. A transaction that is not yet proposed will never be executed.
 func (x *transaction) Canceled(*lead.Ticket) { x.forget() }
 
-// forget lets a transaction that was not decided go. The engine may still answer for it.
+// forget abandons a transaction that is not yet decided. Its read-ahead may still complete.
 func (x *transaction) forget() {
 	if x.state == reading || x.state == ready {
 		x.state = forgotten

@@ -13,14 +13,14 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// restore reads what a term begins with: all rows of the keyspace.
+// restore loads the initial state of a term from the keyspace's metadata rows.
 type restore struct{ keyspace kv.KeyspaceID }
 
-// restored is what the rows say.
+// restored is the state that restore loaded.
 type restored struct {
 	newest, compacted kv.Revision
 	gaps              kv.RevisionGaps
-	leases            []*lease // by id
+	leases            []*lease // sorted by ID
 	indexed           leases
 	endpoints         []kv.Endpoint
 	importing         bool
@@ -29,12 +29,13 @@ type restored struct {
 	writers           map[kv.NodeID]*writer
 }
 
-// LeaseRows returns the rows of a keyspace's leases and of their lists of keys, whose kinds are adjacent.
+// LeaseRows returns the span of the rows that hold a keyspace's leases and their attached keys. The
+// two row kinds are adjacent.
 func LeaseRows(k kv.KeyspaceID) kv.Span {
 	return kv.Span{Start: rowKey(k, rowLeaseKey), End: rowKey(k, rowLease+1)}
 }
 
-// firstRevision is that of an empty keyspace.
+// firstRevision is the revision of an empty keyspace.
 const firstRevision kv.Revision = 1
 
 // Length implements view.Look.
@@ -58,7 +59,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		switch k[kv.KeyspacePrefixBytes] {
 		case revision[kv.KeyspacePrefixBytes]:
 			found.newest = kv.Revision(value.Uint64())
-		case observed[kv.KeyspacePrefixBytes]: // the state machine's
+		case observed[kv.KeyspacePrefixBytes]: // used only by the state machine
 		case rowCompacted:
 			found.compacted = kv.Revision(value.Uint64())
 		case rowGaps:
@@ -66,7 +67,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		case rowLease:
 			l := &lease{id: kv.LeaseID(id.Uint64()), ttl: time.Duration(value.Uvarint()) * time.Millisecond}
 			l.imported = bytes.Equal(value.Rest(), []byte{leaseImported})
-			l.keys = keys[l.id] // their rows come first
+			l.keys = keys[l.id] // key rows sort before lease rows
 			found.leases = append(found.leases, l)
 		case rowLeaseKey:
 			l := kv.LeaseID(id.Uint64())
@@ -101,7 +102,8 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Found: found}
 }
 
-// admitState says how the keyspace is, and takes note of where a node serves etcd's clients.
+// admitState responds with the state of the keyspace. The query can also pause writes, hold off
+// automatic compaction, or register the URL of a node's etcd port.
 func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
 	if q.Pause || q.Resume {
 		l.sequencer.pause(id, q.Pause)
@@ -134,7 +136,7 @@ func (l *leader) state() *kv.RevisedAnswer {
 	return &kv.RevisedAnswer{Revision: l.history.committed, Compacted: l.history.compacted, State: s}
 }
 
-// stateLook adds what the engine knows of sizes.
+// stateLook adds the replica's key count and sizes to a state response.
 type stateLook struct{ answer *kv.RevisedAnswer }
 
 // Length implements view.Look.

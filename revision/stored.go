@@ -10,9 +10,10 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// What is stored of a key at a revision is a head and the user's value. Durable:
+// Each stored version consists of a metadata head followed by the user's value. This is a stored
+// format:
 //
-//	head = [revisions since the key came into being, uvarint][version, uvarint][lease, uvarint]
+//	head = [revisions since the key was created, uvarint][version, uvarint][lease, uvarint]
 const headBytesMax = 3 * binary.MaxVarintLen64
 
 func appendHead(dst []byte, x *kv.KeyValue) []byte {
@@ -21,7 +22,7 @@ func appendHead(dst []byte, x *kv.KeyValue) []byte {
 	return binary.AppendUvarint(dst, uint64(x.Lease))
 }
 
-// keyValue is what was stored of a key at a revision. Its value aliases stored.
+// decodeKeyValue decodes a stored version of a key. The returned value aliases stored.
 func decodeKeyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, error) {
 	c := codec.NewReader(stored)
 	since, version, lease := c.Uvarint(), c.Uvarint(), c.Uvarint()
@@ -34,7 +35,7 @@ func decodeKeyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, erro
 	}, nil
 }
 
-// ofVersion is the key as a version has it; nil: the version is a deletion.
+// decodeVersion decodes an engine version of a key, and returns nil for a tombstone.
 func decodeVersion(k kv.Key, v *mvcc.Version) (*kv.KeyValue, error) {
 	if v.Tombstone {
 		return nil, nil
@@ -46,14 +47,15 @@ func decodeVersion(k kv.Key, v *mvcc.Version) (*kv.KeyValue, error) {
 	return &x, nil
 }
 
-// The rows of a keyspace, by the byte after its prefix. Durable.
+// The kinds of a keyspace's metadata rows. The kind is the byte after the keyspace prefix. This is
+// a stored format, and the numbers below are sizes in bytes.
 const (
 	rowCompacted byte = 'c' // [revision 8]
 	rowLease     byte = 'l' // [id 8] -> TTL in milliseconds, uvarint
-	rowLeaseKey  byte = 'k' // [id 8][key without the keyspace] -> nothing
+	rowLeaseKey  byte = 'k' // [id 8][key without the keyspace prefix] -> empty
 	rowEndpoint  byte = 'm' // [node 8] -> URL
 	rowGaps      byte = 'g' // for each gap: [after 8][to 8]
-	rowImport    byte = 'i' // an import is under way -> [its id 8]
+	rowImport    byte = 'i' // present during an import -> [import ID 8]
 	rowReceipt   byte = 'w' // [node 8][slot, uvarint] -> [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
 	rowDiscarded byte = 'x' // [node 8] -> [highest sequence number of its deleted receipts 8]
 )

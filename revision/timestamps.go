@@ -8,17 +8,20 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// Writes draw no timestamps here, and yet a backup needs the revision that belongs to one. For the present it draws during a pause.
-// For the past each version has the newest timestamp that its leader had observed.
+// Writes to a revisioned keyspace allocate no timestamps, but a backup needs the revision that
+// corresponds to a timestamp. For a current timestamp, the backup pauses writes while it allocates
+// the timestamp. For a past timestamp, it relies on each version recording the newest timestamp
+// that its leader had observed.
 
-// pause begins or ends a pause, and answers with the newest revision once that is committed. Nothing rests on the pause itself:
-// leases end during it, and a new leader knows nothing of it. Who asked compares the two revisions.
+// pause starts or ends a pause of writes, and responds with the newest revision once that is
+// committed. The pause is best effort: leases still expire during it, and a new leader is unaware
+// of it. The caller therefore compares the revisions from before and after.
 func (s *sequencer) pause(id RequestID, begin bool) {
 	l := s.leader
 	switch {
 	case !begin:
 		s.pausedUntil = 0
-	case s.pausedUntil == 0 || s.queue.Len() == 0: // nobody waits for two pauses in a row
+	case s.pausedUntil == 0 || s.queue.Len() == 0: // never make a queued write wait for two pauses
 		s.pausedUntil = l.partition.sink.Now().Add(kv.PauseMax)
 	}
 	a := l.state()
@@ -33,7 +36,8 @@ func (s *sequencer) paused() bool {
 	return s.pausedUntil != 0
 }
 
-// noteObserved has an entry bring the observed timestamp to the replicas, if it is news.
+// noteObserved adds the node's observed timestamp to an entry, if it has advanced since it was last
+// logged.
 func (s *sequencer) noteObserved(e *entry) {
 	if t := s.leader.partition.sink.Heard(); t > s.observed {
 		s.observed = t
@@ -41,7 +45,8 @@ func (s *sequencer) noteObserved(e *entry) {
 	}
 }
 
-// decidedBefore cuts changes as kv.Changes.Before says, and returns up to which revision they are complete then.
+// decidedBefore truncates the changes before the first revision whose leader had already observed
+// timestamp t (see kv.Changes.Before). It also returns the revision up to which they are complete.
 func decidedBefore(t kv.Timestamp, found []mvcc.Changed, complete kv.Timestamp) ([]mvcc.Changed, kv.Timestamp) {
 	for i := 0; t != 0 && i < len(found); i++ {
 		if command.ObservedOf(found[i].ID) >= t {
