@@ -16,8 +16,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// forUsers are the methods that every known user may call; the others are for admins. What they ask of the store is checked by
-// guardedStore. Watches and renewals, which share their questions with other callers, check for themselves.
+// userMethods lists the methods that any known user may call. All other methods are for admins.
+// guardedStore authorizes the store requests that these methods make. Watches and lease renewals
+// share store requests among callers, so they do their own checks.
 var userMethods = map[string]bool{
 	pb.KV_Range_FullMethodName: true, pb.KV_RangeStream_FullMethodName: true, pb.KV_Put_FullMethodName: true,
 	pb.KV_DeleteRange_FullMethodName: true, pb.KV_Txn_FullMethodName: true, pb.KV_Compact_FullMethodName: true,
@@ -37,7 +38,8 @@ var userMethods = map[string]bool{
 	"/v3electionpb.Election/Leader": true, "/v3electionpb.Election/Observe": true,
 }
 
-// userCall is a call whose caller has to be checked. Its context has it, under userCallKey.
+// userCall describes a call that is subject to authorization. It is stored in the call's context
+// under userCallKey.
 type userCall struct {
 	access.Caller
 	method string
@@ -45,13 +47,14 @@ type userCall struct {
 
 type userCallKey struct{}
 
-// userCallOf is nil for what the node asks for itself, and for a caller who may always do everything.
+// userCallOf returns the userCall of ctx. It returns nil for the node's own requests, and for
+// callers that are exempt from authorization.
 func userCallOf(ctx context.Context) *userCall {
 	c, _ := ctx.Value(userCallKey{}).(*userCall)
 	return c
 }
 
-// asNode is a context for what the node does to clean up after a call.
+// asNode returns a context that is exempt from authorization, for cleaning up after a call.
 func asNode(ctx context.Context) context.Context { return context.WithValue(ctx, userCallKey{}, nil) }
 
 func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
@@ -61,7 +64,7 @@ func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
 	return r.Admin(fmt.Sprintf("the call %.64q", path.Base(c.method)))
 }
 
-// admit refuses a call at its headers, before its body is read. It must not block.
+// admit authorizes a call based on its headers, before its body is read. It must not block.
 func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
 	caller := s.options.Guard.CallerOf(ctx)
 	if caller.Unchecked() {
@@ -69,7 +72,7 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 	}
 	c, rights := &userCall{caller, info.FullMethodName}, caller.Rights()
 	if c.early() && certs.PeerOfCall(ctx).Name != "" {
-		return context.WithValue(ctx, userCallKey{}, c), nil // see awaitPolicy
+		return context.WithValue(ctx, userCallKey{}, c), nil // checked later, in awaitPolicy
 	}
 	if from, ok := peer.FromContext(ctx); ok && rights.Known() == nil && !mux.Admit(from.Addr, false) {
 		return ctx, status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
@@ -80,14 +83,15 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 	return context.WithValue(ctx, userCallKey{}, c), nil
 }
 
-// early reports whether the node has just started and has not received the users yet.
+// early reports whether the node has just started and has not yet received the access policy.
 func (c *userCall) early() bool {
 	err := c.Rights().Known()
 	return err != nil && err.Kind == kv.Unavailable
 }
 
-// awaitPolicy holds a call with a verified certificate until the node knows the users, and checks
-// it then. etcd's client would not retry a write that is refused in that moment.
+// awaitPolicy delays a call with a verified certificate until the node has the access policy, and
+// then authorizes the call. Rejecting it instead would fail writes, which etcd's client does not
+// retry.
 func (s *Server) awaitPolicy(ctx context.Context) error {
 	c := userCallOf(ctx)
 	if c == nil {
@@ -104,7 +108,8 @@ func (s *Server) awaitPolicy(ctx context.Context) error {
 	return s.refusal(c.checkMethod(c.Rights()))
 }
 
-// refusal counts a refusal, and is its status; nil for none.
+// refusal counts an authorization failure and converts it to a gRPC status. It returns nil if err
+// is nil.
 func (s *Server) refusal(err *kv.Error) error {
 	if err == nil {
 		return nil
@@ -112,7 +117,7 @@ func (s *Server) refusal(err *kv.Error) error {
 	return status(s.options.Guard.Refused(err))
 }
 
-// guardedStore checks each question that is asked for a user, and its answer.
+// guardedStore wraps a Store, and authorizes each request made for a user as well as its response.
 type guardedStore struct {
 	Store
 	guard    *access.Guard
@@ -133,7 +138,7 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
 	err := rights.Request(p.Request, s.keyspace)
 	if err == nil {
-		err = c.checkMethod(rights) // the message may have come long after the headers
+		err = c.checkMethod(rights) // grants may have changed since the headers arrived
 	}
 	if err != nil {
 		return nil, s.guard.Refused(err)
@@ -145,8 +150,9 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 	return c.Rights().Review(p, a, err)
 }
 
-// mayRenew checks one renewal of a stream. Whether a user may renew a lease that it does not own is for
-// the leader to say, in a request of its own: renewals are batched without their users.
+// authorizeRenewal authorizes one renewal on a keep-alive stream. Only the leader can decide
+// whether a user may renew a lease that the user does not own. That takes a separate request,
+// because batched renewals do not carry their users.
 func (s *Server) authorizeRenewal(ctx context.Context, l kv.LeaseID) error {
 	if c := userCallOf(ctx); c == nil || c.Rights().Lease(kv.VerbWrite, s.options.Keyspace, l) == nil {
 		return nil
@@ -155,7 +161,7 @@ func (s *Server) authorizeRenewal(ctx context.Context, l kv.LeaseID) error {
 	return err
 }
 
-// mayWatch checks the keys of a new watcher.
+// authorizeWatch checks that the user may read the keys of a new watcher.
 func (s *watchStream) authorizeWatch(k kv.Keys) error {
 	if s.user == nil {
 		return nil
@@ -163,21 +169,23 @@ func (s *watchStream) authorizeWatch(k kv.Keys) error {
 	return s.server.refusal(s.user.Rights().Keys(kv.VerbRead, k))
 }
 
-// mayHear checks events just before they are sent. It does not depend on how soon endWithGrant runs.
+// authorizeEvents checks events immediately before they are sent, so that access control does not
+// depend on how promptly closeOnRevocation runs.
 func (s *watchStream) authorizeEvents(events []*event) error {
 	if s.user == nil {
 		return nil
 	}
 	rights := s.user.Rights()
 	for _, e := range events {
-		if rights.Key(kv.VerbRead, e.key) != nil { // that refusal would name the key
+		if rights.Key(kv.VerbRead, e.key) != nil { // do not return this error, which would reveal the key
 			return s.server.refusal(rights.Revoked(s.server.options.Keyspace))
 		}
 	}
 	return nil
 }
 
-// endWithGrant ends the stream once its user may not have one of its watchers. It returns when the stream ends.
+// closeOnRevocation terminates the stream as soon as its user loses read access to the keys of any
+// of its watchers. It returns when the stream ends.
 func (s *watchStream) closeOnRevocation() {
 	err := s.user.Await(s.grpc.Context(), func(r *access.Rights) *kv.Error {
 		s.server.hub.mu.Lock()

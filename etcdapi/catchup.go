@@ -14,35 +14,39 @@ import (
 )
 
 const (
-	// A stream's page doubles with each message that its client takes, so that a client that never
-	// reads is left with a small one.
+	// A stream's page size starts at pageBytesMin and doubles with each message that the client
+	// accepts, so that a client that never reads ties up little memory.
 	pageBytesMin = 64 << 10
 	pageBytesMax = 1 << 20
-	// fragmentsBytes is how much of a large revision is gathered before it is sent in fragments.
-	// Events keep the order of their transaction within that much.
+	// fragmentsBytes is how much of a large revision is buffered before it is sent in fragments. A
+	// revision up to this size keeps its events in transaction order.
 	fragmentsBytes = 8 << 20
-	// yieldsMax is how many turns a watcher leaves to the others of its stream before it reads a
-	// large revision. That is enough for one whose keys the revision lacks to become live again.
+	// yieldsMax is how many times a watcher yields to the other watchers of its stream before it
+	// reads a large revision. That is enough for a watcher that the revision does not affect to
+	// become live again.
 	yieldsMax = 4
-	// fetchRetry is the pause after a transient error.
+	// fetchRetry is the delay before a retry after a transient error.
 	fetchRetry = 100 * time.Millisecond
 )
 
-// connection is what the watch streams of one client's connection share.
+// connection holds the state shared by the watch streams of one client connection.
 type connection struct {
 	address string
 	streams int           // guarded by the hub's mu
-	reads   chan struct{} // one element for each read of history in flight
+	reads   chan struct{} // semaphore for history reads in flight
 }
 
-// connectionReadsMax is low because a read of history may search all keys of its watcher, and the
-// listings of other clients queue behind it at the leader.
+// connectionReadsMax bounds the concurrent history reads of one connection. It is low because such
+// a read may scan all keys of its watcher, while other clients' listings queue behind it at the
+// leader.
 const connectionReadsMax = 2
 
-// errNothingNew makes a reader of changes pause: a replica without a leader responds at once.
+// errNothingNew makes the caller pause before it requests changes again. Without a leader the
+// replica responds immediately, so the caller would otherwise spin.
 var errNothingNew = kv.Errorf(kv.Unavailable, "this node has no newer revision yet")
 
-// readFor has the fetcher read for a watcher that is behind. Only the sender and the fetcher call it.
+// readFor queues a watcher that is behind for the fetcher, and starts the fetcher if necessary.
+// Only the sender and the fetcher may call it.
 func (s *watchStream) readFor(w *watcher) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +57,8 @@ func (s *watchStream) readFor(w *watcher) {
 	}
 }
 
-// fetch serves the watchers that are behind in turn, until there are none or the stream ends.
+// fetch is the fetcher goroutine. It serves the watchers that are behind in round-robin order,
+// until none are left or the stream ends.
 func (s *watchStream) fetch() {
 	for {
 		s.mu.Lock()
@@ -71,8 +76,8 @@ func (s *watchStream) fetch() {
 	}
 }
 
-// catchUp sends a watcher that is behind what comes next for it. Unless it fails, the watcher is
-// then live, or has ended, or is among those behind again.
+// catchUp sends the next page of events to a watcher that is behind. Unless it returns an error,
+// the watcher is then live, canceled, or queued for the fetcher again.
 func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	h := s.server.hub
 	if w.past {
@@ -120,14 +125,15 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	return err
 }
 
-// othersBehind reports whether a watcher waits for the fetcher that has met no large revision.
+// othersBehind reports whether the fetcher's queue holds a watcher that is not itself waiting to
+// read a large revision.
 func (s *watchStream) othersBehind() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.behind, func(w *watcher) bool { return w.yielded == 0 })
 }
 
-// sayRead sends events from the store, unless the client has canceled their watcher.
+// sendRead sends events that were read from the store, unless the client has canceled the watcher.
 func (s *watchStream) sendRead(w *watcher, events []*event, upTo kv.Revision) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
@@ -136,7 +142,8 @@ func (s *watchStream) sendRead(w *watcher, events []*event, upTo kv.Revision) {
 	}
 }
 
-// sayFetched sends events that nobody else has a slice of, under sending. An error ends the stream.
+// sendFetched sends events, and terminates the stream if that fails. It takes ownership of the
+// events slice. The caller must hold s.sending.
 func (s *watchStream) sendFetched(w *watcher, events []*event, upTo kv.Revision, fragment bool) {
 	if len(events) == 0 {
 		return
@@ -149,9 +156,10 @@ func (s *watchStream) sendFetched(w *watcher, events []*event, upTo kv.Revision,
 	s.page = min(2*s.page, pageBytesMax)
 }
 
-// catchUpInPieces sends revision w.next, which is larger than a page (rule R36). If the claim cannot
-// grow to hold it, it only measures the revision and sets w.needs: watchers that each kept a part
-// while they waited for the rest would deadlock.
+// catchUpInPieces reads revision w.next, which is larger than a page, in pieces (rule R36) and
+// sends it. If the claim cannot grow to hold the revision, it only measures the size and stores it
+// in w.needs. Watchers would deadlock if each kept part of a revision while waiting for more
+// memory.
 func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 	var events []*event
 	size, fits := 0, true
@@ -191,11 +199,12 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 	return nil
 }
 
-// errFragmentsCut makes a client watch again: only that lets it discard the fragments that it has.
+// errFragmentsAborted makes the client restart its watch, which is the only way to make it discard
+// the fragments that it has already received.
 var errFragmentsAborted = grpcstatus.Error(codes.Unavailable, "etcdserver: the rest of a fragmented revision could not be read: watch again")
 
-// sayInFragments sends the events that begin revision w.next, and the rest while it is read. No
-// other message may come between the fragments.
+// sendFragments sends the first events of revision w.next, and then the rest as they are read. It
+// holds s.sending throughout, because no other message may come between the fragments.
 func (s *watchStream) sendFragments(w *watcher, c *claim, events []*event, rest *kv.Keys) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
@@ -205,7 +214,7 @@ func (s *watchStream) sendFragments(w *watcher, c *claim, events []*event, rest 
 	}
 	for rest != nil {
 		piece, next, err := s.readPiece(w, *rest)
-		if rest = next; err == nil && len(piece) > 0 { // the last fragment must have events
+		if rest = next; err == nil && len(piece) > 0 { // the last fragment must not be empty
 			s.sendFetched(w, inOrder(events), revision, true)
 			events, err = piece, c.cover(sizeOfEvents(piece))
 		}
@@ -218,7 +227,7 @@ func (s *watchStream) sendFragments(w *watcher, c *claim, events []*event, rest 
 	h.advance(w, revision, false)
 }
 
-// inOrder sorts events of one revision as their transaction made them.
+// inOrder sorts the events of one revision into the order in which the transaction made them.
 func inOrder(events []*event) []*event {
 	slices.SortFunc(events, func(a, b *event) int { return cmp.Compare(a.position, b.position) })
 	return events
@@ -228,8 +237,9 @@ func tooLarge(w *watcher, bytes int, why string) *kv.Error {
 	return kv.Errorf(kv.Limit, "the events of revision %d need at least %d bytes for this watcher (%s): watch with fragments, without prev_kv, or from a later revision", w.next, bytes, why)
 }
 
-// learnCompacted finds out up to where the keyspace is compacted, for a watcher that begins in the past, and all others that wait: memory may
-// still have what was compacted through another node.
+// learnCompacted refreshes the compacted revision for a watcher that starts in the past, and for
+// all other queued watchers. The hub may still have events in memory that were compacted through
+// another node.
 func (s *watchStream) learnCompacted(w *watcher) *kv.Error {
 	s.mu.Lock()
 	others := slices.Clone(s.behind)
@@ -246,7 +256,8 @@ func (s *watchStream) learnCompacted(w *watcher) *kv.Error {
 	return nil
 }
 
-// readPiece reads the next piece of revision w.next, and returns the keys that remain; nil: none.
+// readPiece reads the next piece of revision w.next. It also returns the keys that remain to be
+// read, or nil after the last piece.
 func (s *watchStream) readPiece(w *watcher, keys kv.Keys) ([]*event, *kv.Keys, *kv.Error) {
 	events, a, err := s.read(w, &kv.Changes{Keys: keys, Bytes: pageBytesMax, Piece: true})
 	if err != nil || a.Result.Resume == nil {
@@ -255,12 +266,12 @@ func (s *watchStream) readPiece(w *watcher, keys kv.Keys) ([]*event, *kv.Keys, *
 	return events, &kv.Keys{Key: slices.Clone(a.Result.Resume), End: keys.End}, nil
 }
 
-// read asks the store for changes from a watcher's next revision on.
+// read requests the changes from revision w.next onward from the store.
 func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.RevisedAnswer, _ *kv.Error) {
 	select {
 	case s.connection.reads <- struct{}{}:
 		defer func() { <-s.connection.reads }()
-	case <-s.ctx.Done(): // the store reports that
+	case <-s.ctx.Done(): // the store call below reports the cancellation
 	}
 	q.After, q.Previous = w.next-1, w.previous
 	a, err := s.server.leaderFirst(s.ctx, &kv.Revised{Changes: q})
@@ -279,8 +290,8 @@ func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.Re
 	return events, a.Revised, nil
 }
 
-// missed does what follows when the next page of a watcher cannot be read. If it never will be,
-// that watcher alone is canceled.
+// handleFetchError handles a failure to read a watcher's next page. A transient error is retried, a
+// permanent error cancels only that watcher, and a denial terminates the stream.
 func (s *watchStream) handleFetchError(w *watcher, err *kv.Error) {
 	switch {
 	case err.Kind == kv.Denied:

@@ -8,13 +8,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What etcd allows by default.
+// etcd's default limits.
 const (
 	requestBytesMax = 3 << 19 // 1.5 MiB
-	txnOpsMax       = 128     // comparisons, or operations of one branch, with those of the transactions in it
+	txnOpsMax       = 128     // comparisons or operations per branch, including nested ones
 )
 
-// The checks of this file are etcd's, in etcd's order: of two faults it is the same one that is told.
+// This file performs etcd's checks in etcd's order, so that a request with two faults gets the same
+// error as from etcd.
 
 func checkRange(r *pb.RangeRequest) error {
 	if len(r.Key) == 0 {
@@ -38,7 +39,7 @@ func checkPut(r *pb.PutRequest) error {
 	return checkKeyLength(len(r.Key))
 }
 
-// checkKeyLength refuses a key that is too long. etcd has no such limit.
+// checkKeyLength rejects a key that is too long for kvd. etcd has no such limit.
 func checkKeyLength(bytes int) error {
 	if bytes > kv.KeyBytesMax {
 		return status(kv.LimitError("key bytes", kv.KeyBytesMax, int64(bytes), "use a shorter key"))
@@ -53,7 +54,7 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// checkTxn checks a transaction that may have so many operations.
+// checkTxn validates a transaction that may have at most opsMax operations.
 func checkTxn(r *pb.TxnRequest, opsMax int) error {
 	ops := max(len(r.Compare), len(r.Success), len(r.Failure))
 	if ops > opsMax {
@@ -74,7 +75,7 @@ func checkTxn(r *pb.TxnRequest, opsMax int) error {
 	return nil
 }
 
-// checkDepth refuses a transaction whose operations are nested too deeply. etcd has no such limit.
+// checkDepth rejects a transaction that is nested too deeply for kvd. etcd has no such limit.
 func checkDepth(r *pb.TxnRequest) error {
 	if d := depth(r); d > kv.TransactionDepthMax {
 		return status(kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(d), "nest them less"))
@@ -105,10 +106,10 @@ func checkOperation(op *pb.RequestOp, opsMax int) error {
 	case *pb.RequestOp_RequestTxn:
 		return checkTxn(o.RequestTxn, opsMax)
 	}
-	return rpctypes.ErrGRPCKeyNotFound // an operation that says nothing
+	return rpctypes.ErrGRPCKeyNotFound // etcd's error for an empty operation
 }
 
-// checkSize refuses a write that is larger than etcd's may be.
+// checkSize rejects a write that exceeds etcd's request size limit.
 func checkSize(r proto.Message) error {
 	if proto.Size(r) > requestBytesMax {
 		return rpctypes.ErrGRPCRequestTooLarge

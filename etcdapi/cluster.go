@@ -15,12 +15,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// retryReporter is a Store that logs the permanent errors of background tasks.
+// retryReporter is an optional interface of Store that logs persistent errors of background tasks.
 type retryReporter interface {
 	ReportRetry(task string, err *kv.Error)
 }
 
-// announce tells the keyspace where this node serves it, so that every node can name all of them.
+// announce registers this server's URL in the keyspace, so that every node can list all members. It
+// retries until it succeeds or ctx is done.
 func (s *Server) announce(ctx context.Context) {
 	const again = time.Second
 	if s.options.URL == "" {
@@ -38,7 +39,7 @@ func (s *Server) announce(ctx context.Context) {
 	}
 }
 
-// state asks how the keyspace is.
+// state requests the state of the keyspace from its leader.
 func (s *Server) state(ctx context.Context) (*kv.Response, *kv.KeyspaceState, error) {
 	a, err := s.ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil {
@@ -50,7 +51,8 @@ func (s *Server) state(ctx context.Context) (*kv.Response, *kv.KeyspaceState, er
 	return a, a.Revised.State, nil
 }
 
-// clusterService is service Cluster. Its members are the nodes that serve etcd's clients.
+// clusterService implements etcd's Cluster service. The members are the nodes that serve the
+// keyspace on an etcd port.
 type clusterService struct {
 	pb.UnimplementedClusterServer
 	server *Server
@@ -77,7 +79,7 @@ func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest
 	}
 	r := &pb.MemberListResponse{Header: s.server.header(a)}
 	for _, e := range state.Endpoints {
-		if len(peers) > 0 && peers[e.Node] == nil { // the keyspace still has the endpoints of removed nodes
+		if len(peers) > 0 && peers[e.Node] == nil { // a removed node, whose endpoint is still stored
 			continue
 		}
 		r.Members = append(r.Members, &pb.Member{ID: uint64(e.Node), Name: fmt.Sprint("node", e.Node), PeerURLs: peers[e.Node], ClientURLs: []string{e.URL}})
@@ -86,7 +88,7 @@ func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest
 	return r, nil
 }
 
-// refused answers what kvd's own commands are for.
+// refused returns the error for an operation that kvd does not offer through etcd's API.
 func refused(what, instead string) error {
 	return grpcstatus.Errorf(codes.Unimplemented, "etcdserver: kvd does not %s by etcd's API: %s", what, instead)
 }

@@ -1,16 +1,21 @@
-// Package etcdapi speaks etcd's gRPC API, version 3, for one revisioned keyspace.
+// Package etcdapi serves etcd's gRPC API, version 3, for one revisioned keyspace.
 //
-//	etcd's clients ─► gRPC ─► checks ─► protocol buffers to kv.Revised ─► Store ─► the keyspace's leader
-//	                 (etcd's texts)    (service by service)
+//	etcd client ─► gRPC ─► validation ─► conversion to kv.Revised ─► Store ─► the keyspace's leader
 //
-// Store is all that it knows of the cluster. It keeps nothing that is not in there.
+// The package reaches the cluster only through Store and the other fields of Options. It keeps no
+// durable state of its own. Rule numbers refer to docs/design/revisions.md.
 //
 // Invariants:
-//   - What etcd refuses before it does anything is refused here, with the same code and text.
-//   - Each question for a user, its answer, and each event of a watch is checked against the newest grants (access.go).
-//   - A write is sent to the store once. What became of one whose answer is lost, nobody says.
-//   - Without a leader, only reads that etcd serves from a member's own state come from the replica (replica.go).
-//   - Every answer has a header whose cluster, member, revision and term are not zero.
 //
-// Only cmd/kvd imports it, in one file: without both, kvd is complete and needs nothing of etcd.
+//   - A request that etcd rejects during validation is rejected here with the same code and text.
+//   - Every request made for a user, its response, and every watch event are checked against the
+//     user's current grants (access.go).
+//   - Each write is passed to the Store once. Recovering the outcome after a lost response is up to
+//     the Store.
+//   - Without a leader, the local replica serves only the reads that an etcd member would serve
+//     from its own state (replica.go).
+//   - Every response has a header whose cluster ID, member ID, revision and term are nonzero.
+//
+// Within kvd only internal/etcdport imports this package. kvd builds without the two, and then does
+// not depend on etcd's API.
 package etcdapi

@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// checkTwice refuses a transaction in which a key may change twice: all changes of a transaction have one revision. Keys of
-// the two branches of a transaction may be the same, since only one of them is done. A deletion that finds nothing any more is
-// no change, so deletions may overlap.
+// checkDuplicateKeys rejects a transaction that could change a key twice, because all its changes
+// share one revision. The two branches may use the same keys, since only one of them runs.
+// Deletions may overlap, since deleting an absent key is not a change.
 func checkDuplicateKeys(r *pb.TxnRequest) error {
 	for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		if len(branch) == 1 && branch[0].GetRequestTxn() == nil {
@@ -24,13 +24,14 @@ func checkDuplicateKeys(r *pb.TxnRequest) error {
 	return nil
 }
 
-// changes are the keys that operations may change.
+// changes is the set of keys that some operations may change.
 type changes struct {
 	puts    map[string]bool
 	deletes spans
 }
 
-// add is false if one of them is changed already, or twice in the branch.
+// add adds the keys that a branch may change. It returns false if an operation conflicts with c or
+// with another operation of the branch.
 func (c *changes) add(branch []*pb.RequestOp) bool {
 	for _, op := range branch {
 		var one changes
@@ -65,7 +66,7 @@ func (c *changes) addTxn(r *pb.TxnRequest) bool {
 	return true
 }
 
-// meets reports whether a key that one of them puts is put or deleted by the other.
+// conflictsWith reports whether either set puts a key that the other set puts or deletes.
 func (c *changes) conflictsWith(o *changes) bool {
 	for k := range o.puts {
 		if c.puts[k] || c.deletes.contains(k) {
@@ -93,13 +94,13 @@ func (c *changes) merge(o *changes) {
 	c.deletes = c.deletes.with(o.deletes)
 }
 
-// span is the keys from start to end, without end itself.
+// span is the half-open key range [start, end).
 type span struct {
 	start, end []byte
-	open       bool // there is no end
+	open       bool // no upper bound
 }
 
-// spanOf is what a request names by a key and an end of a range.
+// spanOf converts an etcd key and range end to a span.
 func spanOf(key, end []byte) span {
 	switch {
 	case len(end) == 0:
@@ -110,10 +111,10 @@ func spanOf(key, end []byte) span {
 	return span{start: key, end: end}
 }
 
-// spans are apart from each other, and in order.
+// spans is a sorted list of disjoint spans.
 type spans []span
 
-// contains finds the last span that begins at the key or before.
+// contains reports whether any span contains key.
 func (s spans) contains(key string) bool {
 	i, found := slices.BinarySearchFunc(s, key, func(x span, k string) int { return cmp.Compare(string(x.start), k) })
 	if found {
@@ -131,7 +132,7 @@ func (s spans) with(o spans) spans {
 	out := all[:0]
 	for _, x := range all {
 		if !x.open && bytes.Compare(x.start, x.end) >= 0 {
-			continue // it holds no key
+			continue // empty span
 		}
 		if n := len(out); n > 0 && (out[n-1].open || bytes.Compare(x.start, out[n-1].end) <= 0) {
 			if last := &out[n-1]; !last.open && (x.open || bytes.Compare(x.end, last.end) > 0) {

@@ -13,13 +13,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// electionService is service Election.
+// electionService implements etcd's Election service.
 type electionService struct {
 	recipespb.UnimplementedElectionServer
 	server *Server
 }
 
-// Errors of elections, in etcd's words.
+// Election errors, with etcd's texts.
 var (
 	errNoLeaderKey      = grpcstatus.Error(codes.Unknown, `"leader" field must be provided`)
 	errNotElected       = grpcstatus.Error(codes.Unknown, "election: not leader")
@@ -59,7 +59,8 @@ func (s *electionService) Campaign(ctx context.Context, r *recipespb.CampaignReq
 	return &recipespb.CampaignResponse{Header: s.server.recipeHeader(p.answer), Leader: leader}, nil
 }
 
-// proclaim changes the value of a place.
+// proclaim updates the value of a candidate's key, provided that the key has not been deleted or
+// recreated.
 func (s *electionService) proclaim(ctx context.Context, l *recipespb.LeaderKey, value []byte) (*kv.Response, error) {
 	k := kv.Keys{Key: s.server.space.full(l.Key)}
 	a, err := s.server.ask(ctx, &kv.Revised{Transaction: &kv.Transaction{
@@ -145,13 +146,14 @@ func (s *electionService) Observe(r *recipespb.LeaderRequest, stream recipespb.E
 		default:
 			err = s.observeLeader(out, a, x)
 		}
-		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) { // then it looks again
+		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) { // after a compaction, read the leader again
 			return err
 		}
 	}
 }
 
-// observeLeader sends a leader, and each value that it proclaims, until its key is deleted.
+// observeLeader sends the current leader and every value that it proclaims, until its key is
+// deleted.
 func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyValue) error {
 	ctx, keys, after := out.grpc.Context(), kv.Keys{Key: bytes.Clone(x.Key)}, a.Revised.Revision
 	if err := out.sendMessage(s.server.hub.memory, s.leader(a, x)); err != nil {

@@ -9,14 +9,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// statuses are etcd's words for what a store refuses. Clients compare code and text.
+// statuses maps kvd's error kinds to etcd's errors. Clients match on both the code and the text.
 var statuses = map[kv.Kind]error{
 	kv.TooOld:  rpctypes.ErrGRPCCompacted,
 	kv.Future:  rpctypes.ErrGRPCFutureRev,
 	kv.NoLease: rpctypes.ErrGRPCLeaseNotFound,
 	kv.Exists:  rpctypes.ErrGRPCLeaseExist,
-	// The client repeats reads that are Unavailable at another endpoint, and writes never: so it need not know whether
-	// one happened.
+	// After an Unavailable status, etcd's client retries reads at another endpoint but never
+	// retries writes. The status therefore need not say whether a write took effect.
 	kv.Unavailable: rpctypes.ErrGRPCNoLeader,
 	kv.NotLeader:   rpctypes.ErrGRPCLeaderChanged,
 	kv.StaleTerm:   rpctypes.ErrGRPCLeaderChanged,
@@ -28,7 +28,8 @@ var statuses = map[kv.Kind]error{
 	kv.Corruption:  rpctypes.ErrGRPCCorrupt,
 }
 
-// status is an error as etcd's clients know it. What etcd has no word for keeps kvd's message.
+// status converts an error to the gRPC status that etcd's clients expect. An error without an etcd
+// equivalent keeps kvd's message.
 func status(err *kv.Error) error {
 	if memory.Refused(err) {
 		return grpcstatus.Error(codes.Unavailable, "etcdserver: "+err.Message)
@@ -42,7 +43,7 @@ func status(err *kv.Error) error {
 		code = codes.InvalidArgument
 	case kv.Denied:
 		return grpcstatus.Error(codes.PermissionDenied, "etcdserver: permission denied: "+err.Message)
-	case kv.NotFound, kv.WrongPartition: // the keyspace; a missing key is a matter of single writes (putStatus)
+	case kv.NotFound, kv.WrongPartition: // a missing keyspace; kvService.change handles missing keys
 		code = codes.Unavailable
 	}
 	return grpcstatus.Error(code, "etcdserver: "+err.Message)

@@ -6,21 +6,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// event is one change. Its protocol buffer is made once, however many watchers get it; it is a copy, so that a small change does
-// not keep a large answer of the store in memory.
+// event is one change, encoded once and shared by all watchers. It copies its data, so that a small
+// change does not keep a large store response in memory.
 type event struct {
 	revision kv.Revision
 	key      kv.Key
 	deleted  bool
-	message  []byte // an mvccpb.Event
-	bare     int    // bytes of it without what was there before
-	position int    // within its revision, if that was read in pieces
-	// omitted is set in place of all else but revision, if the event stands for a large revision
-	// with changes somewhere in this span. Only the hub has such events.
+	message  []byte // an encoded mvccpb.Event
+	bare     int    // length of message without the previous value
+	position int    // index within its revision; set only for a revision read in pieces
+	// omitted is set if the event is a placeholder for a large revision whose changes lie in this
+	// span. The only other field that is set is revision. Placeholders exist only in the hub.
 	omitted *kv.Span
 }
 
-// size is about what an event takes in memory.
+// size returns the approximate memory used by the event.
 func (e *event) size() int { return len(e.message) + len(e.key) + eventBytes }
 
 const eventBytes = 128
@@ -32,7 +32,7 @@ func sizeOfEvents(events []*event) (n int) {
 	return n
 }
 
-// body is an event as the watcher gets it.
+// body returns the encoded event, with the previous value only if the watcher should receive it.
 func (n *notice) body(e *event) []byte {
 	if n.previous && e.revision > n.oldest {
 		return e.message
@@ -40,7 +40,7 @@ func (n *notice) body(e *event) []byte {
 	return e.message[:e.bare]
 }
 
-// Numbers of fields in etcd's kv.proto and rpc.proto.
+// Field numbers from etcd's kv.proto and rpc.proto.
 const (
 	fieldEventType, fieldEventKV, fieldEventPrevKV = 1, 2, 3
 
@@ -70,11 +70,11 @@ func newEvent(c *kv.Change) *event {
 		b = appendRow(b, fieldEventPrevKV, c.Previous)
 	}
 	e.message = b[:len(b):len(b)]
-	e.key = append(b[len(b):], c.Key...) // in the same piece of memory
+	e.key = append(b[len(b):], c.Key...) // shares the allocation of message
 	return e
 }
 
-// appendNumber appends a field; zero is left out, as protocol buffers do.
+// appendNumber appends a varint field. It omits a zero value, as proto3 does.
 func appendNumber(b []byte, field protowire.Number, v uint64) []byte {
 	if v == 0 {
 		return b
@@ -122,7 +122,8 @@ func sizeOfRow(r *kv.KeyValue) int {
 		sizeOfBytes(fieldValue, len(r.Value)) + sizeOfNumber(fieldLease, uint64(r.Lease))
 }
 
-// notice is a pb.WatchResponse that writes itself.
+// notice is an item of a watch stream's queue. It represents a pb.WatchResponse, which it encodes
+// from already encoded events.
 type notice struct {
 	cluster, member, term uint64
 	revision              kv.Revision
@@ -130,13 +131,13 @@ type notice struct {
 	created, canceled     bool
 	compacted             kv.Revision
 	reason                string
-	fragment              bool // more of the same revision follows
+	fragment              bool // more events of the same revision follow
 	events                []*event
-	previous              bool        // events have what was there before,
-	oldest                kv.Revision // unless it is older than this, and so compacted
-	watcher               *watcher    // whose events they are
-	own                   bool        // nobody else has the slice events
-	behind                bool        // it is no message: the watcher has missed what follows
+	previous              bool        // include the previous values
+	oldest                kv.Revision // previous values are compacted for events up to this revision
+	watcher               *watcher    // the recipient of the events
+	own                   bool        // the events slice is not shared, and may be modified
+	behind                bool        // not a message; hands the watcher to the fetcher
 }
 
 func (n *notice) headerBytes() int {
@@ -182,9 +183,9 @@ func number(b bool) uint64 {
 	return 0
 }
 
-// byRevisions is the notice in messages of about bytesMax, each with whole revisions.
+// byRevisions splits the notice into messages of about bytesMax each, without splitting a revision.
 func (n *notice) byRevisions(bytesMax int) (out []*notice) {
-	first, start, size := 0, 0, 0 // of the message, of the revision at hand, and of the message
+	first, start, size := 0, 0, 0 // start of the message, start of the revision, message size
 	for i := 0; i < len(n.events); i++ {
 		e := n.events[i]
 		if e.revision != n.events[start].revision {
@@ -201,7 +202,7 @@ func (n *notice) byRevisions(bytesMax int) (out []*notice) {
 	return append(out, &rest)
 }
 
-// parts are the notice in pieces of at most so many bytes, if it is larger and has several events.
+// parts splits the notice into fragments of at most bytesMax each. A single event is never split.
 func (n *notice) parts(bytesMax int) []*notice {
 	if n.EncodedLen() < bytesMax || len(n.events) < 2 {
 		return []*notice{n}

@@ -15,20 +15,23 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// messageBytesMax is how large a message of a client may be, and a part of what is sent in parts.
+// messageBytesMax is the maximum size of a client's message, and of one fragment of a watch
+// response.
 const messageBytesMax = requestBytesMax + 512<<10
 
-// workers are goroutines that serve one call after the other: a new one has to grow its stack each time, which takes a tenth of the CPU
-// of a put. Streams of watches keep theirs; when none is left, calls get new ones.
+// workers is the number of goroutines that are reused across calls. A new goroutine must grow its
+// stack, which costs a tenth of the CPU time of a put. A watch stream occupies its worker until it
+// ends. When no worker is free, a call gets a new goroutine.
 const workers = 256
 
-// windowBytes is how much of a request gRPC buffers before it is charged. The window is fixed, because
-// one that adapts costs a ping for each read.
+// windowBytes is the flow-control window of a stream, and so the amount of a request that gRPC
+// buffers before it is charged to the memory budget. It is fixed, because an adaptive window costs
+// a ping per read.
 const windowBytes = 128 << 10
 
-// admissionPort describes the port to the memory budget.
+// admissionPort returns the configuration for charging this server's calls to the memory budget.
 func admissionPort(b *memory.Budget) *admission.Port {
-	// A stream of pages holds the one it has read, the one it encodes and the one in the transport.
+	// A RangeStream holds the page just read, the page being encoded and the page in the transport.
 	const pages = 4 * streamPageBytes
 	return &admission.Port{
 		Budget: b, MessageBytes: messageBytesMax, WindowBytes: windowBytes, Status: status,
@@ -40,9 +43,10 @@ func admissionPort(b *memory.Budget) *admission.Port {
 	}
 }
 
-// grpcOptions are those of a gRPC server for etcd's clients. They ping every few seconds, also while nothing is asked.
+// grpcOptions returns the options of the gRPC server. The keepalive policy is permissive, because
+// etcd's clients ping every few seconds even when idle.
 func grpcOptions() []grpc.ServerOption {
-	const writeBytes = 256 << 10 // at once: each write wakes the client. Connections share these buffers
+	const writeBytes = 256 << 10 // large, since each write wakes the client; connections share the buffers
 	return append(wire.ServerOptions(),
 		grpc.Creds(certs.ServerCredentials()),
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),

@@ -17,19 +17,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// httpMagic begins all that is answered over HTTP.
+// httpMagic is the prefix by which HTTP connections are recognized. Only GET requests are served.
 const httpMagic = "GET "
 
-// httpConnsMax is how many connections may ask over HTTP: probes and collectors of metrics.
+// httpConnsMax is the maximum number of HTTP connections, which come from health probes and metrics
+// scrapers.
 const httpConnsMax = 256
 
-// Protocols is what a port for etcd's clients serves without gRPC.
+// Protocols returns the protocols other than gRPC that an etcd port serves.
 func (s *Server) Protocols() mux.Protocols {
 	return ProtocolsOf(func() *Server { return s })
 }
 
-// ProtocolsOf is Protocols for a port that opens before its server exists. The function is called
-// for each connection and may wait; if it returns nil, the connection is closed.
+// ProtocolsOf is like Protocols, for a port that opens before its Server exists. server is called
+// for each connection and may block. If it returns nil, the connection is closed.
 func ProtocolsOf(server func() *Server) mux.Protocols {
 	serve := func(c net.Conn) {
 		if s := server(); s != nil {
@@ -49,17 +50,18 @@ func (s *Server) newHTTP() *http.Server {
 	return &http.Server{Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 }
 
-// serveHTTP serves one connection until it ends. Its first bytes were read already.
+// serveHTTP serves one connection until it closes. The caller has already consumed httpMagic.
 func (s *Server) serveHTTP(c net.Conn) {
 	one := &singleConn{Conn: c, from: io.MultiReader(strings.NewReader(httpMagic), c), closed: make(chan struct{})}
 	l := &singleConnListener{conn: one, closed: make(chan struct{})}
-	_ = s.http.Serve(l) // it ends with the connection, or when the server shuts down
+	_ = s.http.Serve(l) // returns when the connection closes or the server shuts down
 	if l.accepted {
 		<-one.closed // a request may be in flight
 	}
 }
 
-// lone is a connection that is accepted alone.
+// singleConn is the connection of a singleConnListener. It replays the bytes that were already
+// consumed, and signals when it is closed.
 type singleConn struct {
 	net.Conn
 	from    io.Reader
@@ -75,7 +77,7 @@ func (c *singleConn) Close() error {
 	return c.Conn.Close()
 }
 
-// loneListener lets one connection in, and ends with it.
+// singleConnListener is a net.Listener that returns one connection, and fails once that is closed.
 type singleConnListener struct {
 	conn     *singleConn
 	accepted bool
@@ -104,7 +106,7 @@ func (l *singleConnListener) Close() error {
 // Addr implements net.Listener.
 func (l *singleConnListener) Addr() net.Addr { return l.conn.LocalAddr() }
 
-// clusterVersion is the version of etcd's cluster that kvd behaves as.
+// clusterVersion returns the etcd cluster version that kvd reports.
 func clusterVersion() string {
 	minor := version.Version[:strings.LastIndexByte(version.Version, '.')]
 	return minor + ".0"
@@ -114,7 +116,7 @@ func (s *Server) serveVersion(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, version.Versions{Server: version.Version, Cluster: clusterVersion(), Storage: clusterVersion()})
 }
 
-// health is the answer to /health.
+// health is the response body of /health.
 type health struct {
 	Health string `json:"health"`
 	Reason string `json:"reason"`
@@ -136,10 +138,11 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(b) // whoever has gone needs no answer
+	_, _ = w.Write(b) // fails only if the client has disconnected
 }
 
-// tryRead reads a key: from this node's own replica, or so that a quorum has to be there.
+// tryRead reads a key as a health check. If local is set, it reads this node's replica. Otherwise
+// the read is linearizable and needs a quorum.
 func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 	const timeout = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -154,7 +157,8 @@ func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 	return err
 }
 
-// check answers a probe: with a line for each check that was made if one failed, or the client wants to see them.
+// check returns the handler of a health probe. The response has one line per check if any check
+// failed or the request has the verbose parameter.
 func (s *Server) check(checks ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var report strings.Builder

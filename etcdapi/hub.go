@@ -9,18 +9,25 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// hub asks the store what has changed, once for all watchers of this node, and spreads it to their streams.
+// hub polls the store for changes on behalf of all watchers on this node, and dispatches the events
+// to their streams.
 //
-//	Store ─► poll ─► spread ─► index ─► queues of streams ─► gRPC
-//	                   └─► recent: who is a little behind reads that, and who is further behind asks the store
+//	Store ─► poll ─► dispatch ─► index ─► stream queues ─► gRPC
+//	                    └─► recent
 //
-// It polls while there are streams or waiting calls. A large revision does not pass through it: the
-// store names the span of its keys, and the watchers of that span fall behind (rule R35).
+// A watcher that is slightly behind catches up from recent. One that is further behind reads from
+// the store.
+//
+// The hub polls only while there are streams or waiting calls. Large revisions bypass it: the store
+// returns just the span of their keys, and the watchers of that span fall behind (rule R35).
 //
 // Invariants:
-//   - A live watcher has in its stream's queue, or was sent, all that concerns it up to told, in order and once.
-//   - recent has all events of the revisions after from, up to told, or one that says where they are omitted.
-//   - It never waits for a stream: one whose queue is full has its watchers fall behind.
+//
+//   - For a live watcher, every matching event up to revision dispatched has been queued or sent,
+//     in order and exactly once.
+//   - recent holds all events of the revisions in (recent.from, dispatched], with a placeholder for
+//     each omitted revision.
+//   - The hub never blocks on a stream. If a stream's queue is full, its watchers fall behind.
 type hub struct {
 	server *Server
 	group  *sync.WaitGroup
@@ -28,20 +35,20 @@ type hub struct {
 	health pollHealth
 	memory *watchMemory
 
-	queueReads chan struct{} // one element for each read of askForQueue in flight
+	queueReads chan struct{} // semaphore for readQueue calls in flight
 
 	mu             sync.Mutex
 	streams        map[*watchStream]struct{}
-	connections    map[string]*connection // of the streams, by the client's address
+	connections    map[string]*connection // connections with watch streams, by client address
 	polling        bool
-	ready          chan struct{} // closed once told is known
+	ready          chan struct{} // closed once dispatched is initialized
 	dispatched     kv.Revision
 	live           index
-	progressWanted map[*watchStream]kv.Revision // streams that await a progress notification at a revision; see askProgress
+	progressWanted map[*watchStream]kv.Revision // streams that await a progress notification, and its minimum revision
 
-	waiters   map[*watcher]struct{} // calls that wait for an event; they are in live too
-	previous  int                   // watchers, live or not, that want previous values
-	interrupt func()                // cancels the poll in flight, if it lacks previous values
+	waiters   map[*watcher]struct{} // calls that wait for an event; also indexed in live
+	previous  int                   // number of watchers, live or behind, that requested previous values
+	interrupt func()                // cancels the poll in flight; nil if that requests previous values
 
 	recent recent
 
@@ -49,14 +56,15 @@ type hub struct {
 }
 
 const (
-	// pollWait is how long the store waits for a change before it says that there was none.
+	// pollWait is how long the store waits for a change before it returns an empty response.
 	pollWait = time.Second
-	// pollPatience is what an answer may take beyond that.
+	// pollGrace is added to pollWait to give the timeout of a poll.
 	pollGrace = time.Second
-	// pollRetry is the pause after an error.
+	// pollRetry is the delay before a retry after an error.
 	pollRetry = 20 * time.Millisecond
-	// recentBytesDefault bounds what is kept for watchers that are a little behind, and queueBytesDefault the events that wait for one
-	// client: beyond that its watchers fall behind.
+	// recentBytesDefault bounds the events that are kept for watchers that are slightly behind.
+	// queueBytesDefault bounds the events queued for one stream, beyond which its watchers fall
+	// behind.
 	recentBytesDefault = 32 << 20
 	queueBytesDefault  = 4 << 20
 )
@@ -72,7 +80,7 @@ func newHub(s *Server, stop context.Context) *hub {
 	return h
 }
 
-// open takes in a stream.
+// open registers a stream.
 func (h *hub) open(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -86,7 +94,7 @@ func (h *hub) open(s *watchStream) {
 	h.start()
 }
 
-// start begins to poll, under mu.
+// start starts the polling goroutine unless it is running. The caller must hold h.mu.
 func (h *hub) start() {
 	if !h.polling && h.stop.Err() == nil {
 		h.polling, h.ready = true, make(chan struct{})
@@ -94,7 +102,7 @@ func (h *hub) start() {
 	}
 }
 
-// close forgets a stream with its watchers.
+// close unregisters a stream and its watchers.
 func (h *hub) close(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -108,7 +116,7 @@ func (h *hub) close(s *watchStream) {
 	}
 }
 
-// remove ends a watcher of a stream, under mu.
+// remove terminates a stream's watcher and releases its memory. The caller must hold h.mu.
 func (h *hub) remove(w *watcher) {
 	if w.gone {
 		return
@@ -121,7 +129,7 @@ func (h *hub) remove(w *watcher) {
 	}
 }
 
-// poll asks the store until nobody listens.
+// poll requests changes from the store until no streams or waiting calls remain.
 func (h *hub) poll() {
 	h.health.polled(nil)
 	for started := false; h.wanted(); {
@@ -144,7 +152,7 @@ func (h *hub) poll() {
 			started = false
 		case permanent(err):
 			if started {
-				h.fallBehind() // each watcher finds out whether the error concerns it
+				h.fallBehind() // each watcher's own read shows whether the error affects it
 			} else {
 				h.fail(err)
 			}
@@ -156,8 +164,8 @@ func (h *hub) poll() {
 	}
 }
 
-// permanent reports whether the same read would fail again. A keyspace that is not found is being
-// dropped, and its server is closed then.
+// permanent reports whether retrying a read would fail with the same error. NotFound is not
+// included: it means that the keyspace is being dropped, and the server is then closed anyway.
 func permanent(err *kv.Error) bool {
 	switch err.Kind {
 	case kv.Limit, kv.Invalid, kv.Internal, kv.Corruption, kv.TooNew:
@@ -166,7 +174,7 @@ func permanent(err *kv.Error) bool {
 	return false
 }
 
-// fail ends all streams, because the hub cannot begin.
+// fail terminates all streams and wakes all waiting calls. It is called if polling cannot start.
 func (h *hub) fail(err *kv.Error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -178,7 +186,8 @@ func (h *hub) fail(err *kv.Error) {
 	}
 }
 
-// wanted reports whether to go on. Else the next stream begins anew.
+// wanted reports whether polling should continue. If not, it resets the hub, so that the next
+// stream starts polling again.
 func (h *hub) wanted() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -191,7 +200,7 @@ func (h *hub) wanted() bool {
 	return false
 }
 
-// begin finds out where to begin.
+// begin reads the current revision, from which polling starts.
 func (h *hub) begin(ctx context.Context) *kv.Error {
 	a, err := h.server.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil {
@@ -211,7 +220,7 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 	return nil
 }
 
-// follow asks for what comes next, and spreads it.
+// follow polls once for the changes after h.dispatched, and dispatches them.
 func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
 	q := &kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: h.server.hasPieces()}
@@ -255,16 +264,17 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	return nil
 }
 
-// hasPieces reports whether every node can send a revision in pieces.
+// hasPieces reports whether the cluster version allows reading a revision in pieces.
 func (s *Server) hasPieces() bool {
 	return s.options.Version != nil && s.options.Version() >= kv.VersionPieces
 }
 
-// errSkipped makes the hub start again behind a gap in the revisions. Its watchers then ask the store
-// themselves, which refuses those that start in the gap (rule R30).
+// errSkipped makes the hub restart after a gap in the revisions. Its watchers then read from the
+// store individually, and the store rejects those that start inside the gap (rule R30).
 var errSkipped = kv.Errorf(kv.TooOld, "the keyspace has skipped revisions")
 
-// skips reports whether the changes of all keys after a revision leave a revision out.
+// skips reports whether any revision is missing from a, which holds the changes of all keys after
+// the given revision.
 func skips(after kv.Revision, a *kv.RevisedAnswer) bool {
 	for i := range a.Changes {
 		r := a.Changes[i].ModRevision
@@ -279,7 +289,8 @@ func skips(after kv.Revision, a *kv.RevisedAnswer) bool {
 	return a.Revision > after
 }
 
-// spread gives events to those who watch their keys. They are all that there was up to told.
+// dispatch queues events for the live watchers of their keys. The events must be complete up to
+// h.dispatched.
 func (h *hub) dispatch(events []*event, previous bool) {
 	var touched []*group
 	for _, e := range events {
@@ -302,7 +313,8 @@ func (h *hub) dispatch(events []*event, previous bool) {
 	}
 }
 
-// passOver leaves the watchers of a span behind at revision told, whose changes are omitted.
+// skipOmitted makes the watchers of a span fall behind at revision h.dispatched, whose changes the
+// store omitted.
 func (h *hub) skipOmitted(span kv.Span) {
 	h.eachLive(func(w *watcher) {
 		if w.next <= h.dispatched && w.keys.Span().Overlaps(span) {
@@ -311,7 +323,7 @@ func (h *hub) skipOmitted(span kv.Span) {
 	})
 }
 
-// fallBehind makes all watchers read for themselves, since events were missed.
+// fallBehind makes all live watchers catch up individually, because the hub has missed events.
 func (h *hub) fallBehind() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -333,7 +345,8 @@ func (h *hub) eachLive(f func(*watcher)) {
 	}
 }
 
-// leaveBehind makes a live watcher read for itself, from a revision on.
+// leaveBehind makes a live watcher catch up individually, starting at revision next. A waiting call
+// is woken instead.
 func (h *hub) leaveBehind(w *watcher, next kv.Revision) {
 	if w.stream == nil {
 		h.wake(w)
@@ -344,7 +357,7 @@ func (h *hub) leaveBehind(w *watcher, next kv.Revision) {
 	w.stream.push(&notice{watcher: w, behind: true})
 }
 
-// counts says how many there are.
+// counts returns the numbers of streams, of watchers, and of watchers that are behind.
 func (h *hub) counts() (streams, watchers, behind int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -354,12 +367,13 @@ func (h *hub) counts() (streams, watchers, behind int) {
 	return len(h.streams), watchers, watchers + len(h.waiters) - h.live.count
 }
 
-// now is the newest revision that this node knows of: what has it, its clients may have seen.
+// now returns the newest revision known to this node, which its clients may already have seen.
 func (h *hub) now() kv.Revision {
 	return max(h.dispatched, kv.Revision(h.server.newest.revision.Load()))
 }
 
-// admit takes in a watcher, whose stream tells the client so before anything else. It waits until the hub knows where it is.
+// admit registers a watcher, and queues its creation response ahead of any event. It blocks until
+// the hub is ready, and returns false if the stream ends first.
 func (h *hub) admit(ctx context.Context, w *watcher) bool {
 	for {
 		h.mu.Lock()
@@ -398,7 +412,7 @@ func (h *hub) admit(ctx context.Context, w *watcher) bool {
 	}
 }
 
-// leave forgets a watcher.
+// leave cancels a watcher at the client's request, and queues the confirmation.
 func (h *hub) leave(w *watcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -406,7 +420,8 @@ func (h *hub) leave(w *watcher) {
 	w.stream.canceled(w, h.now())
 }
 
-// drop ends a watcher without a word; false: the client has ended it. Its id stays taken until then.
+// drop terminates a watcher without notifying the client. It returns false if the client has
+// already canceled the watcher. The watcher's ID stays in use until the client cancels it.
 func (h *hub) drop(w *watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -415,7 +430,7 @@ func (h *hub) drop(w *watcher) bool {
 	return was
 }
 
-// isReady reports whether told is known, under mu.
+// isReady reports whether h.dispatched is initialized. The caller must hold h.mu.
 func (h *hub) isReady() bool {
 	select {
 	case <-h.ready:
@@ -425,9 +440,10 @@ func (h *hub) isReady() bool {
 	}
 }
 
-// catchUp brings a watcher further that is behind, by what is in memory: these events are the next
-// ones, up to a revision, and the claim covers them. Once it has all, it is live. It is false if
-// memory lacks what comes next.
+// catchUp advances a watcher that is behind, using the events in h.recent. It returns the watcher's
+// next events, which the claim covers, and the revision up to which they are complete. A watcher
+// that has caught up becomes live, and any other is queued for the fetcher again. ok is false if
+// the next events must be read from the store.
 func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -456,8 +472,8 @@ func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, 
 	return events, upTo, true
 }
 
-// advance notes that the client will hear of all up to a revision, which the store had to be asked
-// for. It is false if the watcher has ended.
+// advance records that a watcher's events up to a revision were read from the store and are about
+// to be sent. It returns false if the watcher has been canceled.
 func (h *hub) advance(w *watcher, upTo kv.Revision, quiet bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

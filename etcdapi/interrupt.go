@@ -18,17 +18,18 @@ func requiresLeader(ctx context.Context) bool {
 	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
 }
 
-// errLeaderFailed is etcd's error for a write with an unknown outcome, under a code that etcd's
-// client does not retry. It retries LeaseGrant and LeaseRevoke after any Unavailable.
+// errLeaderFailed is etcd's error text for a write with an unknown outcome, with a code that etcd's
+// client does not retry. The client would retry LeaseGrant and LeaseRevoke after any Unavailable
+// status.
 var errLeaderFailed = grpcstatus.Error(codes.Unknown, rpctypes.ErrorDesc(rpctypes.ErrGRPCTimeoutDueToLeaderFail))
 
-// errStillQueued ends a Lock or Campaign whose key may have been written, and cannot be deleted
-// without a leader. A bare "no leader" would claim that the call had no effect.
+// errStillQueued fails a Lock or Campaign call whose key may have been written and cannot be
+// deleted without a leader. A plain "no leader" error would imply that the call had no effect.
 var errStillQueued = grpcstatus.Error(codes.Unavailable,
 	"etcdserver: no leader; the lease may keep its place in the queue: repeat the call with the same lease, or revoke it")
 
-// leaderLost translates the error of a call that was canceled because the leader is lost. The store
-// reports a canceled write as ambiguous unless it is sure that the write had no effect.
+// leaderLost translates the error of a call that was canceled because the leader was lost. The
+// store reports a canceled write as ambiguous unless the write certainly had no effect.
 func leaderLost(ctx context.Context, err error) error {
 	canceled := grpcstatus.Code(err) == codes.Canceled || errors.Is(err, context.Canceled)
 	switch method, _ := grpc.Method(ctx); method {
@@ -68,7 +69,7 @@ func (s *Server) call(ctx context.Context, handle func(context.Context) error) e
 	return err
 }
 
-// unary intercepts every call that has one response.
+// unary is the interceptor for unary calls.
 func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
 	err = s.calls.count(info.FullMethod, func() error {
 		return s.call(ctx, func(ctx context.Context) (err error) {
@@ -79,12 +80,13 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	return inPieces(response), err
 }
 
-// endless are the streams that only a client ends, so Drain cannot wait for them.
+// endless lists the streams that run until the client closes them. Drain cancels them instead of
+// waiting for them.
 var endless = map[string]bool{
 	pb.Watch_Watch_FullMethodName: true, pb.Lease_LeaseKeepAlive_FullMethodName: true, "/v3electionpb.Election/Observe": true,
 }
 
-// stream intercepts every stream.
+// stream is the interceptor for streaming calls.
 func (s *Server) stream(service any, g grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	run := func(ctx context.Context) error {
 		return s.call(ctx, func(ctx context.Context) error { return handle(service, boundStream{g, ctx}) })
@@ -97,7 +99,8 @@ func (s *Server) stream(service any, g grpc.ServerStream, info *grpc.StreamServe
 	})
 }
 
-// untilDrain runs a wait that Drain cancels. The error then makes etcd's client go to another endpoint.
+// untilDrain runs wait with a context that Drain cancels. In that case it returns an error that
+// makes etcd's client switch to another endpoint.
 func (s *Server) untilDrain(ctx context.Context, wait func(context.Context) error) error {
 	ctx, release := until(ctx, s.draining)
 	defer release()

@@ -4,20 +4,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// space turns etcd's keys into full keys of a keyspace, and back.
+// space converts etcd's keys to full keys, which start with the keyspace prefix.
 type space struct {
 	keyspace kv.KeyspaceID
-	end      kv.Key // after all keys of the keyspace
+	end      kv.Key // the exclusive upper bound of the keyspace
 }
 
 func newSpace(id kv.KeyspaceID) space {
 	return space{keyspace: id, end: kv.Keyspace{ID: id, Scheme: kv.SchemeRevisioned}.Span().End}
 }
 
-// keys are those that a request names: without an end one key, with an end of one zero byte all from the key on.
+// keys converts an etcd key range. An empty end means a single key, and an end of one zero byte
+// means all keys from key onward.
 func (s space) keys(key, end []byte) kv.Keys {
 	switch {
-	case len(end) == 0 && len(key) > kv.KeyBytesMax: // there is no such key
+	case len(end) == 0 && len(key) > kv.KeyBytesMax: // too long to exist, so return an empty range
 		k := s.bound(key)
 		return kv.Keys{Key: k, End: k}
 	case len(end) == 0:
@@ -30,8 +31,8 @@ func (s space) keys(key, end []byte) kv.Keys {
 
 func (s space) full(key []byte) kv.Key { return kv.MakeKey(s.keyspace, key) }
 
-// bound is where a range begins or ends. One that is longer than keys may be becomes the next one that is not:
-// between the two there are no keys.
+// bound converts the start or end of a range. A bound that exceeds the maximum key length is
+// rounded up to the next valid key, which is equivalent because no key lies between the two.
 func (s space) bound(key []byte) kv.Key {
 	if len(key) <= kv.KeyBytesMax {
 		return s.full(key)
@@ -39,5 +40,5 @@ func (s space) bound(key []byte) kv.Key {
 	return kv.PrefixEnd(s.full(key[:kv.KeyBytesMax]))
 }
 
-// user is a full key as clients know it. It shares the memory.
+// user strips the keyspace prefix from a full key. The result aliases full.
 func user(full kv.Key) []byte { return full[kv.KeyspacePrefixBytes:] }

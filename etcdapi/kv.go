@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// kvService is service KV.
+// kvService implements etcd's KV service.
 type kvService struct {
 	pb.UnimplementedKVServer
 	server *Server
@@ -37,13 +37,13 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		return nil
 	})
 	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) {
-		answer = nil // frees the pages that were read
+		answer = nil // release the pages read so far
 		if head, err = s.whole(ctx, r); err == nil {
 			answer, more = newRangeResponse(&head.Revised.Results[0]), head.Revised.Results[0].More
 		}
 	}
 	if grpcstatus.Code(err) == codes.PermissionDenied && string(r.Key) == "health" {
-		return nil, rpctypes.ErrGRPCPermissionDenied // etcdctl endpoint health takes just this text for a sign of life
+		return nil, rpctypes.ErrGRPCPermissionDenied // etcdctl endpoint health accepts only this exact text as healthy
 	}
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	return &answer.response, nil
 }
 
-// streamPageBytes is how much one message of a stream has.
+// streamPageBytes is the page size of one RangeStream message.
 const streamPageBytes = 1 << 20
 
 // RangeStream implements pb.KVServer.
@@ -67,7 +67,7 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
 		return grpcstatus.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
-	var last *pb.RangeResponse // it waits until it is known whether it is the last
+	var last *pb.RangeResponse // held back, because the final message carries the header
 	head, more, err := s.pages(stream.Context(), r, streamPageBytes, func(page *kv.Result) error {
 		if last != nil {
 			if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: last}); err != nil {
@@ -84,14 +84,14 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	return stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
 }
 
-// writeQuestion is a transaction of one operation, in one piece of memory.
+// writeRequest holds a transaction with a single operation in one allocation.
 type writeRequest struct {
 	kv.Revised
 	transaction kv.Transaction
 	operations  [1]kv.Operation
 }
 
-// write does one operation.
+// write executes a single operation as a transaction.
 func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *kv.Result, error) {
 	q := &writeRequest{operations: [1]kv.Operation{o}}
 	q.transaction.Then = q.operations[:]
@@ -106,7 +106,7 @@ func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *k
 	return a, &a.Revised.Results[0], nil
 }
 
-// change puts a question to the store in which NotFound means a key that has to exist.
+// change sends a transaction to the store. Unlike Server.ask, it reports NotFound as a missing key.
 func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	a, err := s.server.options.Store.Ask(ctx, q)
 	switch {
@@ -186,17 +186,17 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	return &pb.TxnResponse{Header: s.server.header(a), Succeeded: x.Succeeded, Responses: ops.list(r, x.Succeeded, x.Results)}, nil
 }
 
-// serializable reports whether all operations of a transaction are serializable ranges. One that
-// only compares has not asked for that, and stays linearizable.
+// serializable reports whether all operations of a transaction are serializable ranges. A
+// transaction with only comparisons has not opted in, and stays linearizable.
 func serializable(r *pb.TxnRequest) bool {
 	other := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
 	return len(r.Success)+len(r.Failure) > 0 && !slices.ContainsFunc(r.Success, other) && !slices.ContainsFunc(r.Failure, other)
 }
 
-// Compact implements pb.KVServer. Old versions go in the background: a client that asks to wait for that (Physical) is
-// answered at once too, since no read can see them any more.
+// Compact implements pb.KVServer. Old versions are removed in the background. A request with
+// Physical set does not wait for that either, because no read can see those versions any more.
 func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	if r.Revision < 0 { // no revision is that old
+	if r.Revision < 0 { // older than any revision
 		return nil, rpctypes.ErrGRPCCompacted
 	}
 	a, err := s.server.ask(ctx, &kv.Revised{Compact: &kv.Compact{Revision: kv.Revision(r.Revision)}})

@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	// absentAfter is how long the keyspace may be without a leader before reads that need none turn
-	// to this node's replica. An ordinary election is over by then.
+	// absentAfter is how long the keyspace may be leaderless before reads that do not need a leader
+	// fall back to this node's replica. A normal election finishes within this time.
 	absentAfter = 500 * time.Millisecond
-	// lostAfter is how long it may be without one before calls that require a leader fail. etcd waits
-	// as long: three election timeouts.
+	// lostAfter is how long the keyspace may be leaderless before calls that require a leader fail.
+	// It matches etcd's three election timeouts.
 	lostAfter = 3 * time.Second
-	// observeEvery is how often the replica is consulted, and probeEvery how often a node without a
-	// replica sends a request to the leader instead.
+	// observeEvery is the interval at which the local replica is checked for a leader. A node
+	// without a replica sends a request to the leader every probeEvery instead.
 	observeEvery = 100 * time.Millisecond
 	probeEvery   = 500 * time.Millisecond
 )
 
-// leaderMonitor tracks whether the keyspace has a leader. It has one if this node's replica knows
-// one, or if a leader responds. The first criterion does not depend on any latency, so a leader
-// with a slow disk never counts as missing.
+// leaderMonitor tracks whether the keyspace has a leader. That is the case if this node's replica
+// knows of a leader, or if a leader responds to a probe. The first criterion is independent of
+// latency, so a leader with a slow disk never counts as missing.
 type leaderMonitor struct {
 	absent, lost alarm
-	state        atomic.Pointer[kv.Response] // the newest response to a probe; nil: none yet
+	state        atomic.Pointer[kv.Response] // the latest probe response; nil before the first
 }
 
 func newLeaderMonitor(lostAfter time.Duration) *leaderMonitor {
@@ -36,13 +36,13 @@ func newLeaderMonitor(lostAfter time.Duration) *leaderMonitor {
 	return m
 }
 
-// run observes until ctx ends.
+// run monitors the leader until ctx is done.
 func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 	defer m.present()
 	for {
 		leader, hasReplica := o.knownLeader(ctx)
 		pause, timeout := probeEvery, kv.RequestTimeoutDefault
-		if hasReplica { // it may learn of a leader that does not serve yet
+		if hasReplica { // the replica may learn of a leader before that serves requests
 			pause, timeout = observeEvery, probeEvery
 		}
 		if leader != 0 || m.probe(ctx, o.Store, timeout) {
@@ -54,7 +54,7 @@ func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 	}
 }
 
-// probe reports whether a leader responds. The alarms run meanwhile.
+// probe arms the alarms, sends a request to the leader, and reports whether it succeeded.
 func (m *leaderMonitor) probe(ctx context.Context, store Store, timeout time.Duration) bool {
 	m.absent.arm()
 	m.lost.arm()
@@ -72,19 +72,21 @@ func (m *leaderMonitor) present() {
 	m.lost.reset()
 }
 
-// errLeaderless is the cause with which an alarm cancels. Its kind asks the store to find out whether
-// a write in flight was refused.
+// errLeaderless is the cause with which an alarm cancels its context. Its kind, Unavailable, makes
+// the store check whether a write in flight was rejected.
 var errLeaderless = kv.Errorf(kv.Unavailable, "the keyspace has no leader")
 
-// alarm fires once it has been armed for a delay. Only signal may be called from any goroutine.
+// alarm cancels a context once it has been armed for the duration of delay. Only signal is safe for
+// concurrent use.
 type alarm struct {
 	delay   time.Duration
 	current atomic.Pointer[context.Context]
 	fire    func()
-	timer   *time.Timer // nil: not armed
+	timer   *time.Timer // nil unless armed
 }
 
-// signal is done if the alarm has fired and was not reset since, or else when it fires next.
+// signal returns a context that is canceled when the alarm fires. It is already canceled if the
+// alarm has fired and has not been reset since.
 func (a *alarm) signal() context.Context { return *a.current.Load() }
 
 func (a *alarm) arm() {
@@ -106,8 +108,8 @@ func (a *alarm) renew() {
 	a.current.Store(&ctx)
 }
 
-// until derives a context that is also canceled, with the same cause, when signal is done. The caller
-// calls release.
+// until returns a child of ctx that is also canceled, with the same cause, when signal is done. The
+// caller must call release.
 func until(ctx, signal context.Context) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	follow := func() { cancel(context.Cause(signal)) }
@@ -121,7 +123,7 @@ func until(ctx, signal context.Context) (_ context.Context, release func()) {
 	}
 }
 
-// sleep returns false if ctx ends first.
+// sleep waits for d, and returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

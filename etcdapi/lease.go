@@ -13,14 +13,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// leaseService is service Lease.
+// leaseService implements etcd's Lease service.
 type leaseService struct {
 	pb.UnimplementedLeaseServer
 	server   *Server
 	renewals renewals
 }
 
-// leaseSecondsMax is etcd's longest TTL.
+// leaseSecondsMax is etcd's maximum TTL.
 const leaseSecondsMax = 9_000_000_000
 
 func (s *leaseService) ask(ctx context.Context, q *kv.LeaseRequest) (*kv.Response, []kv.LeaseState, error) {
@@ -31,7 +31,7 @@ func (s *leaseService) ask(ctx context.Context, q *kv.LeaseRequest) (*kv.Respons
 	return a, a.Revised.Leases, nil
 }
 
-// askOne is ask for an answer that is one lease.
+// askOne sends a lease request whose response must contain exactly one lease.
 func (s *leaseService) askOne(ctx context.Context, q *kv.LeaseRequest) (*pb.ResponseHeader, *kv.LeaseState, error) {
 	a, leases, err := s.ask(ctx, q)
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *leaseService) askOne(ctx context.Context, q *kv.LeaseRequest) (*pb.Resp
 	return s.server.header(a), &leases[0], nil
 }
 
-// seconds is a time as clients know it: what is left of a second is none.
+// seconds converts d to whole seconds, rounding down.
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 // LeaseGrant implements pb.LeaseServer.
@@ -99,7 +99,8 @@ func (s *leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest
 	return m, nil
 }
 
-// LeaseKeepAlive implements pb.LeaseServer. This goroutine sends; another one receives, and ends with the stream.
+// LeaseKeepAlive implements pb.LeaseServer. The handler's goroutine sends the responses. A second
+// goroutine receives the requests until the stream ends.
 func (s *leaseService) LeaseKeepAlive(g pb.Lease_LeaseKeepAliveServer) error {
 	x := newLeaseStream(g)
 	s.server.group.Go(func() { x.receive(&s.renewals) })
@@ -121,22 +122,22 @@ func (s *leaseService) LeaseKeepAlive(g pb.Lease_LeaseKeepAliveServer) error {
 	}
 }
 
-// leaseStream is one client's stream of renewals.
+// leaseStream is the state of one LeaseKeepAlive stream.
 type leaseStream struct {
 	grpc    pb.Lease_LeaseKeepAliveServer
-	open    chan struct{} // has one for each renewal without answer
-	answers chan renewed  // has room for all of those
-	ended   chan error    // the client has gone, or wants no more
+	open    chan struct{} // semaphore for renewals in flight
+	answers chan renewed  // buffered for all renewals in flight
+	ended   chan error    // signals that receiving has failed or finished
 }
 
-// renewalsOpenMax is how many renewals of one stream may be under way.
+// renewalsOpenMax is the maximum number of renewals in flight per stream.
 const renewalsOpenMax = 256
 
 func newLeaseStream(g pb.Lease_LeaseKeepAliveServer) *leaseStream {
 	return &leaseStream{grpc: g, open: make(chan struct{}, renewalsOpenMax), answers: make(chan renewed, renewalsOpenMax), ended: make(chan error, 1)}
 }
 
-// admit waits until one more renewal may be under way; false: the stream has ended.
+// admit blocks until another renewal may start, and returns false if the stream ends first.
 func (x *leaseStream) admit() bool {
 	select {
 	case x.open <- struct{}{}:
@@ -153,7 +154,7 @@ func (x *leaseStream) receive(r *renewals) {
 			err = r.server.authorizeRenewal(x.grpc.Context(), kv.LeaseID(m.ID))
 		}
 		if errors.Is(err, io.EOF) {
-			for range renewalsOpenMax { // all are answered when there is room for so many
+			for range renewalsOpenMax { // acquire all slots, to wait for the pending responses
 				if !x.admit() {
 					break
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// registerRecipes serves Lock and Election under etcd's names.
+// registerRecipes registers the Lock and Election services under etcd's service names.
 func registerRecipes(g grpc.ServiceRegistrar, s *Server) {
 	lock, election := recipespb.Lock_ServiceDesc, recipespb.Election_ServiceDesc
 	lock.ServiceName, election.ServiceName = "v3lockpb.Lock", "v3electionpb.Election"
@@ -19,7 +19,7 @@ func registerRecipes(g grpc.ServiceRegistrar, s *Server) {
 	g.RegisterService(&election, &electionService{server: s})
 }
 
-// lockService is service Lock.
+// lockService implements etcd's Lock service.
 type lockService struct {
 	recipespb.UnimplementedLockServer
 	server *Server

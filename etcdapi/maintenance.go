@@ -12,14 +12,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// maintenanceService is service Maintenance.
+// maintenanceService implements etcd's Maintenance service.
 type maintenanceService struct {
 	pb.UnimplementedMaintenanceServer
 	server    *Server
 	snapshots *snapshots
 }
 
-// Status implements pb.MaintenanceServer. Clients look at the version to learn what the server can do.
+// Status implements pb.MaintenanceServer. Clients use the reported version to detect features.
 func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	a, state, err := s.server.knownState(ctx)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	r := &pb.StatusResponse{
 		Header: h, Version: version.Version, StorageVersion: clusterVersion(),
 		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(state.Index), RaftAppliedIndex: uint64(state.Index),
-		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by the first
+		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by DbSize
 		DowngradeInfo: &pb.DowngradeInfo{},
 	}
 	if state.Leader == 0 {
@@ -39,7 +39,8 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	return r, nil
 }
 
-// Alarm implements pb.MaintenanceServer. NOSPACE ends by itself once there is room, so disarming it does nothing.
+// Alarm implements pb.MaintenanceServer. NOSPACE clears automatically once there is free space, so
+// disarming it has no effect.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
 		return nil, refused("raise alarms", "NOSPACE follows the keyspace's quota and disks")
@@ -55,7 +56,7 @@ func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb
 	return response, nil
 }
 
-// Defragment implements pb.MaintenanceServer. Unlike etcd, the node goes on serving meanwhile.
+// Defragment implements pb.MaintenanceServer. Unlike etcd, the node keeps serving requests.
 func (s *maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	if storage := s.server.options.Storage; storage != nil {
 		if err := storage.Defragment(ctx); err != nil {
@@ -65,10 +66,11 @@ func (s *maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentReq
 	return &pb.DefragmentResponse{}, nil
 }
 
-// hash32 is the digest in the width that the API has.
+// hash32 folds a digest into the 32 bits that etcd's API provides.
 func hash32(digest uint64) uint32 { return uint32(digest>>32) ^ uint32(digest) }
 
-// digest is that of this node's own replica, if it has one. It may have to come to a revision first that clients have seen already.
+// digest returns the digest of this node's replica, or the store's if the node has none. If the
+// replica has not yet applied a revision that clients have already seen, digest waits for it.
 func (s *maintenanceService) digest(ctx context.Context, at kv.Revision) (*kv.Response, error) {
 	const again, timeout = 10 * time.Millisecond, 5 * time.Second
 	for end := time.Now().Add(timeout); ; {
@@ -108,7 +110,7 @@ func (s *maintenanceService) HashKV(ctx context.Context, r *pb.HashKVRequest) (*
 	}, nil
 }
 
-// MoveLeader implements pb.MaintenanceServer. As in etcd, only the leader is asked for it.
+// MoveLeader implements pb.MaintenanceServer. As in etcd, the request must be sent to the leader.
 func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
 	a, state, err := s.server.state(ctx)
 	if err != nil {
@@ -134,7 +136,8 @@ func (s *maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*
 	return nil, refused("change its version", "see docs/upgrading.md")
 }
 
-// authService is service Auth. Users are kvd's, and known by their certificates, so to etcd's clients it is off.
+// authService is a stub of etcd's Auth service that reports authentication as disabled. kvd
+// identifies its own users by their certificates instead.
 type authService struct {
 	pb.UnimplementedAuthServer
 	server *Server
@@ -149,7 +152,8 @@ func (s *authService) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (
 	return &pb.AuthStatusResponse{Header: s.server.header(a)}, nil
 }
 
-// Authenticate implements pb.AuthServer. A client that has a name and a password goes on without them when it hears this.
+// Authenticate implements pb.AuthServer. Its error makes a client that has a user name and password
+// continue without them.
 func (s *authService) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	return nil, rpctypes.ErrGRPCAuthNotEnabled
 }

@@ -13,13 +13,13 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 )
 
-// calls counts the calls of clients, under the names that etcd's dashboards read.
+// calls counts client calls, under the metric names that etcd's dashboards use.
 type calls struct {
 	started, handled *prometheus.CounterVec
-	methods          map[string]*method // by full name; complete before the first call
+	methods          map[string]*method // by full method name; read-only once serving starts
 }
 
-// method is what most calls of a method need.
+// method caches the counters that a successful call of one method increments.
 type method struct {
 	labels      []string
 	started, ok prometheus.Counter
@@ -34,7 +34,7 @@ func newCalls() *calls {
 	}
 }
 
-// know prepares the counters of all methods of a server.
+// register creates the counters for all methods of a server.
 func (c *calls) register(g *grpc.Server) {
 	for service, info := range g.GetServiceInfo() {
 		for _, m := range info.Methods {
@@ -56,7 +56,7 @@ func (c *calls) register(g *grpc.Server) {
 // count runs a call and counts it.
 func (c *calls) count(name string, run func() error) error {
 	m := c.methods[name]
-	if m == nil { // Lock and Election have two names
+	if m == nil { // Lock and Election methods have two names; only one is counted
 		return run()
 	}
 	m.started.Inc()
@@ -75,10 +75,12 @@ func (s *Server) metrics() http.Handler {
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{})
 }
 
-// collector asks when somebody looks. Only what kvd has a figure for is there.
+// collector queries the keyspace's state on each scrape. It exports only the etcd metrics for which
+// kvd has an equivalent.
 type collector struct{ server *Server }
 
-// Describe sends nothing: a node that knows no state has fewer.
+// Describe implements prometheus.Collector. It sends no descriptors, because Collect exports fewer
+// metrics when the keyspace's state is unavailable.
 func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.

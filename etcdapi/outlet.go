@@ -12,17 +12,18 @@ import (
 )
 
 // outlet sends the messages of a stream, one at a time. gRPC queues a message of any size without
-// blocking, so the outlet waits until a large one has left: until then its memory must stay charged.
+// blocking, so the outlet waits until the transport has written a large message. Its memory must
+// stay charged until then.
 type outlet struct {
 	grpc  grpc.ServerStream
-	busy  atomic.Bool   // a message waits for the client
-	steps atomic.Uint64 // messages and chunks that have left
+	busy  atomic.Bool   // a send is in progress
+	steps atomic.Uint64 // number of messages and chunks sent, for detecting stalls
 }
 
-// unchargedBytes is the largest message that the fixed charge of a stream covers.
+// unchargedBytes is the size of the largest message that a stream's fixed memory charge covers.
 const unchargedBytes = 16 << 10
 
-// sendNotice sends one message. The caller has claimed the memory of a large one.
+// sendNotice sends one message. For a large message, the caller must have claimed the memory.
 func (o *outlet) sendNotice(n *notice) error {
 	if n.EncodedLen() <= unchargedBytes {
 		return o.transmit(n, nil)
@@ -36,19 +37,19 @@ func (o *outlet) sendNotice(n *notice) error {
 		tag = protowire.AppendVarint(protowire.AppendTag(tag[:0], fieldEvents, protowire.BytesType), uint64(len(body)))
 		m.write(tag)
 		if m.write(body); n.own {
-			n.events[i] = nil // so that a large revision is not in memory twice
+			n.events[i] = nil // avoid holding a large revision in memory twice
 		}
 	}
 	return o.transmit(m.buffers(), m.gone)
 }
 
-// sendMessage sends one message, and charges a large one.
+// sendMessage sends one message, and charges it to the memory budget if it is large.
 func (o *outlet) sendMessage(memory *watchMemory, message proto.Message) error {
 	size := proto.Size(message)
 	if size <= unchargedBytes {
 		return o.transmit(message, nil)
 	}
-	c, refused := memory.tryClaim(o, 2*size) // the response of the store, and its copy
+	c, refused := memory.tryClaim(o, 2*size) // the store's response and its encoded copy
 	if refused != nil {
 		return errNoMemory
 	}
@@ -62,7 +63,7 @@ func (o *outlet) sendMessage(memory *watchMemory, message proto.Message) error {
 	return o.transmit(m.buffers(), m.gone)
 }
 
-// transmit sends a message, and waits for gone unless that is nil.
+// transmit sends a message. If gone is not nil, it then waits until gone is closed.
 func (o *outlet) transmit(message any, gone <-chan struct{}) error {
 	o.busy.Store(true)
 	defer o.busy.Store(false)
@@ -78,7 +79,8 @@ func (o *outlet) transmit(message any, gone <-chan struct{}) error {
 	}
 }
 
-// chunked is an encoded message. It is the pool of its own chunks, so it sees the transport free them.
+// chunked is an encoded message, stored in chunks. It acts as the buffer pool for those chunks, so
+// that it is notified when the transport frees them.
 type chunked struct {
 	outlet *outlet
 	chunks []*[]byte
@@ -103,7 +105,7 @@ func (m *chunked) write(b []byte) {
 	}
 }
 
-// buffers hands the chunks over.
+// buffers transfers ownership of the chunks to the caller.
 func (m *chunked) buffers() mem.BufferSlice {
 	all := make(mem.BufferSlice, len(m.chunks))
 	for i, c := range m.chunks {

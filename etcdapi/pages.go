@@ -11,18 +11,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// rangeQuestion is a question with its range in one piece of memory.
+// rangeRequest holds a store request and its range in one allocation.
 type rangeRequest struct {
 	kv.Revised
 	keys kv.Range
 }
 
-// pages reads a range page by page, all at one revision. It returns the first answer, which has the count, and whether there
-// is more than the limit allows.
+// pages reads a range page by page at a single revision, and calls each for every page. It returns
+// the first response, which has the total count, and whether more keys exist beyond the limit.
 func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, each func(*kv.Result) error) (head *kv.Response, more bool, err error) {
 	left, found := r.Limit, int64(0)
 	for at := (kv.Range{}); ; {
-		q := &rangeRequest{} // a new one for each page: the node may still read the last one
+		q := &rangeRequest{} // not reused, because the node may still be reading the previous request
 		if head == nil {
 			s.server.space.fillRange(&q.keys, r)
 			q.keys.Bytes = bytes
@@ -43,7 +43,7 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 		}
 		left, found = left-int64(len(page.Rows)), found+int64(len(page.Rows))
 		if page.Resume == nil || r.Limit > 0 && left <= 0 {
-			if head != a { // a later page does not know whether what follows it was deleted
+			if head != a { // use the count, since a later page cannot tell whether live keys follow
 				return head, head.Revised.Result.Count > found, nil
 			}
 			return head, page.More || page.Resume != nil, nil
@@ -61,15 +61,15 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 	}
 }
 
-// The size of a listing that counts as short. view.ShortScanKeysMax is the most that the leader reads
-// ahead of long scans.
+// The limits of a short listing. The leader prioritizes reads of up to view.ShortScanKeysMax keys
+// over long scans.
 const (
 	shortKeysMax  = 128
 	shortBytesMax = 32 << 10
 )
 
-// short tries to read a range without a limit as one short page, and returns nil if it has more. A
-// listing of a few keys would otherwise queue behind the listings of everything.
+// short tries to read a range that has no limit as a single short page, and returns nil if the
+// range is larger. Otherwise a listing of a few keys would queue behind full scans.
 func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if len(r.RangeEnd) == 0 || r.Limit > 0 || r.CountOnly {
 		return nil, nil
@@ -93,14 +93,15 @@ func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	return &answer.response, nil
 }
 
-// plain reports whether the keys are wanted in their own order, without filters.
+// plain reports whether the range is sorted by key and has no filters.
 func (q *rangeRequest) plain() bool {
 	k := &q.keys
 	return k.Sort == kv.SortKey && k.ModMin|k.ModMax|k.CreateMin|k.CreateMax == 0
 }
 
-// whole reads a range whose pages were overtaken by a compaction. Starting again could fail for ever,
-// so it asks for a transaction, which is read from one engine snapshot. It has one result.
+// whole reads a range whose paginated read was overtaken by a compaction. Restarting could fail
+// forever, so it sends a transaction, which reads from a single engine snapshot. The response has
+// exactly one result.
 func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response, error) {
 	var keys kv.Range
 	s.server.space.fillRange(&keys, r)
@@ -116,18 +117,21 @@ func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response
 	return a, err
 }
 
-// nearPageMin is from how many keys on it pays to ask for the rows and for their count apart.
+// localPageKeysMin is the page size from which it pays to request the rows and the count
+// separately.
 const localPageKeysMin = 100
 
-// near reports whether the rows may come from any replica: those of a named revision never change.
+// canReadLocally reports whether the rows should be read from this node's replica. That is safe for
+// an explicit revision, whose rows never change.
 func (q *rangeRequest) canReadLocally() bool {
 	k := &q.keys
 	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit >= localPageKeysMin) && q.plain()
 }
 
-// page asks for one page. If it can, it takes the rows from this node's replica, which spares them the way from the leader. The leader says
-// whether the revision can be read, how many keys there are, and which revision is the newest: unless it has said so for an earlier page
-// of the same request.
+// page reads one page. If possible, it takes the rows from this node's replica, which avoids
+// transferring them from the leader. The leader still confirms that the revision is readable, and
+// supplies the count and the newest revision. checked means that it has already done so for an
+// earlier page of the same request.
 func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*kv.Response, error) {
 	if !q.canReadLocally() {
 		return s.server.ask(ctx, &q.Revised)
@@ -149,7 +153,7 @@ func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*k
 	switch {
 	case err != nil:
 		return nil, err
-	case missing != nil || here.Revised == nil: // this replica does not have the revision yet, or there is none here
+	case missing != nil || here.Revised == nil: // no local replica, or it lacks the revision
 		return s.server.ask(ctx, &q.Revised)
 	case checked:
 		return here, nil

@@ -11,14 +11,15 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// pieceBytesMin is from which length on a value is sent from where it is: a shorter one is cheaper to copy.
+// pieceBytesMin is the minimum length of a value that is sent without copying. Shorter values are
+// cheaper to copy.
 const pieceBytesMin = memory.SharedValueBytesMin
 
-// Numbers of the fields of a RangeResponse after its header.
+// Field numbers of RangeResponse, other than the header.
 const fieldKVs, fieldMore, fieldCount = 2, 3, 4
 
-// inPieces encodes a page of a list without copying its values: the client waits while megabytes are copied into new memory. All other
-// answers stay as they are.
+// inPieces encodes a large RangeResponse without copying its values, since copying megabytes would
+// delay the client. It returns any other response unchanged.
 func inPieces(answer any) any {
 	r, _ := answer.(*pb.RangeResponse)
 	if rows := r.GetKvs(); len(rows) < localPageKeysMin && (len(rows) < 2 || proto.Size(r) < memory.SmallBytesMax) {
@@ -28,7 +29,7 @@ func inPieces(answer any) any {
 	if err != nil {
 		return answer
 	}
-	const aroundValue = 128 // bytes of most rows
+	const aroundValue = 128 // typical size of a row without its value
 	b = slices.Grow(b, aroundValue*len(r.Kvs))
 	pieces := make(wire.Pieces, 0, 2*len(r.Kvs)+1)
 	for _, x := range r.Kvs {

@@ -1,6 +1,7 @@
 package etcdapi
 
-// askProgress has a stream told how far all its watchers are, once they are as far as this node's clients may have seen.
+// requestProgress schedules a progress notification for a whole stream. It is sent once all the
+// stream's watchers have reached the newest revision that this node's clients may have seen.
 func (h *hub) requestProgress(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -10,7 +11,8 @@ func (h *hub) requestProgress(s *watchStream) {
 	}
 }
 
-// tellProgress answers a stream that has asked, if it is time.
+// sendProgress queues the progress notification that a stream has requested, if it is due. The
+// caller must hold h.mu.
 func (h *hub) sendProgress(s *watchStream) {
 	want, ok := h.progressWanted[s]
 	switch {
@@ -23,12 +25,12 @@ func (h *hub) sendProgress(s *watchStream) {
 	for _, w := range s.watchers {
 		switch {
 		case w.gone:
-		case w.start > want: // the client has asked for what is still to come: as in etcd there is no answer
+		case w.start > want: // starts at a future revision; etcd sends no notification either
 			delete(h.progressWanted, s)
 			return
 		case w.group == nil:
 			return
-		case w.next > h.dispatched+1: // it has read ahead of the hub, and must not be told an older revision
+		case w.next > h.dispatched+1: // ahead of the hub, so it must not be sent an older revision
 			return
 		}
 	}
@@ -36,7 +38,8 @@ func (h *hub) sendProgress(s *watchStream) {
 	s.progressed(allWatchers, h.dispatched)
 }
 
-// tellQuiet tells those watchers of a stream how far they are that want it, and have heard nothing for a round.
+// notifyIdleWatchers queues a periodic progress notification for each watcher of a stream that
+// requested them and has received no events since the previous call.
 func (h *hub) notifyIdleWatchers(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

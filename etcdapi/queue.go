@@ -13,8 +13,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// queue is who wants one lock, or one office: etcd's recipe. Each has a key below a name, which goes with their lease. Whose key was made
-// first has it, and the others wait for those before them.
+// queue represents the waiters for a lock or an election, following etcd's recipe. Each waiter has
+// a key under a common prefix, attached to its lease. The key with the lowest create revision holds
+// the lock, and every other waiter waits until the keys before it are deleted.
 type queue struct {
 	server *Server
 	prefix []byte
@@ -24,20 +25,21 @@ func (s *Server) queue(name []byte) queue {
 	return queue{server: s, prefix: slices.Concat(name, []byte("/"))}
 }
 
-// leaseOfCalls is how long the lease lasts that a call gets which names none.
+// implicitLeaseTTL is the TTL of the lease that is granted for a call that specifies no lease.
 const implicitLeaseTTL = time.Minute
 
-// place is one place in a queue.
+// queueEntry is one waiter's key in a queue.
 type queueEntry struct {
 	key       []byte
 	value     []byte
 	lease     kv.LeaseID
-	revision  kv.Revision // at which it was made
-	ownsLease bool        // the lease was made for this call: nobody else renews it
+	revision  kv.Revision // the key's create revision
+	ownsLease bool        // the lease was granted for this call, so the server renews it
 	answer    *kv.Response
 }
 
-// enter takes a place. Whoever has one under the same lease keeps it, with its value.
+// enter adds a key to the queue. If the lease already has a key there, that key keeps its position
+// and its value.
 func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntry, error) {
 	p := &queueEntry{lease: kv.LeaseID(lease), value: value}
 	if lease == 0 {
@@ -65,13 +67,13 @@ func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntr
 	return p, nil
 }
 
-// all are the keys of the queue.
+// all returns the key range of the queue.
 func (q queue) all() kv.Keys {
 	k := q.server.space.full(q.prefix)
 	return kv.Keys{Key: k, End: kv.PrefixEnd(k)}
 }
 
-// first is who has come first, and is still there; nil: nobody is.
+// first returns the oldest key in the queue, or nil if the queue is empty.
 func (q queue) first(ctx context.Context) (*kv.Response, *kv.KeyValue, error) {
 	return q.one(ctx, &kv.Range{Keys: q.all(), Sort: kv.SortCreateRevision, Limit: 1})
 }
@@ -85,7 +87,7 @@ func (q queue) one(ctx context.Context, r *kv.Range) (*kv.Response, *kv.KeyValue
 	return a, &a.Revised.Result.Rows[0], nil
 }
 
-// await waits until nobody is before a place. If the caller gives up, it is given up as well.
+// await blocks until p is first in the queue. If the wait fails or is canceled, it removes p.
 func (q queue) await(ctx context.Context, p *queueEntry) error {
 	if p.ownsLease {
 		waits, stop := context.WithCancel(ctx)
@@ -99,7 +101,7 @@ func (q queue) await(ctx context.Context, p *queueEntry) error {
 		const timeout = 5 * time.Second
 		cleanup, cancel := context.WithTimeout(cleanup, timeout)
 		defer cancel()
-		_, _ = q.server.leave(cleanup, p.key, p.revision) // else it goes with its lease
+		_, _ = q.server.leave(cleanup, p.key, p.revision) // on failure, the key expires with its lease
 	}
 	return err
 }
@@ -119,21 +121,22 @@ func (q queue) awaitTurn(ctx context.Context, p *queueEntry) error {
 	}
 }
 
-// keep renews a lease until ctx ends.
+// keep renews a lease periodically until ctx is done.
 func (s *Server) keep(ctx context.Context, lease kv.LeaseID) {
 	every := time.NewTicker(implicitLeaseTTL / 4)
 	defer every.Stop()
 	for {
 		select {
 		case <-every.C:
-			_, _ = s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}}) // the next one may do
+			_, _ = s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}}) // retried at the next tick
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// held reads a place whose turn it is; nil: it has gone with its lease meanwhile.
+// held reads the key of an entry that has reached the front of the queue. It returns nil if the key
+// was deleted in the meantime, for example because its lease expired.
 func (q queue) held(ctx context.Context, p *queueEntry) (*kv.Response, *kv.KeyValue, error) {
 	a, mine, err := q.one(ctx, &kv.Range{Keys: kv.Keys{Key: q.server.space.full(p.key)}})
 	if mine != nil && mine.CreateRevision != p.revision {
@@ -142,15 +145,15 @@ func (q queue) held(ctx context.Context, p *queueEntry) (*kv.Response, *kv.KeyVa
 	return a, mine, err
 }
 
-// A leader reserves a page for each read in flight. These bound the part of the link to it that
-// calls of Lock and Election take when thousands of them wake at once.
+// The leader reserves a page for each read in flight. These limits bound the share of the link to
+// the leader that Lock and Election calls use when thousands of them wake at the same time.
 const (
 	queueReadsMax  = 256
 	queuePageBytes = 64 << 10
 )
 
-// askForQueue sends a read. Without a deadline it outlasts an outage for as long as a write does,
-// so that Lock and Campaign do not fail between their writes.
+// readQueue sends a read for a queue. If ctx has no deadline, the read waits through an outage as
+// long as a write would, so that Lock and Campaign do not fail between their writes.
 func (s *Server) readQueue(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -160,12 +163,12 @@ func (s *Server) readQueue(ctx context.Context, q *kv.Revised) (*kv.Response, er
 	select {
 	case s.hub.queueReads <- struct{}{}:
 		defer func() { <-s.hub.queueReads }()
-	case <-ctx.Done(): // the store reports that
+	case <-ctx.Done(): // the store call below reports the cancellation
 	}
 	return s.ask(ctx, q)
 }
 
-// leave gives a place up that was made at a revision.
+// leave deletes a queue key, provided that it has the given create revision.
 func (s *Server) leave(ctx context.Context, key []byte, made kv.Revision) (*kv.Response, error) {
 	k := kv.Keys{Key: s.space.full(key)}
 	return s.ask(ctx, &kv.Revised{Transaction: &kv.Transaction{
@@ -174,14 +177,14 @@ func (s *Server) leave(ctx context.Context, key []byte, made kv.Revision) (*kv.R
 	}})
 }
 
-// recipeHeader is the header of an answer, in the messages of Lock and Election.
+// recipeHeader returns the response header in the message type of the Lock and Election services.
 func (s *Server) recipeHeader(a *kv.Response) *recipespb.Header {
 	var h pb.ResponseHeader
 	s.fill(&h, a)
 	return &recipespb.Header{ClusterId: h.ClusterId, MemberId: h.MemberId, Revision: h.Revision, RaftTerm: h.RaftTerm}
 }
 
-// checkPlace refuses a place's key that is empty, as KV does, or too long.
+// checkEntryKey rejects a queue key that is empty, as the KV service does, or too long.
 func checkEntryKey(key []byte) error {
 	if len(key) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
@@ -189,8 +192,8 @@ func checkEntryKey(key []byte) error {
 	return checkKeyLength(len(key))
 }
 
-// checkName refuses a name whose places would have keys that are too long.
+// checkName rejects a lock or election name whose queue keys would be too long.
 func checkName(name []byte) error {
-	const leaseDigits = 17 // with a sign
+	const leaseDigits = 17 // 16 hex digits and a sign
 	return checkKeyLength(len(name) + len("/") + leaseDigits)
 }

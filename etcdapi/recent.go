@@ -7,26 +7,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// recent holds the hub's newest events, for watchers that are a little behind. The hub's mu guards it.
+// recent buffers the hub's newest events for watchers that are slightly behind. It is guarded by
+// the hub's mu.
 type recent struct {
-	events  []*event // all of the revisions after from
-	batches []batch  // of events, oldest first
+	events  []*event // all events after revision from
+	batches []batch  // partitions events by poll, oldest first
 	from    kv.Revision
-	bare    kv.Revision // events up to it may lack their previous values
+	bare    kv.Revision // events up to this revision may lack previous values
 	bytes   int
-	dropped int // bytes, since add last reported it
+	dropped int // bytes dropped since add last returned true
 }
 
-// batch is the events of one poll.
+// batch describes the events that one poll returned.
 type batch struct {
 	events, bytes int
 	charge        *memory.Charge
 }
 
-// joinEventsMax bounds the events that one watcher looks through at a time: all others wait meanwhile.
+// joinEventsMax bounds the events that one call of read examines, because it holds the hub's lock
+// and so blocks all other watchers.
 const joinEventsMax = 10_000
 
-// restart drops all events. The next ones follow a revision.
+// restart drops all events. The next events added must follow revision from.
 func (r *recent) restart(from kv.Revision) {
 	for _, b := range r.batches {
 		b.charge.Release()
@@ -34,8 +36,8 @@ func (r *recent) restart(from kv.Revision) {
 	*r = recent{from: from}
 }
 
-// add appends events, and drops the oldest ones beyond bytesMax, or all if the node has no memory
-// for them. It reports true whenever another eighth of bytesMax has been dropped.
+// add appends events, and drops the oldest events beyond bytesMax. It drops all events if the node
+// is short of memory. It returns true each time another eighth of bytesMax has been dropped.
 func (r *recent) add(events []*event, previous bool, bytesMax int, m *watchMemory) bool {
 	if len(events) == 0 {
 		return false
@@ -64,15 +66,16 @@ func (r *recent) add(events []*event, previous bool, bytesMax int, m *watchMemor
 	return true
 }
 
-// read returns a watcher's next events, and the revision up to which they are complete. They fit
-// into bytesMax unless they are of one revision. It is false if its next revision is not here.
+// read returns a watcher's next events, and the revision up to which they are complete. The events
+// exceed bytesMax only if they all belong to one revision. ok is false if the watcher's next
+// revision is not in the buffer.
 func (r *recent) read(w *watcher, dispatched kv.Revision, bytesMax int) (events []*event, upTo kv.Revision, ok bool) {
 	if w.next <= r.from || w.previous && w.next <= r.bare {
 		return nil, 0, false
 	}
 	span := w.keys.Span()
 	rest := r.events[sort.Search(len(r.events), func(i int) bool { return r.events[i].revision >= w.next }):]
-	earlier := 0 // events of the revisions before the one at hand
+	earlier := 0 // number of events from revisions before the current one
 	for i, e := range rest {
 		if i > 0 && e.revision != rest[i-1].revision {
 			if earlier = len(events); i >= joinEventsMax {

@@ -11,10 +11,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// renewals brings the renewals of all streams to the store, many at once: a client sends one message for each lease.
+// renewals batches the lease renewals of all streams, because clients send one message per lease.
 //
-// The first one goes at once. Those that come until it is answered, and for a moment after that, go together. What is not answered soon is
-// asked again, with those that have come since: the leader may be one no more, and leases do not wait.
+// The first renewal is sent immediately. Renewals that arrive while it is in flight, or shortly
+// afterward, form the next batch. A batch that gets no prompt response is retried together with the
+// newer renewals, because the leader may have changed and the leases keep counting down.
 type renewals struct {
 	server *Server
 	stop   context.Context
@@ -25,21 +26,22 @@ type renewals struct {
 }
 
 const (
-	// renewalPause is how long renewals gather.
+	// renewalPause is the time for which renewals accumulate between batches.
 	renewalPause = 5 * time.Millisecond
-	// renewalTry is how long one question for them may take. It doubles with each renewalTries in a row that were too short.
+	// renewalTimeout is the initial timeout of a batch. It doubles after every timeoutsPerDoubling
+	// consecutive timeouts.
 	renewalTimeout      = 500 * time.Millisecond
 	timeoutsPerDoubling = 4
 )
 
-// renewal is one lease that a client wants to keep.
+// renewal is a client's request to renew one lease.
 type renewal struct {
 	id     kv.LeaseID
 	stream *leaseStream
-	until  time.Time // after that the client hears that it failed
+	until  time.Time // deadline, after which the client gets an error
 }
 
-// renewed is what became of it.
+// renewed is the result of a renewal.
 type renewed struct {
 	message *pb.LeaseKeepAliveResponse
 	err     error
@@ -55,7 +57,7 @@ func (r *renewals) add(x renewal) {
 	}
 }
 
-// run brings renewals to the store until there are none.
+// run sends batches to the store until no renewals are waiting.
 func (r *renewals) run() {
 	for late := 0; ; {
 		all := r.take()
@@ -74,7 +76,7 @@ func (r *renewals) run() {
 	}
 }
 
-// take is those that wait, as many as one request may have.
+// take removes and returns as many waiting renewals as fit into one request.
 func (r *renewals) take() []renewal {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +88,9 @@ func (r *renewals) take() []renewal {
 	return all
 }
 
-// bring renews leases, and tells their streams. They have room for that. False: there was no answer in time, and those that can wait do so.
+// renewBatch renews leases, and passes the results to their streams, whose buffers always have
+// space for them. If the request times out, it requeues the renewals whose deadline has not passed,
+// and returns false.
 func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 	ids := make([]kv.LeaseID, len(all))
 	for i := range all {
@@ -119,12 +123,12 @@ func (r *renewals) fail(all []renewal, err error) {
 	}
 }
 
-// again puts renewals back, before those that have come since, and returns those that have waited too long.
+// again requeues renewals ahead of newer ones, and returns those whose deadline has passed.
 func (r *renewals) again(all []renewal) (late []renewal) {
 	var left []renewal
 	for _, x := range all {
 		switch {
-		case x.stream.grpc.Context().Err() != nil: // nobody waits
+		case x.stream.grpc.Context().Err() != nil: // the stream has ended
 		case time.Now().After(x.until):
 			late = append(late, x)
 		default:

@@ -6,13 +6,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Replica is this node's copy of the keyspace. It needs no other node.
+// Replica is this node's replica of the keyspace. Its methods do not contact other nodes.
 type Replica interface {
-	// Store serves reads from what the replica has applied: a Range, a Digest, a Transaction without
-	// writes, Changes without waiting, the State and the list of leases. If the node has no replica
-	// that can serve, the error is WrongPartition, NotLeader, Unavailable or Closed.
+	// Store serves reads from the replica's applied state: a Range, a Digest, a read-only
+	// Transaction, Changes without waiting, the State and the list of leases. If the node has no
+	// replica that can serve, the error is WrongPartition, NotLeader, Unavailable or Closed.
 	Store
-	// Leader returns the leader that the replica knows, or 0. ok is false if there is no replica.
+	// Leader returns the leader known to the replica, or 0. ok is false if the node has no replica.
 	Leader(ctx context.Context) (leader kv.NodeID, ok bool)
 }
 
@@ -33,7 +33,8 @@ func (f storeFunc) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Er
 
 var errNoReplica = kv.Errorf(kv.Unavailable, "this node has no replica of the keyspace: use another endpoint")
 
-// askReplica sends a read to this node's replica. The error is errNoReplica if none can serve it.
+// askReplica sends a read to this node's replica. It returns errNoReplica if the node has no
+// replica that can serve the read.
 func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	o := &s.options
 	if o.Replica == nil {
@@ -46,7 +47,8 @@ func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *
 	return a, err
 }
 
-// replicaFirst sends a serializable read to this node's replica, or to the store if there is none.
+// replicaFirst sends a serializable read to this node's replica, and falls back to the store if the
+// node has no replica.
 func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	if a, err := s.askReplica(ctx, q); err != errNoReplica {
 		return a, err
@@ -67,9 +69,9 @@ func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, 
 	return s.replicaFirst(ctx, q)
 }
 
-// knownState is the keyspace's state without waiting for a majority: the leader's if it responds
-// promptly, else the replica's, else the newest one that this node has received. Its Leader is 0
-// if the node knows none.
+// knownState returns the keyspace's state without waiting for a quorum. It uses the leader's state
+// if the leader responds promptly, then the local replica's, and then the latest state that this
+// node received. Leader is 0 if the node knows of no leader.
 func (s *Server) knownState(ctx context.Context) (*kv.Response, *kv.KeyspaceState, error) {
 	absent := s.leader.absent.signal()
 	leader, hasReplica := s.options.knownLeader(ctx)

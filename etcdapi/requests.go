@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// fillRange turns a range into kvd's words.
+// fillRange converts an etcd range request into q.
 func (s space) fillRange(q *kv.Range, r *pb.RangeRequest) {
 	q.Keys = s.keys(r.Key, r.RangeEnd)
 	q.Revision = revision(r.Revision)
@@ -22,10 +22,10 @@ func (s space) fillRange(q *kv.Range, r *pb.RangeRequest) {
 	q.CreateMin, q.CreateMax = between(r.MinCreateRevision, r.MaxCreateRevision)
 }
 
-// revision is that of a read: what is not positive means the newest.
+// revision converts the revision of a read. Zero and negative values mean the newest revision.
 func revision(r int64) kv.Revision { return kv.Revision(max(r, 0)) }
 
-// between is the revisions from one to another. Nothing is below zero.
+// between converts the bounds of a revision filter. A negative upper bound matches no revision.
 func between(from, to int64) (lowest, highest kv.Revision) {
 	if to < 0 {
 		return math.MaxInt64, 1
@@ -44,7 +44,7 @@ func (s space) deletion(r *pb.DeleteRangeRequest) *kv.RevisionDelete {
 	return &kv.RevisionDelete{Keys: s.keys(r.Key, r.RangeEnd), Previous: r.PrevKv}
 }
 
-// transaction turns a transaction that was checked into kvd's words.
+// transaction converts a validated etcd transaction.
 func (s space) transaction(r *pb.TxnRequest) (*kv.Transaction, error) {
 	t := &kv.Transaction{Compares: make([]kv.Compare, len(r.Compare))}
 	for i, c := range r.Compare {
@@ -67,7 +67,7 @@ func (s space) operations(ops []*pb.RequestOp) ([]kv.Operation, error) {
 		case *pb.RequestOp_RequestRange:
 			out[i].Range = &kv.Range{}
 			s.fillRange(out[i].Range, o.RequestRange)
-			if o.RequestRange.Revision < 0 { // only here etcd takes it for a revision
+			if o.RequestRange.Revision < 0 { // only in a transaction does etcd treat it as a real revision
 				out[i].Range.Revision = kv.RevisionBelowAll
 			}
 		case *pb.RequestOp_RequestPut:
@@ -85,7 +85,7 @@ func (s space) operations(ops []*pb.RequestOp) ([]kv.Operation, error) {
 	return out, nil
 }
 
-// compare turns a comparison into kvd's words. What it compares with is zero if it is not given for its target.
+// compare converts an etcd comparison into q. If the operand does not match the target, it is zero.
 func (s space) compare(q *kv.Compare, c *pb.Compare) error {
 	q.Keys = s.keys(c.Key, c.RangeEnd)
 	q.Target, q.Result = kv.CompareTarget(c.Target), kv.CompareResult(c.Result)

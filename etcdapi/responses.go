@@ -7,9 +7,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Answers share the memory of the store's: keys and values are not copied.
+// Responses alias the keys and values of the store's response instead of copying them.
 
-// rangeAnswer is an answer with its header and its first row in one piece of memory: most ranges read one key.
+// rangeResponse combines a response, its header and its first row in one allocation, because most
+// ranges read a single key.
 type rangeResponse struct {
 	response pb.RangeResponse
 	header   pb.ResponseHeader
@@ -45,7 +46,7 @@ func appendRows(to []*mvccpb.KeyValue, rows []kv.KeyValue) []*mvccpb.KeyValue {
 	return to
 }
 
-// putAnswer is an answer with its header in one piece of memory.
+// putResponse combines a response and its header in one allocation.
 type putResponse struct {
 	response pb.PutResponse
 	header   pb.ResponseHeader
@@ -64,11 +65,12 @@ func newDeleteResponse(r *kv.Result) *pb.DeleteRangeResponse {
 	return &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{}, Deleted: r.Count, PrevKvs: appendRows(nil, r.Rows)}
 }
 
-// txnAnswers makes the answers of a transaction's operations. Each tells the revision that it saw or made: that before the
-// transaction, or that of the transaction from its first change on.
+// txnResponses builds the responses to the operations of a transaction. Operations before the first
+// change report the preceding revision. From the first change on, they report the transaction's own
+// revision.
 type txnResponses struct{ before, now int64 }
 
-// newTxnAnswers begins with the revision that the whole transaction came to.
+// newTxnResponses returns a builder, given the keyspace's revision after the transaction.
 func newTxnResponses(revision kv.Revision, r *pb.TxnRequest, succeeded bool, results []kv.Result) txnResponses {
 	before := int64(revision)
 	if changed(r, succeeded, results) {
@@ -77,7 +79,7 @@ func newTxnResponses(revision kv.Revision, r *pb.TxnRequest, succeeded bool, res
 	return txnResponses{before: before, now: before}
 }
 
-// branch is the operations of a transaction that were done.
+// branch returns the operations of the branch that was executed.
 func branch(r *pb.TxnRequest, succeeded bool) []*pb.RequestOp {
 	if succeeded {
 		return r.Success

@@ -17,42 +17,48 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Store is one revisioned keyspace.
+// Store executes requests on one revisioned keyspace.
 type Store interface {
 	Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error)
 }
 
-// ProgressEveryDefault is etcd's.
+// ProgressEveryDefault is the default interval between watch progress notifications, as in etcd.
 const ProgressEveryDefault = 10 * time.Minute
 
-// Options say what a Server serves. The first five are required.
+// Options configure a Server. Store, Keyspace, Cluster, Member and URL are required.
 type Options struct {
 	Store    Store
 	Keyspace kv.KeyspaceID
 	Cluster  uint64
-	Member   kv.NodeID // this node
-	URL      string    // where others find this Server
-	// Nodes are all nodes with the addresses at which they find each other; nil: nobody can say.
+	Member   kv.NodeID // the ID of this node
+	URL      string    // the client URL advertised in the member list
+	// Nodes returns all nodes with their peer addresses. If it is nil, members are listed without
+	// peer URLs.
 	Nodes func() []kv.NodeInfo
-	// MoveLeader lets another node lead the keyspace; nil: clients cannot ask for it.
+	// MoveLeader transfers the keyspace's leadership to another node. If it is nil, the MoveLeader
+	// call is rejected.
 	MoveLeader func(ctx context.Context, to kv.NodeID) *kv.Error
-	// ProgressEvery is how often a watcher that wants it is told how far it is though nothing has changed; 0: ProgressEveryDefault.
+	// ProgressEvery is the interval between progress notifications to idle watchers that requested
+	// them. Zero selects ProgressEveryDefault.
 	ProgressEvery time.Duration
-	// Scratch is a folder for the files of snapshots while they are made. What a crash has left there is removed. "": the system's.
+	// Scratch is the directory for temporary snapshot files. New removes any such files that a
+	// crash left there. If it is empty, the system's temporary directory is used.
 	Scratch string
-	// Guard says what callers may do; nil: everything.
+	// Guard authorizes callers. If it is nil, everything is allowed.
 	Guard *access.Guard
-	// Replica serves serializable reads, and other reads while there is no leader; nil: Store serves all.
+	// Replica serves serializable reads, and some other reads while there is no leader. If it is
+	// nil, all reads go to Store.
 	Replica Replica
-	// Version returns the cluster version; nil: leases are checked by their owner alone.
+	// Version returns the cluster version. If it is nil, features that need a newer version are
+	// off, and access to a lease is checked by ownership alone.
 	Version func() kv.Version
-	// Storage reports sizes and defragments; nil: Status counts the live keys only.
+	// Storage reports sizes and defragments. If it is nil, Status counts only the live keys.
 	Storage Storage
-	// Memory is the budget of the node; nil: nothing is charged.
+	// Memory is the node's memory budget. If it is nil, memory is not accounted for.
 	Memory *memory.Budget
 }
 
-// Server serves one keyspace.
+// Server serves etcd's API for one keyspace.
 type Server struct {
 	options Options
 	space   space
@@ -72,7 +78,7 @@ type Server struct {
 	ports []net.Listener
 }
 
-// New makes a Server. Close ends it.
+// New returns a Server and starts its background tasks. The caller must call Close.
 func New(o Options) *Server { return newServer(o, lostAfter) }
 
 func newServer(o Options, lostAfter time.Duration) *Server {
@@ -82,7 +88,7 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	if s.options.ProgressEvery == 0 {
 		s.options.ProgressEvery = ProgressEveryDefault
 	}
-	s.newest.revision.Store(1) // that of an empty keyspace
+	s.newest.revision.Store(1) // the revision of an empty keyspace
 	s.newest.term.Store(1)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.http, s.hub = cancel, s.newHTTP(), newHub(s, ctx)
@@ -101,20 +107,21 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	return s
 }
 
-// Serve serves the clients that come to a port, until Close. What speaks HTTP there is served by Protocols.
+// Serve starts serving gRPC clients on l in the background, until Close is called. HTTP requests on
+// the same port are handled by Protocols.
 func (s *Server) Serve(l net.Listener) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ports = append(s.ports, l)
 	if m, ok := l.(*mux.Listener); ok {
-		l = m.Graceful() // Drain must not cut HTTP requests off
+		l = m.Graceful() // so that Drain does not abort HTTP requests
 	}
-	s.group.Go(func() { _ = s.grpc.Serve(l) }) // it ends when the port is closed
+	s.group.Go(func() { _ = s.grpc.Serve(l) }) // returns when the listener is closed
 }
 
-// Drain closes the ports to new connections, sends GOAWAY on the open ones, and waits until the
-// calls in flight have finished or ctx ends. Watches, lease streams and waits for a lock end with
-// an error that clients retry. Close must follow.
+// Drain stops accepting connections, sends GOAWAY on the open ones, and waits until the calls in
+// flight have finished or ctx is done. Watches, keep-alive streams and waits for a lock fail with
+// an error that clients retry. The caller must still call Close.
 func (s *Server) Drain(ctx context.Context) {
 	stopped := make(chan struct{})
 	s.group.Go(func() {
@@ -122,27 +129,28 @@ func (s *Server) Drain(ctx context.Context) {
 		s.grpc.GracefulStop()
 	})
 	s.beginDrain()
-	_ = s.http.Shutdown(ctx) // it fails only if ctx ends
+	_ = s.http.Shutdown(ctx) // fails only if ctx is done
 	select {
 	case <-stopped:
 	case <-ctx.Done():
 	}
 }
 
-// Close ends all calls and streams, and waits for them.
+// Close terminates all calls and streams, and waits for their handlers to return.
 func (s *Server) Close() {
 	s.cancel()
 	s.grpc.Stop()
-	_ = s.http.Close() // clients have to bear it
+	_ = s.http.Close() // aborts HTTP requests in flight
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.ports {
-		_ = l.Close() // it may be closed already
+		_ = l.Close() // may already be closed
 	}
 	s.group.Wait()
 }
 
-// newest is what this node knows to be the keyspace's newest revision and term, and up to where it is compacted. All only grow.
+// newest holds the highest revision, term and compacted revision of the keyspace that this node has
+// seen. The values never decrease.
 type newest struct{ revision, term, compacted atomic.Uint64 }
 
 func (n *newest) note(a *kv.Response) {
@@ -156,7 +164,8 @@ func raise(a *atomic.Uint64, to uint64) {
 	}
 }
 
-// ask puts a question to the store. Its error is a status for clients.
+// ask sends a request to the store, or to the local replica if q.Local is set. It returns errors as
+// gRPC statuses.
 func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if q.Local {
 		return s.observeResponse(s.replicaFirst(ctx, q))
@@ -164,7 +173,8 @@ func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	return s.observeResponse(s.options.Store.Ask(ctx, q))
 }
 
-// noted takes note of a response's revision and term, or translates the error into a status.
+// observeResponse records the revision and term of a response in s.newest, or converts the error to
+// a gRPC status.
 func (s *Server) observeResponse(a *kv.Response, err *kv.Error) (*kv.Response, error) {
 	if err != nil {
 		return nil, status(err)
@@ -178,12 +188,12 @@ func (s *Server) observeResponse(a *kv.Response, err *kv.Error) (*kv.Response, e
 
 var errIncompleteResponse = kv.Errorf(kv.Internal, "an answer without its part for revisioned keyspaces")
 
-// fill fills in the header of an answer.
+// fill sets a response header from the store's response.
 func (s *Server) fill(h *pb.ResponseHeader, a *kv.Response) {
 	h.ClusterId, h.MemberId = s.options.Cluster, uint64(s.options.Member)
 	h.Revision = int64(a.Revised.Revision)
 	h.RaftTerm = uint64(a.Term)
-	if a.Term == 0 { // a follower may not tell
+	if a.Term == 0 { // a follower's response may have no term
 		h.RaftTerm = s.newest.term.Load()
 	}
 }

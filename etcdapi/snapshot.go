@@ -17,19 +17,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// snapshots saves the keyspace as a file of etcd's store. The file is made before it is sent: where its parts are is known at its end.
+// snapshots saves the keyspace in etcd's snapshot format. The file is written completely before it
+// is sent, because its layout is known only at the end.
 type snapshots struct {
 	server *Server
 	prefix string
-	turn   chan struct{} // one at a time: each takes space on the disk
+	turn   chan struct{} // allows one snapshot at a time, to limit disk usage
 }
 
 func newSnapshots(s *Server) *snapshots {
 	x := &snapshots{server: s, prefix: fmt.Sprintf("etcd-snapshot-%d-", s.options.Keyspace), turn: make(chan struct{}, 1)}
 	if s.options.Scratch != "" {
-		left, _ := filepath.Glob(filepath.Join(s.options.Scratch, x.prefix+"*")) // there is no bad pattern
+		left, _ := filepath.Glob(filepath.Join(s.options.Scratch, x.prefix+"*")) // the pattern is valid
 		for _, path := range left {
-			_ = os.RemoveAll(path) // it only takes space
+			_ = os.RemoveAll(path) // a leftover file only wastes space
 		}
 	}
 	return x
@@ -52,8 +53,9 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 	return send(file, to)
 }
 
-// make makes the file from the leader's state, or from this node's replica if the leader is absent.
-// The two are never mixed: the replica may lack the leader's newest revisions.
+// make writes the file from the leader's state, or from this node's replica if the leader is
+// absent. The two sources are never mixed, because the replica may lack the leader's newest
+// revisions.
 func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 	s := x.server
 	if v := s.options.Version; v != nil && v() >= kv.VersionUpkeep {
@@ -71,7 +73,8 @@ func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 	return x.makeFrom(ctx, storeFunc(s.askReplica))
 }
 
-// makeFrom makes the file. If a compaction overtakes it, it begins again. The last time it leaves out the history, which a compaction takes first.
+// makeFrom writes the file from a store, and starts over if a compaction overtakes it. The last
+// attempt omits the history, which is the part that a compaction removes first.
 func (x *snapshots) makeFrom(ctx context.Context, store Store) (*etcdfile.Writer, error) {
 	const attempts = 3
 	source := snapshotSource{store: store, space: x.server.space}
@@ -96,7 +99,8 @@ type snapshotSource struct {
 	space space
 }
 
-// fill writes the keyspace as of the revision at which the leases are listed: so each key has a lease that is there, or none.
+// fill writes the keyspace as of the revision at which the leases were listed, so that every lease
+// that a key refers to is in the file.
 func (x snapshotSource) fill(ctx context.Context, file *etcdfile.Writer, history bool) error {
 	a, err := x.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
 	if err != nil {
@@ -114,7 +118,7 @@ func (x snapshotSource) fill(ctx context.Context, file *etcdfile.Writer, history
 	for _, g := range a.Revised.State.Gaps.Between(from, upTo) { // etcd can only express a gap as a compaction
 		from = g.To
 	}
-	if !history || from > upTo { // a compaction may have come after the list
+	if !history || from > upTo { // a compaction may have happened after the leases were listed
 		from = upTo
 	}
 	if from != 0 {
@@ -144,8 +148,8 @@ func (x snapshotSource) ask(ctx context.Context, q *kv.Revised) (*kv.Response, e
 	return a, nil
 }
 
-// base writes the keys as of a revision that were last changed before it. This node's own replica gives them, if it has come so far: the leader has
-// enough to do.
+// base writes the keys that exist at a revision and were last modified before it. To offload the
+// leader, it reads from this node's replica if that has reached the revision.
 func (x snapshotSource) base(ctx context.Context, file *etcdfile.Writer, at kv.Revision) error {
 	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for keys.Key != nil {
@@ -172,7 +176,7 @@ func (x snapshotSource) base(ctx context.Context, file *etcdfile.Writer, at kv.R
 	return nil
 }
 
-// changes writes what has changed after a revision, up to another one.
+// changes writes the changes of the revisions in (after, upTo].
 func (x snapshotSource) changes(ctx context.Context, file *etcdfile.Writer, after, upTo kv.Revision) error {
 	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for after < upTo {
@@ -195,7 +199,7 @@ func (x snapshotSource) changes(ctx context.Context, file *etcdfile.Writer, afte
 	return nil
 }
 
-// send sends a file in parts, and its checksum as the last one.
+// send streams a file in chunks, followed by its SHA-256 checksum.
 func send(file *etcdfile.Writer, to pb.Maintenance_SnapshotServer) error {
 	const partBytes = 256 << 10
 	p := &parts{to: to}
@@ -216,7 +220,7 @@ func send(file *etcdfile.Writer, to pb.Maintenance_SnapshotServer) error {
 	return err
 }
 
-// parts sends what is written to it.
+// parts is an io.Writer that sends each write as one SnapshotResponse.
 type parts struct {
 	to        pb.Maintenance_SnapshotServer
 	remaining uint64

@@ -8,16 +8,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// pollHealth records whether the hub's polls succeed. An idle keyspace answers a poll every
-// pollWait, so a long time without a success means that watchers receive nothing. It has a lock of
-// its own, so that it can report a hub that hangs.
+// pollHealth records whether the hub's polls succeed. Even an idle keyspace responds every
+// pollWait, so a long time without a success means that watchers are stalled. It has its own mutex,
+// so that it can report a hub that hangs.
 type pollHealth struct {
 	mu    sync.Mutex
-	since time.Time // of the last success, or of the first poll; zero: the hub does not poll
-	cause *kv.Error // of the last poll; nil: it succeeded
+	since time.Time // time of the last success or the first poll; zero while not polling
+	cause *kv.Error // error of the last poll; nil if it succeeded
 }
 
-// polled notes the outcome of a poll, or with nil also that polling begins.
+// polled records the outcome of a poll. It is also called with nil when polling starts.
 func (p *pollHealth) polled(err *kv.Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,8 +32,8 @@ func (p *pollHealth) stopped() {
 	p.since = time.Time{}
 }
 
-// Problems reports it if this server has watchers, and has been unable to fetch changes for them
-// for kv.FeedStalledAfter.
+// Problems returns a problem if this server has watchers and has been unable to fetch changes for
+// them for kv.FeedStalledAfter.
 func (s *Server) Problems() []kv.Problem {
 	p := &s.hub.health
 	p.mu.Lock()

@@ -8,21 +8,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Storage is this node's storage of the keyspace.
+// Storage reports and reclaims the space that the keyspace uses on this node.
 type Storage interface {
-	// Bytes estimates the keys and values of all versions, and their size on disk. ok is false if
-	// the node has no replica.
+	// Bytes estimates the size of the keys and values of all versions, and their size on disk. ok
+	// is false if the node has no replica.
 	Bytes(ctx context.Context) (stored, onDisk int64, ok bool)
 	// Quota returns the keyspace's quota; ok is false if it has none.
 	Quota() (q kv.Quota, ok bool)
-	// OutOfSpace reports whether the disks of the keyspace's replicas take no new data.
+	// OutOfSpace reports whether the disks of the keyspace's replicas are too full to accept new
+	// data.
 	OutOfSpace(ctx context.Context) bool
 	// Defragment returns the space of deleted versions to the filesystem.
 	Defragment(ctx context.Context) *kv.Error
 }
 
-// addUsage fills in the sizes as etcd means them: the size in use includes the history, and the
-// total also includes space that a defragmentation would free.
+// addUsage adds the quota, the alarms and the sizes to a status. As in etcd, the size in use
+// includes the history, and the total size also includes space that defragmentation would free.
 func (s *Server) addUsage(ctx context.Context, r *pb.StatusResponse) {
 	storage := s.options.Storage
 	if storage == nil {
@@ -39,7 +40,7 @@ func (s *Server) addUsage(ctx context.Context, r *pb.StatusResponse) {
 	}
 }
 
-// alarms has NOSPACE while the quota is used up or the disks are full.
+// alarms returns a NOSPACE alarm while the quota is exhausted or the disks are full.
 func (s *Server) alarms(ctx context.Context) []*pb.AlarmMember {
 	if storage := s.options.Storage; storage != nil {
 		if q, ok := storage.Quota(); ok && q.Full() || storage.OutOfSpace(ctx) {

@@ -6,9 +6,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// awaitEvent waits on the hub, with no request in flight, until a watcher without a stream may have
-// an event. It also returns if the hub cannot tell, or the user may no longer read the keys: the
-// caller reads the store in any case.
+// awaitEvent blocks until w, a watcher without a stream, may have an event. It waits on the hub,
+// and sends no request of its own. It also returns if the hub cannot rule out an event, or if the
+// user has lost read access to the keys. The caller must therefore read the store afterward.
 func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 	w.woken = make(chan struct{})
 	if !s.hub.addWaiter(w) {
@@ -32,11 +32,12 @@ func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 	}
 }
 
-// enlist registers a waiting call; false: it may have an event already.
+// addWaiter registers a waiting call. It returns false instead if the call may already have an
+// event.
 func (h *hub) addWaiter(w *watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.start(); h.isReady() && w.next <= h.dispatched { // otherwise begin looks at it
+	if h.start(); h.isReady() && w.next <= h.dispatched { // if the hub is not ready, begin checks the waiter
 		if events, upTo, ok := h.recent.read(w, h.dispatched, 0); !ok || len(events) > 0 || upTo < h.dispatched {
 			return false
 		}
@@ -52,7 +53,7 @@ func (h *hub) removeWaiter(w *watcher) {
 	h.wake(w)
 }
 
-// wake ends a wait, under mu.
+// wake unregisters a waiting call and unblocks it. The caller must hold h.mu.
 func (h *hub) wake(w *watcher) {
 	if w.group != nil {
 		h.live.remove(w)

@@ -14,13 +14,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// watchService is service Watch.
+// watchService implements etcd's Watch service.
 type watchService struct {
 	pb.UnimplementedWatchServer
 	server *Server
 }
 
-// Watch implements pb.WatchServer. This goroutine sends; another one receives, and ends with the stream.
+// Watch implements pb.WatchServer. The handler's goroutine is the sender. A second goroutine
+// receives the requests until the stream ends.
 func (s *watchService) Watch(g pb.Watch_WatchServer) error {
 	release, err := s.server.hub.memory.admit(g.Context(), streamBytes)
 	if err != nil {
@@ -39,25 +40,25 @@ func (s *watchService) Watch(g pb.Watch_WatchServer) error {
 	return w.send()
 }
 
-// Ids of watchers.
+// Special watcher IDs.
 const (
-	anyWatcher  = 0  // in a request: the server chooses one
-	allWatchers = -1 // in an answer: none, or all of the stream
+	anyWatcher  = 0  // in a request, lets the server choose the ID
+	allWatchers = -1 // in a response, refers to no watcher or to the whole stream
 )
 
-// Reasons why there is no watcher, in etcd's words.
+// Reasons for rejecting a watcher, with etcd's texts.
 const (
 	reasonEmpty       = "mvcc: watcher range is empty"
 	reasonDuplicateID = "mvcc: duplicate watch ID provided on the WatchStream"
 )
 
-// receive does what the client asks for until it goes.
+// receive handles the client's requests until the client stops sending or the stream ends.
 func (s *watchStream) receive() {
 	for s.hasRoom() {
 		r := &pb.WatchRequest{}
 		err := s.grpc.RecvMsg(r)
 		if errors.Is(err, io.EOF) {
-			return // it still listens
+			return // half-closed; the client still receives events
 		}
 		if err != nil {
 			s.end(err)
@@ -82,7 +83,7 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 	}
 	key, end := r.Key, r.RangeEnd
 	if len(key) == 0 {
-		key = []byte{0} // the smallest one
+		key = []byte{0} // the smallest key
 	}
 	id, keys, reason := r.WatchId, s.server.space.keys(key, end), ""
 	denied := s.authorizeWatch(keys)
@@ -122,8 +123,8 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 	}
 }
 
-// progressEvery is how long until those watchers are told how far they are that have heard nothing. Not all streams that began
-// together get it together.
+// progressEvery returns the delay until a stream's next periodic progress notification. It adds
+// jitter, so that streams that started together are not notified together.
 func (s *Server) progressEvery() time.Duration {
 	d := s.options.ProgressEvery
 	return d + rand.N(d/10+1)

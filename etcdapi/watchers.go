@@ -8,42 +8,45 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// watcher is one watch of one stream.
+// watcher is a single watch on a stream.
 //
-// It is live while the hub knows it: then it gets what it watches as soon as the hub has it. Else it is behind, and the stream reads
-// for it what it has missed. A watcher without a stream is a call that waits for its first event.
+// A watcher is live while it is in the hub's index, and then receives events as the hub dispatches
+// them. Otherwise it is behind, and the stream's fetcher reads the events that it has missed. A
+// watcher without a stream represents a call that waits for its first event.
 type watcher struct {
 	id       int64
 	stream   *watchStream
 	keys     kv.Keys
-	start    kv.Revision // that the client asked for; 0: none
-	previous bool        // events have what was there before
-	fragment bool        // a revision may be told in parts
-	progress bool        // the client wants to hear of revisions without events
+	start    kv.Revision // the requested start revision; 0 if none
+	previous bool        // include previous values in events
+	fragment bool        // a revision may be split across messages
+	progress bool        // send periodic progress notifications
 	noPuts   bool
 	noDelete bool
 
-	woken   chan struct{} // of a call that waits
-	release func()        // gives back the watcher's own memory
+	woken   chan struct{} // closed to wake a waiting call
+	release func()        // releases the watcher's memory charge
 
-	// These belong to the stream's fetcher.
-	past    bool // it begins with what may be compacted
-	yielded int  // turns, before a large revision
-	needs   int  // bytes of its next message, for which there was no memory; 0: not known
+	// The following fields are owned by the stream's fetcher.
+	past    bool // starts at a past revision, which may be compacted
+	yielded int  // times yielded before reading a large revision
+	needs   int  // size of the next message, if memory for it was unavailable; else 0
 
-	// Guarded by the hub's mu. While it is behind, next belongs to the stream's fetcher.
-	next  kv.Revision // the first one that the client has not heard of
-	group *group      // nil: it is behind
+	// The following fields are guarded by the hub's mu. While the watcher is behind, next is owned
+	// by the stream's fetcher.
+	next  kv.Revision // the first revision still to be delivered
+	group *group      // nil while the watcher is behind
 	gone  bool
-	quiet bool // nothing was said since the last round of progress
+	quiet bool // no events since the last periodic progress check
 }
 
-// wants reports whether an event passes the filters.
+// wants reports whether an event is new to the watcher and passes its filters.
 func (w *watcher) wants(e *event) bool {
 	return e.revision >= w.next && !(e.deleted && w.noDelete) && !(!e.deleted && w.noPuts)
 }
 
-// choose is those of the events that the watcher gets. Most often it is all of them, and nothing is copied.
+// choose returns the events that the watcher wants. In the common case that it wants all of them,
+// the slice is not copied.
 func (w *watcher) choose(events []*event) []*event {
 	for i, e := range events {
 		if w.wants(e) {
@@ -60,18 +63,18 @@ func (w *watcher) choose(events []*event) []*event {
 	return events
 }
 
-// group is all live watchers of the same keys.
+// group holds all live watchers of one key or range.
 type group struct {
 	keys     kv.Keys
 	watchers map[*watcher]struct{}
-	events   []*event // of the answer that is being spread
+	events   []*event // matching events of the batch being dispatched
 }
 
 // index finds the groups that watch a key.
 type index struct {
 	single map[string]*group
 	ranges *node
-	count  int // watchers
+	count  int // number of watchers
 }
 
 func (x *index) add(w *watcher) {
@@ -135,12 +138,13 @@ func (x *index) each(key kv.Key, f func(*group)) {
 	x.ranges.each(key, f)
 }
 
-// node is one range in a tree that is ordered by where ranges begin, and balanced by chance: a treap. Each node knows where the
-// last range below it ends, so those around a key are found without looking at all.
+// node is a node of an interval tree of watched ranges. The tree is a treap ordered by range start.
+// Each node stores the greatest range end in its subtree, so that a search for a key can skip
+// subtrees.
 type node struct {
 	group       *group
-	weight      uint64 // larger than those below
-	last        kv.Key // the end of the range that ends last, here and below
+	weight      uint64 // random priority, greater than those of the children
+	last        kv.Key // the greatest range end in this subtree
 	left, right *node
 }
 
@@ -158,7 +162,7 @@ func (n *node) updateLast() *node {
 	return n
 }
 
-// split takes a tree apart into the ranges before some keys, and the others.
+// split divides a tree into the ranges that sort before k and the remaining ranges.
 func (n *node) split(k kv.Keys) (before, after *node) {
 	if n == nil {
 		return nil, nil
@@ -171,7 +175,7 @@ func (n *node) split(k kv.Keys) (before, after *node) {
 	return before, n.updateLast()
 }
 
-// join puts two trees together; all ranges of the other one come later.
+// join merges two trees. All ranges in later must sort after those in n.
 func (n *node) join(later *node) *node {
 	switch {
 	case n == nil:

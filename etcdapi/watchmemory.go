@@ -14,54 +14,58 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The fixed charges, in bytes: goroutine stacks, gRPC's state and small messages.
+// Fixed memory charges, in bytes. They cover goroutine stacks, gRPC's state and small messages.
 const (
 	streamBytes  = 48 << 10
 	watcherBytes = 512
-	waiterBytes  = 16 << 10 // a call of Lock, Campaign or Observe
+	waiterBytes  = 16 << 10 // per Lock, Campaign or Observe call
 )
 
 const (
-	// catchUpBytes is the memory for all watchers of a keyspace that are behind. A large revision
-	// counts as a quarter of it, and in full against the node's budget.
+	// catchUpBytes is the memory budget shared by all watchers of a keyspace that are behind. A
+	// large revision is charged at most a quarter of this budget, but its full size in the node's
+	// budget.
 	catchUpBytes = 64 << 20
-	// catchUpReadBytes is the least that a read counts against it, because a page has a whole value
-	// however small it was asked to be. This also keeps the reads in flight to two dozen.
+	// catchUpReadBytes is the minimum charge of a read against catchUpBytes, because even the
+	// smallest page contains a whole value. It also limits the reads in flight to about two dozen.
 	catchUpReadBytes = 2 << 20
-	// claimTimeout ends the wait for memory that lasting charges may never free. It is many times
-	// the time needed to evict stalled clients.
+	// claimTimeout bounds the wait for memory, which long-lived charges may never release. It is
+	// many times longer than evicting stalled clients takes.
 	claimTimeout = time.Minute
-	// A client that takes nothing of a charged message for stalledChecks checks in a row is
-	// disconnected, if memory is short. etcd's client reads at once, and reconnects by itself.
+	// When memory is short, a client is disconnected if it reads nothing of a charged message for
+	// stalledChecks consecutive checks. etcd's client reads promptly, and reconnects automatically.
 	stalledChecks = 4
 	stalledEvery  = 500 * time.Millisecond
 )
 
 var errNoMemory = grpcstatus.Error(codes.Unavailable, "etcdserver: this node has no memory for more watches or waiting calls: try again, or use another endpoint")
 
-// watchMemory charges the memory of watches and waiting calls.
+// watchMemory accounts for the memory of watches and waiting calls.
 type watchMemory struct {
 	node    *memory.Budget
-	catchUp *memory.Budget // taken before node
+	catchUp *memory.Budget // acquired before node
 
 	mu     sync.Mutex
 	claims map[*claim]struct{}
-	held   map[string]int // bytes that admit has charged, by the client's address
+	held   map[string]int // bytes charged by admit, per client address
 }
 
 func newWatchMemory(node *memory.Budget) *watchMemory {
 	return &watchMemory{node: node, catchUp: memory.New(catchUpBytes), claims: map[*claim]struct{}{}, held: map[string]int{}}
 }
 
-// modestBytes is how much standing memory one connection may hold while there is little left.
+// connectionAllowanceBytes is how much standing (long-lived) memory one connection may hold when
+// memory is short.
 const connectionAllowanceBytes = 1 << 20
 
-// crowded reports whether the standing memory beyond its floor is used up. The floor is kept for
-// modest connections, so that one client's waiting calls cannot keep others from watching.
+// crowded reports whether standing memory has used up everything but its reserved share. That share
+// is kept for connections within connectionAllowanceBytes, so that one client's waiting calls
+// cannot stop other clients from watching.
 func (m *watchMemory) crowded() bool { return m.node.Usage().Used[memory.Standing] >= m.node.Max()/2 }
 
-// admit charges a stream, a watcher or a waiting call to the connection of ctx. It never waits. The
-// caller calls release once, unless it is refused with errNoMemory.
+// admit charges a stream, a watcher or a waiting call to the connection of ctx. It never blocks,
+// and returns errNoMemory if the memory is unavailable. On success the caller must call release
+// exactly once.
 func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ error) {
 	address := clientAddress(ctx)
 	m.mu.Lock()
@@ -84,7 +88,7 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	}, nil
 }
 
-// clientAddress identifies the connection of a call.
+// clientAddress returns the remote address of a call, which identifies its connection.
 func clientAddress(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		return p.Addr.String()
@@ -92,23 +96,24 @@ func clientAddress(ctx context.Context) string {
 	return ""
 }
 
-// claim is the memory of one message, from before it is read until the client has taken it.
+// claim reserves the memory of one message, from before its events are read until the client has
+// received it.
 type claim struct {
 	in      *watchMemory
 	outlet  *outlet
-	first   *memory.Charge // of the node; a small one is standing memory, and passes waiters
-	more    memory.Charge  // of the node; bulk memory, so that it leaves room for new streams
+	first   *memory.Charge // initial charge in the node's budget; a small one is standing memory and does not queue
+	more    memory.Charge  // growth in the node's budget; bulk memory, which leaves space for new streams
 	catchUp memory.Charge
 	bytes   int
 
-	// Guarded by the mu of in.
-	steps   uint64 // of the outlet at the last check
-	stalled int    // checks in a row
+	// The following fields are guarded by in.mu.
+	steps   uint64 // outlet.steps at the last check
+	stalled int    // consecutive checks without progress
 }
 
 func catchUpShare(bytes int) int64 { return int64(min(max(bytes, catchUpReadBytes), catchUpBytes/4)) }
 
-// claim waits for memory for a watcher that is behind.
+// claim reserves memory for a watcher that is behind, and blocks until it is available.
 func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, bytes int) (_ *claim, err *kv.Error) {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
@@ -123,7 +128,7 @@ func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, 
 	return m.track(c), nil
 }
 
-// tryClaim charges a message whose events are in memory already. It never waits.
+// tryClaim reserves memory for a message whose events are already in memory. It never blocks.
 func (m *watchMemory) tryClaim(o *outlet, bytes int) (_ *claim, err *kv.Error) {
 	c := &claim{in: m, outlet: o, bytes: bytes, more: m.node.Open(memory.Bulk)}
 	if bytes <= memory.SmallBytesMax {
@@ -144,7 +149,7 @@ func (m *watchMemory) track(c *claim) *claim {
 	return c
 }
 
-// cover grows the claim of a watcher that is behind to at least so many bytes. It never waits.
+// cover grows the claim of a watcher that is behind to at least the given size. It never blocks.
 func (c *claim) cover(bytes int) *kv.Error {
 	if bytes <= c.bytes {
 		return nil
@@ -161,13 +166,13 @@ func (c *claim) cover(bytes int) *kv.Error {
 	return err
 }
 
-// settle gives back what a message of known size does not need. The claim does not grow afterwards.
+// settle shrinks the claim to the actual size of the message. The claim must not grow afterward.
 func (c *claim) settle(bytes int) {
 	c.first.Shrink(int64(bytes))
 	c.catchUp.Shrink(int64(bytes))
 }
 
-// release may be called more than once.
+// release frees the claim. It may be called more than once.
 func (c *claim) release() {
 	c.first.Release()
 	c.more.Release()
@@ -177,8 +182,9 @@ func (c *claim) release() {
 	delete(c.in.claims, c)
 }
 
-// evictStalled disconnects clients that hold memory which others need, and do not read. Ending the
-// stream would free nothing: gRPC queues the status behind the message.
+// evictStalled runs until ctx is done. While memory is short, it disconnects clients that hold
+// memory and do not read. Terminating only the stream would free nothing, because gRPC queues the
+// status behind the pending message.
 func (m *watchMemory) evictStalled(ctx context.Context) {
 	for sleep(ctx, stalledEvery) {
 		stalled := m.stalled()
@@ -206,7 +212,7 @@ func (m *watchMemory) stalled() (found []*outlet) {
 	return found
 }
 
-// short reports whether somebody waits for memory, or new watches are about to be refused.
+// short reports whether any request is waiting for memory, or new watches are about to be rejected.
 func (m *watchMemory) short() bool {
 	return m.crowded() || m.node.Usage().Waiting+m.catchUp.Usage().Waiting > 0
 }

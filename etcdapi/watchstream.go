@@ -12,44 +12,47 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// watchStream is one client's stream of watches.
+// watchStream is the state of one Watch stream.
 //
-// The sender sends the queue, in order. The fetcher reads and sends for watchers that are behind, so
-// that they do not delay the live ones.
+// The sender goroutine sends the queued notices in order. The fetcher goroutine reads and sends the
+// events of watchers that are behind, so that those do not delay the live watchers.
 //
-// Invariant: a watcher reaches the fetcher through the queue, behind all its earlier notices. The
-// fetcher holds sending when it makes the watcher live again, so later notices follow its message.
+// Invariant: a watcher is handed to the fetcher through the queue, after all its earlier notices.
+// The fetcher holds sending when it makes the watcher live again, so later notices follow the
+// fetcher's message.
 type watchStream struct {
 	server *Server
 	outlet
 	connection *connection
 	ctx        context.Context // done when the stream ends
 	cancel     context.CancelFunc
-	user       *userCall // nil: nothing is checked
+	user       *userCall // nil if the caller is exempt from authorization
 
 	watchers map[int64]*watcher // written by receive, under the hub's mu
-	nextID   int64              // receive's
+	nextID   int64              // owned by receive
 
-	sending sync.Mutex // held for a message, or for all fragments of one; taken before the hub's mu
+	sending sync.Mutex // held while sending a message or all its fragments; acquired before the hub's mu
 	fetcher sync.WaitGroup
-	page    int // the fetcher's: bytes of its next read
+	page    int // size of the next read, in bytes; owned by the fetcher
 
 	mu       sync.Mutex
-	change   sync.Cond // room in the queue, or the end
+	change   sync.Cond // signaled when the queue has space or the stream ends
 	wake     chan struct{}
 	queue    []*notice
-	bytes    int // of the events in it
+	bytes    int // size of the events in queue
 	behind   []*watcher
 	fetching bool
-	err      error // why the stream ends
+	err      error // the error that terminated the stream
 }
 
-// Bounds of a stream. A client that has so many notices to read cannot ask for more before it does.
+// Limits of a stream. While queueNoticesMax notices are queued, no further requests are read from
+// the client.
 const (
 	queueNoticesMax = 4096
-	// noticeBytes is what a notice takes besides its events.
+	// noticeBytes is the memory overhead of a notice, excluding its events.
 	noticeBytes = 256
-	// noticeEventsBytesMax keeps messages well below the 4 MiB that gRPC's clients accept by default.
+	// noticeEventsBytesMax keeps messages well below the 4 MiB that gRPC's clients accept by
+	// default.
 	noticeEventsBytesMax = 2 << 20
 )
 
@@ -60,7 +63,7 @@ func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
 	return w
 }
 
-// end ends the stream with an error, unless it has one.
+// end terminates the stream. Only the first error is kept.
 func (s *watchStream) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +75,7 @@ func (s *watchStream) end(err error) {
 	s.wakeSender()
 }
 
-// rouse has send look at what there is. It runs under mu.
+// wakeSender wakes the sender goroutine. The caller must hold s.mu.
 func (s *watchStream) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
@@ -80,7 +83,8 @@ func (s *watchStream) wakeSender() {
 	}
 }
 
-// hasRoom waits until the queue takes an answer to a further request; false: the stream has ended.
+// hasRoom blocks until the queue has space for the response to another request. It returns false if
+// the stream has ended.
 func (s *watchStream) hasRoom() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,14 +106,15 @@ func (s *watchStream) push(n *notice) {
 	s.wakeSender()
 }
 
-// refuse tells the client that a watcher was not made.
+// refuse notifies the client that a watcher could not be created.
 func (s *watchStream) refuse(reason string) {
 	n := s.notice(allWatchers, kv.Revision(s.server.newest.revision.Load()))
 	n.created, n.canceled, n.reason = true, true, reason
 	s.push(n)
 }
 
-// created takes in a watcher, and tells the client. It runs under the hub's mu, as those below.
+// created adds a watcher to the stream and queues the confirmation. The caller must hold the hub's
+// mu, as for canceled and progressed.
 func (s *watchStream) created(w *watcher, at kv.Revision) {
 	s.watchers[w.id] = w
 	n := s.notice(w.id, at)
@@ -126,14 +131,14 @@ func (s *watchStream) canceled(w *watcher, at kv.Revision) {
 
 func (s *watchStream) progressed(id int64, at kv.Revision) { s.push(s.notice(id, at)) }
 
-// events is the notice of a watcher's events, which are complete up to a revision.
+// events returns a notice with a watcher's events, which are complete up to revision upTo.
 func (s *watchStream) events(w *watcher, events []*event, upTo kv.Revision) *notice {
 	n := s.notice(w.id, upTo)
 	n.watcher, n.events, n.previous = w, events, w.previous
 	return n
 }
 
-// queuedBytes is what a notice counts against the hub's queueBytesMax.
+// queuedBytes returns the size of a notice as counted against the hub's queueBytesMax.
 func (n *notice) queuedBytes() int {
 	if len(n.events) == 0 {
 		return 0
@@ -145,7 +150,7 @@ func (n *notice) queuedBytes() int {
 	return size
 }
 
-// deliver queues events for a live watcher. False: there is no room.
+// deliver queues events for a live watcher, and returns false if the queue is full.
 func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool {
 	n := s.events(w, events, at)
 	size := n.queuedBytes()
@@ -161,8 +166,8 @@ func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool 
 	return true
 }
 
-// rewind replaces all queued events by the positions of their watchers, if any is of a revision up
-// to dropped: the queue alone would keep those in memory. It runs under the hub's mu.
+// rewind calls rewindAll if the queue holds events up to revision dropped. The hub has dropped
+// those events, so only the queue would keep them in memory. The caller must hold the hub's mu.
 func (s *watchStream) rewind(dropped kv.Revision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,7 +177,8 @@ func (s *watchStream) rewind(dropped kv.Revision) {
 	s.rewindAll()
 }
 
-// rewindAll runs under the hub's mu and the stream's.
+// rewindAll discards all queued events, and makes their watchers fall behind at the first discarded
+// revision. The caller must hold the hub's mu and s.mu.
 func (s *watchStream) rewindAll() {
 	h := s.server.hub
 	var kept []*notice
@@ -180,7 +186,7 @@ func (s *watchStream) rewindAll() {
 		switch w := n.watcher; {
 		case n.created || n.canceled || n.behind:
 			kept = append(kept, n)
-		case w == nil && n.id == allWatchers: // progress that is no longer true
+		case w == nil && n.id == allWatchers: // this progress notification is now premature; request it again
 			h.progressWanted[s] = max(h.progressWanted[s], n.revision)
 		case w == nil || w.gone:
 		case w.group != nil:
@@ -196,7 +202,7 @@ func (s *watchStream) rewindAll() {
 	s.wakeSender()
 }
 
-// take is the next notice; nil: there is none.
+// take dequeues the next notice, or returns nil if the queue is empty.
 func (s *watchStream) take() (n *notice, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,7 +214,7 @@ func (s *watchStream) take() (n *notice, err error) {
 	return n, s.err
 }
 
-// send sends the queue until the stream ends.
+// send is the sender's loop. It sends the queued notices until the stream ends.
 func (s *watchStream) send() error {
 	ctx := s.grpc.Context()
 	quiet := time.NewTimer(s.server.progressEvery())
@@ -232,8 +238,8 @@ func (s *watchStream) send() error {
 	return rpctypes.ErrGRPCWatchCanceled
 }
 
-// sendNext sends one notice of the queue; false: it is empty. If the node has no memory for the
-// notice, the stream is rewound, and its fetcher waits for memory.
+// sendNext sends the next queued notice, and returns false if the queue is empty. If the node has
+// no memory for the notice, the stream is rewound, and its fetcher waits for memory.
 func (s *watchStream) sendNext() (bool, error) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
@@ -262,8 +268,8 @@ func (s *watchStream) sendNext() (bool, error) {
 	return true, s.sendSplit(n)
 }
 
-// say sends a notice, under sending. A message ends between two revisions, unless the client has
-// agreed to fragments.
+// sendSplit sends a notice, in several messages if it is large. It splits only between revisions,
+// unless the client has enabled fragments. The caller must hold s.sending.
 func (s *watchStream) sendSplit(n *notice) error {
 	if err := s.authorizeEvents(n.events); err != nil {
 		return err
