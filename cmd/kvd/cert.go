@@ -63,7 +63,8 @@ func newCertClient() *cobra.Command {
 	})
 }
 
-// issuingByCA is issuing for a certificate that a CA signs.
+// signedIssueCommand is like issueCommand, and adds the --ca flag for a certificate that a CA
+// signs.
 func signedIssueCommand(c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error)) *cobra.Command {
 	dir := c.Flags().String("ca", "", "`DIR` that kvd cert ca has made")
 	return issueCommand(c, certs.LifetimeDefault, func(r certs.Request, args []string) (*x509.Certificate, error) {
@@ -80,7 +81,8 @@ func signedIssueCommand(c *cobra.Command, issue func(*certs.Authority, certs.Req
 
 const day = 24 * time.Hour
 
-// issuing has a command make one certificate.
+// issueCommand adds the flags and the run function of a command that issues one certificate. usual
+// is the default lifetime.
 func issueCommand(c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error)) *cobra.Command {
 	var r certs.Request
 	c.Flags().StringVar(&r.Dir, "out", "", "`DIR` for the files; it is made if it is not there")

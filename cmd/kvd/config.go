@@ -24,19 +24,20 @@ const (
 	configFlag = "config"
 )
 
-// envOfOthers are variables that begin with KVD_ and are not the server's.
+// clientEnvVars lists the KVD_ variables that belong to clients, and that the server ignores.
 var clientEnvVars = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
 
-// serviceLink is the form of the variables that Kubernetes makes for a Service, and Docker for a link, whose name is kvd
-// or begins with it: KVD_SERVICE_HOST=10.0.0.11, KVD_PORT=tcp://10.0.0.11:7411. The value is looked
-// at as well, for somebody may think that KVD_PORT=7411 is a setting.
+// serviceLink matches the variables that Kubernetes creates for a Service, and Docker for a link,
+// whose name starts with kvd. Examples are KVD_SERVICE_HOST=10.0.0.11 and
+// KVD_PORT=tcp://10.0.0.11:7411. The value must match too, so that a mistaken setting such as
+// KVD_PORT=7411 is still reported.
 var serviceLink = regexp.MustCompile(`^KVD_(\w+_)?(` +
 	`SERVICE_HOST=[0-9a-fA-F.:]+|SERVICE_PORT(_\w+)?=\d+|` +
 	`PORT(_\d+_(TCP|UDP|SCTP))?=(tcp|udp|sctp)://.+|` +
 	`PORT_\d+_(TCP|UDP|SCTP)_(PROTO=(tcp|udp|sctp)|PORT=\d+|ADDR=[0-9a-fA-F.:]+)|` +
 	`NAME=/.+/.+|ENV_\w+=.*)$`)
 
-// addSettings gives a command the flags of all settings.
+// addSettings defines --config and a flag for every setting.
 func addSettings(f *pflag.FlagSet) {
 	f.String(configFlag, "", "TOML `FILE` with settings, or KVD_CONFIG; an entry has the name of its flag")
 	for _, s := range settings {
@@ -56,12 +57,12 @@ func addSettings(f *pflag.FlagSet) {
 	}
 }
 
-// flagList is the value of a flag that may be given several times.
+// flagList is the value of a repeatable flag. It joins the values with commas.
 type flagList string
 
 func (l *flagList) String() string { return string(*l) }
 
-// Set adds a value.
+// Set implements pflag.Value by appending v.
 func (l *flagList) Set(v string) error {
 	if *l != "" {
 		*l += ","
@@ -70,18 +71,18 @@ func (l *flagList) Set(v string) error {
 	return nil
 }
 
-// Type is what the help calls it.
+// Type implements pflag.Value.
 func (*flagList) Type() string { return "string" }
 
-// layers are the settings as they were put together: later sources win.
+// layers holds the settings merged from all sources. Later sources override earlier ones.
 type layers struct {
 	merged      *koanf.Koanf
-	source      map[string]string // by key: where its value came from
-	clientCerts string            // KVD_CERTS, if it is meant for kvcli
+	source      map[string]string // the source of each key's value
+	clientCerts string            // KVD_CERTS, if it names a client's directory
 }
 
-// loadLayers lays flags over the environment over the file over the defaults. An unknown key
-// in any of them is an error.
+// loadLayers merges the defaults, the configuration file, the environment and the flags, in
+// increasing order of precedence. An unknown key in any source is an error.
 func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	l := &layers{merged: koanf.New("."), source: map[string]string{}}
 	defaults := map[string]any{}
@@ -92,7 +93,8 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A shell in which kvcli is used has a client's folder there, or nothing. Neither may override the file.
+	// In a shell that also runs kvcli, KVD_CERTS may be empty or name a client's directory. Neither
+	// value may override the configuration file.
 	if dir, _ := env["certs"].(string); dir == "" || certs.IsClientFolder(dir) {
 		l.clientCerts = dir
 		delete(env, "certs")
@@ -127,7 +129,7 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	return l, l.applyMemoryLimit()
 }
 
-// load lays one source over those before.
+// load merges one source over the sources loaded before it.
 func (l *layers) load(values map[string]any, source string) error {
 	if err := l.merged.Load(mapProvider(values), nil); err != nil {
 		return kv.Errorf(kv.Invalid, "%s: %v", source, err)
@@ -138,22 +140,22 @@ func (l *layers) load(values map[string]any, source string) error {
 	return nil
 }
 
-// mapProvider gives koanf a map.
+// mapProvider is a koanf provider for a map.
 type mapProvider map[string]any
 
-// ReadBytes is not used: there is nothing to parse.
+// ReadBytes implements koanf.Provider. It is never called, because a map needs no parser.
 func (m mapProvider) ReadBytes() ([]byte, error) { return nil, errors.New("a map has no bytes") }
 
 // Read returns the map.
 func (m mapProvider) Read() (map[string]any, error) { return m, nil }
 
-// fileProvider gives koanf the bytes of a file.
+// fileProvider is a koanf provider for the file at a path.
 type fileProvider string
 
 // ReadBytes reads the file.
 func (p fileProvider) ReadBytes() ([]byte, error) { return os.ReadFile(string(p)) }
 
-// Read is not used: a file has to be parsed.
+// Read implements koanf.Provider. It is never called, because a file needs a parser.
 func (p fileProvider) Read() (map[string]any, error) { return nil, errors.New("a file is parsed") }
 
 func fromFile(path string) (map[string]any, error) {
@@ -175,7 +177,7 @@ func fromFile(path string) (map[string]any, error) {
 	return values, nil
 }
 
-// asText makes what a TOML file may hold the text that a flag would hold.
+// asText converts a TOML value to the string that the corresponding flag would hold.
 func asText(v any) (string, error) {
 	switch v := v.(type) {
 	case string:
@@ -196,7 +198,7 @@ func asText(v any) (string, error) {
 	return "", fmt.Errorf("%v is no text, number, bool or list", v)
 }
 
-// fromEnvironment takes the KVD_* variables.
+// fromEnvironment returns the settings in the KVD_* variables, and the path in KVD_CONFIG.
 func fromEnvironment(environ []string) (values map[string]any, file string, err error) {
 	values = map[string]any{}
 	for _, e := range environ {
@@ -222,7 +224,7 @@ func unknown(key, where string) error {
 	return kv.Errorf(kv.Invalid, "there is no setting %s, found in %s: kvd config print lists all", key, where)
 }
 
-// build makes the options of a node out of the layers.
+// build converts the merged settings into a validated config.
 func (l *layers) build() (*config, error) {
 	c := &config{}
 	for _, s := range settings {

@@ -9,8 +9,9 @@ import (
 	"github.com/kvd-db/kvd/host"
 )
 
-// newConsole puts the console on the admin port of a node that has not started. Its address is told at once: it is of use while the
-// node waits for its cluster. Without an admin port it still answers the consoles of other nodes.
+// newConsole installs the web console on the admin port of a node that has not started yet. It logs
+// the URL immediately, because the console is useful while the node waits for its cluster. A node
+// without an admin port still serves requests from the consoles of other nodes.
 func newConsole(h *host.Host, o *host.Options) *console.Console {
 	c := console.New(h, console.Options{Version: currentVersion().Version, Names: h.Names(), FormatKey: literal.Format})
 	h.SetConsole(c)
@@ -20,9 +21,11 @@ func newConsole(h *host.Host, o *host.Options) *console.Console {
 	return c
 }
 
-// consoleURL has the name that was given for the admin port, since a certificate is likely to have that; for "any interface" the node's.
+// consoleURL returns the console's URL. It uses the host name from --admin-listen, which the
+// certificate is likely to contain. If the admin port listens on all interfaces, it uses the node's
+// host name.
 func consoleURL(h *host.Host, n *host.Network) string {
-	_, port, _ := net.SplitHostPort(h.AdminAddress()) // all three addresses have been checked
+	_, port, _ := net.SplitHostPort(h.AdminAddress()) // all three addresses are already validated
 	name, _, _ := net.SplitHostPort(n.AdminListen)
 	if ip, _ := netip.ParseAddr(name); name == "" || ip.IsUnspecified() {
 		name, _, _ = net.SplitHostPort(h.Address())

@@ -44,7 +44,7 @@ func newDemo() *cobra.Command {
 			if o.nodes < 3 || o.nodes > 9 {
 				return kv.Errorf(kv.Invalid, "--nodes %d: a demo that survives the loss of one node takes 3 to 9", o.nodes)
 			}
-			ctx, stop := signal.NotifyContext(c.Context(), append(stopSignals(), syscall.SIGPIPE)...) // the nodes have to be stopped
+			ctx, stop := signal.NotifyContext(c.Context(), append(stopSignals(), syscall.SIGPIPE)...) // catch the signals, so that the nodes are stopped
 			defer stop()
 			return runDemo(ctx, o, c.OutOrStdout())
 		},
@@ -63,14 +63,14 @@ type demo struct {
 	dir     string
 	tools   demoTools
 	cluster *demoCluster
-	files   int // in the source tree
+	files   int // number of files in the source tree
 	begun   time.Time
 }
 
-// demoTools are the programs that the demo runs.
+// demoTools holds the paths of the programs that the demo runs.
 type demoTools struct{ kvd, kvcli string }
 
-// runDemo shows everything. The directory is removed unless something went wrong.
+// runDemo runs the demo in a temporary directory, which it keeps only if the demo fails.
 func runDemo(ctx context.Context, o demoOptions, out io.Writer) error {
 	d := &demo{demoOptions: o, out: out, begun: time.Now()}
 	var err error
@@ -89,7 +89,7 @@ func runDemo(ctx context.Context, o demoOptions, out io.Writer) error {
 	err = d.show(ctx)
 	d.cluster.stop()
 	if ctx.Err() != nil {
-		err = nil // Ctrl-C is how one leaves
+		err = nil // Ctrl-C is the normal way to exit
 	}
 	if err != nil {
 		return kv.Errorf(kv.KindOf(err), "%s; logs and data are in %s", errorMessage(err), d.dir)
@@ -114,7 +114,7 @@ func (d *demo) show(ctx context.Context) error {
 	return nil
 }
 
-// say prints one line of the story.
+// report prints a progress line, prefixed with the elapsed time.
 func (d *demo) report(format string, args ...any) {
 	fmt.Fprintf(d.out, "%6.1fs  %s\n", time.Since(d.begun).Seconds(), fmt.Sprintf(format, args...))
 }
@@ -140,7 +140,7 @@ func (d *demo) keyspaces(ctx context.Context) error {
 	return nil
 }
 
-// kvcli runs one command against the cluster and returns what it prints.
+// kvcli runs a kvcli command against the cluster and returns its standard output.
 func (d *demo) kvcli(ctx context.Context, args ...string) ([]byte, error) {
 	c := exec.CommandContext(ctx, d.tools.kvcli, append([]string{"--target", d.cluster.targets(), "-o", "json"}, args...)...)
 	child.EndWithParent(c, syscall.SIGKILL)
@@ -151,12 +151,12 @@ func (d *demo) kvcli(ctx context.Context, args ...string) ([]byte, error) {
 		return out, kv.Errorf(kv.Internal, "kvcli %s: %v: %s", strings.Join(args, " "), err, strings.TrimSpace(talk.String()))
 	}
 	for line := range strings.Lines(talk.String()) {
-		d.report("  %s", strings.TrimSpace(line)) // files that were skipped
+		d.report("  %s", strings.TrimSpace(line)) // reports of skipped files
 	}
 	return out, nil
 }
 
-// invite says what to try next.
+// printNextSteps suggests commands to try on the running cluster.
 func (d *demo) printNextSteps() {
 	fmt.Fprintf(d.out, `
 The cluster stays up until Ctrl-C. In another terminal:
@@ -176,7 +176,7 @@ Logs and data: %[4]s
 `, d.cluster.targets(), d.tools.kvcli, d.cluster.nodes[0].process.PID(), d.dir, d.cluster.nodes[1].Admin)
 }
 
-// findTools finds kvd and, beside it, kvcli.
+// findTools locates this executable and kvcli, which must be in the same directory or in PATH.
 func findTools() (demoTools, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -193,7 +193,7 @@ func findTools() (demoTools, error) {
 	return demoTools{kvd: self, kvcli: inPath}, nil
 }
 
-// goSources is where the Go toolchain keeps its own sources.
+// goSources returns the source directory of the Go toolchain.
 func goSources(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -202,7 +202,7 @@ func goSources(ctx context.Context) (string, error) {
 	return filepath.Join(strings.TrimSpace(string(out)), "src"), nil
 }
 
-// countFiles is the number of keys that an import of the tree makes.
+// countFiles returns the number of regular files under dir. An import creates one key for each.
 func countFiles(dir string) (n int, err error) {
 	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {

@@ -16,18 +16,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// demoCluster is the processes of the demo.
+// demoCluster manages the node processes of the demo.
 type demoCluster struct {
 	kvd   string
 	dir   string
 	nodes []*demoNode
 }
 
-// demoNode is one node, and what it needs to be started again.
+// demoNode holds a node's process and the information needed to restart it.
 type demoNode struct {
 	child.Ready
-	name    string         // of its directory and log
-	process *child.Process // the newest one; nil if none was started
+	name    string         // base name of the data directory and the log file
+	process *child.Process // the latest process; nil before the first start
 }
 
 func (c *demoCluster) node(id kv.NodeID) *demoNode {
@@ -47,7 +47,7 @@ func (c *demoCluster) targets() string {
 	return strings.Join(list, ",")
 }
 
-// start brings all nodes up at once.
+// start launches all nodes concurrently and waits until they are ready.
 func (c *demoCluster) start(ctx context.Context, nodes int) error {
 	addresses, err := child.FreeAddresses(nodes)
 	if err != nil {
@@ -61,7 +61,9 @@ func (c *demoCluster) start(ctx context.Context, nodes int) error {
 			return err
 		}
 	}
-	errs := make([]error, len(c.nodes)) // of all: one that has ended says why, the others only that they waited
+	// Collect all errors, because only a node that exited reports the cause. The others just time
+	// out.
+	errs := make([]error, len(c.nodes))
 	var group sync.WaitGroup
 	for i, n := range c.nodes {
 		group.Go(func() { errs[i] = n.waitReady(ctx) })
@@ -81,7 +83,7 @@ func (c *demoCluster) restart(ctx context.Context, n *demoNode) error {
 // launch starts the process of a node.
 func (c *demoCluster) launch(n *demoNode) error {
 	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--join", c.targets())
-	cmd.Env = append(os.Environ(), "KVD_CERTS=") // the demo's clients have none
+	cmd.Env = append(os.Environ(), "KVD_CERTS=") // the demo runs without TLS
 	p, err := child.Start(cmd, child.Options{Log: filepath.Join(c.dir, n.name+".log"), Orphaned: syscall.SIGTERM})
 	if err == nil {
 		n.process = p
@@ -89,7 +91,7 @@ func (c *demoCluster) launch(n *demoNode) error {
 	return err
 }
 
-// waitReady waits until the node serves, and notes what it says of itself.
+// waitReady waits for the node's ready line, and stores the ID and addresses from it.
 func (n *demoNode) waitReady(ctx context.Context) error {
 	const timeout = time.Minute
 	line, err := n.process.WaitReady(ctx, timeout)
@@ -102,7 +104,7 @@ func (n *demoNode) waitReady(ctx context.Context) error {
 	return nil
 }
 
-// stop asks all nodes to stop, and kills those that do not.
+// stop asks all nodes to stop, and kills those that are still running after a timeout.
 func (c *demoCluster) stop() {
 	const timeout = 15 * time.Second
 	var all []*child.Process

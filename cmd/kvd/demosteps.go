@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// transferSummary is what kvcli import and verify print.
+// transferSummary is the JSON output of kvcli import and kvcli verify.
 type transferSummary struct {
 	Imported int     `json:"imported"`
 	Verified int     `json:"verified"`
@@ -20,14 +20,14 @@ type transferSummary struct {
 	GapMS    float64 `json:"longest_write_gap_ms"`
 }
 
-// partitionRow is one line of kvcli partitions.
+// partitionRow is one row of the JSON output of kvcli partitions.
 type partitionRow struct {
 	ID       uint64    `json:"id"`
 	Keyspace string    `json:"keyspace"`
 	Leader   kv.NodeID `json:"leader"`
 }
 
-// importUnderFire imports the tree, and kills a node in the middle of that.
+// importWithFailure imports the source tree, and kills a node during the import.
 func (d *demo) importWithFailure(ctx context.Context) error {
 	var err error
 	if d.files, err = countFiles(d.source); err != nil {
@@ -43,7 +43,7 @@ func (d *demo) importWithFailure(ctx context.Context) error {
 	}()
 	if err := d.killDuringImport(ctx, done); err != nil {
 		cancel()
-		<-done // the import ends before its cluster does
+		<-done // wait for the import to exit before the cluster is stopped
 		return err
 	}
 	if err := <-done; err != nil {
@@ -57,8 +57,9 @@ func (d *demo) importWithFailure(ctx context.Context) error {
 	return nil
 }
 
-// killInTheMiddle waits until a third of the files is in, kills the node that leads most
-// partitions, and starts it again a little later. A result that comes too early goes back.
+// killDuringImport waits until a third of the files are imported, kills the node that leads the
+// most partitions, and restarts it shortly afterward. If the import finishes first, its result is
+// put back into done for the caller.
 func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 	const (
 		lookEvery = 100 * time.Millisecond
@@ -79,7 +80,7 @@ func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 		case <-time.After(lookEvery):
 		}
 		if keys, err := d.count(ctx); err != nil || keys < d.files/3 {
-			continue // whatever is wrong, the import will say so
+			continue // the import itself reports any real failure
 		}
 		var rows []partitionRow
 		if err := d.ask(ctx, &rows, "partitions"); err != nil {
@@ -105,7 +106,7 @@ func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 	return nil
 }
 
-// ask runs one command against the cluster and reads what it prints.
+// ask runs a kvcli command and decodes its JSON output into answer.
 func (d *demo) ask(ctx context.Context, answer any, args ...string) error {
 	out, err := d.kvcli(ctx, args...)
 	if err != nil {
@@ -117,7 +118,7 @@ func (d *demo) ask(ctx context.Context, answer any, args ...string) error {
 	return nil
 }
 
-// count is how many files are in.
+// count returns the number of files imported so far.
 func (d *demo) count(ctx context.Context) (int, error) {
 	var row struct {
 		Count int `json:"count"`
@@ -126,7 +127,7 @@ func (d *demo) count(ctx context.Context) (int, error) {
 	return row.Count, err
 }
 
-// busiest is the node that leads most partitions, the one with the smallest id of several.
+// busiest returns the node that leads the most partitions. The lowest ID wins a tie.
 func busiest(rows []partitionRow) (node kv.NodeID) {
 	leads := map[kv.NodeID]int{}
 	for _, r := range rows {
@@ -142,7 +143,7 @@ func busiest(rows []partitionRow) (node kv.NodeID) {
 	return node
 }
 
-// compare reads every key back.
+// compare reads every key back and compares it with its file.
 func (d *demo) compare(ctx context.Context) error {
 	var sum transferSummary
 	if err := d.ask(ctx, &sum, "--keyspace", "files", "verify", "--from-dir", d.source); err != nil {

@@ -1,15 +1,16 @@
-// Command kvd is the server: one binary that starts a node, shows a whole cluster, and runs the
-// simulator.
+// Command kvd is the database server. It also contains a demo, the simulator and offline tools.
 //
-//	kvd start           one node: host (the world) around node (the rules), server (clients)
-//	kvd demo            three such processes, a copy of Go's source tree, and a SIGKILL
-//	kvd sim             the same node code in a pretend world
-//	kvd config          the effective settings, and where each came from
-//	kvd cert            certificates of a CA, of nodes and of users
-//	kvd recover         what is left after the loss of a majority
-//	kvd version
+//	kvd start     runs one node
+//	kvd demo      runs three nodes, imports Go's source tree, and kills a node during the import
+//	kvd sim       runs the same node code in a deterministic simulation
+//	kvd config    prints or checks the effective settings
+//	kvd cert      creates CA, node and user certificates
+//	kvd recover   salvages the remaining data after the loss of a majority
+//	kvd version   prints the version
 //
-// It only assembles: settings.go is the one table of settings, config.go lays flags over
-// KVD_* over the file over the defaults, start.go puts the parts together.
-// Exit codes: 0 ok, 1 error, 2 usage, 130 interrupted.
+// This package mostly wires other packages together. settings.go defines all settings, config.go
+// merges them from their sources, and start.go assembles a node from host and server.
+//
+// The exit codes are 0 for success, 1 for an error, 2 for invalid usage, 7 for a refused data
+// directory or confirmation, and 130 for an interruption.
 package main

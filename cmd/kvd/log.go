@@ -20,14 +20,14 @@ func checkLog(c *config) error {
 	return nil
 }
 
-// logFormatAsked is the format of the log that a command line asks for which cannot be understood as a whole:
-// the sentence about that belongs to the log as well.
+// requestedLogFormat returns the log format requested by a command line that failed to parse, so
+// that the parse error itself can be logged in that format.
 func requestedLogFormat(args, environ []string) string {
 	const key = "log-format"
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.ParseErrorsAllowlist.UnknownFlags = true
 	addSettings(f)
-	for len(args) > 0 && f.Parse(args) != nil { // it ends at the first mistake
+	for len(args) > 0 && f.Parse(args) != nil { // Parse stops at the first error, so drop arguments until it succeeds
 		args = args[1:]
 	}
 	if l, err := loadLayers(f, environ); err == nil {

@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// logWriterBytesMax bounds what waits for whoever reads the log.
+	// logWriterBytesMax bounds the log output that is buffered for a slow reader.
 	logWriterBytesMax = 1 << 20
-	// logDrainTimeout is how long the end of the process waits for the last lines to get out.
+	// logDrainTimeout is how long an exiting process waits for the buffered lines to be written.
 	logDrainTimeout = time.Second
 )
 
-// logWriter writes the log of kvd start to standard error. Whoever logs never waits: one goroutine
-// writes, and the reader of the log may be slow, hang or be gone. Lines that do not fit into the queue are counted, and
-// the log says how many were lost as soon as it can be written again. A panic does not go through the logWriter.
+// logWriter writes the log of kvd start to standard error without ever blocking the caller. A
+// single goroutine does the writing, because the log's reader may be slow, stalled or closed. Lines
+// that do not fit into the queue are dropped, and their number is logged as soon as writing
+// succeeds again. Panics bypass the logWriter.
 type logWriter struct {
 	to     io.Writer
 	format string // text or json
@@ -30,23 +31,23 @@ type logWriter struct {
 	mu     sync.Mutex
 	more   *sync.Cond
 	queue  []logChunk
-	bytes  int // of the queue, and of what is being written
-	lost   int // lines since the newest one in the queue
+	bytes  int // size of the queue plus the chunk being written
+	lost   int // lines dropped since the last queued chunk
 	closed bool
-	ended  chan struct{} // closed when everything is written
+	ended  chan struct{} // closed when the writing goroutine exits
 
-	missing int  // belongs to the writing goroutine: lost lines that the log does not mention yet
-	cut     bool // the last thing written ends in the middle of a line
+	missing int  // dropped lines not yet reported; owned by the writing goroutine
+	cut     bool // the last write ended in the middle of a line
 }
 
-// logChunk is one write, and how many lines were lost right before it.
+// logChunk holds the data of one Write call, and the number of lines dropped just before it.
 type logChunk struct {
 	text []byte
 	lost int
 }
 
-// newLogWriter starts to write. From then on a pipe without a reader is an error of a write and
-// not the end of the process.
+// newLogWriter starts the writing goroutine. It also ignores SIGPIPE, so that a closed pipe fails
+// the write instead of terminating the process.
 func newLogWriter(to io.Writer, format string) *logWriter {
 	signal.Ignore(syscall.SIGPIPE)
 	o := &logWriter{to: to, format: format, ended: make(chan struct{})}
@@ -55,7 +56,7 @@ func newLogWriter(to io.Writer, format string) *logWriter {
 	return o
 }
 
-// Write takes lines. It never waits and never fails.
+// Write queues log lines, or drops them if the queue is full. It never blocks and never fails.
 func (o *logWriter) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -71,22 +72,22 @@ func (o *logWriter) Write(p []byte) (int, error) {
 
 func linesIn(p []byte) int { return max(1, bytes.Count(p, []byte("\n"))) }
 
-// logger writes what the process itself has to say to w, whatever the log level is.
+// logger returns a logger for the process's own messages, which ignores the configured log level.
 func (o *logWriter) logger(w io.Writer) hclog.Logger {
 	return newLogger(&config{logFormat: o.format, logLevel: "info"}, w)
 }
 
-// say says one sentence in the name of the process.
+// report logs an error message of the process as a single line.
 func (o *logWriter) report(message string) {
 	message = strings.Join(strings.Fields(message), " ")
 	if o.format == "json" {
 		o.logger(o).Error(message)
 		return
 	}
-	_, _ = io.WriteString(o, "kvd: "+message+"\n") // it never fails
+	_, _ = io.WriteString(o, "kvd: "+message+"\n") // never fails
 }
 
-// close waits until everything is written, or for as long as is bearable at the end of a process.
+// close waits until the queue is written, for at most logDrainTimeout.
 func (o *logWriter) close() {
 	o.mu.Lock()
 	o.closed = true
@@ -98,8 +99,8 @@ func (o *logWriter) close() {
 	}
 }
 
-// run writes what was said, each saying in one write: lines of several processes that share a pipe
-// stay whole.
+// run is the writing goroutine. It writes each chunk with a single call, so that lines from
+// processes that share a pipe are not interleaved.
 func (o *logWriter) run() {
 	defer close(o.ended)
 	for {
@@ -115,7 +116,7 @@ func (o *logWriter) run() {
 	}
 }
 
-// put writes one saying, after the news of what is missing before it.
+// put writes one chunk, preceded by a report of any dropped lines.
 func (o *logWriter) put(text []byte) {
 	if o.missing > 0 && o.write(o.notice()) {
 		o.missing = 0
@@ -125,7 +126,8 @@ func (o *logWriter) put(text []byte) {
 	}
 }
 
-// next waits for something to write; false: that was all.
+// next blocks until there is a chunk to write. It returns false once the writer is closed and the
+// queue is empty.
 func (o *logWriter) next() (logChunk, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -143,7 +145,8 @@ func (o *logWriter) next() (logChunk, bool) {
 	return s, true
 }
 
-// write reports whether all of it was taken. What was cut short before is ended first.
+// write writes text and reports whether it succeeded. If the previous write left a partial line, it
+// terminates that line first.
 func (o *logWriter) write(text []byte) bool {
 	if o.cut {
 		text = append([]byte("\n"), text...)
@@ -155,7 +158,7 @@ func (o *logWriter) write(text []byte) bool {
 	return err == nil
 }
 
-// notice is the line that says how many lines are missing.
+// notice returns the log line that reports the number of dropped lines.
 func (o *logWriter) notice() []byte {
 	var line bytes.Buffer
 	o.logger(&line).Warn(fmt.Sprintf("%d lines of the log were lost", o.missing))

@@ -16,7 +16,7 @@ const (
 	exitOK          = 0
 	exitError       = 1
 	exitUsage       = 2
-	exitDenied      = 7 // another cluster's directory, a newer format, in use
+	exitDenied      = 7 // the data directory is in use, has a newer format, or belongs to another cluster
 	exitInterrupted = 130
 )
 
@@ -39,7 +39,7 @@ func run(args []string) int {
 	return exitCode(err)
 }
 
-// errSaid is the error of a command that has said what is wrong.
+// errReported marks an error that the command has already printed.
 var errReported = errors.New("said already")
 
 func newRoot() *cobra.Command {
@@ -59,7 +59,7 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// exitCode is what the process ends with.
+// exitCode returns the process's exit code for err.
 func exitCode(err error) int {
 	if err == nil {
 		return exitOK
@@ -72,14 +72,14 @@ func exitCode(err error) int {
 	case kv.Denied:
 		return exitDenied
 	case kv.Internal:
-		if strings.HasPrefix(err.Error(), "unknown command") { // cobra has no type for it
+		if strings.HasPrefix(err.Error(), "unknown command") { // cobra has no error type for this
 			return exitUsage
 		}
 	}
 	return exitError
 }
 
-// sentence is an error without the name of its kind: the message says it all.
+// errorMessage returns the message of err, without the name of its kind.
 func errorMessage(err error) string {
 	var e *kv.Error
 	if errors.As(err, &e) && e.Message != "" {
@@ -88,7 +88,7 @@ func errorMessage(err error) string {
 	return err.Error()
 }
 
-// noArgs refuses arguments with a sentence.
+// noArgs rejects positional arguments with an error that points to the help.
 func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return kv.Errorf(kv.Invalid, "%s takes no argument %q: see %s --help", c.CommandPath(), args[0], c.CommandPath())

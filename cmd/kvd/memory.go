@@ -14,31 +14,35 @@ const (
 	// gcPercentDefault suits a small live heap with short-lived garbage.
 	gcPercentDefault = 200
 	memoryLimit      = "memory-limit"
-	// memoryBase is what a node takes beside what settings size: the program, stacks, tables in use, requests on their way.
+	// memoryBase is the memory that a node needs in addition to its configurable caches: the
+	// executable, stacks, open tables and requests in flight.
 	memoryBase = 64 << 20
-	// programBytes is the part of it that no collector knows of: the program's own pages.
+	// programBytes is the part of memoryBase that the Go runtime does not account for, which is the
+	// executable's own pages.
 	programBytes = 32 << 20
-	// memTablesMax is how many memtables there are at once when the disk is slower than the writers.
+	// memTablesMax is the number of memtables that exist when the disk cannot keep up with writes.
 	memTablesMax = 4
 )
 
-// budgetLeast is set aside for the memory budget before the caches take their shares of a limit, so
-// that a small node still has room for large requests. It is at most half of the limit.
+// budgetMin is reserved for the memory budget before the memory limit is divided among the caches,
+// so that a small node can still serve large requests. At most half of the limit is reserved.
 const budgetMin = 256 << 20
 
-// memoryShares are the settings that follow a memory limit, each with its share: one in so many.
+// memoryShares lists the settings that are derived from the memory limit. Each value is the divisor
+// that gives the setting's share.
 var memoryShares = map[string]int64{
 	"cache-bytes":       4,
 	"memtable-bytes":    4 * memTablesMax,
 	"entry-cache-bytes": 16,
 	"request-bytes-max": 8,
-	"log-segment-bytes": 6, // not in memory while a node serves, but a start reads up to three of them at once
+	"log-segment-bytes": 6, // startup reads up to three segments into memory at once
 }
 
-// requestsLeast has room for the largest commit beside small ones.
+// requestBytesMin is enough for the largest commit plus some small requests.
 const requestBytesMin = kv.CommitBytesMax + 32<<20
 
-// followLimit makes what nobody has set small enough for the memory limit; a large limit makes nothing larger.
+// applyMemoryLimit lowers the settings that were not set explicitly, so that they fit the memory
+// limit. It never raises a setting. If no limit is set, it uses that of the cgroup.
 func (l *layers) applyMemoryLimit() error {
 	if n := cgroupLimit(os.DirFS("/")); n > 0 && l.source[memoryLimit] == "default" {
 		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, "cgroup"); err != nil {
@@ -47,7 +51,7 @@ func (l *layers) applyMemoryLimit() error {
 	}
 	limit, err := kv.ParseBytes(l.merged.String(memoryLimit))
 	if err != nil || limit == 0 {
-		return nil // build names what is wrong
+		return nil // build reports an invalid limit
 	}
 	limit -= min(budgetMin, limit/2)
 	smaller := map[string]any{}
@@ -68,20 +72,21 @@ func (l *layers) applyMemoryLimit() error {
 	return l.load(smaller, memoryLimit)
 }
 
-// engineBytes is what the engine allocates by itself for blocks and memtables: from the C library, if there is one,
-// else in Go's heap. The rest of its cache is in the heap always.
+// engineBytes returns the memory that the engine allocates for blocks and memtables. It comes from
+// the C allocator in cgo builds, and from the Go heap otherwise. The rest of the engine's cache is
+// always on the Go heap.
 func engineBytes(c *config) int64 {
 	s := &c.host.Storage
 	return s.CacheBytes*5/8 + memTablesMax*s.MemTableBytes
 }
 
-// ownBytes is what a node takes beside that, once its caches are full.
+// ownBytes returns the memory that a node with full caches uses in addition to engineBytes.
 func ownBytes(c *config) int64 {
 	return memoryBase + c.host.Storage.CacheBytes*3/8 + c.host.Storage.EntryCacheBytes
 }
 
-// budgetBytes is the size of the memory budget: the limit, less the caches and a tenth for garbage. If
-// the settings leave too little, it is an eighth of the limit, or enough for the longest value.
+// budgetBytes returns the size of the memory budget: the memory limit, minus the caches and a tenth
+// for garbage. It is at least an eighth of the limit, and always enough for the largest value.
 // Without a limit it is half of the machine's memory.
 func budgetBytes(c *config) int64 {
 	const oneValue = 64 << 20
@@ -91,8 +96,9 @@ func budgetBytes(c *config) int64 {
 	return max(c.memoryLimit-c.memoryLimit/10-ownBytes(c)-engineBytes(c), c.memoryLimit/8, oneValue)
 }
 
-// gcPercent is the setting of the garbage collector. Blocks and memtables are no work for it, and the room for garbage
-// must not grow with them: it is a percentage of what the node itself takes, wherever the engine allocates.
+// gcPercent returns the value for debug.SetGCPercent. Blocks and memtables cause the collector no
+// work, so the allowance for garbage must not grow with them. If they are on the Go heap, the
+// percentage is scaled so that it applies to ownBytes only.
 func gcPercent(c *config) int {
 	if engineOffHeap {
 		return c.gcPercent
@@ -101,8 +107,8 @@ func gcPercent(c *config) int {
 	return int(math.Ceil(float64(c.gcPercent) * own / (own + engine)))
 }
 
-// tuneMemory sets the collector. The variables of the Go runtime, if set, win. A limit below what the node needs is
-// not enforced: the collector would run without end and find nothing.
+// tuneMemory configures the garbage collector, unless GOGC or GOMEMLIMIT override it. A limit below
+// the node's needs is not enforced, because the collector would run continuously and free nothing.
 func tuneMemory(c *config, log hclog.Logger) {
 	if os.Getenv("GOGC") == "" && c.gcPercent > 0 {
 		debug.SetGCPercent(gcPercent(c))

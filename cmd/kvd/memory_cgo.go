@@ -2,5 +2,6 @@
 
 package main
 
-// engineOutside: the engine allocates with the C library, and Go's collector and its limit do not know of it.
+// engineOffHeap is true because the engine uses the C allocator, whose memory Go's garbage
+// collector and memory limit do not account for.
 const engineOffHeap = true

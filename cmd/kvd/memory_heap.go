@@ -2,5 +2,5 @@
 
 package main
 
-// engineOutside is false: all memory is Go's.
+// engineOffHeap is false because, without cgo, the engine allocates on the Go heap.
 const engineOffHeap = false

@@ -14,20 +14,21 @@ import (
 
 const (
 	statusEvery = 500 * time.Millisecond
-	// notifyTimeout bounds the wait for a service manager that does not read.
+	// notifyTimeout bounds a write to a service manager that does not read its socket.
 	notifyTimeout = time.Second
 	// statusBytesMax keeps a message below the 4096 bytes that systemd reads.
 	statusBytesMax = 1024
 )
 
-// health is what a notifier asks of a host.Host.
+// health is the part of host.Host that a notifier uses.
 type health interface {
 	Alive() error
 	Ready() error
 	Awaited() []string
 }
 
-// notifier tells a service manager how the node is, by the protocol of sd_notify(3). Without NOTIFY_SOCKET it does nothing.
+// notifier reports the node's state to a service manager with the sd_notify(3) protocol. It does
+// nothing if NOTIFY_SOCKET is not set.
 type notifier struct {
 	socket string // a path, or an abstract name after "@"
 	log    hclog.Logger
@@ -37,7 +38,8 @@ type notifier struct {
 	group  sync.WaitGroup
 }
 
-// startNotifier sends the node's status whenever it changes, and feeds the watchdog while the node is alive, until close.
+// startNotifier returns a notifier that sends the node's status whenever it changes, and pings the
+// watchdog while the node is alive. It runs until close is called.
 func startNotifier(node health, log hclog.Logger) *notifier {
 	n := &notifier{socket: os.Getenv("NOTIFY_SOCKET"), log: log}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -62,14 +64,15 @@ func startNotifier(node health, log hclog.Logger) *notifier {
 	return n
 }
 
-// ready says that the node serves. It is tried until it arrives, since the manager would wait for it for ever.
+// ready reports that the node is serving. It retries in the background until the message is
+// delivered, because the service manager would otherwise wait forever.
 func (n *notifier) ready() {
 	if n.socket != "" && !n.send("READY=1") {
 		n.repeat(statusEvery, func() bool { return !n.send("READY=1") })
 	}
 }
 
-// stopping says that the node has begun to stop in order.
+// stopping reports that a graceful shutdown has begun.
 func (n *notifier) stopping() {
 	if n.socket != "" {
 		n.send("STOPPING=1")
@@ -81,7 +84,8 @@ func (n *notifier) close() {
 	n.group.Wait()
 }
 
-// repeat runs step in a goroutine of its own, with pauses, until it returns false or the notifier is closed.
+// repeat calls step periodically in a new goroutine, until step returns false or the notifier is
+// closed.
 func (n *notifier) repeat(pause time.Duration, step func() bool) {
 	n.group.Go(func() {
 		for step() {
@@ -94,12 +98,13 @@ func (n *notifier) repeat(pause time.Duration, step func() bool) {
 	})
 }
 
-// send reports whether the message was delivered. It connects each time, because systemd may have made its socket anew.
+// send sends a message and reports whether it was delivered. It connects every time, because
+// systemd may have recreated its socket.
 func (n *notifier) send(message string) bool {
 	conn, err := net.Dial("unixgram", n.socket)
 	if err == nil {
 		defer conn.Close()
-		_ = conn.SetWriteDeadline(time.Now().Add(notifyTimeout)) // it fails on a closed connection only
+		_ = conn.SetWriteDeadline(time.Now().Add(notifyTimeout)) // fails only on a closed connection
 		_, err = conn.Write([]byte(message))
 	}
 	if err != nil {
@@ -110,7 +115,7 @@ func (n *notifier) send(message string) bool {
 	return err == nil
 }
 
-// statusOf is the line for `systemctl status`.
+// statusOf returns the status line that systemctl status displays.
 func statusOf(node health) string {
 	status := "ready"
 	if awaited := node.Awaited(); len(awaited) > 0 {
@@ -118,11 +123,12 @@ func statusOf(node health) string {
 	} else if err := node.Ready(); err != nil {
 		status = errorMessage(err)
 	}
-	status = strings.Join(strings.Fields(status), " ") // a line break would begin another message
+	status = strings.Join(strings.Fields(status), " ") // a newline would start another message
 	return strings.ToValidUTF8(status[:min(len(status), statusBytesMax)], "")
 }
 
-// watchdogTimeout is after how long a silence the manager ends this process; 0: never.
+// watchdogTimeout returns how long the service manager waits for a ping before it kills this
+// process, or 0 if the watchdog is disabled.
 func watchdogTimeout() time.Duration {
 	if pid := os.Getenv("WATCHDOG_PID"); pid != "" && pid != strconv.Itoa(os.Getpid()) {
 		return 0

@@ -26,7 +26,7 @@ Stop all surviving nodes, and copy their data directories. If all directories ar
 this machine, give each with --data. If not, use describe, plan and apply.
 Without --confirm nothing is changed.`
 
-// recoverCommand has the flags of kvd recover and of its steps.
+// recoverCommand holds the flags of kvd recover and its subcommands.
 type recoverCommand struct {
 	data        []string
 	out         string
@@ -72,7 +72,8 @@ func newRecover() *cobra.Command {
 	return all
 }
 
-// withSurvivors runs a step while it has the locks of all directories.
+// withSurvivors returns a run function that opens and locks all --data directories, and then runs
+// step.
 func (r *recoverCommand) withSurvivors(step func(*cobra.Command, []string, []*host.Survivor) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if len(r.data) == 0 {
@@ -102,7 +103,7 @@ func sameFile(a, b string) bool {
 	return os.SameFile(x, y)
 }
 
-// all does the three steps, or goes on with a plan that was cut short.
+// all runs the describe, plan and apply steps, or resumes a plan that was interrupted.
 func (r *recoverCommand) all(c *cobra.Command, _ []string, survivors []*host.Survivor) error {
 	for _, s := range survivors {
 		if begun, err := s.Begun(); err != nil {
@@ -165,7 +166,8 @@ func (r *recoverCommand) plan(c *cobra.Command, files []string) error {
 	return nil
 }
 
-// makePlan returns no plan if none is needed, and says so.
+// makePlan computes the recovery plan. If no recovery is needed, it prints a message and returns
+// nil.
 func (r *recoverCommand) makePlan(c *cobra.Command, stores []*recovery.Description) (*recovery.Plan, error) {
 	const marginMax = 24 * time.Hour
 	if r.clockMargin < recovery.ClockMarginDefault || r.clockMargin > marginMax {
@@ -202,7 +204,8 @@ func (r *recoverCommand) checkLost(ctx context.Context, plan *recovery.Plan) err
 	return host.CheckLost(ctx, plan, own)
 }
 
-// carryOut changes no store before all have accepted the plan, and are bound to it.
+// applyPlan prints a plan and, if it is confirmed, applies it. No store's data is changed until
+// every store has accepted the plan and recorded it.
 func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, survivors []*host.Survivor) error {
 	for _, s := range survivors {
 		if err := s.Check(plan, r.restarted); err != nil {
@@ -213,7 +216,7 @@ func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, surviv
 		return err
 	}
 	id, out := fmt.Sprintf("%016x", plan.Cluster), c.OutOrStdout()
-	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) { // kvcli status has it in decimal
+	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) { // kvcli status prints the ID in decimal
 		return kv.Errorf(kv.Denied, "--confirm names %q, and this is cluster %s: nothing was changed; see that these are the right directories", r.confirm, id)
 	}
 	printPlan(out, plan)
@@ -247,7 +250,8 @@ func readRecoveryFile[T any](path string, decode func([]byte) (*T, error)) (*T, 
 	return v, nil
 }
 
-// writeNewFile overwrites nothing: an older plan may be applied at some survivors already.
+// writeNewFile writes a file that must not exist yet. It never overwrites, because an older plan
+// may already have been applied on some survivors.
 func writeNewFile(path string, content []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
 	if err != nil {

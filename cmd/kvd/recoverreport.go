@@ -15,7 +15,7 @@ import (
 	"github.com/kvd-db/kvd/recovery"
 )
 
-// printPlan says what a recovery does, and which writes may be missing after it.
+// printPlan prints the actions of a recovery plan, and the writes that may be missing afterward.
 func printPlan(w io.Writer, plan *recovery.Plan) {
 	fmt.Fprintf(w, "RECOVERY OF CLUSTER %016x: ACKNOWLEDGED WRITES MAY BE LOST\n\n", plan.Cluster)
 	for _, s := range plan.Survivors {
@@ -98,7 +98,7 @@ func newestKept(p *recovery.Partition) string {
 	return time.UnixMilli(p.Newest.UnixMillis()).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// keyRange is a span in the words of the keyspace's users.
+// keyRange formats a span in terms of user keys, and of hash buckets where they apply.
 func keyRange(k kv.Keyspace, s kv.Span) string {
 	bound := func(key, outer kv.Key, name string) string {
 		user := k.UserKey(key)

@@ -14,7 +14,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// config is the settings of `kvd start`.
+// config holds the parsed settings of kvd start.
 type config struct {
 	host         host.Options
 	logFormat    string
@@ -23,22 +23,23 @@ type config struct {
 	gcPercent    int
 	memoryLimit  int64
 	listeners    listeners
-	certsWarning string // why KVD_CERTS is not used; "": it is, or is not set
+	certsWarning string // explains why KVD_CERTS is ignored; empty if it is not
 }
 
-// setting is one thing that can be configured. Its key is the name of the flag, of the entry in
-// the file, and, in capitals after KVD_, of the environment variable.
+// setting describes one configuration option. Its key is the name of both the flag and the entry in
+// the configuration file. The environment variable is KVD_ followed by the key in upper case, with
+// underscores for hyphens.
 type setting struct {
 	key     string
 	def     string
 	help    string
 	apply   func(*config, string) error
 	isBool  bool
-	isList  bool   // the flag may be given several times
-	example string // placeholder in the help
+	isList  bool   // the flag is repeatable
+	example string // the value's placeholder in the help
 }
 
-// settings is the table of all of them.
+// settings lists all settings, in the order in which they are applied.
 var settings = []setting{
 	text("data", "", "DIR", "the node's directory", func(c *config) *string { return &c.host.Data }),
 	text("listen", kv.AddressDefault, "HOST:PORT", "the one port for clients and other nodes; port 0 is any free one", func(c *config) *string { return &c.host.Listen }),
@@ -91,7 +92,8 @@ func text(key, def, example, help string, field func(*config) *string) setting {
 	}}
 }
 
-// list is a setting of several values, with commas between or a flag for each.
+// list returns a setting with several values, which are separated by commas or given in repeated
+// flags.
 func list(key, example, help string, add func(*config, string) error) setting {
 	return setting{key: key, example: example, help: help, isList: true, apply: func(c *config, v string) error {
 		for part := range strings.SplitSeq(v, ",") {
@@ -138,7 +140,7 @@ func size(key string, def int64, help string, set func(*config, int64)) setting 
 	}}
 }
 
-// sizeOrOff is a size that may be the word off, which sets host.Off.
+// sizeOrOff returns a size setting that also accepts "off", which sets host.Off.
 func sizeOrOff(key string, def int64, help string, set func(*config, int64)) setting {
 	s := size(key, def, help, set)
 	bytes := s.apply
@@ -182,7 +184,7 @@ func applyCerts(c *config, dir string) (err error) {
 	return err
 }
 
-// openCerts reads a node's certificates; nil for "".
+// openCerts loads a node's certificates. It returns nil if dir is empty.
 func openCerts(dir string) (*certs.Folder, error) {
 	if dir == "" {
 		return nil, nil

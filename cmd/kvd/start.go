@@ -67,7 +67,7 @@ func newStart() *cobra.Command {
 	return c
 }
 
-// start runs a node until a signal.
+// start runs a node until it is stopped by a signal, is removed from the cluster, or fails.
 func start(cfg *config, out *logWriter) error {
 	signals, hangups := make(chan os.Signal, 4), make(chan os.Signal, 1)
 	if cfg.host.Network.Certs == nil {
@@ -115,8 +115,8 @@ func start(cfg *config, out *logWriter) error {
 	return n.run()
 }
 
-// endings are the signals that ask a program to end in order. That of a closed terminal is ignored if whoever
-// started the program wants that, as nohup does.
+// stopSignals returns the signals that request a graceful shutdown. SIGHUP is left out if the
+// process was started with it ignored, as under nohup.
 func stopSignals() []os.Signal {
 	s := []os.Signal{syscall.SIGTERM, os.Interrupt}
 	if !signal.Ignored(syscall.SIGHUP) {
@@ -125,7 +125,7 @@ func stopSignals() []os.Signal {
 	return s
 }
 
-// process is the life of a node in this process.
+// process manages the lifecycle of the node in this process.
 type process struct {
 	host      *host.Host
 	clients   *server.Server  // nil until the host has started to serve
@@ -159,7 +159,7 @@ func (p *process) run() error {
 	select {
 	case err := <-started:
 		if err != nil {
-			_ = p.close() // what kept it from starting is the news
+			_ = p.close() // the startup error is the one to report
 			return err
 		}
 		fmt.Fprintln(p.out, child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+p.listeners.ready())
@@ -179,7 +179,7 @@ func (p *process) run() error {
 		stopped := kv.Errorf(kv.Canceled, "stopped before the node was ready")
 		select {
 		case err := <-started:
-			if err == nil { // it may have served clients already
+			if err == nil { // the node may already have calls in flight
 				p.finishCalls()
 			}
 			_ = p.close()
@@ -191,16 +191,16 @@ func (p *process) run() error {
 	}
 }
 
-// startTimeout is how long a start may take to notice that it is not wanted any more. It does not if it waits for the
-// disk: then the process ends as in a crash.
+// startTimeout is how long a canceled startup may take to return. A startup that is blocked on the
+// disk cannot return, and the process then exits without cleanup, as in a crash.
 const startTimeout = 5 * time.Second
 
-// clusterTimeout is how long a started node waits for the cluster before it says that it is
-// ready all the same: it can be asked what is wrong.
+// clusterTimeout is how long a started node waits for the cluster before it reports itself ready
+// anyway, so that it can be queried for diagnosis.
 const clusterTimeout = 10 * time.Second
 
-// awaitCluster waits until the oracle has answered this node: then the cluster is formed and
-// takes commands. It waits for the doors too.
+// awaitCluster waits until this node has received a timestamp from the oracle, which shows that the
+// cluster is formed and accepts requests. It also waits for the additional listeners.
 func (p *process) awaitCluster(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
@@ -215,10 +215,10 @@ func (p *process) awaitCluster(ctx context.Context) {
 	p.listeners.await(ctx)
 }
 
-// serve waits for the end.
+// serve blocks until the node must stop, and then shuts it down.
 func (p *process) serve(removed <-chan error) error {
 	select {
-	case err := <-removed: // it was asked for: a supervisor shall not take it for a failure
+	case err := <-removed: // removal is intentional, so exit with success
 		p.log.Warn(errorMessage(err))
 		p.notify.stopping()
 		p.finishCalls()
@@ -243,8 +243,9 @@ func (p *process) serve(removed <-chan error) error {
 	}
 }
 
-// finishCalls turns clients away from all ports and lets their calls in flight finish. It comes
-// after the handover: other nodes forward requests to this one for as long as it leads.
+// finishCalls refuses new calls on all ports, and waits for the calls in flight. It must run after
+// the leadership handover, because other nodes forward requests to this node for as long as it
+// leads.
 func (p *process) finishCalls() {
 	ctx, cancel := context.WithTimeout(context.Background(), p.drainTimeout)
 	defer cancel()
@@ -267,7 +268,7 @@ func (p *process) close() error {
 		p.sweeper.Close()
 	}
 	if p.clients != nil {
-		_ = p.clients.Close() // it never fails
+		_ = p.clients.Close() // never fails
 	}
 	err := p.host.Close()
 	select {
@@ -278,8 +279,9 @@ func (p *process) close() error {
 	}
 }
 
-// stopAtSignal lets a second signal end the process at once. SIGHUP shows no impatience: a terminal that closes sends it
-// more than once, and some supervisors send it right after SIGTERM.
+// stopAtSignal makes a second SIGTERM or SIGINT terminate the process immediately. SIGHUP does not
+// count, because a closing terminal sends it more than once, and some supervisors send it right
+// after SIGTERM.
 func (p *process) stopAtSignal(first os.Signal) {
 	go func() {
 		for asked := first != syscall.SIGHUP; ; {
@@ -296,14 +298,15 @@ func (p *process) stopAtSignal(first os.Signal) {
 	}()
 }
 
-// die ends the process: after a failed sync nothing may touch the disk any more.
+// die logs the host's failure and exits without cleanup, because nothing may touch the disk after a
+// failed sync.
 func (p *process) die() error {
 	p.out.report(errorMessage(p.host.Failure()))
 	p.exit(exitError)
 	return nil
 }
 
-// exit ends the process at once, but for its last words.
+// exit flushes the log and terminates the process.
 func (p *process) exit(code int) {
 	p.out.close()
 	os.Exit(code)

@@ -15,25 +15,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// version is set by the build: -ldflags "-X main.version=v1.2.3". Without it, as after go install
-// MODULE@VERSION, the module's own version stands in.
+// version is set at build time with -ldflags "-X main.version=v1.2.3". If it is empty, as after go
+// install MODULE@VERSION, the module's version is used.
 var version string
 
-// commit is set by builds that leave out Go's own stamp: the hash, and "+changes" if the tree had some.
+// commit is set by builds that omit Go's VCS stamp. It is the commit hash, followed by "+changes"
+// if the working tree was modified.
 var commit string
 
-// versionUnknown is the version of a build that nobody gave one.
+// versionUnknown is reported by a build that has no version.
 const versionUnknown = "devel"
 
-// versionInfo is what `kvd version` prints.
+// versionInfo is the output of kvd version.
 type versionInfo struct {
 	Version       string `json:"version"`
 	Commit        string `json:"commit"`
 	Go            string `json:"go"`
 	Platform      string `json:"platform"`
 	StorageFormat int    `json:"storage_format"`
-	Protocol      int    `json:"protocol"`        // the newest that nodes speak with each other
-	Oldest        int    `json:"protocol_oldest"` // that this program still speaks
+	Protocol      int    `json:"protocol"`        // the newest supported peer protocol
+	Oldest        int    `json:"protocol_oldest"` // the oldest supported peer protocol
 }
 
 func currentVersion() versionInfo {
@@ -56,7 +57,7 @@ func currentVersion() versionInfo {
 	return v
 }
 
-// buildInfo is the version as a metric.
+// buildInfo returns the kvd_build_info metric.
 func buildInfo() prometheus.Collector {
 	v := currentVersion()
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -65,7 +66,7 @@ func buildInfo() prometheus.Collector {
 	}, func() float64 { return 1 })
 }
 
-// versionOf chooses between what the build said and what the toolchain knows of the module; info may be nil.
+// versionOf returns the version set at build time, or else the module's version. info may be nil.
 func versionOf(given string, info *debug.BuildInfo) string {
 	if given == "" && info != nil && info.Main.Version != "(devel)" {
 		given = info.Main.Version

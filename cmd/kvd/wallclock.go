@@ -7,9 +7,9 @@ import (
 	"github.com/kvd-db/kvd/invariant"
 )
 
-// testWallClock lets tests give a process a wrong wall clock without changing the machine's. If the
-// file DATA.clock exists at the start, the clock is off by the duration that it holds. It returns nil
-// otherwise, and in every build without the tag invariants.
+// testWallClock lets tests skew the wall clock of one process. If the file DATA.clock exists at
+// startup, it returns a clock that is offset by the duration in that file. It returns nil
+// otherwise, and in every build without the invariants tag.
 func testWallClock(data string) func() time.Time {
 	if !invariant.Expensive {
 		return nil
