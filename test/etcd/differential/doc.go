@@ -6,6 +6,6 @@
 //	go test ./differential -seed 7 -run /pages            the seed of a failure again
 //	go test ./differential -huge                          also 300 MB, which takes minutes
 //
-// The only differences allowed are those under "What differs" in docs/etcd.md. allowed_test.go
+// The only differences allowed are those under "Differences from etcd" in docs/etcd.md. allowed_test.go
 // implements them.
 package differential
