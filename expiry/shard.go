@@ -13,16 +13,16 @@ import (
 // shard is a part of the index. One goroutine at most sweeps it.
 type shard struct {
 	sweep.Shard
-	free  chan struct{} // of one; held while it is swept, with all but ended
-	stuck kv.Kind       // of the error that ended the last sweep; 0: none did
-	log   hclog.Logger
+	busy          chan struct{} // of one; held while it is swept, with all but ended
+	lastErrorKind kv.Kind       // of the error that ended the last sweep; 0: none did
+	log           hclog.Logger
 
 	mu    sync.Mutex
 	ended sweep.Ended // leases that have ended since the last sweep began
 }
 
 // hear takes note of leases that have ended.
-func (x *shard) hear(ended sweep.Ended) {
+func (x *shard) addEnded(ended sweep.Ended) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.ended.Merge(ended)
@@ -55,11 +55,11 @@ func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
 // full for hours.
 func (x *shard) report(err *kv.Error) {
 	if err == nil {
-		x.stuck = 0
+		x.lastErrorKind = 0
 		return
 	}
-	if x.stuck != err.Kind {
+	if x.lastErrorKind != err.Kind {
 		x.log.Warn("keys that have expired stay for now", "why", err.Message)
 	}
-	x.stuck = err.Kind
+	x.lastErrorKind = err.Kind
 }

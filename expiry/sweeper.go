@@ -14,9 +14,9 @@ import (
 
 const (
 	// roundEvery is the time from one look at what is due to the next.
-	roundEvery = 500 * time.Millisecond
+	sweepInterval = 500 * time.Millisecond
 	// askEvery is after how many rounds the cluster is asked again who leads what of the index, and which leases have ended.
-	askEvery = 2
+	refreshRounds = 2
 )
 
 // Options of a Sweeper.
@@ -45,7 +45,7 @@ func Start(o Options) *Sweeper {
 	s := &Sweeper{options: o, metrics: newMetrics(), started: time.Now()}
 	for i := range s.shards {
 		x := &s.shards[i]
-		x.No, x.free, x.log = uint8(i), make(chan struct{}, 1), o.Log
+		x.No, x.busy, x.log = uint8(i), make(chan struct{}, 1), o.Log
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
@@ -61,7 +61,7 @@ func (s *Sweeper) Close() {
 
 // run begins the sweeps. Each shard has one goroutine at most.
 func (s *Sweeper) run(ctx context.Context) {
-	tick := time.NewTicker(roundEvery)
+	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
 	var index kv.Keyspace
 	var led []*shard
@@ -71,7 +71,7 @@ func (s *Sweeper) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if rounds%askEvery == 0 {
+		if rounds%refreshRounds == 0 {
 			led = nil
 			if index = s.index(ctx); index.ID != 0 {
 				led = s.led(index)
@@ -79,15 +79,15 @@ func (s *Sweeper) run(ctx context.Context) {
 			if len(led) > 0 {
 				ended := s.leases.Follow(cluster{s, ctx})
 				for _, x := range led {
-					x.hear(ended)
+					x.addEnded(ended)
 				}
 			}
 		}
 		for _, x := range led {
 			select {
-			case x.free <- struct{}{}:
+			case x.busy <- struct{}{}:
 				s.running.Go(func() {
-					defer func() { <-x.free }()
+					defer func() { <-x.busy }()
 					x.sweep(ctx, cluster{s, ctx}, index)
 				})
 			default: // it is still being swept

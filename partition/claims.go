@@ -45,7 +45,7 @@ const (
 
 // claimMax is how long keys are kept for a transaction whose commit does not come. Ticks end claims, so it
 // may be a tick more.
-const claimMax = 100 * time.Millisecond
+const claimTimeout = 100 * time.Millisecond
 
 // add has a read wait until its transaction has the keys; then its timestamp is drawn.
 func (ks *claims) add(r *read, id RequestID, age kv.Age) {
@@ -71,7 +71,7 @@ func (k *claim) wanted() bool { return k.phase == claimWaits || k.phase == claim
 // transaction has no age: who claims asks what became of a holder, and wounds nobody.
 func (k *claim) transaction() (kv.TxID, kv.Age) { return kv.TxID{}, kv.Age{} }
 
-func (k *claim) precedes() (int, bool) { return 0, false }
+func (k *claim) headerBytes() (int, bool) { return 0, false }
 
 // ready keeps the keys and reads them.
 func (k *claim) ready() {
@@ -100,7 +100,7 @@ func (ks *claims) beginEarly(locked *txn.Guard) {
 	var first *claim
 	ks.table.Waiters(locked, func(g *txn.Guard) bool {
 		k, ok := g.Owner.(*intent).owner.(*claim)
-		if ok && k.phase == claimWaits && k.meetsOnly(locked) {
+		if ok && k.phase == claimWaits && k.blockedOnlyBy(locked) {
 			first = k
 		}
 		return false
@@ -112,7 +112,7 @@ func (ks *claims) beginEarly(locked *txn.Guard) {
 }
 
 // meetsOnly reports whether no key of a claim is locked by another than p.
-func (k *claim) meetsOnly(locked *txn.Guard) bool {
+func (k *claim) blockedOnlyBy(locked *txn.Guard) bool {
 	return !slices.ContainsFunc(k.guard.Latches, func(x txn.Latch) bool {
 		g := k.in.table.LockOn(x.Span.Start)
 		return g != nil && g != locked
@@ -125,7 +125,7 @@ func (ks *claims) claimed(r *read, id RequestID) {
 		ks.reads.readAt(r, id, 0)
 		return
 	}
-	ks.reads.drawForRead(r, id)
+	ks.reads.requestTimestamp(r, id)
 }
 
 // awaited: who meets a claim has asked pass.
@@ -134,7 +134,7 @@ func (k *claim) awaited(*intent) {}
 // Nothing is evaluated for a claim, so it is not refused.
 func (k *claim) refuse(err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 
-func (k *claim) refuseBy(_ kv.Key, err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
+func (k *claim) refuseOnValue(_ kv.Key, err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 
 // end ends a claim; those behind it go on.
 func (ks *claims) end(k *claim) {
@@ -152,7 +152,7 @@ func (ks *claims) end(k *claim) {
 // transaction's, which has served its purpose then, or if it only reads what is claimed. If it read what it
 // writes, then before whoever claims it, and is refused: it has to claim the key itself. Other claims, and
 // writes of what was not read, wait. So no transaction waits for a claim while it holds locks that it needs not have.
-func (ks *claims) pass(k *claim, x *intent) (goesOn bool) {
+func (ks *claims) resolveConflict(k *claim, x *intent) (proceeds bool) {
 	_, age := x.owner.transaction()
 	other, claims := x.owner.(*claim)
 	if claims {
@@ -166,7 +166,7 @@ func (ks *claims) pass(k *claim, x *intent) (goesOn bool) {
 		ks.table.Wait(&x.guard, &k.guard)
 		return false
 	}
-	key := ks.claimedOf(k, x)
+	key := ks.claimedKeyWrittenBy(k, x)
 	switch {
 	case key == nil:
 		ks.end(k)
@@ -183,7 +183,7 @@ func (ks *claims) pass(k *claim, x *intent) (goesOn bool) {
 }
 
 // claimedOf is a key of a claim that x writes; nil if there is none.
-func (ks *claims) claimedOf(k *claim, x *intent) kv.Key {
+func (ks *claims) claimedKeyWrittenBy(k *claim, x *intent) kv.Key {
 	for i := range x.guard.Latches {
 		w := &x.guard.Latches[i]
 		if w.Mode != txn.Shared && ks.table.LockOn(w.Span.Start) == &k.guard {
@@ -195,7 +195,7 @@ func (ks *claims) claimedOf(k *claim, x *intent) kv.Key {
 
 // tick ends the claims that are too old.
 func (ks *claims) tick() {
-	late := ks.sink.Now().Add(-claimMax)
+	late := ks.sink.Now().Add(-claimTimeout)
 	for ks.begun.Len() > 0 && (*ks.begun.At(0)).at <= late {
 		k, _ := ks.begun.Pop()
 		ks.end(k)
@@ -208,7 +208,7 @@ func (k *claim) Expired(t *lead.Ticket) {
 	k.in.end(k)
 	err := k.in.waitedTooLong()
 	if k.read != nil {
-		err = k.read.refused(err)
+		err = k.read.addTiming(err)
 	}
 	k.in.sink.Reply(t.ID, nil, err)
 }

@@ -22,9 +22,9 @@ func (c *commit) Append(dst []byte) []byte {
 	return command.AppendWrites(c.head(dst), c.req.Writes, c.declared.values, false)
 }
 
-func (c *commit) precedes() (bytes int, locks bool) {
+func (c *commit) headerBytes() (bytes int, locks bool) {
 	if c.coordination != nil {
-		bytes, locks = c.coordination.precedes()
+		bytes, locks = c.coordination.headerBytes()
 	}
 	return headBytes + bytes, locks
 }

@@ -32,15 +32,15 @@ const (
 // or aborted.
 type commit struct {
 	intent
-	in           *commits
-	results      *results
-	phase        phase
-	timestamp    kv.Timestamp
-	token        uint64       // phaseDrawing
-	tickets      *lead.Ticket // who waits for the answer, in order of arrival
-	askers       *lead.Ticket // who waits for the fate (rule E4)
-	first        lead.Ticket  // memory for the usual one
-	coordination coordination // of a commit over several partitions; else nil
+	in             *commits
+	results        *results
+	phase          phase
+	timestamp      kv.Timestamp
+	token          uint64       // phaseDrawing
+	tickets        *lead.Ticket // who waits for the answer, in order of arrival
+	outcomeWaiters *lead.Ticket // who waits for the fate (rule E4)
+	first          lead.Ticket  // memory for the usual one
+	coordination   coordination // of a commit over several partitions; else nil
 }
 
 // results is what a commit answers beside its timestamp; it outlives the commit in the seen set.
@@ -142,9 +142,9 @@ func (c *commit) refuse(err *kv.Error) { c.in.abort(c, err) }
 
 // refuseBy aborts a commit because of what a key holds. The answer reveals that, so it is given
 // like a strong read of the key: once the version is applied, and under the lease.
-func (c *commit) refuseBy(key kv.Key, err *kv.Error) {
+func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
 	err.Partition = c.in.id
-	err = c.refused(err)
+	err = c.addTiming(err)
 	known := &view.Result{Err: err}
 	keys := []kv.Key{key}
 	for t := c.in.kill(c); t != nil; {
@@ -209,7 +209,7 @@ func (c *commit) drawn(ts kv.Timestamp) {
 // drawn proposes a commit at its timestamp.
 func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 	if q := c.req; ts <= q.Start || ts <= q.AsOf {
-		cs.abort(c, cs.fromTheFuture(max(q.Start, q.AsOf)))
+		cs.abort(c, cs.futureTimestamp(max(q.Start, q.AsOf)))
 		return
 	}
 	if ts <= c.declared.newest {
@@ -250,7 +250,7 @@ func (c *commit) Committed() bool {
 	c.phase = phaseCommitted
 	c.timer.End(c.in.sink.Now(), view.Agreeing)
 	c.in.answerAll(c)
-	c.in.answerAskers(c)
+	c.in.answerOutcomeWaiters(c)
 	c.in.feeds.committed(&c.guard, c.timestamp)
 	if c.coordination == nil {
 		return true
@@ -258,11 +258,11 @@ func (c *commit) Committed() bool {
 	return c.coordination.committed()
 }
 
-func (cs *commits) answerAskers(c *commit) {
-	for t := c.askers; t != nil; t = t.Copy {
+func (cs *commits) answerOutcomeWaiters(c *commit) {
+	for t := c.outcomeWaiters; t != nil; t = t.Copy {
 		cs.outcomes.answerCommitted(t, c.timestamp, nil)
 	}
-	c.askers = nil
+	c.outcomeWaiters = nil
 }
 
 // Applied: the commit's versions are in the engine.
@@ -275,7 +275,7 @@ func (c *commit) Applied() {
 		owner = c.results
 	}
 	c.in.seen.Finish(c.req.ID, c.req.AsOf, c.timestamp, owner)
-	c.in.answerAskers(c)
+	c.in.answerOutcomeWaiters(c)
 }
 
 // answerAll answers everybody who waits for a commit that has happened.
@@ -296,15 +296,15 @@ func (cs *commits) answerAll(c *commit) {
 // abort ends a commit that is not proposed: its id is marked first (rule C3), then its latches
 // go, then everybody is told.
 func (cs *commits) abort(c *commit, err *kv.Error) {
-	err = c.refused(err)
+	err = c.addTiming(err)
 	ts := cs.kill(c)
 	for t := ts; t != nil; t = t.Copy {
 		cs.outcomes.answerAborted(t, err)
 	}
-	for t := c.askers; t != nil; t = t.Copy {
+	for t := c.outcomeWaiters; t != nil; t = t.Copy {
 		cs.outcomes.answerAborted(t, err)
 	}
-	c.askers = nil
+	c.outcomeWaiters = nil
 }
 
 // kill marks the id of a commit as aborted and gives up its latches; it returns those who wait.
@@ -364,7 +364,7 @@ func (cs *commits) ambiguous(c *commit, why string) *kv.Error {
 
 // leave takes a ticket off the commit's list.
 func (c *commit) leave(t *lead.Ticket) {
-	for _, list := range []**lead.Ticket{&c.tickets, &c.askers} {
+	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
 		for p := list; *p != nil; p = &(*p).Copy {
 			if *p == t {
 				*p = t.Copy
@@ -393,7 +393,7 @@ func (c *commit) Expired(t *lead.Ticket) {
 	}
 	err := kv.Errorf(kv.Aborted, "commit %v waited too long in partition %d: run it again under a new id", c.req.ID, c.in.id)
 	err.Partition = c.in.id
-	err = c.refused(err)
+	err = c.addTiming(err)
 	c.in.outcomes.answerAborted(t, err)
 	c.in.abort(c, err)
 }

@@ -89,19 +89,19 @@ func (ds *distributed) len() int {
 
 func (ds *distributed) anchoredIn(s kv.Span) string {
 	var first string // the least, so that the order of the maps does not show
-	note := func(a *kv.Attempt, where []mvcc.Participant, acks *txn.AckSet) {
+	note := func(a *kv.Attempt, participants []mvcc.Participant, acks *txn.AckSet) {
 		if !s.Contains(a.Anchor) {
 			return
 		}
-		if x := fmt.Sprintf("transaction %v, which waits for the partitions %v", a.ID, missing(where, acks)); first == "" || x < first {
+		if x := fmt.Sprintf("transaction %v, which waits for the partitions %v", a.ID, missing(participants, acks)); first == "" || x < first {
 			first = x
 		}
 	}
 	for _, r := range ds.resolver.records {
-		note(&r.attempt, r.where, r.acks)
+		note(&r.attempt, r.participants, r.acks)
 	}
 	for _, r := range ds.recoverer.recoveries {
-		note(&r.attempt, r.where, r.acks)
+		note(&r.attempt, r.participants, r.acks)
 	}
 	return first
 }
@@ -126,10 +126,10 @@ func (ds *distributed) join(id kv.TxID, t *lead.Ticket) bool {
 	return r != nil
 }
 
-func (ds *distributed) stay(closing uint64) (n int) {
+func (ds *distributed) markInMemoryLocks(closing uint64) (n int) {
 	for x := ds.participant.first; x != nil; x = x.next {
-		if x.phase == inMemory && x.staged.stays == 0 {
-			x.staged.stays = closing
+		if x.phase == inMemory && x.staged.closingNumber == 0 {
+			x.staged.closingNumber = closing
 			n++
 		}
 	}

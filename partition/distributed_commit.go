@@ -14,13 +14,13 @@ import (
 // distributedCommit is a commit over several partitions, as the coordinator at the anchor's
 // leader sees the others. Until the commit is proposed all of this is in memory only (transactions.md, H).
 type distributedCommit struct {
-	c       *commit
-	in      *coordinator
-	attempt kv.Attempt
-	where   []mvcc.Participant // in the order of Commit.Parts
-	acks    *txn.AckSet        // who has acknowledged
-	locked  bool               // the own part is
-	staging *staging           // of a parallel commit; else nil
+	c            *commit
+	in           *coordinator
+	attempt      kv.Attempt
+	participants []mvcc.Participant // in the order of Commit.Parts
+	acks         *txn.AckSet        // who has acknowledged
+	locked       bool               // the own part is
+	staging      *staging           // of a parallel commit; else nil
 }
 
 // distributedOf is that of a commit that is coordinated here.
@@ -69,14 +69,14 @@ func (o *distributedCommit) drawn() bool {
 func (o *distributedCommit) committed() bool {
 	if o.staging != nil {
 		o.staging.logged = true
-		o.in.commits.answerAskers(o.c)
+		o.in.commits.answerOutcomeWaiters(o.c)
 		o.in.commits.feeds.committed(&o.c.guard, o.c.timestamp)
 	}
 	o.in.resolver.add(o.record(o.c))
 	return o.c.guard.Awaited() || o.c.guard.Waiters() > 0
 }
 
-func (o *distributedCommit) killed() { o.in.abandon(o.c) }
+func (o *distributedCommit) killed() { o.in.abortParticipants(o.c) }
 
 func (o *distributedCommit) asked(t *lead.Ticket, q *kv.OutcomeOf) bool {
 	if o.staging == nil {
@@ -88,14 +88,16 @@ func (o *distributedCommit) asked(t *lead.Ticket, q *kv.OutcomeOf) bool {
 
 func (o *distributedCommit) waits() bool { return o.locked }
 
-func (o *distributedCommit) encodedLen() int { return command.RecordHeaderLen(&o.attempt, o.where) }
-
-func (o *distributedCommit) append(dst []byte) []byte {
-	return command.AppendRecordHeader(dst, command.KindRecord, &o.attempt, o.c.timestamp, o.where)
+func (o *distributedCommit) encodedLen() int {
+	return command.RecordHeaderLen(&o.attempt, o.participants)
 }
 
-func (o *distributedCommit) precedes() (bytes int, locks bool) {
-	return command.RecordHeaderLen(&o.attempt, o.where) + binary.MaxVarintLen64*len(o.where), o.staging != nil // their terms may come
+func (o *distributedCommit) append(dst []byte) []byte {
+	return command.AppendRecordHeader(dst, command.KindRecord, &o.attempt, o.c.timestamp, o.participants)
+}
+
+func (o *distributedCommit) headerBytes() (bytes int, locks bool) {
+	return command.RecordHeaderLen(&o.attempt, o.participants) + binary.MaxVarintLen64*len(o.participants), o.staging != nil // their terms may come
 }
 
 // answered is a participant's acknowledgement or refusal; late ones are dropped (rule H4).
@@ -103,15 +105,15 @@ func (o *distributedCommit) answered(i int, resp *kv.Response, err *kv.Error) {
 	c := o.c
 	o.in.timePart(c, i, resp, err)
 	if err == nil && o.staging != nil && !o.acks.Has(i) {
-		o.where[i].Term = resp.Term
+		o.participants[i].Term = resp.Term
 	}
 	switch {
 	case c.phase != phasePreparing:
 	case err == nil && o.acks.Answered(i):
 		o.in.prepared(c)
 	case err == nil:
-	case passing(err):
-		o.in.remote.later(o, i)
+	case retryable(err):
+		o.in.remote.retryLater(o, i)
 	case c.phase < phaseQueued:
 		o.in.commits.abort(c, err)
 	}
@@ -126,7 +128,7 @@ func (o *distributedCommit) retry(i int) {
 }
 
 func (o *distributedCommit) record(c *commit) *record {
-	return &record{in: o.in.resolver, attempt: o.attempt, timestamp: c.timestamp, where: o.where, acks: txn.NewAckSet(len(o.where))}
+	return &record{in: o.in.resolver, attempt: o.attempt, timestamp: c.timestamp, participants: o.participants, acks: txn.NewAckSet(len(o.participants))}
 }
 
 // decided ends the coordinator's part.

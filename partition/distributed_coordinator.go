@@ -22,15 +22,15 @@ func (co *coordinator) begin(c *commit) *distributedCommit {
 	q := c.req
 	o := &distributedCommit{
 		c: c, in: co,
-		attempt: kv.Attempt{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Age: q.Age, Partition: co.id, Anchor: q.Writes[0].Key},
-		where:   make([]mvcc.Participant, len(q.Parts)),
-		acks:    txn.NewAckSet(len(q.Parts)),
+		attempt:      kv.Attempt{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Age: q.Age, Partition: co.id, Anchor: q.Writes[0].Key},
+		participants: make([]mvcc.Participant, len(q.Parts)),
+		acks:         txn.NewAckSet(len(q.Parts)),
 	}
 	if co.inParallel(q) {
 		o.staging = &staging{acks: txn.NewAckSet(len(q.Parts))}
 	}
 	for i := range q.Parts {
-		o.where[i] = mvcc.Participant{Partition: q.Parts[i].Partition, Span: extent(&q.Parts[i])}
+		o.participants[i] = mvcc.Participant{Partition: q.Parts[i].Partition, Span: extent(&q.Parts[i])}
 	}
 	return o
 }
@@ -72,7 +72,7 @@ func (co *coordinator) prepared(c *commit) {
 
 // abandon tells the participants of an aborted commit; that may be lost, and they then find out
 // when somebody meets the locks (rules H6, H9).
-func (co *coordinator) abandon(c *commit) {
+func (co *coordinator) abortParticipants(c *commit) {
 	for i := range c.req.Parts {
 		co.remote.ask(&kv.Request{Partition: c.req.Parts[i].Partition, Resolve: &kv.Resolve{ID: c.req.ID}}, nil, i)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // question is what the anchor of a transaction is being asked, because others wait for its locks.
-type question struct {
+type anchorQuery struct {
 	ask     kv.AskKind
 	pending bool
 	at      kv.Instant // of the newest; before there was one, of the arrival
@@ -19,7 +19,7 @@ type question struct {
 }
 
 // fate is what the anchor said of a transaction.
-type fate struct {
+type finalOutcome struct {
 	known  bool
 	commit kv.Timestamp // 0: aborted
 }
@@ -69,7 +69,7 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 		t := &lead.Ticket{Copy: p.resolves}
 		p.resolves = t
 		pa.requests.Add(t, id, p)
-		pa.learn(p, fate{known: true, commit: q.Commit})
+		pa.recordOutcome(p, finalOutcome{known: true, commit: q.Commit})
 	}
 }
 
@@ -86,18 +86,18 @@ func (pa *participant) confirm(id RequestID, q *kv.Resolve) {
 }
 
 // learn notes the fate of a transaction, and has its locks removed (rule F3).
-func (pa *participant) learn(p *prepared, f fate) {
-	if !p.fate.known {
-		p.fate = f
+func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
+	if !p.finalOutcome.known {
+		p.finalOutcome = f
 	}
-	pa.newestFate = max(pa.newestFate, f.commit)
+	pa.newestCommit = max(pa.newestCommit, f.commit)
 	if f.commit != 0 {
 		pa.feeds.committed(&p.guard, f.commit)
 	}
 	switch p.phase {
 	case locked:
 		pa.resolve(p)
-		if p.fate.commit != 0 {
+		if p.finalOutcome.commit != 0 {
 			pa.claims.beginEarly(&p.guard)
 		}
 	case inMemory: // what is not staged cannot be committed: a late copy, or aborted (rule P12)
@@ -107,7 +107,7 @@ func (pa *participant) learn(p *prepared, f fate) {
 
 func (pa *participant) resolve(p *prepared) {
 	p.phase = resolving
-	r := &resolution{p: p, first: p.since.proven && p.fate.commit > p.since.at}
+	r := &resolution{p: p, first: p.since.proven && p.finalOutcome.commit > p.since.at}
 	if p.guard.Waiters() > 0 {
 		pa.proposals.Add(r)
 		return
@@ -133,7 +133,7 @@ func (r *resolution) EncodedLen() int {
 }
 
 func (r *resolution) Append(dst []byte) []byte {
-	dst = command.AppendResolveHeader(dst, r.p.ID, r.p.fate.commit, r.first)
+	dst = command.AppendResolveHeader(dst, r.p.ID, r.p.finalOutcome.commit, r.first)
 	dst = binary.AppendUvarint(dst, uint64(len(r.p.guard.Latches)))
 	for i := range r.p.guard.Latches {
 		strength, key := lockOf(&r.p.guard.Latches[i])
@@ -160,7 +160,7 @@ func (r *resolution) Committed() bool {
 func (r *resolution) Applied() {
 	p := r.p
 	p.phase = resolved
-	r.p.in.feeds.applied(&p.guard, p.fate.commit)
+	r.p.in.feeds.applied(&p.guard, p.finalOutcome.commit)
 	r.p.in.table.Unlock(&p.guard)
 	r.p.in.remove(p)
 }
@@ -174,7 +174,7 @@ func (p *prepared) awaited(waiter *intent) {
 	case unlocking:
 		p.in.sink.Hasten(p.in.partition)
 	}
-	p.in.inquire(p, pushKind(p, age))
+	p.in.queryAnchor(p, pushKind(p, age))
 }
 
 func pushKind(h *prepared, waiter kv.Age) kv.AskKind {
@@ -185,15 +185,15 @@ func pushKind(h *prepared, waiter kv.Age) kv.AskKind {
 }
 
 // inquire asks the anchor, unless that is under way. Of what is unclaimed the anchor may not have heard yet, and would abort it.
-func (pa *participant) inquire(p *prepared, ask kv.AskKind) {
-	if p.arrived.unclaimed || p.phase != locked && p.phase != inMemory || p.question.pending && (p.question.ask == kv.AskWound || p.question.ask == ask) {
+func (pa *participant) queryAnchor(p *prepared, ask kv.AskKind) {
+	if p.arrived.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.ask == kv.AskWound || p.anchorQuery.ask == ask) {
 		return
 	}
-	p.question.ask, p.question.pending, p.question.at = ask, true, pa.sink.Now()
-	pa.remote.ask(pa.aboutTo(p, ask, 0), p, int(ask))
+	p.anchorQuery.ask, p.anchorQuery.pending, p.anchorQuery.at = ask, true, pa.sink.Now()
+	pa.remote.ask(pa.outcomeRequest(p, ask, 0), p, int(ask))
 }
 
-func (pa *participant) aboutTo(p *prepared, ask kv.AskKind, at kv.Timestamp) *kv.Request {
+func (pa *participant) outcomeRequest(p *prepared, ask kv.AskKind, at kv.Timestamp) *kv.Request {
 	return &kv.Request{Partition: p.Partition, Outcome: &kv.OutcomeOf{
 		ID: p.ID, Term: p.Term, AsOf: p.AsOf, Anchor: p.Anchor, Ask: ask, At: at,
 	}}
@@ -201,36 +201,36 @@ func (pa *participant) aboutTo(p *prepared, ask kv.AskKind, at kv.Timestamp) *kv
 
 // answered is the anchor's answer to a question of those who wait for the locks.
 func (p *prepared) answered(ask int, resp *kv.Response, err *kv.Error) {
-	if int(p.question.ask) == ask {
-		p.question.pending = false
+	if int(p.anchorQuery.ask) == ask {
+		p.anchorQuery.pending = false
 	}
 	if p.phase != locked && p.phase != inMemory {
 		return
 	}
-	if f, ok := fateIn(resp, err); ok {
-		p.in.learn(p, f)
+	if f, ok := finalOutcomeOf(resp, err); ok {
+		p.in.recordOutcome(p, f)
 		return
 	}
-	p.in.remote.later(p, 0)
+	p.in.remote.retryLater(p, 0)
 }
 
 // fateIn is what an answer to a question says for ever. "No record" is proof of the abort here: the
 // locks are there, and nothing in the log can have removed them but what this leader proposes (rules D8c, E7, F3).
-func fateIn(resp *kv.Response, err *kv.Error) (fate, bool) {
+func finalOutcomeOf(resp *kv.Response, err *kv.Error) (finalOutcome, bool) {
 	switch {
 	case err != nil && err.Kind == kv.Expired:
-		return fate{known: true}, true // the outcome is forgotten, so all its participants had confirmed
+		return finalOutcome{known: true}, true // the outcome is forgotten, so all its participants had confirmed
 	case err != nil || resp.Outcome == kv.OutcomeUnknown:
-		return fate{}, false
+		return finalOutcome{}, false
 	case resp.Outcome == kv.OutcomeCommitted:
-		return fate{known: true, commit: resp.Timestamp}, true
+		return finalOutcome{known: true, commit: resp.Timestamp}, true
 	}
-	return fate{known: true}, true
+	return finalOutcome{known: true}, true
 }
 
 // retry asks again while somebody waits.
 func (p *prepared) retry(_ int) {
-	if p.phase != locked && p.phase != inMemory || p.question.pending {
+	if p.phase != locked && p.phase != inMemory || p.anchorQuery.pending {
 		return
 	}
 	waits, ask := false, kv.AskQuery
@@ -240,21 +240,21 @@ func (p *prepared) retry(_ int) {
 		return ask != kv.AskWound
 	})
 	if waits {
-		p.in.inquire(p, ask)
+		p.in.queryAnchor(p, ask)
 	}
 }
 
 // watchEvery is after how long a lock is asked about even if nobody waits for it.
-const watchEvery = 5 * time.Second
+const lockQueryInterval = 5 * time.Second
 
 // tick looks at the locks that stay, so that none is left behind by an anchor that went away
 // (rule H9).
 func (pa *participant) tick() {
 	pa.dropUnclaimed()
-	old := pa.sink.Now().Add(-watchEvery)
+	old := pa.sink.Now().Add(-lockQueryInterval)
 	for p := pa.first; p != nil && p.arrived.at <= old; p = p.next {
-		if p.question.at <= old {
-			pa.inquire(p, kv.AskQuery)
+		if p.anchorQuery.at <= old {
+			pa.queryAnchor(p, kv.AskQuery)
 		}
 	}
 }
@@ -270,7 +270,7 @@ func (ds *distributed) lockedBelow(g kv.Timestamp) (found bool) {
 	for p := ds.participant.first; p != nil; p = p.next {
 		if p.oldest < g {
 			found = true
-			ds.participant.inquire(p, kv.AskQuery)
+			ds.participant.queryAnchor(p, kv.AskQuery)
 		}
 	}
 	return found

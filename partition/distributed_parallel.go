@@ -29,7 +29,7 @@ func (co *coordinator) stageAll(c *commit) {
 	co.undecided[c.req.ID] = c.timestamp
 	distributedOf(c).staging.begun = co.sink.Now()
 	co.proposals.Add(&stageEntry{c})
-	for i := range distributedOf(c).where {
+	for i := range distributedOf(c).participants {
 		stagePart{c}.retry(i)
 	}
 }
@@ -38,7 +38,7 @@ func (co *coordinator) stageAll(c *commit) {
 type stageEntry struct{ c *commit }
 
 func (e *stageEntry) EncodedLen() int {
-	return stageLen(&e.c.intent, &distributedOf(e.c).attempt, distributedOf(e.c).where)
+	return stageLen(&e.c.intent, &distributedOf(e.c).attempt, distributedOf(e.c).participants)
 }
 
 func (e *stageEntry) Append(dst []byte) []byte {
@@ -48,7 +48,7 @@ func (e *stageEntry) Append(dst []byte) []byte {
 func (e *stageEntry) Entry(size int) []byte { return e.c.intent.entry(e, size) }
 
 func (e *stageEntry) head(dst []byte) []byte {
-	return appendStageHeader(dst, &e.c.intent, &distributedOf(e.c).attempt, e.c.timestamp, distributedOf(e.c).where)
+	return appendStageHeader(dst, &e.c.intent, &distributedOf(e.c).attempt, e.c.timestamp, distributedOf(e.c).participants)
 }
 
 func (e *stageEntry) tail(dst []byte) []byte { return appendStageTail(dst, &e.c.intent) }
@@ -60,7 +60,7 @@ func (e *stageEntry) Committed() bool {
 	if e.c.phase < phaseCommitted { // else its timing was told
 		e.c.timer.End(distributedOf(e.c).in.sink.Now(), view.Agreeing)
 	}
-	distributedOf(e.c).in.count(e.c)
+	distributedOf(e.c).in.commitIfAllStaged(e.c)
 	return false // what waits for it waits for the decision
 }
 
@@ -74,7 +74,7 @@ func (s stagePart) retry(i int) {
 	if o.staging.decided || o.staging.acks.Has(i) {
 		return
 	}
-	distributedOf(s.c).in.remote.ask(stageRequest(&o.attempt, s.c.timestamp, o.where[i], false), s, i)
+	distributedOf(s.c).in.remote.ask(stageRequest(&o.attempt, s.c.timestamp, o.participants[i], false), s, i)
 }
 
 func stageRequest(a *kv.Attempt, c kv.Timestamp, to mvcc.Participant, recover bool) *kv.Request {
@@ -89,17 +89,17 @@ func (s stagePart) answered(i int, resp *kv.Response, err *kv.Error) {
 	case err == nil:
 		distributedOf(s.c).in.timeStaged(s.c, i, resp)
 		o.acks.Answered(i)
-		distributedOf(s.c).in.count(s.c)
+		distributedOf(s.c).in.commitIfAllStaged(s.c)
 	case err.Kind == kv.Aborted:
 		distributedOf(s.c).in.unstage(s.c)
 	default:
-		distributedOf(s.c).in.remote.later(s, i)
+		distributedOf(s.c).in.remote.retryLater(s, i)
 	}
 }
 
 // count commits a transaction of which all parts are durable: the client and reads are told at once, whoever would
 // resolve is not before the log says so (rules P5, P6).
-func (co *coordinator) count(c *commit) {
+func (co *coordinator) commitIfAllStaged(c *commit) {
 	s := distributedOf(c).staging
 	if s.decided || !s.acks.All() || !s.own {
 		return
@@ -107,13 +107,13 @@ func (co *coordinator) count(c *commit) {
 	s.decided = true
 	c.phase = phaseCommitted
 	co.commits.answerAll(c)
-	co.tellAskers(c, func(t *lead.Ticket) bool { return t.Reads })
-	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, commit: c.timestamp, where: distributedOf(c).where, guard: &c.guard})
+	co.notifyCommitted(c, func(t *lead.Ticket) bool { return t.Reads })
+	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, commit: c.timestamp, participants: distributedOf(c).participants, guard: &c.guard})
 }
 
 // tellAskers tells those who ask that a transaction is committed.
-func (co *coordinator) tellAskers(c *commit, which func(*lead.Ticket) bool) {
-	for p := &c.askers; *p != nil; {
+func (co *coordinator) notifyCommitted(c *commit, which func(*lead.Ticket) bool) {
+	for p := &c.outcomeWaiters; *p != nil; {
 		t := *p
 		if !which(t) {
 			p = &t.Copy
@@ -132,12 +132,12 @@ func (co *coordinator) unstage(c *commit) {
 
 // decision is the command that ends a staging at the anchor: STAGING becomes COMMITTED, or goes.
 type decision struct {
-	in      *coordinator
-	by      decider
-	attempt *kv.Attempt
-	commit  kv.Timestamp // c; 0: aborted
-	where   []mvcc.Participant
-	guard   *txn.Guard // of the own part
+	in           *coordinator
+	by           decider
+	attempt      *kv.Attempt
+	commit       kv.Timestamp // c; 0: aborted
+	participants []mvcc.Participant
+	guard        *txn.Guard // of the own part
 }
 
 // decider is whose staging it is: the coordinator's, or that of a later leader.
@@ -149,11 +149,11 @@ type decider interface {
 }
 
 func (d *decision) EncodedLen() int {
-	return command.RecordHeaderLen(d.attempt, d.where) + lockKeysLen(d.guard)
+	return command.RecordHeaderLen(d.attempt, d.participants) + lockKeysLen(d.guard)
 }
 
 func (d *decision) Append(dst []byte) []byte {
-	dst = command.AppendRecordHeader(dst, command.KindDecide, d.attempt, d.commit, d.where)
+	dst = command.AppendRecordHeader(dst, command.KindDecide, d.attempt, d.commit, d.participants)
 	return appendGuardKeys(dst, d.guard)
 }
 
@@ -169,17 +169,17 @@ func (d *decision) Applied() {
 
 // withdraw ends a staged commit that the log has aborted.
 func (co *coordinator) withdraw(c *commit, err *kv.Error) {
-	err = c.refused(err)
+	err = c.addTiming(err)
 	co.seen.Abort(c.req.ID, c.req.AsOf)
 	co.table.Withdraw(&c.guard)
 	co.commits.over(c)
-	for _, list := range []**lead.Ticket{&c.tickets, &c.askers} {
+	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
 		for t := *list; t != nil; t = t.Copy {
 			co.outcomes.answerAborted(t, err)
 		}
 		*list = nil
 	}
-	co.abandon(c)
+	co.abortParticipants(c)
 }
 
 // outcomeOfStaging answers for a commit whose parts are on their way, or there. Nobody kills it, and nobody who could
@@ -196,7 +196,7 @@ func (co *coordinator) outcomeOfStaging(t *lead.Ticket, q *kv.OutcomeOf, c *comm
 	default:
 		t.Reads = reads
 		co.requests.Add(t, t.ID, c)
-		t.Copy, c.askers = c.askers, t
+		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
 	}
 }
 

@@ -20,9 +20,9 @@ type participant struct {
 	remote      *remoteRequests
 	lockedReads *lockedReads
 
-	byID        map[kv.TxID]*prepared // never iterated
-	first, last *prepared             // in order of arrival
-	newestFate  kv.Timestamp          // the newest commit timestamp among the fates told in this term
+	byID         map[kv.TxID]*prepared // never iterated
+	first, last  *prepared             // in order of arrival
+	newestCommit kv.Timestamp          // the newest commit timestamp among the fates told in this term
 }
 
 // preparedPhase of a participant's part of a transaction. It only goes up.
@@ -46,17 +46,17 @@ type prepared struct {
 	in    *participant
 	phase preparedPhase
 	// oldest is what must not be below the GC threshold: s, or for blind ones what their client had observed (rule H3).
-	oldest     kv.Timestamp
-	tickets    *lead.Ticket // copies of the Prepare
-	resolves   *lead.Ticket // wait until the removal of the locks is in the log
-	readers    []*read      // wait until the locks are in the engine
-	fate       fate
-	since      since
-	question   question
-	arrived    arrival
-	staged     staged    // of a parallel commit
-	applies    bool      // its locks are on their way to the log, or from there to the engine
-	prev, next *prepared // in the order of arrival
+	oldest       kv.Timestamp
+	tickets      *lead.Ticket // copies of the Prepare
+	resolves     *lead.Ticket // wait until the removal of the locks is in the log
+	readers      []*read      // wait until the locks are in the engine
+	finalOutcome finalOutcome
+	since        since
+	anchorQuery  anchorQuery
+	arrived      arrival
+	staged       staged    // of a parallel commit
+	unapplied    bool      // its locks are on their way to the log, or from there to the engine
+	prev, next   *prepared // in the order of arrival
 }
 
 // arrival is how a prepare came here, or was found by a new leader.
@@ -79,7 +79,7 @@ type since struct {
 }
 
 func (pa *participant) sinceNow() since {
-	return since{at: pa.newestHere(), proven: pa.timestamps.answered}
+	return since{at: pa.newestKnown(), proven: pa.timestamps.answered}
 }
 
 // admitPrepare locks what a transaction reads and writes here (rule H3).
@@ -114,7 +114,7 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		return
 	}
 	p := &prepared{in: pa, Attempt: q.Attempt, arrived: arrival{at: pa.sink.Now(), unclaimed: q.Ahead}, staged: staged{inMemory: q.InMemory}}
-	p.question.at = p.arrived.at
+	p.anchorQuery.at = p.arrived.at
 	p.intent = intent{owner: p, req: &kv.Commit{Start: q.Start, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes}, locks: true, timer: pa.newTimer(req.Trace)}
 	p.oldest = q.Start
 	if p.oldest == 0 {
@@ -184,7 +184,7 @@ func (p *prepared) ready() {
 		p.in.hold(p)
 		return
 	}
-	p.phase, p.applies = locking, true
+	p.phase, p.unapplied = locking, true
 	p.timer.Begin(p.in.sink.Now())
 	p.in.proposals.Add(p)
 }
@@ -197,7 +197,7 @@ func (pa *participant) acknowledge(p *prepared) {
 }
 
 func (p *prepared) refuse(err *kv.Error) {
-	p.refused(err)
+	p.addTiming(err)
 	for t := p.in.dropPrepare(p); t != nil; t = t.Copy {
 		p.in.requests.Answer(t, nil, err)
 	}
@@ -205,8 +205,8 @@ func (p *prepared) refuse(err *kv.Error) {
 
 // refuseBy reveals what a key holds: so it is told once the version is applied and an entry of this
 // term, proposed now, has proved that this node leads.
-func (p *prepared) refuseBy(_ kv.Key, err *kv.Error) {
-	p.refused(err)
+func (p *prepared) refuseOnValue(_ kv.Key, err *kv.Error) {
+	p.addTiming(err)
 	p.in.proposals.Add(&barrier{in: p.in, tickets: p.in.dropPrepare(p), err: err})
 }
 
@@ -251,7 +251,7 @@ func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 	invariant.Check(p.phase < locking, "what is proposed is decided by the log alone: %v", p.ID)
 	p.phase, p.task = resolved, nil
 	pa.commits.release(&p.guard)
-	pa.moves(p)
+	pa.releaseClosing(p)
 	pa.admitted -= p.declared.bytes
 	pa.remove(p)
 	ts := p.tickets
@@ -271,7 +271,7 @@ func (p *prepared) Committed() bool {
 	p.phase = locked
 	p.timer.End(p.in.sink.Now(), view.Agreeing)
 	p.in.acknowledge(p)
-	if p.fate.known {
+	if p.finalOutcome.known {
 		p.in.resolve(p)
 	} else if p.staged.inMemory {
 		p.retry(0) // who came while it was on its way has not asked
@@ -282,7 +282,7 @@ func (p *prepared) Committed() bool {
 // Applied: the locks are in the engine, with what they hold.
 func (p *prepared) Applied() {
 	p.in.admitted -= p.declared.bytes
-	p.applies = false
+	p.unapplied = false
 	p.req, p.declared = nil, declared{}
 	for i := range p.guard.Latches {
 		p.guard.Latches[i].Write = txn.Pending{} // the engine has it
@@ -294,9 +294,9 @@ func (p *prepared) Applied() {
 }
 
 // newestHere is the newest timestamp that is known here: observed, or of a transaction whose fate was told.
-func (pa *participant) newestHere() kv.Timestamp { return max(pa.sink.Heard(), pa.newestFate) }
+func (pa *participant) newestKnown() kv.Timestamp { return max(pa.sink.Heard(), pa.newestCommit) }
 
-func (p *prepared) precedes() (bytes int, locks bool) {
+func (p *prepared) headerBytes() (bytes int, locks bool) {
 	return headBytes + command.RecordHeaderLen(&p.Attempt, nil), true
 }
 

@@ -63,7 +63,7 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 // D3), and what was acknowledged after the read's timestamp was drawn commits above it. So does what is unclaimed, if ever.
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
-	if !remote || p.arrived.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.fate.known || p.staged.ignored(p, r.at) {
+	if !remote || p.arrived.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
 		return
 	}
 	if r.conflicts == nil {
@@ -74,33 +74,33 @@ func noteLock(r *read, key kv.Key, g *txn.Guard) {
 
 // askFor asks the anchor of a transaction, once for a read (rule D8).
 func (lr *lockedReads) askFor(r *read, p *prepared) {
-	if _, done := conflictsOf(r).asked[p]; done || p.fate.known || p.staged.durable {
+	if _, done := conflictsOf(r).asked[p]; done || p.finalOutcome.known || p.staged.durable {
 		return
 	}
 	n := len(conflictsOf(r).asked)
 	conflictsOf(r).asked[p] = n
 	conflictsOf(r).left++
-	lockQuestion{lr, r, p}.ask(n)
+	lockQuery{lr, r, p}.ask(n)
 }
 
 // lockQuestion is a read's question about one transaction.
-type lockQuestion struct {
+type lockQuery struct {
 	in *lockedReads
 	r  *read
 	p  *prepared
 }
 
-func (q lockQuestion) ask(i int) {
+func (q lockQuery) ask(i int) {
 	at := q.r.at
 	if at == txn.Strong {
 		at = 0
 	}
-	q.in.remote.ask(q.in.participant.aboutTo(q.p, kv.AskRead, at), q, i)
+	q.in.remote.ask(q.in.participant.outcomeRequest(q.p, kv.AskRead, at), q, i)
 }
 
-func (q lockQuestion) waits() bool { return q.in.requests.Has(&q.r.ticket) }
+func (q lockQuery) waits() bool { return q.in.requests.Has(&q.r.ticket) }
 
-func (q lockQuestion) answered(i int, resp *kv.Response, err *kv.Error) {
+func (q lockQuery) answered(i int, resp *kv.Response, err *kv.Error) {
 	if !q.waits() {
 		return // canceled
 	}
@@ -108,10 +108,10 @@ func (q lockQuestion) answered(i int, resp *kv.Response, err *kv.Error) {
 		if !q.answeredStaged(i, resp, err) {
 			return
 		}
-	} else if f, ok := fateIn(resp, err); ok && q.p.phase == locked {
-		q.in.participant.learn(q.p, f)
-	} else if err != nil && q.p.phase == locked && !q.p.fate.known {
-		q.in.remote.later(q, i)
+	} else if f, ok := finalOutcomeOf(resp, err); ok && q.p.phase == locked {
+		q.in.participant.recordOutcome(q.p, f)
+	} else if err != nil && q.p.phase == locked && !q.p.finalOutcome.known {
+		q.in.remote.retryLater(q, i)
 		return
 	}
 	q.in.lockAnswered(q.r)
@@ -128,7 +128,7 @@ func (lr *lockedReads) lockAnswered(r *read) {
 	}
 }
 
-func (q lockQuestion) retry(i int) {
+func (q lockQuery) retry(i int) {
 	if q.waits() {
 		q.ask(i)
 	}
@@ -150,7 +150,7 @@ func (lr *lockedReads) serveRead(r *read) {
 
 // seen is when the holder of a lock committed, if the read must see that; else 0.
 func (k lockConflict) seen(r *read) kv.Timestamp {
-	c := k.p.fate.commit
+	c := k.p.finalOutcome.commit
 	if k.p.staged.durable {
 		c = k.p.staged.at
 	}
@@ -167,7 +167,7 @@ func (lr *lockedReads) awaitLocks(r *read) {
 		if k.p.phase == unlocking { // reads are cheaper without it
 			lr.sink.Hasten(lr.partition)
 		}
-		if k.p.applies && k.seen(r) != 0 {
+		if k.p.unapplied && k.seen(r) != 0 {
 			k.p.readers = append(k.p.readers, r)
 			conflictsOf(r).left++
 		}

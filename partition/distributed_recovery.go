@@ -23,27 +23,27 @@ type recoverer struct {
 // only the participants know (rule P9). The own part of the transaction is restored like that of a participant
 // whose anchor is here.
 type recovery struct {
-	in        *recoverer
-	attempt   kv.Attempt
-	timestamp kv.Timestamp
-	where     []mvcc.Participant
-	acks      *txn.AckSet  // participants whose part is durable
-	over      bool         // the entry that decides is on its way
-	tickets   *lead.Ticket // who waits for that
+	in           *recoverer
+	attempt      kv.Attempt
+	timestamp    kv.Timestamp
+	participants []mvcc.Participant
+	acks         *txn.AckSet  // participants whose part is durable
+	over         bool         // the entry that decides is on its way
+	tickets      *lead.Ticket // who waits for that
 }
 
 // recover asks all participants. What they have not staged by then they never will.
 func (rc *recoverer) recover(k *mvcc.Record) {
-	r := &recovery{in: rc, attempt: k.Attempt, timestamp: k.Timestamp, where: k.Participants, acks: txn.NewAckSet(len(k.Participants))}
+	r := &recovery{in: rc, attempt: k.Attempt, timestamp: k.Timestamp, participants: k.Participants, acks: txn.NewAckSet(len(k.Participants))}
 	rc.recoveries[k.ID], rc.coordinator.undecided[k.ID] = r, k.Timestamp
-	for i := range r.where {
+	for i := range r.participants {
 		r.retry(i)
 	}
 }
 
 func (r *recovery) retry(i int) {
 	if !r.over && !r.acks.Has(i) {
-		r.in.remote.ask(stageRequest(&r.attempt, r.timestamp, r.where[i], true), r, i)
+		r.in.remote.ask(stageRequest(&r.attempt, r.timestamp, r.participants[i], true), r, i)
 	}
 }
 
@@ -56,7 +56,7 @@ func (r *recovery) answered(i int, _ *kv.Response, err *kv.Error) {
 	case err.Kind == kv.Aborted:
 		r.decide(0)
 	default:
-		r.in.remote.later(r, i)
+		r.in.remote.retryLater(r, i)
 	}
 }
 
@@ -64,7 +64,7 @@ func (r *recovery) decide(commit kv.Timestamp) {
 	r.over = true
 	d := &decision{in: r.in.coordinator, by: r, attempt: &r.attempt, commit: commit, guard: &txn.Guard{}}
 	if commit != 0 {
-		d.where = r.where
+		d.participants = r.participants
 	}
 	if p := r.in.participant.byID[r.attempt.ID]; p != nil {
 		d.guard = &p.guard
@@ -79,7 +79,7 @@ func (r *recovery) decided(committed bool) {
 	delete(r.in.recoveries, r.attempt.ID)
 	if p := r.in.participant.byID[r.attempt.ID]; p != nil {
 		if committed {
-			p.fate.commit = r.timestamp
+			p.finalOutcome.commit = r.timestamp
 		}
 		(&resolution{p: p}).Applied()
 	}
@@ -93,11 +93,11 @@ func (r *recovery) decided(committed bool) {
 	}
 	r.tickets = nil
 	if committed {
-		r.in.resolver.add(&record{in: r.in.resolver, attempt: r.attempt, timestamp: r.timestamp, where: r.where, acks: txn.NewAckSet(len(r.where))})
+		r.in.resolver.add(&record{in: r.in.resolver, attempt: r.attempt, timestamp: r.timestamp, participants: r.participants, acks: txn.NewAckSet(len(r.participants))})
 		return
 	}
-	for i := range r.where {
-		r.in.remote.ask(&kv.Request{Partition: r.where[i].Partition, Resolve: &kv.Resolve{ID: r.attempt.ID}}, nil, i)
+	for i := range r.participants {
+		r.in.remote.ask(&kv.Request{Partition: r.participants[i].Partition, Resolve: &kv.Resolve{ID: r.attempt.ID}}, nil, i)
 	}
 }
 
@@ -146,7 +146,7 @@ func (rc *recoverer) restore() {
 
 func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 	if r.Err != nil {
-		x.in.remote.later(x, 0)
+		x.in.remote.retryLater(x, 0)
 		return
 	}
 	x.in.restoring = false
@@ -160,7 +160,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 			x.in.recover(k)
 			continue
 		}
-		x.in.resolver.add(&record{in: x.in.resolver, attempt: k.Attempt, timestamp: k.Timestamp, where: k.Participants, acks: txn.NewAckSet(len(k.Participants))})
+		x.in.resolver.add(&record{in: x.in.resolver, attempt: k.Attempt, timestamp: k.Timestamp, participants: k.Participants, acks: txn.NewAckSet(len(k.Participants))})
 	}
 	x.in.partition.lead.unpark()
 }
@@ -174,7 +174,7 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock) {
 		p := pa.byID[k.ID]
 		if p == nil {
 			p = &prepared{in: pa, Attempt: k.Attempt, phase: locked, arrived: arrival{at: pa.sink.Now()}, staged: staged{inMemory: k.Staged != 0, at: k.Staged}}
-			p.question.at = p.arrived.at
+			p.anchorQuery.at = p.arrived.at
 			p.owner = p // and oldest is 0: when it read is not known, it may have been long ago
 			p.guard.Owner = &p.intent
 			pa.add(p)
@@ -187,6 +187,6 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock) {
 	}
 	for p := pa.first; p != nil; p = p.next {
 		pa.table.Restore(&p.guard)
-		pa.inquire(p, kv.AskQuery) // its fate may have been told to the leader before
+		pa.queryAnchor(p, kv.AskQuery) // its fate may have been told to the leader before
 	}
 }

@@ -17,16 +17,16 @@ type resolver struct {
 // record tells the participants of a commit that its entry is in the log here, until all have
 // confirmed; then the record goes (rules H7, H8).
 type record struct {
-	in        *resolver
-	attempt   kv.Attempt
-	timestamp kv.Timestamp
-	where     []mvcc.Participant
-	acks      *txn.AckSet // who has confirmed
+	in           *resolver
+	attempt      kv.Attempt
+	timestamp    kv.Timestamp
+	participants []mvcc.Participant
+	acks         *txn.AckSet // who has confirmed
 }
 
 func (rv *resolver) add(r *record) {
 	rv.records[r.attempt.ID] = r
-	for i := range r.where {
+	for i := range r.participants {
 		r.retry(i)
 	}
 }
@@ -34,7 +34,7 @@ func (rv *resolver) add(r *record) {
 func (r *record) retry(i int) {
 	if !r.acks.Has(i) {
 		r.in.remote.ask(&kv.Request{
-			Partition: r.where[i].Partition,
+			Partition: r.participants[i].Partition,
 			Resolve:   &kv.Resolve{ID: r.attempt.ID, Commit: r.timestamp},
 		}, r, i)
 	}
@@ -42,7 +42,7 @@ func (r *record) retry(i int) {
 
 func (r *record) answered(i int, _ *kv.Response, err *kv.Error) {
 	if err != nil {
-		r.in.remote.later(r, i)
+		r.in.remote.retryLater(r, i)
 		return
 	}
 	if r.acks.Answered(i) {

@@ -18,8 +18,8 @@ type staged struct {
 	at       kv.Timestamp // c, once it is on its way to the log; 0: not yet
 	// durable: the anchor has told a read that all parts are durable. So it is committed, but to resolve
 	// it is not allowed before the anchor's log says so (rule P6).
-	durable bool
-	stays   uint64 // number of the closing that waits, or has waited, for it; 0: none
+	durable       bool
+	closingNumber uint64 // number of the closing that waits, or has waited, for it; 0: none
 }
 
 // hold acknowledges what is locked in memory and validated (rule P1). Nothing of it outlives this term.
@@ -48,8 +48,8 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 		pa.sink.Reply(id, p.acknowledgement(), nil)
 	case p != nil && p.staged.at == q.Commit && p.phase == locking:
 		pa.awaitStaged(p, id)
-	case q.Recover, p == nil, p.phase != inMemory, q.Term != pa.term, pa.closedAt(q.Commit), p.isOver(q.Commit):
-		pa.sayNever(id, q, p)
+	case q.Recover, p == nil, p.phase != inMemory, q.Term != pa.term, pa.closedAt(q.Commit), p.alreadyResolved(q.Commit):
+		pa.refuseStage(id, q, p)
 	default:
 		pa.stage(p, id, q.Commit)
 	}
@@ -64,7 +64,7 @@ func (pa *participant) closedAt(c kv.Timestamp) bool {
 // isOver reports whether what is locked in memory is a late copy, of a transaction that was resolved here at c: then
 // this leader was told of c before. The timestamp of one that is not over was drawn after its lock was
 // acknowledged, so above all that was observed then (rule B2).
-func (p *prepared) isOver(c kv.Timestamp) bool {
+func (p *prepared) alreadyResolved(c kv.Timestamp) bool {
 	return c <= p.since.at
 }
 
@@ -72,8 +72,8 @@ func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
 	if c <= p.declared.newest {
 		invariant.Violated("a timestamp is above all versions under its locks (rule B4): %d, %d", c, p.declared.newest)
 	}
-	p.phase, p.applies, p.staged.at, p.timer = locking, true, c, p.timer.Again(pa.sink.Now())
-	pa.moves(p)
+	p.phase, p.unapplied, p.staged.at, p.timer = locking, true, c, p.timer.Again(pa.sink.Now())
+	pa.releaseClosing(p)
 	pa.awaitStaged(p, id)
 	pa.proposals.Add(p)
 }
@@ -86,7 +86,7 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 
 // sayNever promises that a transaction will not be staged here in the term that was named: who counts on
 // that may abort it, while a deposed coordinator still counts acknowledgements (rule P7).
-func (pa *participant) sayNever(id RequestID, q *kv.Stage, p *prepared) {
+func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
 	if q.Term == pa.term {
 		if pa.seen.Full(pa.sink.Heard()) {
 			pa.sink.Reply(id, nil, pa.overloaded("commits of the last moments", pa.opts.SeenIDsMax))
@@ -108,31 +108,31 @@ func (s *staged) ignored(p *prepared, at kv.Timestamp) bool {
 
 // answeredStaged takes the answer to a read's question about a part of a parallel commit. It reports false if
 // the read has to ask again.
-func (q lockQuestion) answeredStaged(i int, resp *kv.Response, err *kv.Error) bool {
+func (q lockQuery) answeredStaged(i int, resp *kv.Response, err *kv.Error) bool {
 	p := q.p
-	f, ok := fateIn(resp, err)
+	f, ok := finalOutcomeOf(resp, err)
 	switch {
-	case p.phase > locked || p.fate.known:
+	case p.phase > locked || p.finalOutcome.known:
 	case ok && f.commit != 0 && p.phase != inMemory:
 		p.staged.durable = true
 	case ok:
-		q.in.participant.learn(p, f)
+		q.in.participant.recordOutcome(p, f)
 	case err != nil:
-		q.in.remote.later(q, i)
+		q.in.remote.retryLater(q, i)
 		return false
 	}
 	return true
 }
 
 // stageLen is the length of a stage: its header, its writes, its tail.
-func stageLen(x *intent, a *kv.Attempt, where []mvcc.Participant) int {
-	return command.RecordHeaderLen(a, where) + command.UvarintLen(uint64(len(x.guard.Latches))) + bodyLen(x)
+func stageLen(x *intent, a *kv.Attempt, participants []mvcc.Participant) int {
+	return command.RecordHeaderLen(a, participants) + command.UvarintLen(uint64(len(x.guard.Latches))) + bodyLen(x)
 }
 
 // appendStageHeader encodes what precedes the writes of a transaction's part of this partition, which goes into the log
 // with all its locks; at the anchor where names the others.
-func appendStageHeader(dst []byte, x *intent, a *kv.Attempt, c kv.Timestamp, where []mvcc.Participant) []byte {
-	dst = command.AppendRecordHeader(dst, command.KindStage, a, c, where)
+func appendStageHeader(dst []byte, x *intent, a *kv.Attempt, c kv.Timestamp, participants []mvcc.Participant) []byte {
+	dst = command.AppendRecordHeader(dst, command.KindStage, a, c, participants)
 	return binary.AppendUvarint(dst, uint64(len(x.guard.Latches)))
 }
 
@@ -147,8 +147,8 @@ func appendStageTail(dst []byte, x *intent) []byte {
 }
 
 // moves notes that a lock in memory is staged, or goes.
-func (pa *participant) moves(p *prepared) {
-	if c := &pa.timestamps.closing; p.staged.stays == c.number && c.staying > 0 {
-		c.staying--
+func (pa *participant) releaseClosing(p *prepared) {
+	if c := &pa.timestamps.closing; p.staged.closingNumber == c.number && c.inMemoryLocks > 0 {
+		c.inMemoryLocks--
 	}
 }

@@ -98,17 +98,17 @@ func (c *commit) status() kv.TransactionStatus {
 	s := statusOf("coordinator", coordinatorStates[c.phase], &distributedOf(c).attempt, time.Duration(c.in.sink.Now()-c.first.Arrived))
 	switch o := distributedOf(c); {
 	case c.phase == phasePreparing:
-		s.Missing = missing(o.where, o.acks)
+		s.Missing = missing(o.participants, o.acks)
 	case o.staging != nil && c.phase >= phaseQueued && c.phase < phaseCommitted:
-		s.State, s.Missing = "staging", missing(o.where, o.staging.acks)
+		s.State, s.Missing = "staging", missing(o.participants, o.staging.acks)
 	}
 	return s
 }
 
-func missing(where []mvcc.Participant, acks *txn.AckSet) (ids []kv.PartitionID) {
-	for i := range where {
+func missing(participants []mvcc.Participant, acks *txn.AckSet) (ids []kv.PartitionID) {
+	for i := range participants {
 		if !acks.Has(i) {
-			ids = append(ids, where[i].Partition)
+			ids = append(ids, participants[i].Partition)
 		}
 	}
 	return ids
@@ -130,13 +130,13 @@ func (p *prepared) status() kv.TransactionStatus {
 
 func (r *record) status() kv.TransactionStatus {
 	s := statusOf("resolver", "resolving", &r.attempt, r.in.observedSince(r.timestamp))
-	s.Missing = missing(r.where, r.acks)
+	s.Missing = missing(r.participants, r.acks)
 	return s
 }
 
 func (r *recovery) status() kv.TransactionStatus {
 	s := statusOf("coordinator", "recovering", &r.attempt, r.in.observedSince(r.timestamp))
-	s.Missing = missing(r.where, r.acks)
+	s.Missing = missing(r.participants, r.acks)
 	return s
 }
 

@@ -10,12 +10,12 @@ import (
 // timePart notes what a participant says of its time that has acknowledged or refused; a late one does not matter any more.
 func (co *coordinator) timePart(c *commit, i int, resp *kv.Response, err *kv.Error) {
 	t := c.timer
-	if t == nil || c.phase != phasePreparing || err != nil && passing(err) {
+	if t == nil || c.phase != phasePreparing || err != nil && retryable(err) {
 		return
 	}
 	p := partTiming(t, c, i)
 	p.Elapsed = time.Duration(co.sink.Now() - t.Admitted)
-	told := toldBy(resp, err)
+	told := reportedTiming(resp, err)
 	p.Node, p.Spent = told.Node, told.Spent
 }
 
@@ -27,7 +27,7 @@ func (co *coordinator) timeStaged(c *commit, i int, resp *kv.Response) {
 	}
 	p := partTiming(t, c, i)
 	p.Staged = time.Duration(co.sink.Now() - distributedOf(c).staging.begun)
-	if told := toldBy(resp, nil); told.Node != 0 {
+	if told := reportedTiming(resp, nil); told.Node != 0 {
 		p.Node, p.Spent = told.Node, told.Spent
 	}
 }
@@ -43,7 +43,7 @@ func partTiming(t *view.Timer, c *commit, i int) *kv.PartTiming {
 }
 
 // refused puts into the error that ends a prepare what that has waited for by now.
-func (p *prepared) refused(err *kv.Error) {
+func (p *prepared) addTiming(err *kv.Error) {
 	err.Partition = p.in.id
 	if p.phase == preparing && p.task == nil {
 		p.timer.End(p.in.sink.Now(), view.Waiting)
@@ -52,7 +52,7 @@ func (p *prepared) refused(err *kv.Error) {
 }
 
 // toldBy is the timing in an answer, all zero if there is none.
-func toldBy(resp *kv.Response, err *kv.Error) (told kv.Timing) {
+func reportedTiming(resp *kv.Response, err *kv.Error) (told kv.Timing) {
 	switch {
 	case err != nil && err.Timing != nil:
 		return *err.Timing

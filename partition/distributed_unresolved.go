@@ -51,9 +51,9 @@ func (p *Partition) Unresolved() kv.Unresolved {
 	}
 	for _, a := range ds.anchoredFor(unresolvedAfter) {
 		u.Count, u.Age = u.Count+1, max(u.Age, ds.observedSince(a.timestamp))
-		for i := range a.where {
+		for i := range a.participants {
 			if !a.acks.Has(i) {
-				awaited[a.where[i].Span.Start.Keyspace()] = true
+				awaited[a.participants[i].Span.Start.Keyspace()] = true
 			}
 		}
 	}
@@ -64,18 +64,18 @@ func (p *Partition) Unresolved() kv.Unresolved {
 
 // anchored is a transaction whose record is here and awaits responses from its participants.
 type anchored struct {
-	attempt   *kv.Attempt
-	timestamp kv.Timestamp
-	where     []mvcc.Participant
-	acks      *txn.AckSet
-	asker     remoteAsker // a *record, a *recovery or a stagePart
+	attempt      *kv.Attempt
+	timestamp    kv.Timestamp
+	participants []mvcc.Participant
+	acks         *txn.AckSet
+	asker        remoteCaller // a *record, a *recovery or a stagePart
 }
 
 // anchoredFor returns those whose commit timestamp has at least the given age, ordered by id.
 func (ds *distributed) anchoredFor(age time.Duration) (all []anchored) {
 	for _, r := range ds.resolver.records {
 		if ds.observedSince(r.timestamp) >= age {
-			all = append(all, anchored{&r.attempt, r.timestamp, r.where, r.acks, r})
+			all = append(all, anchored{&r.attempt, r.timestamp, r.participants, r.acks, r})
 		}
 	}
 	for id, at := range ds.coordinator.undecided {
@@ -83,10 +83,10 @@ func (ds *distributed) anchoredFor(age time.Duration) (all []anchored) {
 			continue
 		}
 		if r := ds.recoverer.recoveries[id]; r != nil {
-			all = append(all, anchored{&r.attempt, at, r.where, r.acks, r})
+			all = append(all, anchored{&r.attempt, at, r.participants, r.acks, r})
 		} else if c, ok := ds.seen.Look(id).Owner.(*commit); ok {
 			o := distributedOf(c)
-			all = append(all, anchored{&o.attempt, at, o.where, o.staging.acks, stagePart{c}})
+			all = append(all, anchored{&o.attempt, at, o.participants, o.staging.acks, stagePart{c}})
 		}
 	}
 	slices.SortFunc(all, func(a, b anchored) int { return bytes.Compare(a.attempt.ID[:], b.attempt.ID[:]) })
@@ -102,7 +102,7 @@ func (p *Partition) Settle(s *kv.Settlement) {
 	ds := l.distributed.(*distributed)
 	for i := range s.Saved {
 		if x := ds.participant.byID[s.Saved[i].ID]; x != nil && bytes.Equal(x.unsaved(), s.Saved[i].Key) {
-			x.question.saved++
+			x.anchorQuery.saved++
 		}
 	}
 	locks := ds.participant.settle(s)
@@ -117,8 +117,8 @@ func (p *Partition) Settle(s *kv.Settlement) {
 
 // unsaved is the key of the next exclusive lock that the core has not saved, or nil if there is none.
 func (p *prepared) unsaved() kv.Key {
-	for ; p.question.saved < len(p.guard.Latches); p.question.saved++ {
-		if x := &p.guard.Latches[p.question.saved]; x.Mode != txn.Shared {
+	for ; p.anchorQuery.saved < len(p.guard.Latches); p.anchorQuery.saved++ {
+		if x := &p.guard.Latches[p.anchorQuery.saved]; x.Mode != txn.Shared {
 			return x.Span.Start
 		}
 	}
@@ -138,11 +138,11 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 		case !drained && !slices.Contains(s.Undrained, anchor):
 		case p.arrived.unclaimed, p.phase != locked && p.phase != inMemory:
 		case p.staged.durable: // the anchor has told a read that it committed
-			pa.learn(p, fate{known: true, commit: p.staged.at})
+			pa.recordOutcome(p, finalOutcome{known: true, commit: p.staged.at})
 		case drained, p.phase == inMemory, p.unsaved() == nil:
-			pa.learn(p, fate{known: true})
-		case !p.applies:
-			for i := p.question.saved; i < len(p.guard.Latches) && room > 0; i++ {
+			pa.recordOutcome(p, finalOutcome{known: true})
+		case !p.unapplied:
+			for i := p.anchorQuery.saved; i < len(p.guard.Latches) && room > 0; i++ {
 				if x := &p.guard.Latches[i]; x.Mode != txn.Shared {
 					w := kv.LostWrite{ID: p.ID, AsOf: p.AsOf, Dropped: anchor, Key: x.Span.Start}
 					unsaved, room = append(unsaved, w), room-w.Bytes()
@@ -160,8 +160,8 @@ func (ds *distributed) settleRecords(s *kv.Settlement) (unsaved []kv.LostWrite) 
 	for _, a := range ds.anchoredFor(unresolvedAfter) {
 		_, committed := a.asker.(*record)
 		_, recovering := a.asker.(*recovery)
-		for i := range a.where {
-			k := a.where[i].Span.Start.Keyspace()
+		for i := range a.participants {
+			k := a.participants[i].Span.Start.Keyspace()
 			drained := slices.Contains(s.Drained, k)
 			switch {
 			case a.acks.Has(i), !drained && !slices.Contains(s.Undrained, k):

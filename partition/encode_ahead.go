@@ -16,7 +16,7 @@ import (
 // the timestamp, is put before it when the command is taken for the log, into room that was left there.
 
 // writing is a command whose writes may be encoded ahead.
-type writing interface {
+type preEncodable interface {
 	lead.Proposal
 	// head appends what precedes the writes, tail what follows them.
 	head(dst []byte) []byte
@@ -24,13 +24,13 @@ type writing interface {
 }
 
 // evaluatedWell goes on with an intent that may be done, a large one once its writes are encoded.
-func (in *intents) evaluatedWell(x *intent) {
+func (in *intents) finishEvaluation(x *intent) {
 	if x.declared.bytes < in.opts.EncodeAheadBytes {
 		x.owner.ready()
 		return
 	}
 	a := &view.Ahead{Writes: x.req.Writes, Values: x.declared.values}
-	if a.Room, a.Locks = x.owner.precedes(); a.Room == 0 {
+	if a.Room, a.Locks = x.owner.headerBytes(); a.Room == 0 {
 		x.owner.ready()
 		return
 	}
@@ -58,7 +58,7 @@ func bodyLen(x *intent) (n int) {
 }
 
 // entry makes an entry of one command whose writes were encoded ahead, without copying them; nil: they were not.
-func (x *intent) entry(c writing, size int) []byte {
+func (x *intent) entry(c preEncodable, size int) []byte {
 	if x.encoded == nil {
 		return nil
 	}

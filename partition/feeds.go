@@ -24,7 +24,7 @@ type feeds struct {
 
 // feedsForgotten is how long a version is remembered for feeds, and after how long without a feed none is. Those that keep up ask for
 // less: so a node whose partitions are all followed has what was written in that time in memory, however many they are.
-const feedsForgotten = 10 * time.Second
+const feedRetention = 10 * time.Second
 
 // waitingFeed is a feed that waits for a change.
 type waitingFeed struct {
@@ -65,7 +65,7 @@ func (fs *feeds) read(id RequestID, req *kv.Request) {
 		r.at = heard
 	}
 	if r.at == 0 {
-		fs.reads.drawForRead(r, id)
+		fs.reads.requestTimestamp(r, id)
 		return
 	}
 	fs.reads.readAt(r, id, 0)
@@ -92,7 +92,7 @@ func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 		if at <= w.req.Scan.Feed.After || !slices.ContainsFunc(g.Latches, func(l txn.Latch) bool { return l.Mode != txn.Shared && w.req.Scan.Span.Contains(l.Span.Start) }) {
 			return false
 		}
-		w.goOn()
+		w.resume()
 		return true
 	})
 }
@@ -111,7 +111,7 @@ func (fs *feeds) applied(g *txn.Guard, at kv.Timestamp) {
 }
 
 // goOn makes a read of a feed that has waited.
-func (w *waitingFeed) goOn() {
+func (w *waitingFeed) resume() {
 	w.in.requests.Remove(&w.ticket)
 	w.in.read(w.ticket.ID, w.req)
 }
@@ -123,13 +123,13 @@ func (fs *feeds) tick() {
 		if w.until > now {
 			return false
 		}
-		w.goOn()
+		w.resume()
 		return true
 	})
-	if fs.on && fs.recent.since != 0 && len(fs.waiting) == 0 && now >= fs.asked.Add(feedsForgotten) {
+	if fs.on && fs.recent.since != 0 && len(fs.waiting) == 0 && now >= fs.asked.Add(feedRetention) {
 		fs.on, fs.recent = false, recentWrites{}
 	}
-	if old := fs.sink.Heard().UnixMillis() - feedsForgotten.Milliseconds(); old > 0 {
+	if old := fs.sink.Heard().UnixMillis() - feedRetention.Milliseconds(); old > 0 {
 		fs.recent.forget(kv.MakeTimestamp(old, 0))
 	}
 }

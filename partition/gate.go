@@ -11,10 +11,10 @@ import (
 // gate keeps requests away from the keys that a split takes from the partition (docs/design/splits.md),
 // and new work away from a sealed partition.
 type gate struct {
-	seal  sealPhase
-	phase gatePhase
-	keys  kv.Span
-	gone  []*kv.Descriptor // the partitions that were split off last, for those who still ask here
+	seal     sealPhase
+	phase    gatePhase
+	keys     kv.Span
+	splitOff []*kv.Descriptor // the partitions that were split off last, for those who still ask here
 }
 
 type gatePhase uint8
@@ -25,7 +25,7 @@ const (
 	gateShut               // nothing is answered there: the cut may be committed, and another leader may have the keys
 )
 
-const goneMax = 4
+const splitOffMax = 4
 
 // Drain begins a split at a key: new writes from there on are held back, until Reopen.
 func (p *Partition) Drain(from kv.Key) {
@@ -41,7 +41,7 @@ func (p *Partition) Shut() (left string) {
 	if l.gate.seal != unsealed {
 		return "the drop of its keyspace"
 	}
-	if left = l.underWay(l.gate.keys); left != "" {
+	if left = l.describeInFlight(l.gate.keys); left != "" {
 		l.proposals.FlushDeferred()
 		l.sink.Hasten(p)
 		return left
@@ -60,14 +60,14 @@ func (p *Partition) Reopen(upper *kv.Descriptor) {
 	}
 	l.gate.phase = gateOpen
 	if upper != nil {
-		l.gate.gone = append([]*kv.Descriptor{upper}, l.gate.gone[:min(len(l.gate.gone), goneMax-1)]...)
+		l.gate.splitOff = append([]*kv.Descriptor{upper}, l.gate.splitOff[:min(len(l.gate.splitOff), splitOffMax-1)]...)
 	}
 	l.unpark()
 	l.run()
 }
 
 // underWay names something that has begun in a span and is not at its end; "" if there is nothing.
-func (l *leader) underWay(s kv.Span) string {
+func (l *leader) describeInFlight(s kv.Span) string {
 	if l.restoring {
 		return "the locks that earlier leaders have left"
 	}
@@ -82,7 +82,7 @@ func (l *leader) underWay(s kv.Span) string {
 }
 
 // holdsBack reports whether a request has to wait at the gate. Whatever helps to end what runs passes while it drains.
-func (l *leader) holdsBack(q *kv.Request) bool {
+func (l *leader) mustPark(q *kv.Request) bool {
 	switch {
 	case l.gate.phase == gateOpen || !touches(q, l.gate.keys):
 		return false

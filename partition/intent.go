@@ -37,10 +37,10 @@ type intentOwner interface {
 	// refuse: it can not be done.
 	refuse(err *kv.Error)
 	// refuseBy: it can not be done because of what a key holds.
-	refuseBy(key kv.Key, err *kv.Error)
+	refuseOnValue(key kv.Key, err *kv.Error)
 	transaction() (kv.TxID, kv.Age)
 	// precedes is how many bytes may precede its writes in an entry of the log, 0 if it writes nothing, and whether they are locks there.
-	precedes() (bytes int, locks bool)
+	headerBytes() (bytes int, locks bool)
 	// awaited: another one waits for the locks (rule F1).
 	awaited(waiter *intent)
 }
@@ -58,7 +58,9 @@ type declared struct {
 // latched together with what lies between them. What is validated stays exact.
 const spansLatchedMax = 16
 
-func plain(w *kv.Write) bool { return w.Kind != kv.WriteAdd && w.Expect.Kind == kv.ExpectNothing }
+func isBlindWrite(w *kv.Write) bool {
+	return w.Kind != kv.WriteAdd && w.Expect.Kind == kv.ExpectNothing
+}
 
 // declare makes the guard: writes exclusive, reads shared, each key once, in key order. Writes of ahead bytes and more are
 // encoded before they are proposed; meanwhile no blind write may overtake them.
@@ -67,7 +69,7 @@ func (x *intent) declare(ahead int) *kv.Error {
 	x.declared.blind = len(x.req.Reads) == 0 && len(x.req.Spans) == 0
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
-		x.declared.blind = x.declared.blind && plain(w)
+		x.declared.blind = x.declared.blind && isBlindWrite(w)
 		x.declared.bytes += len(w.Key) + len(w.Value)
 	}
 	if len(x.req.Writes) == 1 && len(x.req.Reads) == 0 && len(x.req.Spans) == 0 {

@@ -26,7 +26,7 @@ func (in *intents) granted(x *intent) {
 	}
 	for holder := in.table.Blocker(&x.guard); holder != nil; holder = in.table.Blocker(&x.guard) {
 		h := holder.Owner.(*intent)
-		if k, ok := h.owner.(*claim); ok && in.claims.pass(k, x) {
+		if k, ok := h.owner.(*claim); ok && in.claims.resolveConflict(k, x) {
 			continue
 		} else if !ok {
 			in.table.Wait(&x.guard, holder)
@@ -36,7 +36,7 @@ func (in *intents) granted(x *intent) {
 	}
 	x.timer.End(in.sink.Now(), view.Waiting)
 	if x.declared.blind {
-		in.evaluatedWell(x)
+		in.finishEvaluation(x)
 		return
 	}
 	in.evaluate(x)
@@ -58,7 +58,7 @@ func (in *intents) evaluate(x *intent) {
 	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: x.req.Spans}
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
-		if plain(w) {
+		if isBlindWrite(w) {
 			continue
 		}
 		p, ok := in.table.Newest(w.Key)
@@ -68,12 +68,12 @@ func (in *intents) evaluate(x *intent) {
 		}
 		v := view.FoundVersion{Timestamp: p.Timestamp, Value: p.Value, Tombstone: p.Tombstone}
 		if err := x.resolve(i, &v); err != nil {
-			x.owner.refuseBy(w.Key, err)
+			x.owner.refuseOnValue(w.Key, err)
 			return
 		}
 	}
 	if len(ev.Newest) == 0 && len(ev.Keys) == 0 && len(ev.Spans) == 0 {
-		in.evaluatedWell(x)
+		in.finishEvaluation(x)
 		return
 	}
 	x.in = in
@@ -113,11 +113,11 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		v := &r.Versions[next]
 		next++
 		if err := x.resolve(i, v); err != nil {
-			x.owner.refuseBy(w.Key, err)
+			x.owner.refuseOnValue(w.Key, err)
 			return
 		}
 	}
-	x.in.evaluatedWell(x)
+	x.in.finishEvaluation(x)
 }
 
 // pendingConflict is a read key with a pending version that the reads did not see.

@@ -19,7 +19,7 @@ type distributedLayer interface {
 	join(id kv.TxID, t *lead.Ticket) bool                                 // false: nobody is finding out what became of it
 	anchoredIn(s kv.Span) string                                          // names a transaction whose record lies there; "": there is none
 	lockedBelow(g kv.Timestamp) bool
-	stay(closing uint64) int // locks in memory for which a closing waits
+	markInMemoryLocks(closing uint64) int // locks in memory for which a closing waits
 	len() int
 }
 
@@ -33,6 +33,6 @@ type coordination interface {
 	asked(t *lead.Ticket, q *kv.OutcomeOf) (own bool)
 	encodedLen() int // of what precedes its versions in the log
 	append(dst []byte) []byte
-	precedes() (bytes int, locks bool) // as of an intentOwner
-	waits() bool                       // for the others
+	headerBytes() (bytes int, locks bool) // as of an intentOwner
+	waits() bool                          // for the others
 }

@@ -66,7 +66,7 @@ func (l *leader) park(id RequestID, req *kv.Request) {
 // unpark admits the parked requests that need not wait any more.
 func (l *leader) unpark() {
 	for _, t := range slices.Collect(l.requests.All()) { // to admit one may answer others
-		if p, ok := t.Work.(*parked); ok && !l.restoring && !l.holdsBack(p.req) {
+		if p, ok := t.Work.(*parked); ok && !l.restoring && !l.mustPark(p.req) {
 			l.requests.Remove(t)
 			l.admit(t.ID, p.req)
 		}

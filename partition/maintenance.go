@@ -14,7 +14,7 @@ func (p *Partition) ProposeGC(g kv.Timestamp) bool {
 		return false
 	}
 	l.retained.gcProposed = g // counts at once (rule C3)
-	l.proposals.Add(&mark{command.Command{Kind: command.KindGC, Timestamp: g}})
+	l.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindGC, Timestamp: g}})
 	return true
 }
 
@@ -26,7 +26,7 @@ func (p *Partition) ProposeHorizon(h kv.Timestamp) bool {
 		return false
 	}
 	l.retained.horizonProposed = h
-	l.proposals.Add(&mark{command.Command{Kind: command.KindHorizon, Timestamp: h}})
+	l.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindHorizon, Timestamp: h}})
 	return true
 }
 
@@ -36,7 +36,7 @@ func (p *Partition) ProposeDigest(id uint64) bool {
 	if p.lead == nil {
 		return false
 	}
-	p.lead.proposals.Add(&mark{command.Command{Kind: command.KindDigest, Digest: id}})
+	p.lead.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindDigest, Digest: id}})
 	return true
 }
 
@@ -46,14 +46,14 @@ func (p *Partition) ProposeDescriptor(d *kv.Descriptor, replaces kv.Generation) 
 	if p.lead == nil {
 		return false
 	}
-	p.lead.proposals.Add(&mark{command.Command{Kind: command.KindDescriptor, Descriptor: d, Generation: replaces}})
+	p.lead.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindDescriptor, Descriptor: d, Generation: replaces}})
 	return true
 }
 
 // mark is a command that concerns nobody once it is proposed.
-type mark struct{ command.Command }
+type maintenanceCommand struct{ command.Command }
 
-func (m *mark) EncodedLen() int {
+func (m *maintenanceCommand) EncodedLen() int {
 	switch m.Kind {
 	case command.KindGC, command.KindHorizon, command.KindDigest:
 		return command.TimestampBytes
@@ -61,10 +61,10 @@ func (m *mark) EncodedLen() int {
 	return len(m.Append(nil))
 }
 
-func (m *mark) Append(dst []byte) []byte { return command.Append(dst, &m.Command) }
+func (m *maintenanceCommand) Append(dst []byte) []byte { return command.Append(dst, &m.Command) }
 
-func (m *mark) Taken() {}
+func (m *maintenanceCommand) Taken() {}
 
-func (m *mark) Committed() bool { return true }
+func (m *maintenanceCommand) Committed() bool { return true }
 
-func (m *mark) Applied() {}
+func (m *maintenanceCommand) Applied() {}

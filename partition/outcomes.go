@@ -60,7 +60,7 @@ func (o *outcomes) lookUpOutcome(id RequestID, q *kv.OutcomeOf) {
 
 // outcomeOfRunning answers for a commit that runs here (rules E2 to E4).
 func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) {
-	spares := q.Ask == kv.AskRead || q.Ask == kv.AskQuery
+	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery
 	switch {
 	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.asked(t, q):
 	case c.phase >= phaseQueued && q.Ask == kv.AskRead && q.At != 0 && q.At < c.timestamp:
@@ -69,10 +69,10 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 		o.answerCommitted(t, c.timestamp, nil)
 	case c.phase >= phaseQueued && q.Ask == kv.AskFinal:
 		o.commits.await(c, t, t.ID) // only the log knows
-	case c.phase >= phaseQueued, c.phase == phaseDrawing && spares:
+	case c.phase >= phaseQueued, c.phase == phaseDrawing && nonAborting:
 		o.requests.Add(t, t.ID, c)
-		t.Copy, c.askers = c.askers, t
-	case spares:
+		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
+	case nonAborting:
 		o.answerUndecided(t)
 	case q.Ask == kv.AskWound:
 		o.commits.abort(c, o.commits.wounded(c, kv.TxID{}))

@@ -20,7 +20,7 @@ type Partition struct {
 	// of another term (rule A5).
 	tokens uint64
 	// calling counts the calls to other partitions in the same way.
-	calling uint64
+	callTokens uint64
 }
 
 // newPartition makes a partition that does not lead.
@@ -82,7 +82,7 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 		p.sink.Reply(id, nil, l.overloaded("requests without answer", p.opts.RequestsMax))
 		return
 	}
-	if l.restoring || l.holdsBack(req) {
+	if l.restoring || l.mustPark(req) {
 		l.park(id, req)
 		return
 	}

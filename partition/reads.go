@@ -51,7 +51,7 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 		r.at = txn.Strong
 		rs.await(r, id)
 	default:
-		rs.drawForRead(r, id)
+		rs.requestTimestamp(r, id)
 	}
 	r.timeIfWaiting()
 }
@@ -64,7 +64,7 @@ func (rs *reads) readAt(r *read, id RequestID, notBefore kv.Timestamp) {
 	}
 	if r.at == 0 || rs.unproven(r.at) {
 		r.notBefore = notBefore
-		rs.drawForRead(r, id)
+		rs.requestTimestamp(r, id)
 		return
 	}
 	rs.await(r, id)
@@ -77,7 +77,7 @@ func (rs *reads) askUnchanged(r *read, id RequestID, before kv.Timestamp) {
 		return
 	}
 	r.notBefore = before
-	rs.drawForRead(r, id)
+	rs.requestTimestamp(r, id)
 }
 
 // readNewest begins a read of newest versions. What it does not wait for draws a timestamp above all that is observed now
@@ -100,7 +100,7 @@ func (rs *reads) admitScan(id RequestID, req *kv.Request) {
 	case q.Newest:
 		rs.readNewest(r, id)
 	default:
-		rs.drawForRead(r, id)
+		rs.requestTimestamp(r, id)
 	}
 	r.timeIfWaiting()
 }
@@ -114,7 +114,7 @@ func (rs *reads) unproven(ts kv.Timestamp) bool {
 // newest for another is not one state, since versions are applied in the order of the log (rule B5).
 // A read that brings a timestamp which is above all that this node has observed draws as well: what it
 // brought is from the past if a timestamp drawn now is above it.
-func (rs *reads) drawForRead(r *read, id RequestID) {
+func (rs *reads) requestTimestamp(r *read, id RequestID) {
 	rs.requests.Add(&r.ticket, id, r)
 	r.drawing = true
 	r.token = rs.timestamps.draw(r)
@@ -125,7 +125,7 @@ func (r *read) drawn(ts kv.Timestamp) {
 	r.drawing = false
 	r.task.Timer.End(r.in.sink.Now(), view.Drawing)
 	if asked := max(r.at, r.notBefore); asked >= ts {
-		r.in.requests.Answer(&r.ticket, nil, r.refused(r.in.fromTheFuture(asked)))
+		r.in.requests.Answer(&r.ticket, nil, r.addTiming(r.in.futureTimestamp(asked)))
 		return
 	}
 	if r.at == 0 {
@@ -138,7 +138,7 @@ func (r *read) drawn(ts kv.Timestamp) {
 func (rs *reads) await(r *read, id RequestID) {
 	r.await.Owner, r.await.At = r, r.at
 	if rs.nothingToAwait(r) {
-		rs.unlocked(r, id)
+		rs.serveOrCheckLocks(r, id)
 		return
 	}
 	rs.sink.Hasten(rs.partition) // it may wait for what is committed: of the rest Guard.Awaited tells then
@@ -156,7 +156,7 @@ func (rs *reads) nothingToAwait(r *read) bool {
 
 // readReady serves a read whose awaited writes are decided.
 func (rs *reads) readReady(r *read) {
-	rs.unlocked(r, r.ticket.ID)
+	rs.serveOrCheckLocks(r, r.ticket.ID)
 }
 
 func (rs *reads) fillTask(r *read, id RequestID) {
@@ -197,15 +197,15 @@ func (r *read) Canceled(_ *lead.Ticket) {
 
 func (r *read) Expired(t *lead.Ticket) {
 	r.Canceled(t)
-	r.in.sink.Reply(t.ID, nil, r.refused(r.in.waitedTooLong()))
+	r.in.sink.Reply(t.ID, nil, r.addTiming(r.in.waitedTooLong()))
 }
 
 func (r *read) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
-	return r.refused(r.in.partition.notLeader(leader, term))
+	return r.addTiming(r.in.partition.notLeader(leader, term))
 }
 
 // unlocked serves a read unless locks are in its way: then it is served once it is known what they come to.
-func (rs *reads) unlocked(r *read, id RequestID) {
+func (rs *reads) serveOrCheckLocks(r *read, id RequestID) {
 	if rs.table.Locks() == 0 || r.task.Known != nil || !rs.distributed.readLocked(r, id) {
 		rs.serve(r, id)
 	}

@@ -80,7 +80,7 @@ func TestRecentWritesGoWithTime(t *testing.T) {
 		w.p.Tick()
 	}
 	recent := &w.p.lead.feeds.recent
-	if n := len(recent.list); n == 0 || n > 2*int(feedsForgotten/time.Second) {
+	if n := len(recent.list); n == 0 || n > 2*int(feedRetention/time.Second) {
 		t.Errorf("%d of 200 writes are remembered", n)
 	}
 	if recent.covers(begin + kv.MakeTimestamp(100_000, 0)) {

@@ -29,7 +29,7 @@ func (p *Partition) Seal(generation kv.Generation) (drained bool) {
 		l.gate.seal = sealProposed
 		l.proposals.Add(sealEntry{&l.gate})
 	}
-	return l.gate.seal == sealDurable && l.underWay(l.desc.Span) == ""
+	return l.gate.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
 }
 
 // sealEntry is the command that seals a partition.

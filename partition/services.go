@@ -54,7 +54,7 @@ func (r *retained) applied(gc, horizon kv.Timestamp) {
 }
 
 func (s *services) limits() limits.Limits {
-	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.gate.gone}
+	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.gate.splitOff}
 }
 
 func (s *services) overloaded(what string, limit int) *kv.Error {
@@ -75,7 +75,7 @@ func (s *services) waitedTooLong() *kv.Error {
 	return e
 }
 
-func (s *services) fromTheFuture(ts kv.Timestamp) *kv.Error {
+func (s *services) futureTimestamp(ts kv.Timestamp) *kv.Error {
 	e := kv.Errorf(kv.Future, "the timestamp %v is beyond all that partition %d has heard of: use one that the cluster has drawn", ts, s.id)
 	e.Partition = s.id
 	return e

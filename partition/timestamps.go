@@ -19,18 +19,18 @@ type timestamps struct {
 }
 
 // drawer waits for a timestamp.
-type drawer interface {
+type timestampWaiter interface {
 	drawn(ts kv.Timestamp)
 }
 
 // draw is one draw that was asked for; drawer is nil once it is answered or given up.
 type draw struct {
-	drawer drawer
-	heard  kv.Timestamp // when it was asked for: the answer is above it (rule B1)
+	timestampWaiter timestampWaiter
+	heard           kv.Timestamp // when it was asked for: the answer is above it (rule B1)
 }
 
 // draw asks the oracle for a timestamp for d, and returns the token.
-func (s *timestamps) draw(d drawer) uint64 {
+func (s *timestamps) draw(d timestampWaiter) uint64 {
 	token := s.partition.tokens
 	s.partition.tokens++
 	s.queue.Push(draw{d, s.partition.sink.Heard()})
@@ -39,14 +39,14 @@ func (s *timestamps) draw(d drawer) uint64 {
 }
 
 // take ends a draw: who asked for it, nil if it is not under way.
-func (s *timestamps) take(token uint64) drawer {
+func (s *timestamps) take(token uint64) timestampWaiter {
 	if token < s.first || token-s.first >= uint64(s.queue.Len()) {
 		return nil
 	}
 	d := s.queue.At(int(token - s.first))
-	asker := d.drawer
-	d.drawer = nil
-	for s.queue.Len() > 0 && s.queue.At(0).drawer == nil {
+	asker := d.timestampWaiter
+	d.timestampWaiter = nil
+	for s.queue.Len() > 0 && s.queue.At(0).timestampWaiter == nil {
 		s.queue.Pop()
 		s.first++
 	}
@@ -61,17 +61,17 @@ func (s *timestamps) below(ts kv.Timestamp) bool {
 // closing is how far the timestamps of a term are closed: whatever commits at or below newest is
 // applied, in the log or queued for it.
 type closing struct {
-	newest  kv.Timestamp
-	next    kv.Timestamp // waits; 0 = none
-	pending uint64       // token: all draws before it must be at their end
-	number  uint64       // of the newest closing
-	staying int          // locks in memory that were acknowledged before it
-	until   kv.Instant   // they are waited for
+	newest        kv.Timestamp
+	next          kv.Timestamp // waits; 0 = none
+	pending       uint64       // token: all draws before it must be at their end
+	number        uint64       // of the newest closing
+	inMemoryLocks int          // locks in memory that were acknowledged before it
+	until         kv.Instant   // they are waited for
 }
 
 // stayMax is how long a closing waits for locks in memory. What is locked there may have its timestamp
 // already, and if that were closed now, it would never be staged (rule P4): right, but in vain.
-const stayMax = 200 * time.Millisecond
+const closingWaitMax = 200 * time.Millisecond
 
 // Close closes timestamp t, which was drawn on purpose a moment ago (rule G1). Sink.Closed follows, at
 // once or when all draws that were asked for by now are answered or given up: what they are for may
@@ -86,8 +86,8 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	}
 	c := &l.timestamps.closing
 	c.number++
-	c.next, c.pending, c.staying, c.until = t, l.partition.tokens, 0, p.sink.Now().Add(stayMax)
-	c.staying = l.distributed.stay(c.number)
+	c.next, c.pending, c.inMemoryLocks, c.until = t, l.partition.tokens, 0, p.sink.Now().Add(closingWaitMax)
+	c.inMemoryLocks = l.distributed.markInMemoryLocks(c.number)
 	l.timestamps.closed()
 	return true
 }
@@ -95,7 +95,7 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 // closed tells the node when nothing is left to wait for.
 func (s *timestamps) closed() {
 	c := &s.closing
-	if c.next == 0 || s.first < c.pending || c.staying > 0 && s.partition.sink.Now() < c.until {
+	if c.next == 0 || s.first < c.pending || c.inMemoryLocks > 0 && s.partition.sink.Now() < c.until {
 		return
 	}
 	t := c.next

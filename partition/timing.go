@@ -22,7 +22,7 @@ func (r *read) timeIfWaiting() {
 }
 
 // refused puts into the error that ends a commit what that has waited for by now.
-func (c *commit) refused(err *kv.Error) *kv.Error {
+func (c *commit) addTiming(err *kv.Error) *kv.Error {
 	t := c.timer
 	if t == nil {
 		return err
@@ -39,7 +39,7 @@ func (c *commit) refused(err *kv.Error) *kv.Error {
 }
 
 // refused puts into the error that ends a read what that has waited for by now.
-func (r *read) refused(err *kv.Error) *kv.Error {
+func (r *read) addTiming(err *kv.Error) *kv.Error {
 	s := view.Waiting
 	if r.drawing {
 		s = view.Drawing

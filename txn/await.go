@@ -20,9 +20,9 @@ type Await struct {
 }
 
 // awaiting is a list of reads at a latch.
-type awaiting struct {
+type awaitNode struct {
 	read *Await
-	next *awaiting
+	next *awaitNode
 }
 
 // AwaitKeys makes the read wait for the writes under way on the keys. It returns true if
@@ -107,13 +107,13 @@ func (t *Table) awaitLast(a *Await, last *Latch) bool {
 
 func attach(a *Await, l *Latch) {
 	a.left++
-	l.awaits = &awaiting{read: a, next: l.awaits}
+	l.awaits = &awaitNode{read: a, next: l.awaits}
 }
 
 // handBack gives the reads at l that l does not concern any more, because it turned out to be
 // above what they read or was given up, to the write under way before it.
-func (t *Table) handBack(l *Latch) {
-	var stay, done *awaiting
+func (t *Table) reassignAwaits(l *Latch) {
+	var stay, done *awaitNode
 	for n := l.awaits; n != nil; {
 		next := n.next
 		if l.guard.state == pending && n.read.At >= l.Write.Timestamp {
@@ -126,31 +126,31 @@ func (t *Table) handBack(l *Latch) {
 		n = next
 	}
 	l.awaits = stay
-	t.settle(done)
+	t.countDown(done)
 }
 
 // before is the write under way on the key that precedes l, for a read at r that l does not
 // concern.
 func (l *Latch) before(r kv.Timestamp) *Latch {
-	if p := l.place.prev; l.guard.state != pending && p != nil && p.guard.state == asked {
+	if p := l.position.prev; l.guard.state != pending && p != nil && p.guard.state == asked {
 		return p
 	}
-	return l.place.key.pendingAt(r)
+	return l.position.key.pendingAt(r)
 }
 
 // finish lets the reads go on that waited for l.
-func (t *Table) finish(l *Latch) {
-	var done *awaiting
+func (t *Table) finishAwaits(l *Latch) {
+	var done *awaitNode
 	for n := l.awaits; n != nil; {
 		next := n.next
 		n.next, done = done, n
 		n = next
 	}
 	l.awaits = nil
-	t.settle(done)
+	t.countDown(done)
 }
 
-func (t *Table) settle(n *awaiting) {
+func (t *Table) countDown(n *awaitNode) {
 	for ; n != nil; n = n.next {
 		n.read.left--
 		if n.read.left == 0 && !n.read.done {

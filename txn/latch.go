@@ -29,14 +29,14 @@ type Latch struct {
 	// Write is what the key will hold; set before Propose for latches that are not Shared.
 	Write Pending
 
-	guard *Guard
-	place place
-	held  bool
+	guard    *Guard
+	position position
+	held     bool
 	// blocks counts the latches that must go before this one, over and above the queue of
 	// its key: those where a span is involved.
 	blocks     int
 	dependents []dependent // they count this one in blocks
-	awaits     *awaiting
+	awaits     *awaitNode
 }
 
 // Pending is a proposed version: it is in the log of this term, and an entry of the term is
@@ -56,7 +56,7 @@ type dependent struct {
 
 // place is where a key latch stands: in the queue, the shared locks or the pending list of a key.
 // An exclusive lock that is not proposed is in no list.
-type place struct {
+type position struct {
 	key        *keyState
 	prev, next *Latch
 }
@@ -65,28 +65,28 @@ type place struct {
 type latchList struct{ head, tail *Latch }
 
 func (q *latchList) push(l *Latch) {
-	l.place.prev, l.place.next = q.tail, nil
+	l.position.prev, l.position.next = q.tail, nil
 	if q.tail == nil {
 		q.head = l
 	} else {
-		q.tail.place.next = l
+		q.tail.position.next = l
 	}
 	q.tail = l
 }
 
 func (q *latchList) remove(l *Latch) {
-	prev, next := l.place.prev, l.place.next
+	prev, next := l.position.prev, l.position.next
 	if prev == nil {
 		q.head = next
 	} else {
-		prev.place.next = next
+		prev.position.next = next
 	}
 	if next == nil {
 		q.tail = prev
 	} else {
-		next.place.prev = prev
+		next.position.prev = prev
 	}
-	l.place.prev, l.place.next = nil, nil
+	l.position.prev, l.position.next = nil, nil
 }
 
 // keyState is all that a key has going on. It is in the tree while it has anything.
@@ -126,7 +126,7 @@ func (k *keyState) undecided() *Latch {
 func (k *keyState) pendingAt(r kv.Timestamp) *Latch {
 	l := k.pending.tail
 	for l != nil && l.Write.Timestamp > r {
-		l = l.place.prev
+		l = l.position.prev
 	}
 	return l
 }

@@ -14,7 +14,7 @@ func (t *Table) EachLock(g *Guard, f func(l *Latch, waiters int)) {
 	}
 	waiters := map[*Latch]int{} // looked up only
 	for _, w := range g.locks.waiters {
-		waiters[t.firstOf(g, wide, w)]++
+		waiters[t.firstBlockingLock(g, wide, w)]++
 	}
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -23,7 +23,7 @@ func (t *Table) EachLock(g *Guard, f func(l *Latch, waiters int)) {
 }
 
 // firstOf is the first lock of a holder that stands in the way of a waiter; wide is its wide ones.
-func (t *Table) firstOf(holder *Guard, wide []*Latch, w *Guard) *Latch {
+func (t *Table) firstBlockingLock(holder *Guard, wide []*Latch, w *Guard) *Latch {
 	for i := range w.Latches {
 		l := &w.Latches[i]
 		var first *Latch
@@ -55,7 +55,7 @@ func (k *keyState) lockOf(holder *Guard, l *Latch) *Latch {
 	if l.Mode == Shared {
 		return nil
 	}
-	for o := k.shared.head; o != nil; o = o.place.next {
+	for o := k.shared.head; o != nil; o = o.position.next {
 		if o.guard == holder {
 			return o
 		}

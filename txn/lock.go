@@ -35,7 +35,7 @@ func (t *Table) Lock(g *Guard) {
 			t.release(l)
 			continue
 		}
-		k := l.place.key
+		k := l.position.key
 		t.unqueue(l)
 		k.setLock(l)
 		t.release(l)
@@ -51,7 +51,7 @@ func (t *Table) Restore(g *Guard) {
 		l := &g.Latches[i]
 		l.guard = g
 		if !l.Wide {
-			l.place.key = t.state(l.Span.Start)
+			l.position.key = t.state(l.Span.Start)
 		}
 	}
 	t.beginLocks(g)
@@ -59,7 +59,7 @@ func (t *Table) Restore(g *Guard) {
 		if l := &g.Latches[i]; l.Wide {
 			t.lockSpan(l)
 		} else {
-			l.place.key.setLock(l)
+			l.position.key.setLock(l)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func (t *Table) Unlock(g *Guard) {
 	g.state = idle
 	for i := range g.Latches {
 		if l := &g.Latches[i]; !l.Wide && l.Mode != Shared {
-			t.handBack(l)
+			t.reassignAwaits(l)
 		}
 	}
 	t.endLocks(g)
@@ -116,8 +116,8 @@ func (t *Table) Withdraw(g *Guard) {
 		if l.Wide || l.Mode == Shared {
 			continue
 		}
-		l.place.key.pending.remove(l)
-		t.handBack(l)
+		l.position.key.pending.remove(l)
+		t.reassignAwaits(l)
 	}
 	t.endLocks(g)
 }
@@ -130,14 +130,14 @@ func (t *Table) endLocks(g *Guard) {
 			t.lockedSpans.Delete(l)
 			continue
 		}
-		k := l.place.key
-		l.place.key = nil
+		k := l.position.key
+		l.position.key = nil
 		if l.Mode == Shared {
 			k.shared.remove(l)
 		} else {
 			k.lock = nil
 		}
-		t.tidy(k)
+		t.removeIfEmpty(k)
 	}
 	waiters := g.locks.waiters
 	g.locks = nil

@@ -21,7 +21,7 @@ func (t *Table) Asked(g *Guard) {
 		if l.Wide || l.Mode == Shared {
 			continue
 		}
-		k := l.place.key
+		k := l.position.key
 		if k.lock != nil {
 			violated("a timestamp is asked for past no foreign lock (rule C2): %x", k.key)
 		}
@@ -51,12 +51,12 @@ func (t *Table) Propose(g *Guard, c kv.Timestamp) {
 }
 
 func (t *Table) makePending(l *Latch, c kv.Timestamp) {
-	k := l.place.key
+	k := l.position.key
 	newest := k.pending.tail
 	if newest != nil && newest.Write.Timestamp >= c {
 		violated("versions of a key ascend (rule B4): %x proposed at %d after %d", k.key, c, newest.Write.Timestamp)
 	}
-	if l.place.prev != nil {
+	if l.position.prev != nil {
 		violated("the writes of a key are proposed in the order of their grants: %x", k.key)
 	}
 	if l != k.lock {
@@ -64,10 +64,10 @@ func (t *Table) makePending(l *Latch, c kv.Timestamp) {
 	}
 	l.Write.Timestamp = c
 	k.pending.push(l)
-	t.handBack(l)
+	t.reassignAwaits(l)
 	t.release(l)
 	t.advance(k)
-	t.tidy(k)
+	t.removeIfEmpty(k)
 }
 
 // Applied notes that a proposed guard's writes are in the engine; its locks end as by Unlock.
@@ -82,13 +82,13 @@ func (t *Table) Applied(g *Guard) {
 		if l.Wide || l.Mode == Shared {
 			continue
 		}
-		k := l.place.key
+		k := l.position.key
 		if k.pending.head != l {
 			violated("the pending versions of a key are applied in order: %x", k.key)
 		}
 		k.pending.remove(l)
-		t.finish(l)
-		t.tidy(k)
+		t.finishAwaits(l)
+		t.removeIfEmpty(k)
 	}
 	if g.locks != nil {
 		t.endLocks(g)

@@ -111,12 +111,12 @@ func (s *Seen) Slide(w kv.Timestamp) {
 		s.dropBucket()
 	}
 	if number > 0 {
-		s.window = max(s.window, lastOf(number-1))
+		s.window = max(s.window, bucketEnd(number-1))
 	}
 }
 
 // lastOf is the greatest asOf that falls into a bucket.
-func lastOf(number uint64) kv.Timestamp { return kv.Timestamp((number+1)<<bucketBits - 1) }
+func bucketEnd(number uint64) kv.Timestamp { return kv.Timestamp((number+1)<<bucketBits - 1) }
 
 // dropBucket drops the first bucket; the window moves over it.
 func (s *Seen) dropBucket() {
@@ -126,14 +126,14 @@ func (s *Seen) dropBucket() {
 			delete(s.ids, id)
 		}
 	}
-	s.window = max(s.window, lastOf(b.number))
+	s.window = max(s.window, bucketEnd(b.number))
 	s.buckets = slices.Delete(s.buckets, 0, 1)
 }
 
 // Full reports whether the set can take no more ids. It first shrinks the window, but never
 // beyond newest: what lies above it was first sent just now.
 func (s *Seen) Full(newest kv.Timestamp) bool {
-	for len(s.ids) >= s.idsMax && len(s.buckets) > 0 && lastOf(s.buckets[0].number) < newest {
+	for len(s.ids) >= s.idsMax && len(s.buckets) > 0 && bucketEnd(s.buckets[0].number) < newest {
 		s.dropBucket()
 	}
 	return len(s.ids) >= s.idsMax

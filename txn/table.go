@@ -120,8 +120,8 @@ func (t *Table) dropFirst(g *Guard, n int) {
 func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 	k := t.state(l.Span.Start)
 	if k.length >= waitersMax {
-		l.place.key = nil
-		t.tidy(k)
+		l.position.key = nil
+		t.removeIfEmpty(k)
 		return false
 	}
 	last := k.queue.tail
@@ -129,7 +129,7 @@ func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 		violated("a guard names each key once: %x", k.key)
 	}
 	free := last == nil || l.Mode == Shared && k.writers == 0
-	l.place.key = k
+	l.position.key = k
 	k.queue.push(l)
 	k.count(l, 1)
 	t.blockBySpans(l)
@@ -149,7 +149,7 @@ func (t *Table) blockBySpans(l *Latch) {
 			return false
 		}
 		if w.guard != l.guard && conflicts(w.Mode, l.Mode) && w.Span.Contains(l.Span.Start) {
-			l.after(w)
+			l.waitFor(w)
 		}
 		return true
 	})
@@ -158,9 +158,9 @@ func (t *Table) blockBySpans(l *Latch) {
 // insertWide declares a span: it waits for everything in it that was declared before.
 func (t *Table) insertWide(l *Latch) {
 	t.eachKey(l.Span, func(k *keyState) bool {
-		for o := k.queue.head; o != nil; o = o.place.next {
+		for o := k.queue.head; o != nil; o = o.position.next {
 			if o.guard != l.guard && conflicts(o.Mode, l.Mode) {
-				l.after(o)
+				l.waitFor(o)
 			}
 		}
 		return true
@@ -170,7 +170,7 @@ func (t *Table) insertWide(l *Latch) {
 			return false
 		}
 		if w.guard != l.guard && conflicts(w.Mode, l.Mode) && w.Span.Overlaps(l.Span) {
-			l.after(w)
+			l.waitFor(w)
 		}
 		return true
 	})
@@ -186,7 +186,7 @@ func (t *Table) insertWide(l *Latch) {
 func violated(sentence string, args ...any) { invariant.Check(false, sentence, args...) }
 
 // after makes l wait until o is gone.
-func (l *Latch) after(o *Latch) {
+func (l *Latch) waitFor(o *Latch) {
 	l.blocks++
 	o.dependents = append(o.dependents, dependent{l, l.guard.order})
 }
@@ -231,21 +231,21 @@ func (t *Table) leave(l *Latch) {
 		t.release(l)
 		return
 	}
-	k := l.place.key
-	t.handBack(l)
+	k := l.position.key
+	t.reassignAwaits(l)
 	t.unqueue(l)
-	l.place.key = nil
+	l.position.key = nil
 	t.release(l)
 	t.advance(k)
-	t.tidy(k)
+	t.removeIfEmpty(k)
 }
 
 // unqueue takes a key latch out of its queue.
 func (t *Table) unqueue(l *Latch) {
-	k := l.place.key
+	k := l.position.key
 	if k.asked == l {
 		k.asked = nil
-		if p := l.place.prev; p != nil && p.guard.state == asked {
+		if p := l.position.prev; p != nil && p.guard.state == asked {
 			k.asked = p
 		}
 	}
@@ -269,7 +269,7 @@ func (t *Table) release(l *Latch) {
 		if d.Wide {
 			t.hold(d)
 		} else {
-			t.advance(d.place.key)
+			t.advance(d.position.key)
 		}
 	}
 }
@@ -282,7 +282,7 @@ func (t *Table) advance(k *keyState) {
 	if l == nil || l.held && l.Mode != Shared {
 		return
 	}
-	for mode := l.Mode; l != nil && l.Mode == mode; l = l.place.next {
+	for mode := l.Mode; l != nil && l.Mode == mode; l = l.position.next {
 		if l.blocks > 0 && mode != Shared {
 			return
 		}
@@ -319,7 +319,7 @@ func (t *Table) find(key kv.Key) *keyState {
 }
 
 // tidy removes the keyState if nothing is going on.
-func (t *Table) tidy(k *keyState) {
+func (t *Table) removeIfEmpty(k *keyState) {
 	if !k.empty() {
 		return
 	}

@@ -17,7 +17,7 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		return user == nil
 	}
 	lookAtKey := func(k *keyState) bool {
-		for l := k.shared.head; l != nil; l = l.place.next {
+		for l := k.shared.head; l != nil; l = l.position.next {
 			look(l)
 		}
 		return look(k.lock) && look(k.queue.head) && look(k.pending.head)

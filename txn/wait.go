@@ -24,7 +24,7 @@ func (t *Table) Blocker(g *Guard) *Guard {
 		if l.Wide {
 			b = t.blockerInside(l, b)
 		} else {
-			b = l.place.key.blocker(l, b)
+			b = l.position.key.blocker(l, b)
 		}
 		if t.lockedSpans.Len() > 0 {
 			b = t.blockerAround(l, b)
@@ -34,7 +34,7 @@ func (t *Table) Blocker(g *Guard) *Guard {
 }
 
 // older is the guard of lock o if that stands in the way of l and was locked before b; else b.
-func older(b *Guard, l, o *Latch) *Guard {
+func earlierBlocker(b *Guard, l, o *Latch) *Guard {
 	if o == nil || o.guard == l.guard || !conflicts(l.Mode, o.Mode) || b != nil && b.locks.order < o.guard.locks.order {
 		return b
 	}
@@ -57,7 +57,7 @@ func (t *Table) blockerAround(l *Latch, b *Guard) *Guard {
 			return false
 		}
 		if w.Span.Contains(l.Span.Start) || l.Wide && w.Span.Overlaps(l.Span) {
-			b = older(b, l, w)
+			b = earlierBlocker(b, l, w)
 		}
 		return true
 	})
@@ -74,12 +74,12 @@ func (l *Latch) endsBefore(key kv.Key) bool {
 
 // blocker looks at the locks on one key, of which the shared ones are in order.
 func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
-	b = older(b, l, k.lock)
+	b = earlierBlocker(b, l, k.lock)
 	first := k.shared.head
 	if first != nil && first.guard == l.guard {
-		first = first.place.next
+		first = first.position.next
 	}
-	return older(b, l, first)
+	return earlierBlocker(b, l, first)
 }
 
 // Wait gives up the latches of a guard that holds them and makes it wait for the locks of

@@ -3,14 +3,14 @@ package sweep
 import "github.com/kvd-db/kvd/kv"
 
 // place is where a key lies; partition 0: it is not known.
-type place struct {
+type location struct {
 	keyspace  kv.KeyspaceID
 	partition kv.PartitionID
 }
 
 // group is entries whose keys lie in one partition.
 type group struct {
-	place
+	location
 	entries []kv.Expiry
 }
 
@@ -24,46 +24,46 @@ func (g *group) deletions() []kv.Write {
 
 // group parts entries by partition, and leaves out what cannot be removed now. void are those about keys that are gone with their keyspace,
 // and all but the newest of several about one key.
-func (s *sweep) group(due []kv.Expiry) (groups []group, void []kv.Expiry) {
+func (s *sweep) group(due []kv.Expiry) (groups []group, obsolete []kv.Expiry) {
 	newest := map[string]int{}
 	for i, e := range due {
 		if before, ok := newest[string(e.Key)]; !ok || e.Version > due[before].Version {
 			newest[string(e.Key)] = i
 		}
 	}
-	at := map[place]int{}
+	at := map[location]int{}
 	for i, e := range due {
-		p := s.place(e.Key)
+		p := s.location(e.Key)
 		switch {
 		case newest[string(e.Key)] != i, p.partition == 0 && s.dropped(p.keyspace):
-			void = append(void, e)
+			obsolete = append(obsolete, e)
 			continue
 		case s.failed[p], p.partition == 0:
-			s.keep(group{p, []kv.Expiry{e}})
+			s.postpone(group{p, []kv.Expiry{e}})
 			continue
 		}
 		n, ok := at[p]
 		if !ok {
 			n = len(groups)
 			at[p] = n
-			groups = append(groups, group{place: p})
+			groups = append(groups, group{location: p})
 		}
 		groups[n].entries = append(groups[n].entries, e)
 	}
-	return groups, void
+	return groups, obsolete
 }
 
 // place finds a key. If nobody knows where it lies, all keyspaces are asked for, once in a sweep.
-func (s *sweep) place(k kv.Key) place {
+func (s *sweep) location(k kv.Key) location {
 	p := s.cluster.Partition(k)
 	if p == 0 && s.known == nil {
-		s.learn()
+		s.loadKeyspaces()
 		p = s.cluster.Partition(k)
 	}
-	return place{k.Keyspace(), p}
+	return location{k.Keyspace(), p}
 }
 
-func (s *sweep) learn() {
+func (s *sweep) loadKeyspaces() {
 	all, err := s.cluster.Keyspaces()
 	if err != nil {
 		return

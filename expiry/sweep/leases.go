@@ -40,10 +40,10 @@ func (e *Ended) Merge(others Ended) {
 
 // lateMax is how long after the end of a lease a key may still be written under it: the client had seen the lease before it sent the commit.
 // One that waits longer than usual for that is found by a look at the whole shard.
-const lateMax = kv.Instant(kv.RequestTimeoutDefault + time.Second)
+const lateWriteMax = kv.Instant(kv.RequestTimeoutDefault + time.Second)
 
 // secondLook is for leases that were looked at when they ended.
-type secondLook struct {
+type recheck struct {
 	at    kv.Instant
 	ended Ended
 }
@@ -51,13 +51,13 @@ type secondLook struct {
 // due is the leases whose keys are to be looked for now: those that have ended since the last time, and once more those of lateMax ago.
 func (x *Shard) due(now kv.Instant) (all Ended) {
 	if x.ended.all || len(x.ended.leases) > 0 {
-		x.again = append(x.again, secondLook{now.Add(time.Duration(lateMax)), x.ended})
+		x.rechecks = append(x.rechecks, recheck{now.Add(time.Duration(lateWriteMax)), x.ended})
 		all.Merge(x.ended)
 		x.ended = Ended{}
 	}
-	for len(x.again) > 0 && now >= x.again[0].at {
-		all.Merge(x.again[0].ended)
-		x.again = x.again[1:]
+	for len(x.rechecks) > 0 && now >= x.rechecks[0].at {
+		all.Merge(x.rechecks[0].ended)
+		x.rechecks = x.rechecks[1:]
 	}
 	return all
 }
@@ -109,10 +109,10 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 }
 
 // leased removes the keys of leases that have ended.
-func (s *sweep) leased(whole bool) *kv.Error {
+func (s *sweep) sweepLeases(whole bool) *kv.Error {
 	ended := s.due(s.cluster.Times().Clock)
 	if ended.all || whole {
-		return s.everyLease()
+		return s.sweepAllLeases()
 	}
 	for _, l := range slices.Sorted(maps.Keys(ended.leases)) {
 		if err := s.all(kv.ExpiryLease(s.No, l), kv.PrefixEnd(kv.ExpiryLease(s.No, l))); err != nil {
@@ -124,7 +124,7 @@ func (s *sweep) leased(whole bool) *kv.Error {
 }
 
 // everyLease looks at all leases that entries name.
-func (s *sweep) everyLease() (err *kv.Error) {
+func (s *sweep) sweepAllLeases() (err *kv.Error) {
 	defer func() {
 		if err != nil {
 			s.ended.Forget()

@@ -26,13 +26,13 @@ func TestEndedLeasesAreLookedAtTwice(t *testing.T) {
 	look(0, 1)
 	x.ended.Add(2)
 	look(second, 2)
-	look(lateMax - 2*second)
+	look(lateWriteMax - 2*second)
 	look(second, 1)
 	x.ended.Add(2) // its keys could not be removed
 	look(0, 2)
 	look(second, 2)
-	look(lateMax, 2)
-	look(lateMax)
+	look(lateWriteMax, 2)
+	look(lateWriteMax)
 
 	x.ended.Add(3)
 	x.ended.Forget()
@@ -40,7 +40,7 @@ func TestEndedLeasesAreLookedAtTwice(t *testing.T) {
 		if due := x.due(now); due.all != want {
 			t.Errorf("look %d after a while in which nobody listened: all %t", i, due.all)
 		}
-		now += kv.Instant(i) * lateMax
+		now += kv.Instant(i) * lateWriteMax
 	}
 }
 

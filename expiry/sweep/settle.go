@@ -11,7 +11,7 @@ const (
 	// commitsMax is how many commits of a sweep are under way at most.
 	commitsMax = 16
 	// commitPatience is how long they may take.
-	commitPatience = 5 * time.Second
+	commitTimeout = 5 * time.Second
 	// misfiledMin is how long before its time an entry is filed again, and not looked at until then.
 	misfiledMin = time.Second
 	// clockMargin is added to every TTL. It covers the drift that cluster time follows without a
@@ -54,7 +54,7 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	if len(changes) == 0 {
 		return nil
 	}
-	return s.cluster.Commit([][]kv.Write{changes}, commitPatience)[0]
+	return s.cluster.Commit([][]kv.Write{changes}, commitTimeout)[0]
 }
 
 // drop deletes an entry. Nobody writes the same one again, so it needs no condition.
@@ -73,7 +73,7 @@ func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 			return nil, err
 		}
 		if clock != nil {
-			clock.Now = back(clock.Now, clockMargin)
+			clock.Now = subtract(clock.Now, clockMargin)
 			return clock, nil
 		}
 	}
@@ -88,7 +88,7 @@ func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 // partition go in one commit. If one of them has another version by now, nothing has gone, and each half is tried.
 func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 	groups, done := s.group(due)
-	end := s.cluster.Times().Clock.Add(commitPatience)
+	end := s.cluster.Times().Clock.Add(commitTimeout)
 	for len(groups) > 0 {
 		n := min(len(groups), commitsMax)
 		commits := make([][]kv.Write, n)
@@ -103,11 +103,11 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 				s.cluster.Removed(g.entries, now)
 			case err.Kind == kv.Expectation && len(g.entries) > 1:
 				half := len(g.entries) / 2
-				groups = append(groups, group{g.place, g.entries[:half]}, group{g.place, g.entries[half:]})
+				groups = append(groups, group{g.location, g.entries[:half]}, group{g.location, g.entries[half:]})
 			case err.Kind == kv.Expectation: // it was written again, or deleted
 				done = append(done, g.entries...)
 			default:
-				s.keep(g)
+				s.postpone(g)
 			}
 		}
 		groups = groups[n:]
@@ -116,8 +116,8 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 }
 
 // keep leaves entries for the next sweep; this one tries nothing more in their partition.
-func (s *sweep) keep(g group) {
-	s.failed[g.place] = true
+func (s *sweep) postpone(g group) {
+	s.failed[g.location] = true
 	for _, e := range g.entries {
 		if e.Lease != 0 {
 			s.ended.Add(e.Lease)

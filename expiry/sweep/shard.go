@@ -13,20 +13,20 @@ const (
 	// a second at most, and what was committed a moment ago may not have been seen.
 	lookBack = 3 * time.Second
 	// wholeEvery is the time from one look at a whole shard to the next.
-	wholeEvery = 5 * time.Minute
+	fullScanInterval = 5 * time.Minute
 	// unreadableMax is how many entries that cannot be read are told of.
 	unreadableMax = 100
 )
 
 // Shard is a part of the index, and how far it was swept.
 type Shard struct {
-	No    uint8
-	ended Ended        // leases that have ended, whose keys may still be there
-	again []secondLook // in the order of their time
+	No       uint8
+	ended    Ended     // leases that have ended, whose keys may still be there
+	rechecks []recheck // in the order of their time
 	// low: before it there is nothing left to do, but for what was filed wrongly.
-	low    kv.Timestamp
-	whole  kv.Instant // of the last look at all
-	looked bool       // there was one
+	low     kv.Timestamp
+	whole   kv.Instant // of the last look at all
+	scanned bool       // there was one
 	// unreadable are entries that were told of.
 	unreadable map[string]bool
 }
@@ -35,8 +35,8 @@ type Shard struct {
 func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	x.ended.Merge(ended)
 	t := c.Times()
-	s := &sweep{Shard: x, cluster: c, index: index, low: t.Present, failed: map[place]bool{}}
-	from, whole := back(x.low, lookBack), !x.looked || time.Duration(t.Clock-x.whole) > wholeEvery
+	s := &sweep{Shard: x, cluster: c, index: index, low: t.Present, failed: map[location]bool{}}
+	from, whole := subtract(x.low, lookBack), !x.scanned || time.Duration(t.Clock-x.whole) > fullScanInterval
 	if whole {
 		from = 0
 	}
@@ -44,17 +44,17 @@ func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 		return err
 	}
 	x.low = s.low
-	if err := s.leased(whole); err != nil {
+	if err := s.sweepLeases(whole); err != nil {
 		return err
 	}
 	if whole {
-		x.whole, x.looked = c.Times().Clock, true
+		x.whole, x.scanned = c.Times().Clock, true
 	}
 	return nil
 }
 
 // back is a timestamp some time before another.
-func back(t kv.Timestamp, d time.Duration) kv.Timestamp {
+func subtract(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return t - min(t, kv.MakeTimestamp(d.Milliseconds(), 0))
 }
 
@@ -64,7 +64,7 @@ type sweep struct {
 	cluster Cluster
 	index   kv.Keyspace
 	low     kv.Timestamp           // the least Due of the entries that stay
-	failed  map[place]bool         // their keys cannot be removed now
+	failed  map[location]bool      // their keys cannot be removed now
 	known   map[kv.KeyspaceID]bool // all keyspaces that there are; nil: not asked for yet
 }
 

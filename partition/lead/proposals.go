@@ -24,7 +24,7 @@ type Proposal interface {
 }
 
 // ahead is a proposal that may have been encoded before it is taken.
-type ahead interface {
+type preEncoded interface {
 	// Entry is the data of an entry with nothing else, of which size bytes are the command; nil: it was not encoded.
 	Entry(size int) []byte
 }
@@ -39,7 +39,7 @@ type Proposals struct {
 	committed txn.FIFO[entry]
 	commands  int // in all four
 	bytes     int
-	asked     bool // wake was called since the last take
+	woken     bool // wake was called since the last take
 	spare     [][]Proposal
 }
 
@@ -82,7 +82,7 @@ func (g *Proposals) Deferred() int { return len(g.deferred.Items) }
 // Add queues a command.
 func (g *Proposals) Add(c Proposal) {
 	g.queue.Push(g.count(c))
-	g.announce()
+	g.wakeOnce()
 }
 
 // count counts a command that is on its way from now on.
@@ -94,16 +94,16 @@ func (g *Proposals) count(c Proposal) queued {
 }
 
 // announce has the node take what is queued.
-func (g *Proposals) announce() {
-	if !g.asked {
-		g.asked = true
+func (g *Proposals) wakeOnce() {
+	if !g.woken {
+		g.woken = true
 		g.wake()
 	}
 }
 
 // Take encodes queued commands, in order, into the data of one entry.
 func (g *Proposals) Take(maxBytes int) []byte {
-	g.asked = false
+	g.woken = false
 	if g.queue.Len() > 0 {
 		g.queueDeferred()
 	}
@@ -114,7 +114,7 @@ func (g *Proposals) Take(maxBytes int) []byte {
 	e := entry{proposals: g.spareLists()}
 	var data []byte
 	if x := g.queue.At(0); n == 1 {
-		if a, ok := x.proposal.(ahead); ok {
+		if a, ok := x.proposal.(preEncoded); ok {
 			data = a.Entry(x.size)
 		}
 	}
@@ -203,7 +203,7 @@ func (g *Proposals) AddDeferred(c Proposal) {
 func (g *Proposals) FlushDeferred() {
 	if len(g.deferred.Items) > 0 {
 		g.queueDeferred()
-		g.announce()
+		g.wakeOnce()
 	}
 }
 

@@ -8,11 +8,11 @@ import (
 
 // imported applies a page of the history of another store: versions at revisions of their own. That is for keyspaces in which nothing was ever
 // changed.
-func (m *Machine) imported(c *command.Command, b *mvcc.Batch, res *Result) error {
+func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if err := m.revisions.load(m.state.Descriptor.Keyspace, b); err != nil {
 		return err
 	}
-	if m.revisions.newest != revisionAtFirst {
+	if m.revisions.newest != initialRevision {
 		return kv.Errorf(kv.Corruption, "a history is to be imported at revision %d, where there is one already: replace this replica", m.revisions.newest)
 	}
 	b.Late() // the page may come once more, after others
@@ -30,7 +30,7 @@ func (m *Machine) imported(c *command.Command, b *mvcc.Batch, res *Result) error
 	if err := m.setRows(c.Rows, b); err != nil {
 		return err
 	}
-	if c.Revision > revisionAtFirst {
+	if c.Revision > initialRevision {
 		m.revisions.newest, m.revisions.changed = c.Revision, true
 	}
 	return m.compact(c.Timestamp)

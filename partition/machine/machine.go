@@ -114,7 +114,7 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 	case command.KindDescriptor:
 		m.descriptor(c, res)
 	case command.KindImport:
-		return kv.AsError(m.imported(c, b, res))
+		return kv.AsError(m.applyImport(c, b, res))
 	case command.KindRevise, command.KindRevoke:
 		return kv.AsError(m.revise(c, b, res))
 	default:

@@ -19,7 +19,7 @@ type revisions struct {
 }
 
 // revisionAtFirst is that of an empty keyspace.
-const revisionAtFirst kv.Revision = 1
+const initialRevision kv.Revision = 1
 
 // load reads the newest revision, once: from then on the machine knows it.
 func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
@@ -38,8 +38,8 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	case err != nil:
 		return err
 	case !ok:
-		x.newest = revisionAtFirst
-	case len(v) != 8 || binary.BigEndian.Uint64(v) <= uint64(revisionAtFirst):
+		x.newest = initialRevision
+	case len(v) != 8 || binary.BigEndian.Uint64(v) <= uint64(initialRevision):
 		return kv.Errorf(kv.Corruption, "the newest revision of keyspace %d is stored as %x: replace this replica", k, v)
 	default:
 		x.newest = kv.Revision(binary.BigEndian.Uint64(v))
@@ -128,9 +128,9 @@ func (m *Machine) revisedVersion(v *command.Version, ts kv.Timestamp, position i
 	}
 	id := command.RevisedID(m.revisions.observed, position)
 	if v.Tombstone {
-		return refused(b.Delete(v.Key, ts, id))
+		return asCorruption(b.Delete(v.Key, ts, id))
 	}
-	return refused(b.Put(v.Key, ts, id, v.Value))
+	return asCorruption(b.Put(v.Key, ts, id, v.Value))
 }
 
 func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
@@ -156,14 +156,14 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 			err = b.PutRow(r.Key, r.Value)
 		}
 		if err != nil {
-			return refused(err)
+			return asCorruption(err)
 		}
 	}
 	return nil
 }
 
 // refused is the error of a write. What the engine holds to be too long no leader puts into a log.
-func refused(err error) error {
+func asCorruption(err error) error {
 	if k := kv.KindOf(err); k == kv.Limit || k == kv.Invalid {
 		return kv.Errorf(kv.Corruption, "a command in the log cannot be applied: %v: replace this replica", err)
 	}

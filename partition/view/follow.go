@@ -12,22 +12,22 @@ import (
 type Follow struct {
 	// replica and applied are those by which the node saw that the timestamp is covered. The state that
 	// is read must be the same replica's, and not an older one.
-	replica kv.ReplicaID
-	applied kv.LogIndex
-	locks   []followedLock // in the first state that was read, by key
-	asked   []kv.Attempt
-	fates   []followed
-	left    int
+	replica   kv.ReplicaID
+	applied   kv.LogIndex
+	locks     []followerLock // in the first state that was read, by key
+	asked     []kv.Attempt
+	responses []anchorResponse
+	left      int
 }
 
 // followedLock is a lock in the way of a follower's read.
-type followedLock struct {
+type followerLock struct {
 	key     kv.Key
 	attempt int // among those asked about
 }
 
 // followed is what an anchor has said to a follower's read.
-type followed struct {
+type anchorResponse struct {
 	known  bool
 	commit kv.Timestamp // 0: undecided, or above the read's timestamp
 }
@@ -73,7 +73,7 @@ func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 	}
 	kept, ok := r.Replica(t.Partition)
 	if !ok || kept.Replica != f.replica || applied < f.applied {
-		return Failed(leftNode(t.Partition))
+		return Failed(replicaRemoved(t.Partition))
 	}
 	if err := t.checkFollower(&kept); err != nil {
 		return Failed(err)
@@ -154,9 +154,9 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 				ID: k.ID, Term: k.Term, AsOf: k.AsOf, Anchor: k.Anchor, Ask: kv.AskRead, At: t.At,
 			}})
 		}
-		f.locks = append(f.locks, followedLock{key: k.Key, attempt: n})
+		f.locks = append(f.locks, followerLock{key: k.Key, attempt: n})
 	}
-	f.fates, f.left = make([]followed, len(f.asked)), len(f.asked)
+	f.responses, f.left = make([]anchorResponse, len(f.asked)), len(f.asked)
 	return qs, true
 }
 
@@ -166,15 +166,15 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 func (t *Task) Answered(i int, resp *kv.Response, err *kv.Error) bool {
 	f := t.Follow
 	switch {
-	case f.fates[i].known:
+	case f.responses[i].known:
 		return true
 	case err != nil, resp.Outcome == kv.OutcomeAborted:
 		return false
 	}
 	f.left--
-	f.fates[i].known = true
+	f.responses[i].known = true
 	if resp.Outcome == kv.OutcomeCommitted && resp.Timestamp <= t.At {
-		f.fates[i].commit = resp.Timestamp
+		f.responses[i].commit = resp.Timestamp
 	}
 	return true
 }
@@ -187,7 +187,7 @@ func (t *Task) Again() (*Task, bool) {
 	}
 	again := *t
 	for _, k := range f.locks {
-		if c := f.fates[k.attempt].commit; c != 0 {
+		if c := f.responses[k.attempt].commit; c != 0 {
 			again.Candidates = append(again.Candidates, Candidate{Key: k.key, ID: f.asked[k.attempt].ID, Timestamp: c})
 		}
 	}

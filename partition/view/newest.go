@@ -7,10 +7,10 @@ import (
 
 // holds completes the answer to a read of newest versions: it is the state from the newest version that the read met until
 // what the node had observed when the read arrived (rule D11).
-func (t *Task) holds(resp *kv.Response, newest kv.Timestamp, view versions) *Result {
+func (t *Task) setValidity(resp *kv.Response, newest kv.Timestamp, view versions) *Result {
 	kept, ok := view.Replica(t.Partition)
 	if !ok {
-		return Failed(leftNode(t.Partition))
+		return Failed(replicaRemoved(t.Partition))
 	}
 	// A deletion below the GC threshold may be gone. Since is never 0, so that nothing holds at a node that has observed nothing.
 	resp.Since, resp.Timestamp = max(newest, kept.GC, 1), t.Until

@@ -165,7 +165,7 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	if t.Look != nil {
 		return t.Look.ExecuteAtHand(t, n)
 	}
-	v := &atHand{Newest: n}
+	v := &cachedVersions{Newest: n}
 	var res *Result
 	switch e := t.Evaluation; {
 	case t.Timer != nil || t.Follow != nil || t.Ahead != nil || len(t.Candidates) > 0: // these are about more than newest versions
@@ -193,19 +193,19 @@ type versions interface {
 }
 
 // atHand notes whether something was not at hand.
-type atHand struct {
+type cachedVersions struct {
 	mvcc.Newest
 	missed bool
 	told   int // keys
 }
 
-var errNotAtHand = kv.Errorf(kv.Internal, "a version is not at hand: report this")
+var errNotCached = kv.Errorf(kv.Internal, "a version is not at hand: report this")
 
-func (a *atHand) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error) {
+func (a *cachedVersions) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error) {
 	v, ok := a.Newest.Get(k, ts)
 	if !ok {
 		a.missed = true
-		return v, false, errNotAtHand
+		return v, false, errNotCached
 	}
 	a.told++
 	return v, true, nil
@@ -246,7 +246,7 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 		}
 	}
 	if t.Read.Newest {
-		return t.holds(resp, newest, view)
+		return t.setValidity(resp, newest, view)
 	}
 	return &Result{Response: resp}
 }
@@ -273,7 +273,7 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 		resp.Count = page.count
 	}
 	if s.Newest {
-		return t.holds(resp, newest, r)
+		return t.setValidity(resp, newest, r)
 	}
 	return &Result{Response: resp}
 }
@@ -284,7 +284,7 @@ func (t *Task) checkRetained(r versions, at kv.Timestamp) *kv.Error {
 	kept, ok := r.Replica(t.Partition)
 	switch {
 	case !ok:
-		return leftNode(t.Partition)
+		return replicaRemoved(t.Partition)
 	case at < kept.GC:
 		return limits.TooOld(t.Partition, at, kept.GC)
 	}
@@ -295,7 +295,7 @@ func (t *Task) checkRetained(r versions, at kv.Timestamp) *kv.Error {
 	return applied.CheckKeys(t.Read.Keys...)
 }
 
-func leftNode(p kv.PartitionID) *kv.Error {
+func replicaRemoved(p kv.PartitionID) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "partition %d has left this node: ask another one", p)
 }
 
@@ -352,7 +352,7 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 	}
 	kept, still := r.Replica(p)
 	if !ok || !still {
-		return Failed(leftNode(p))
+		return Failed(replicaRemoved(p))
 	}
 	if err := (limits.Limits{Partition: p, Descriptor: kept.Descriptor}).CheckKeys(append([]kv.Key{l.Anchor}, l.Sums...)...); err != nil {
 		return Failed(err)
