@@ -2,19 +2,19 @@ package txn
 
 import "github.com/kvd-db/kvd/invariant"
 
-// AckSet is who of a fixed number has answered, where all must: the participants of a two-phase commit
-// that have acknowledged their Prepare (rules H4, H5), or have confirmed its end (rules H7, H8). They
-// are numbered from 0.
+// AckSet tracks which of a fixed number of participants have responded, when all of them must.
+// Two-phase commit uses it to count Prepare acknowledgments (rules H4, H5) and confirmations that
+// locks were resolved (rules H7, H8). Participants are numbered from 0.
 type AckSet struct {
 	answered []bool
 	left     int
 }
 
-// NewAckSet waits for so many.
+// NewAckSet returns an AckSet for n participants.
 func NewAckSet(n int) *AckSet { return &AckSet{make([]bool, n), n} }
 
-// Answered marks one. It is true if this was the answer that was missing to all; late and doubled
-// ones are dropped.
+// Answered records the response of participant i and reports whether it was the last one missing.
+// Duplicate responses are ignored.
 func (r *AckSet) Answered(i int) bool {
 	invariant.Check(i >= 0 && i < len(r.answered), "only those asked answer: %d of %d", i, len(r.answered))
 	if r.answered[i] {
@@ -25,8 +25,8 @@ func (r *AckSet) Answered(i int) bool {
 	return r.left == 0
 }
 
-// Has reports whether one has answered.
+// Has reports whether participant i has responded.
 func (r *AckSet) Has(i int) bool { return r.answered[i] }
 
-// All reports whether all have.
+// All reports whether every participant has responded.
 func (r *AckSet) All() bool { return r.left == 0 }

@@ -6,27 +6,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Strong is the timestamp of a read that sees whatever is newest (rule D1, r = infinity).
+// Strong is the timestamp of a strong read, which sees the newest version of a key (rule D1). It
+// compares above every real timestamp.
 const Strong kv.Timestamp = math.MaxUint64
 
-// Await is a read that waits for the writes under way which it may have to see (rule D2).
-// The set is fixed by AwaitKeys and AwaitSpan; what begins to draw later is not in it.
+// Await represents a read that waits for the in-flight writes that it may have to see (rule D2).
+// AwaitKeys or AwaitSpan fixes the set of writes; a write that requests its timestamp later is not
+// waited for.
 type Await struct {
 	Owner any
-	At    kv.Timestamp // r, or Strong
+	At    kv.Timestamp // read timestamp, or Strong
 
-	left int // writes not yet decided
+	left int // number of writes still awaited
 	done bool
 }
 
-// awaiting is a list of reads at a latch.
+// awaitNode is an element of the list of reads that wait for a latch.
 type awaitNode struct {
 	read *Await
 	next *awaitNode
 }
 
-// AwaitKeys makes the read wait for the writes under way on the keys. It returns true if
-// there is nothing to wait for; otherwise the read comes out of NextReady.
+// AwaitKeys makes the read wait for the in-flight writes of keys. It returns true if there are
+// none. Otherwise NextReady returns the read when the wait is over.
 func (t *Table) AwaitKeys(a *Await, keys []kv.Key) bool {
 	var last *Latch
 	for _, key := range keys {
@@ -37,7 +39,7 @@ func (t *Table) AwaitKeys(a *Await, keys []kv.Key) bool {
 	return t.awaitLast(a, last)
 }
 
-// AwaitSpan is AwaitKeys for all keys of a span.
+// AwaitSpan is like AwaitKeys, for all keys in a span.
 func (t *Table) AwaitSpan(a *Await, s kv.Span) bool {
 	var last *Latch
 	t.eachKey(s, func(k *keyState) bool {
@@ -47,10 +49,10 @@ func (t *Table) AwaitSpan(a *Await, s kv.Span) bool {
 	return t.awaitLast(a, last)
 }
 
-// Forget ends an await: it never comes out of NextReady.
+// Forget cancels an await, so that NextReady never returns it.
 func (t *Table) Forget(a *Await) { a.done = true }
 
-// Awaited reports whether a read waits for what the guard writes.
+// Awaited reports whether a read is waiting for one of the guard's writes.
 func (g *Guard) Awaited() bool {
 	for i := range g.Latches {
 		if g.Latches[i].awaits != nil {
@@ -60,28 +62,30 @@ func (g *Guard) Awaited() bool {
 	return false
 }
 
-// NextReady is the next read whose writes are all decided; nil if there is none.
+// NextReady returns the next read that has no more writes to wait for, or nil if there is none.
 func (t *Table) NextReady() *Await {
 	for {
 		a, ok := t.ready.Pop()
 		if !ok {
 			return nil
 		}
-		if !a.done { // otherwise it was forgotten meanwhile
+		if !a.done { // otherwise Forget was called
 			a.done = true
 			return a
 		}
 	}
 }
 
-// awaitKey waits for what has drawn no timestamp yet. Of the proposed writes only the last
-// one of all keys need be waited for, since they are applied in the order of proposal: it is
-// handed from key to key. What is proposed under locks may be staged, and end later than that: each
-// is waited for.
+// awaitKey makes the read wait for the in-flight writes of one key. If a write's timestamp is not
+// known yet, the read is attached to that write. Proposed writes are applied in proposal order, so
+// the read needs to wait only for the latest one among all its keys; the caller passes that latch
+// from key to key as last. A write proposed under locks may be staged and finish out of order, so
+// the read waits for each of those separately.
 func (t *Table) awaitKey(a *Await, k *keyState, last *Latch) *Latch {
 	l := k.undecided()
 	if l != nil {
-		attach(a, l) // and with it those before: if it is given up, the read goes to them
+		// This also covers earlier writes: if l is dropped, the read is reassigned to them.
+		attach(a, l)
 		return last
 	}
 	l = k.pendingAt(a.At)
@@ -110,8 +114,9 @@ func attach(a *Await, l *Latch) {
 	l.awaits = &awaitNode{read: a, next: l.awaits}
 }
 
-// handBack gives the reads at l that l does not concern any more, because it turned out to be
-// above what they read or was given up, to the write under way before it.
+// reassignAwaits moves the reads that no longer need to wait for l to the preceding in-flight
+// write, or releases them if there is none. A read no longer needs l if l was dropped or received a
+// timestamp above the read's.
 func (t *Table) reassignAwaits(l *Latch) {
 	var stay, done *awaitNode
 	for n := l.awaits; n != nil; {
@@ -129,8 +134,8 @@ func (t *Table) reassignAwaits(l *Latch) {
 	t.countDown(done)
 }
 
-// before is the write under way on the key that precedes l, for a read at r that l does not
-// concern.
+// before returns the in-flight write of the same key that a read at r must wait for instead of l,
+// or nil if there is none.
 func (l *Latch) before(r kv.Timestamp) *Latch {
 	if p := l.position.prev; l.guard.state != pending && p != nil && p.guard.state == asked {
 		return p
@@ -138,7 +143,7 @@ func (l *Latch) before(r kv.Timestamp) *Latch {
 	return l.position.key.pendingAt(r)
 }
 
-// finish lets the reads go on that waited for l.
+// finishAwaits releases the reads that wait for l.
 func (t *Table) finishAwaits(l *Latch) {
 	var done *awaitNode
 	for n := l.awaits; n != nil; {

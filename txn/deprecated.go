@@ -1,11 +1,11 @@
 package txn
 
-// Roll is the first release's name for AckSet.
+// Roll is the former name of AckSet.
 //
 // Deprecated: Use AckSet.
 type Roll = AckSet
 
-// NewRoll is the first release's name for NewAckSet.
+// NewRoll is the former name of NewAckSet.
 //
 // Deprecated: Use NewAckSet.
 func NewRoll(n int) *Roll { return NewAckSet(n) }

@@ -6,10 +6,10 @@ type FIFO[T any] struct {
 	head  int
 }
 
-// Len is the number of items.
+// Len returns the number of items.
 func (q *FIFO[T]) Len() int { return len(q.items) - q.head }
 
-// Push adds an item at the end.
+// Push appends an item to the queue.
 func (q *FIFO[T]) Push(x T) {
 	if q.head > 0 && len(q.items) == cap(q.items) && q.head >= len(q.items)/2 {
 		n := copy(q.items, q.items[q.head:])
@@ -19,10 +19,10 @@ func (q *FIFO[T]) Push(x T) {
 	q.items = append(q.items, x)
 }
 
-// At is the i-th item from the front, to be read or changed before the next Push or Pop.
+// At returns a pointer to the i-th item from the front. It is valid until the next Push or Pop.
 func (q *FIFO[T]) At(i int) *T { return &q.items[q.head+i] }
 
-// Pop takes the item at the front; false if there is none.
+// Pop removes and returns the first item. It returns false if the queue is empty.
 func (q *FIFO[T]) Pop() (x T, ok bool) {
 	if q.head == len(q.items) {
 		return x, false

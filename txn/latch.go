@@ -2,66 +2,68 @@ package txn
 
 import "github.com/kvd-db/kvd/kv"
 
-// Mode says what a latch tolerates beside itself.
+// Mode determines which other latches can be held together with a latch.
 type Mode uint8
 
-// The modes.
+// The latch modes.
 const (
-	// Shared is for what is read: it tolerates Shared.
+	// Shared is the mode for reads. It is compatible with other Shared latches.
 	Shared Mode = 1
-	// Exclusive is for what is written: it tolerates nothing.
+	// Exclusive is the mode for writes. It conflicts with every other latch.
 	Exclusive Mode = 2
-	// Blind is Exclusive for a guard of one key that evaluates nothing. Neighbours in the
-	// queue may hold it together, since they draw in queue order in the same turn (rule C5b).
+	// Blind is like Exclusive, for a guard that writes a single key without reading anything.
+	// Adjacent Blind latches in a queue can be granted together, because their guards request
+	// timestamps in queue order within one event-loop iteration (rule C5b).
 	Blind Mode = 3
 )
 
 func conflicts(a, b Mode) bool { return a != Shared || b != Shared }
 
-// Latch is one key or one span of a Guard. A key latch that is not Shared becomes the
-// pending version of its key when the guard is proposed.
+// Latch covers one key or one span for a Guard. When the guard is proposed, each key latch that is
+// not Shared becomes a pending version of its key.
 type Latch struct {
-	// Span is what is latched. A key latch has the key in Start and no End.
+	// Span is the latched range. A key latch stores its key in Start and has no End.
 	Span kv.Span
-	// Wide says that the latch covers all of Span instead of the key Span.Start.
+	// Wide is true if the latch covers all of Span, and false if it covers only the key Span.Start.
 	Wide bool
 	Mode Mode
-	// Write is what the key will hold; set before Propose for latches that are not Shared.
+	// Write is the new value of the key. The caller sets it before Propose, unless the latch is
+	// Shared.
 	Write Pending
 
 	guard    *Guard
 	position position
 	held     bool
-	// blocks counts the latches that must go before this one, over and above the queue of
-	// its key: those where a span is involved.
+	// blocks counts the conflicting latches that must be released before this one is granted, in
+	// addition to those ahead of it in its key's queue. Each such conflict involves a span latch.
 	blocks     int
-	dependents []dependent // they count this one in blocks
+	dependents []dependent // latches that count this one in their blocks
 	awaits     *awaitNode
 }
 
-// Pending is a proposed version: it is in the log of this term, and an entry of the term is
-// committed only if all before it are.
+// Pending is a version that was proposed in this term but is not applied yet. Later writers can
+// build on it, because a log entry commits only if all earlier entries of its term do.
 type Pending struct {
 	Timestamp kv.Timestamp
 	Value     []byte
 	Tombstone bool
 }
 
-// dependent is a latch that waits for another one. It counts only while its guard is in the
-// declaration in which it began to wait.
+// dependent is a latch that waits for another latch. It is stale once its guard has been queued
+// again, which changes the guard's order.
 type dependent struct {
 	latch *Latch
 	order uint64
 }
 
-// place is where a key latch stands: in the queue, the shared locks or the pending list of a key.
-// An exclusive lock that is not proposed is in no list.
+// position links a key latch into one of its key's lists: the queue, the shared locks or the
+// pending versions. An exclusive lock is in no list until it is proposed.
 type position struct {
 	key        *keyState
 	prev, next *Latch
 }
 
-// latchList is a list of latches through their places.
+// latchList is a doubly linked list of latches, linked through their position fields.
 type latchList struct{ head, tail *Latch }
 
 func (q *latchList) push(l *Latch) {
@@ -89,19 +91,23 @@ func (q *latchList) remove(l *Latch) {
 	l.position.prev, l.position.next = nil, nil
 }
 
-// keyState is all that a key has going on. It is in the tree while it has anything.
+// keyState holds the latches, locks and pending versions of one key. It is removed from the tree
+// when it becomes empty.
 type keyState struct {
 	key     kv.Key
-	queue   latchList // held and waiting, in order of arrival
-	length  int       // of queue
-	writers int       // those in queue that are not Shared
-	pending latchList // ascending timestamps
-	asked   *Latch    // the last in queue whose draw was asked for; those before it were asked too
-	lock    *Latch    // the exclusive lock; apart from the queue, and in pending once it is proposed
-	shared  latchList // the shared locks, oldest first; there are none beside an exclusive one
+	queue   latchList // held and waiting latches, in arrival order
+	length  int       // number of latches in queue
+	writers int       // number of latches in queue that are not Shared
+	pending latchList // pending versions, by ascending timestamp
+	// asked is the last latch in queue whose guard has requested a timestamp. The guards ahead of
+	// it have requested theirs too.
+	asked *Latch
+	// lock is the exclusive lock. It is not in queue, and it joins pending once it is proposed.
+	lock   *Latch
+	shared latchList // shared locks, oldest first; empty if lock is set
 }
 
-// count adds n of l's kind to the queue.
+// count updates the queue's counters when l is added (n = 1) or removed (n = -1).
 func (k *keyState) count(l *Latch, n int) {
 	k.length += n
 	if l.Mode != Shared {
@@ -113,8 +119,9 @@ func (k *keyState) empty() bool {
 	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil
 }
 
-// undecided is the write whose draw was asked for and not answered; with it those before it
-// in the queue are undecided too. Nobody is asked in the queue while the key is locked.
+// undecided returns the last write of the key that has requested a timestamp and not received it
+// yet, or nil. The writes ahead of it in the queue are in the same state. While the key is locked,
+// only the lock holder can have requested a timestamp.
 func (k *keyState) undecided() *Latch {
 	if k.lock != nil && k.lock.guard.state == asked {
 		return k.lock
@@ -122,7 +129,7 @@ func (k *keyState) undecided() *Latch {
 	return k.asked
 }
 
-// pendingAt is the newest pending version that a read at r sees; nil if there is none.
+// pendingAt returns the newest pending version that is visible to a read at r, or nil.
 func (k *keyState) pendingAt(r kv.Timestamp) *Latch {
 	l := k.pending.tail
 	for l != nil && l.Write.Timestamp > r {
@@ -131,40 +138,42 @@ func (k *keyState) pendingAt(r kv.Timestamp) *Latch {
 	return l
 }
 
-// state of a guard.
+// state is the lifecycle state of a guard.
 type state uint8
 
 const (
-	idle    state = iota // not declared, or finished
-	waiting              // in the queues, not all latches held
-	held                 // all latches held
-	asked                // held or locked, and the draw of its timestamp was asked for
-	pending              // proposed
-	locked               // locks in place of the latches
-	parked               // holds nothing and waits for the locks of another guard
+	idle    state = iota // not queued yet, or finished
+	waiting              // queued, and waiting for some latches
+	held                 // holds all its latches
+	asked                // holds latches or locks, and has requested its timestamp
+	pending              // proposed but not applied
+	locked               // has converted its latches into locks
+	parked               // holds nothing, and waits for another guard's locks
 )
 
-// Guard is what one request latches: all of it at once or nothing (rule C2). It belongs to
-// its owner; between Acquire and the end the latches must not be moved or changed, except
-// for Write.
+// Guard is the set of latches of one request. The request proceeds only when it holds all of them
+// (rule C2). The caller owns the guard. From Acquire until the guard finishes, the caller must not
+// move or modify the latches, except for their Write fields.
 type Guard struct {
 	Owner   any
 	Latches []Latch // each key at most once, in key order
 
 	state   state
-	waits   int32  // latches not held; small, since each commit carries a Guard
-	order   uint64 // of the declaration, then of the proposal, among all guards of the table
-	arrival uint64 // order of the first declaration; waiting for locks does not change it
-	locks   *locks // nil: it has none
-	holder  *Guard // whose locks it waits for, parked
+	waits   int32  // latches not yet held; int32 because every commit embeds a Guard
+	order   uint64 // table sequence number of the latest queuing or of the proposal
+	arrival uint64 // sequence number from Acquire; unchanged by waits for locks
+	locks   *locks // nil if the guard holds no locks
+	holder  *Guard // lock holder that a parked guard waits for
 }
 
-// Held reports whether all latches are held and nothing is proposed. Locks are not latches.
+// Held reports whether the guard holds all its latches and is not proposed yet. It returns false
+// once the latches have been converted into locks.
 func (g *Guard) Held() bool { return g.locks == nil && (g.state == held || g.state == asked) }
 
-// Locked reports whether the guard has locks: from Lock or Restore until Unlock or Applied.
+// Locked reports whether the guard holds locks, which it does from Lock or Restore until Unlock or
+// Applied.
 func (g *Guard) Locked() bool { return g.locks != nil }
 
-// Asked reports whether the draw was asked for and the guard is not yet proposed, under latches
-// or locks.
+// Asked reports whether the guard has requested its commit timestamp and is not proposed yet. It
+// may hold either latches or locks.
 func (g *Guard) Asked() bool { return g.state == asked }

@@ -1,7 +1,8 @@
 package txn
 
-// EachLock calls f for the locks of a guard, in the order of its latches, and with each the number of guards
-// that wait for it. A guard that waits for several locks counts for the first. f must not change the table.
+// EachLock calls f for each lock of g, in latch order, with the number of guards that wait for that
+// lock. A guard that waits for several locks is counted only for the first. f must not modify the
+// table.
 func (t *Table) EachLock(g *Guard, f func(l *Latch, waiters int)) {
 	if g.locks == nil {
 		return
@@ -12,7 +13,7 @@ func (t *Table) EachLock(g *Guard, f func(l *Latch, waiters int)) {
 			wide = append(wide, l)
 		}
 	}
-	waiters := map[*Latch]int{} // looked up only
+	waiters := map[*Latch]int{} // never iterated
 	for _, w := range g.locks.waiters {
 		waiters[t.firstBlockingLock(g, wide, w)]++
 	}
@@ -22,7 +23,8 @@ func (t *Table) EachLock(g *Guard, f func(l *Latch, waiters int)) {
 	}
 }
 
-// firstOf is the first lock of a holder that stands in the way of a waiter; wide is its wide ones.
+// firstBlockingLock returns the first lock of holder that conflicts with the waiter w. wide lists
+// the holder's span locks.
 func (t *Table) firstBlockingLock(holder *Guard, wide []*Latch, w *Guard) *Latch {
 	for i := range w.Latches {
 		l := &w.Latches[i]
@@ -47,7 +49,7 @@ func (t *Table) firstBlockingLock(holder *Guard, wide []*Latch, w *Guard) *Latch
 	return nil
 }
 
-// lockOf is the lock of a holder on the key that stands in the way of l; nil if there is none.
+// lockOf returns holder's lock on the key if it conflicts with l, and nil otherwise.
 func (k *keyState) lockOf(holder *Guard, l *Latch) *Latch {
 	if k.lock != nil && k.lock.guard == holder {
 		return k.lock
@@ -63,7 +65,7 @@ func (k *keyState) lockOf(holder *Guard, l *Latch) *Latch {
 	return nil
 }
 
-// Waiters is the number of guards that wait for a holder's locks.
+// Waiters returns the number of guards that wait for g's locks.
 func (g *Guard) Waiters() int {
 	if g.locks == nil {
 		return 0

@@ -7,10 +7,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// locks is what a guard has while its latches are locks.
+// locks is the additional state of a guard whose latches have been converted into locks.
 type locks struct {
-	order   uint64   // among all that were ever locked in the table
-	waiters []*Guard // parked, by arrival
+	order   uint64   // table sequence number at which the locks were taken
+	waiters []*Guard // parked guards, in arrival order
 }
 
 func lessLocked(a, b *Latch) bool {
@@ -20,9 +20,10 @@ func lessLocked(a, b *Latch) bool {
 	return a.guard.locks.order < b.guard.locks.order
 }
 
-// Lock turns a held guard's latches into locks: they leave the latch queues. Others are granted
-// their latches past them, and must ask Blocker before they go on (rule C2). No latch may be
-// Blind: what is granted beside it would draw out of turn.
+// Lock converts the latches of a granted guard into locks and removes them from the latch queues.
+// Other guards can then be granted the same latches, and must call Blocker before they proceed
+// (rule C2). The guard must have no Blind latch, because the guards that were granted together with
+// it would request their timestamps out of order.
 func (t *Table) Lock(g *Guard) {
 	invariant.Check(g.state == held, "only what is latched is locked")
 	t.beginLocks(g)
@@ -43,8 +44,8 @@ func (t *Table) Lock(g *Guard) {
 	}
 }
 
-// Restore is Lock for a guard that was never declared: locks that are found on the disk when
-// leadership begins.
+// Restore is like Lock for a guard that was never queued. A new leader uses it to load the locks
+// that it finds on disk.
 func (t *Table) Restore(g *Guard) {
 	invariant.Check(g.state == idle, "a guard is declared or restored, not both")
 	for i := range g.Latches {
@@ -91,9 +92,10 @@ func (k *keyState) setLock(l *Latch) {
 	}
 }
 
-// Unlock ends the locks of a guard that is not proposed: its transaction is aborted, or its outcome
-// is applied. Reads that awaited it look at what was under way before it. Those that wait for it
-// are declared again, in order of their arrival and without the bound of Acquire.
+// Unlock releases the locks of a guard that is not proposed, after its transaction has aborted or
+// its outcome has been applied. Reads that waited for the guard move to the preceding in-flight
+// writes. Guards that waited for the locks are queued again in arrival order, without the queue
+// limit of Acquire.
 func (t *Table) Unlock(g *Guard) {
 	invariant.Check(g.locks != nil, "only what is locked is unlocked")
 	invariant.Check(g.state != pending, "what is proposed is decided by the log alone")
@@ -106,8 +108,8 @@ func (t *Table) Unlock(g *Guard) {
 	t.endLocks(g)
 }
 
-// Withdraw is Unlock for a proposed guard whose transaction the log has aborted (rule P8): reads that
-// await it look at what is under way before it.
+// Withdraw is like Unlock for a proposed guard whose transaction was aborted by a log entry (rule
+// P8). Reads that wait for the guard move to the preceding in-flight writes.
 func (t *Table) Withdraw(g *Guard) {
 	invariant.Check(g.locks != nil && g.state == pending, "only what is proposed under locks can be withdrawn")
 	g.state = idle
@@ -122,7 +124,7 @@ func (t *Table) Withdraw(g *Guard) {
 	t.endLocks(g)
 }
 
-// endLocks takes the locks of an idle guard out of the table and lets those go on that wait for it.
+// endLocks removes the locks of an idle guard from the table and queues its waiters again.
 func (t *Table) endLocks(g *Guard) {
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -145,10 +147,10 @@ func (t *Table) endLocks(g *Guard) {
 	t.declareAgain(waiters)
 }
 
-// Locks is the number of guards with locks.
+// Locks returns the number of guards that hold locks.
 func (t *Table) Locks() int { return t.locks }
 
-// LockOn is the guard with the exclusive lock on a key; nil if there is none.
+// LockOn returns the guard that holds the exclusive lock on key, or nil.
 func (t *Table) LockOn(key kv.Key) *Guard {
 	if t.locks == 0 {
 		return nil
@@ -159,8 +161,8 @@ func (t *Table) LockOn(key kv.Key) *Guard {
 	return nil
 }
 
-// LocksIn calls f for each exclusive lock on a key of a span, in key order, until f returns
-// false. f must not change the table.
+// LocksIn calls f for each exclusive lock in a span, in key order, until f returns false. f must
+// not modify the table.
 func (t *Table) LocksIn(s kv.Span, f func(key kv.Key, g *Guard) bool) {
 	if t.locks == 0 {
 		return

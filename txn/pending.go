@@ -5,8 +5,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Asked notes that the draw of the guard's timestamp is about to be asked for: from here on
-// reads await its writes (rules B3, D3). Guards of one key are asked in the order of their grants.
+// Asked records that the guard is about to request its commit timestamp. From now on, reads wait
+// for its writes (rules B3, D3). For guards that share a key, Asked must be called in grant order.
 func (t *Table) Asked(g *Guard) {
 	invariant.Check(g.state == held || g.state == locked, "a timestamp is asked for under all latches or locks (rule B2)")
 	g.state = asked
@@ -29,10 +29,10 @@ func (t *Table) Asked(g *Guard) {
 	}
 }
 
-// Propose notes that the guard's writes were queued for the log at timestamp c. They become
-// pending versions and hold up no other writer any more (rule C5b); what was latched for
-// reading is free, since the next writer draws a timestamp above c. Locks stay until the guard is
-// applied (rule H5).
+// Propose records that the guard's writes were queued for the log at timestamp c. They become
+// pending versions and no longer block other writers (rule C5b). Read latches are released, because
+// the next writer will receive a timestamp above c. Locks are kept until the guard is applied (rule
+// H5).
 func (t *Table) Propose(g *Guard, c kv.Timestamp) {
 	invariant.Check(g.state == asked, "what is proposed has drawn its timestamp under latches or locks (rule B2)")
 	g.state = pending
@@ -42,7 +42,9 @@ func (t *Table) Propose(g *Guard, c kv.Timestamp) {
 		}
 	}
 	t.sequence++
-	g.order = t.sequence // only now: it orders the spans in their tree
+	// The span tree is ordered by this field, so it changes only after the spans have left the
+	// tree.
+	g.order = t.sequence
 	for i := range g.Latches {
 		if l := &g.Latches[i]; !l.Wide && l.Mode != Shared {
 			t.makePending(l, c)
@@ -70,8 +72,9 @@ func (t *Table) makePending(l *Latch, c kv.Timestamp) {
 	t.removeIfEmpty(k)
 }
 
-// Applied notes that a proposed guard's writes are in the engine; its locks end as by Unlock.
-// Guards are applied in the order of their proposals, but that those with locks may be later. It does nothing to a guard that is not proposed.
+// Applied records that a proposed guard's writes have reached the engine, and releases its locks as
+// Unlock does. Guards must be applied in proposal order, except that guards with locks may be
+// applied later. Applied does nothing if the guard is not proposed.
 func (t *Table) Applied(g *Guard) {
 	if g.state != pending {
 		return
@@ -95,7 +98,7 @@ func (t *Table) Applied(g *Guard) {
 	}
 }
 
-// Newest is the newest pending version of a key.
+// Newest returns the newest pending version of key, if there is one.
 func (t *Table) Newest(key kv.Key) (Pending, bool) {
 	k := t.find(key)
 	if k == nil || k.pending.tail == nil {
@@ -104,7 +107,7 @@ func (t *Table) Newest(key kv.Key) (Pending, bool) {
 	return k.pending.tail.Write, true
 }
 
-// Writer is the guard of the newest pending version of a key; nil if there is none.
+// Writer returns the guard that wrote the newest pending version of key, or nil.
 func (t *Table) Writer(key kv.Key) *Guard {
 	k := t.find(key)
 	if k == nil || k.pending.tail == nil {
@@ -113,7 +116,7 @@ func (t *Table) Writer(key kv.Key) *Guard {
 	return k.pending.tail.guard
 }
 
-// NewerIn is a key of the span with a pending version above ts; nil if there is none.
+// NewerIn returns a key in the span that has a pending version above ts, or nil.
 func (t *Table) NewerIn(s kv.Span, ts kv.Timestamp) (key kv.Key) {
 	t.eachKey(s, func(k *keyState) bool {
 		if l := k.pending.tail; l != nil && l.Write.Timestamp > ts {

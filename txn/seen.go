@@ -6,72 +6,75 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Status of an id in the seen set.
+// Status is the state of a transaction ID in the Seen set.
 type Status uint8
 
-// The statuses. An id that is not in the set is Unknown.
+// The statuses. An ID that is not in the set is Unknown.
 const (
 	Unknown   Status = 0
-	Running   Status = 1 // waiting, evaluated, drawing or proposed: until applied (rule C6)
+	Running   Status = 1 // from admission until applied or aborted (rule C6)
 	Aborted   Status = 2
 	Committed Status = 3
 )
 
-// Entry is what the seen set knows of one id.
+// Entry is the record of one transaction ID in the Seen set.
 type Entry struct {
 	AsOf      kv.Timestamp
-	Timestamp kv.Timestamp // Committed: the commit timestamp
-	// Owner is the running request while it runs, and whatever Finish was given after that.
+	Timestamp kv.Timestamp // commit timestamp, if Status is Committed
+	// Owner is the request while it is running, and afterwards the value passed to Finish.
 	Owner  any
 	Status Status
 }
 
-// Seen is the ids of one term whose asOf lies above the window's lower edge (rule I6). An id
-// that is running stays, however old it is. An unknown id at or below the edge is never executed.
+// Seen records the transaction IDs of one term, to detect duplicate commits. It keeps a sliding
+// window: the IDs whose as-of timestamp is above the window's lower edge, and running IDs of any
+// age. A commit with an unknown ID at or below the edge is never executed (rule I6).
 type Seen struct {
 	idsMax  int
 	ids     map[kv.TxID]Entry // never iterated
-	buckets []bucket          // ascending
+	buckets []bucket          // in ascending order
 	window  kv.Timestamp
 }
 
-// bucket holds the ids whose asOf falls into one slice of time, so that they leave together.
+// bucket holds the IDs whose as-of timestamps fall into one time interval, so that they can be
+// evicted together.
 type bucket struct {
 	number uint64
 	ids    []kv.TxID
 }
 
-// bucketBits is the width of a bucket: 2^8 ms.
+// bucketBits sets the width of a bucket to 2^8 ms.
 const bucketBits = kv.TimestampCounterBits + 8
 
-// NewSeen makes an empty set that keeps about idsMax ids at most: beyond it the window
-// shrinks, which costs refusals and never a wrong answer.
+// NewSeen returns an empty set that holds roughly idsMax IDs at most. Beyond that the window
+// shrinks, which can cause commits to be rejected but never causes a wrong response.
 func NewSeen(idsMax int) *Seen {
 	return &Seen{idsMax: idsMax, ids: make(map[kv.TxID]Entry)}
 }
 
-// Len is the number of ids in the set.
+// Len returns the number of IDs in the set.
 func (s *Seen) Len() int { return len(s.ids) }
 
-// Window is the lower edge of the window.
+// Window returns the lower edge of the window.
 func (s *Seen) Window() kv.Timestamp { return s.window }
 
-// Look is what is known of an id.
+// Look returns the entry for id. Its Status is Unknown if id is not in the set.
 func (s *Seen) Look(id kv.TxID) Entry {
 	return s.ids[id]
 }
 
-// Start marks an unknown id as running.
+// Start marks an unknown ID as running.
 func (s *Seen) Start(id kv.TxID, asOf kv.Timestamp, owner any) {
 	s.put(id, Entry{Status: Running, AsOf: asOf, Owner: owner})
 }
 
-// Abort marks an id as finally aborted, whether it was known or not (rules C3, E5).
+// Abort marks an ID as permanently aborted, whether or not it was in the set. Callers must do this
+// before they report the abort (rules C3, E5).
 func (s *Seen) Abort(id kv.TxID, asOf kv.Timestamp) {
 	s.put(id, Entry{Status: Aborted, AsOf: asOf})
 }
 
-// Finish marks an id as committed at c; owner is kept with it.
+// Finish marks an ID as committed at c and stores owner with it.
 func (s *Seen) Finish(id kv.TxID, asOf, c kv.Timestamp, owner any) {
 	s.put(id, Entry{Status: Committed, AsOf: asOf, Timestamp: c, Owner: owner})
 }
@@ -79,10 +82,12 @@ func (s *Seen) Finish(id kv.TxID, asOf, c kv.Timestamp, owner any) {
 func (s *Seen) put(id kv.TxID, e Entry) {
 	old, known := s.ids[id]
 	if known {
-		e.AsOf = old.AsOf // fixed by the first copy, and where the id is found in the buckets
+		// The first attempt fixes AsOf, which determines the ID's bucket.
+		e.AsOf = old.AsOf
 	}
 	if e.AsOf <= s.window && e.Status != Running {
-		delete(s.ids, id) // its bucket is gone, or will find nothing
+		// Its bucket was evicted, or will skip the missing ID.
+		delete(s.ids, id)
 		return
 	}
 	s.ids[id] = e
@@ -94,7 +99,7 @@ func (s *Seen) put(id kv.TxID, e Entry) {
 
 func (s *Seen) bucketOf(number uint64) *bucket {
 	i := len(s.buckets)
-	for i > 0 && s.buckets[i-1].number > number { // nearly always the last one
+	for i > 0 && s.buckets[i-1].number > number { // the last bucket nearly always matches
 		i--
 	}
 	if i == 0 || s.buckets[i-1].number != number {
@@ -104,9 +109,9 @@ func (s *Seen) bucketOf(number uint64) *bucket {
 	return &s.buckets[i-1]
 }
 
-// Slide moves the lower edge forward, to the last edge of a bucket that is not above w.
+// Slide advances the window's lower edge to the last bucket boundary at or below w.
 func (s *Seen) Slide(w kv.Timestamp) {
-	number := (uint64(w) + 1) >> bucketBits // the first that stays
+	number := (uint64(w) + 1) >> bucketBits // first bucket to keep
 	for len(s.buckets) > 0 && s.buckets[0].number < number {
 		s.dropBucket()
 	}
@@ -115,10 +120,10 @@ func (s *Seen) Slide(w kv.Timestamp) {
 	}
 }
 
-// lastOf is the greatest asOf that falls into a bucket.
+// bucketEnd returns the greatest as-of timestamp that falls into a bucket.
 func bucketEnd(number uint64) kv.Timestamp { return kv.Timestamp((number+1)<<bucketBits - 1) }
 
-// dropBucket drops the first bucket; the window moves over it.
+// dropBucket evicts the oldest bucket, except for running IDs, and advances the window past it.
 func (s *Seen) dropBucket() {
 	b := s.buckets[0]
 	for _, id := range b.ids {
@@ -130,8 +135,9 @@ func (s *Seen) dropBucket() {
 	s.buckets = slices.Delete(s.buckets, 0, 1)
 }
 
-// Full reports whether the set can take no more ids. It first shrinks the window, but never
-// beyond newest: what lies above it was first sent just now.
+// Full reports whether the set has no capacity for another ID. It first shrinks the window to free
+// capacity, but never beyond the timestamp newest, because commits above it were first sent only
+// moments ago.
 func (s *Seen) Full(newest kv.Timestamp) bool {
 	for len(s.ids) >= s.idsMax && len(s.buckets) > 0 && bucketEnd(s.buckets[0].number) < newest {
 		s.dropBucket()

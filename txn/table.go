@@ -9,40 +9,41 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// treeDegree of the btrees: small enough that an insertion moves little.
+// treeDegree is the degree of the B-trees. It is small so that an insertion moves few items.
 const treeDegree = 16
 
-// keyStatesKeptMax bounds the finished keyStates that are kept for reuse.
+// keyStatesKeptMax limits the number of unused keyStates kept for reuse.
 const keyStatesKeptMax = 1024
 
-// Table is the latches, the locks, the pending versions and the awaits of one partition in one term.
-// Calls put what they set free into two queues; the owner empties them with NextGranted and
-// NextReady after each call.
+// Table holds the latches, locks, pending versions and waiting reads of one partition in one term.
+// Its methods put the guards and reads that they unblock into two queues. After each call, the
+// caller must drain these queues with NextGranted and NextReady.
 type Table struct {
 	waitersMax int // per key
 
 	keys        *btree.BTreeG[*keyState]
-	spans       *btree.BTreeG[*Latch] // wide latches by start, held and waiting
-	lockedSpans *btree.BTreeG[*Latch] // wide locks by start
-	probe       keyState              // for searches
+	spans       *btree.BTreeG[*Latch] // held and waiting span latches, by start key
+	lockedSpans *btree.BTreeG[*Latch] // span locks, by start key
+	probe       keyState              // reusable search key
 	free        []*keyState
 
 	granted FIFO[granted]
 	ready   FIFO[*Await]
 
-	waiting  int    // guards
-	locks    int    // guards with locks
-	sequence uint64 // of declarations, lockings and proposals
+	waiting  int    // number of guards waiting for latches
+	locks    int    // number of guards that hold locks
+	sequence uint64 // incremented whenever a guard is queued, locked or proposed
 }
 
-// granted is a guard that got all its latches in one of its declarations.
+// granted records that a guard received all its latches. The record is stale if order no longer
+// matches the guard's.
 type granted struct {
 	guard *Guard
 	order uint64
 }
 
-// NewTable makes an empty table. At most waitersPerKeyMax latches of one key may be held or
-// waiting at a time.
+// NewTable returns an empty table that allows at most waitersPerKeyMax held or waiting latches per
+// key.
 func NewTable(waitersPerKeyMax int) *Table {
 	return &Table{
 		waitersMax:  waitersPerKeyMax,
@@ -59,33 +60,35 @@ func lessWide(a, b *Latch) bool {
 	return a.guard != b.guard && a.guard.order < b.guard.order
 }
 
-// Waiting is the number of guards that wait for latches; those that wait for locks do not count.
+// Waiting returns the number of guards that wait for latches. It excludes guards that wait for
+// locks.
 func (t *Table) Waiting() int { return t.waiting }
 
-// Len is the number of keys with latches, locks or pending versions.
+// Len returns the number of keys that have latches, locks or pending versions.
 func (t *Table) Len() int { return t.keys.Len() }
 
-// NextGranted is the next guard that has all its latches, in order of the grants; nil if
+// NextGranted returns the next guard that has received all its latches, in grant order, or nil if
 // there is none.
 func (t *Table) NextGranted() *Guard {
 	for {
 		x, ok := t.granted.Pop()
-		if !ok || x.guard.state == held && x.guard.order == x.order { // otherwise it was dropped meanwhile
+		if !ok || x.guard.state == held && x.guard.order == x.order { // skip guards dropped since the grant
 			return x.guard
 		}
 	}
 }
 
-// Acquire declares the guard. It comes out of NextGranted once it has all its latches,
-// which may be at once. It returns false, and has done nothing, if the queue of a key is full.
+// Acquire queues the guard for its latches. NextGranted returns the guard once it holds all of
+// them, which may be immediately. If the queue of any key is full, Acquire returns false and has no
+// effect.
 func (t *Table) Acquire(g *Guard) bool {
 	invariant.Check(g.state == idle, "a guard is declared once at a time")
 	g.arrival = t.sequence + 1
 	return t.declare(g, t.waitersMax)
 }
 
-// declare puts the latches into the queues; it takes them back if one of the queues has
-// waitersMax latches already.
+// declare inserts the guard's latches into their queues. If a queue already has waitersMax latches,
+// it undoes the insertions and returns false.
 func (t *Table) declare(g *Guard, waitersMax int) bool {
 	t.sequence++
 	g.state, g.waits, g.order = waiting, int32(len(g.Latches)), t.sequence
@@ -106,7 +109,7 @@ func (t *Table) declare(g *Guard, waitersMax int) bool {
 	return true
 }
 
-// dropFirst takes back the first n latches of a guard that could not be declared whole.
+// dropFirst removes the first n latches of g from their queues and makes g idle.
 func (t *Table) dropFirst(g *Guard, n int) {
 	if g.state == waiting {
 		t.waiting--
@@ -139,7 +142,7 @@ func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 	return true
 }
 
-// blockBySpans makes a key latch wait for the spans around it that were declared before.
+// blockBySpans makes a key latch wait for earlier conflicting span latches that contain its key.
 func (t *Table) blockBySpans(l *Latch) {
 	if t.spans.Len() == 0 {
 		return
@@ -155,7 +158,7 @@ func (t *Table) blockBySpans(l *Latch) {
 	})
 }
 
-// insertWide declares a span: it waits for everything in it that was declared before.
+// insertWide queues a span latch behind all earlier conflicting latches that overlap it.
 func (t *Table) insertWide(l *Latch) {
 	t.eachKey(l.Span, func(k *keyState) bool {
 		for o := k.queue.head; o != nil; o = o.position.next {
@@ -181,11 +184,11 @@ func (t *Table) insertWide(l *Latch) {
 	}
 }
 
-// violated is invariant.Check for hot paths, where even the arguments of a check that holds
-// cost an allocation.
+// violated reports a broken invariant. Hot paths use it instead of invariant.Check, whose arguments
+// allocate even when the check passes.
 func violated(sentence string, args ...any) { invariant.Check(false, sentence, args...) }
 
-// after makes l wait until o is gone.
+// waitFor makes l wait until o is released.
 func (l *Latch) waitFor(o *Latch) {
 	l.blocks++
 	o.dependents = append(o.dependents, dependent{l, l.guard.order})
@@ -205,9 +208,9 @@ func (t *Table) grant(g *Guard) {
 	t.granted.Push(granted{g, g.order})
 }
 
-// Drop gives up a guard that is not proposed and has no locks; those behind it go on. Reads that
-// awaited it look at what was under way before it. One that waits for locks waits no more. A guard
-// that is idle stays so.
+// Drop releases the latches of a guard that is not proposed and holds no locks, which unblocks the
+// guards behind it. Reads that waited for the guard move to the preceding in-flight writes. A
+// parked guard stops waiting, and an idle guard is left unchanged.
 func (t *Table) Drop(g *Guard) {
 	invariant.Check(g.state != pending, "what is proposed is decided by the log alone")
 	invariant.Check(g.locks == nil, "locks go by Unlock, once the outcome of their transaction is known (rule F4)")
@@ -220,7 +223,7 @@ func (t *Table) Drop(g *Guard) {
 	}
 }
 
-// leave takes a latch out of its queue and lets those behind it go on.
+// leave removes a latch from its queue and unblocks the latches behind it.
 func (t *Table) leave(l *Latch) {
 	l.blocks = 0
 	if l.Wide {
@@ -240,7 +243,7 @@ func (t *Table) leave(l *Latch) {
 	t.removeIfEmpty(k)
 }
 
-// unqueue takes a key latch out of its queue.
+// unqueue removes a key latch from its queue without granting other latches.
 func (t *Table) unqueue(l *Latch) {
 	k := l.position.key
 	if k.asked == l {
@@ -254,7 +257,7 @@ func (t *Table) unqueue(l *Latch) {
 	l.held = false
 }
 
-// release lets those go on that counted l.
+// release unblocks the latches that count l in their blocks.
 func (t *Table) release(l *Latch) {
 	ds := l.dependents
 	l.dependents = nil
@@ -274,9 +277,9 @@ func (t *Table) release(l *Latch) {
 	}
 }
 
-// advance lets the head of a key's queue go on: one Exclusive, or all Shared in a row, or
-// all Blind in a row. Blind ones join only in the same step, never one that is held: they
-// must draw in the same turn.
+// advance grants the latches at the head of a key's queue: one Exclusive latch, a run of Shared
+// latches, or a run of Blind latches. A Blind latch never joins one that is already held, because
+// the whole run must request its timestamps in the same event-loop iteration.
 func (t *Table) advance(k *keyState) {
 	l := k.queue.head
 	if l == nil || l.held && l.Mode != Shared {
@@ -295,7 +298,7 @@ func (t *Table) advance(k *keyState) {
 	}
 }
 
-// state is the keyState of a key, made if it is not there.
+// state returns the keyState of key, creating it if necessary.
 func (t *Table) state(key kv.Key) *keyState {
 	t.probe.key = key
 	if k, ok := t.keys.Get(&t.probe); ok {
@@ -318,7 +321,7 @@ func (t *Table) find(key kv.Key) *keyState {
 	return k
 }
 
-// tidy removes the keyState if nothing is going on.
+// removeIfEmpty removes k from the tree if it has no latches, locks or pending versions.
 func (t *Table) removeIfEmpty(k *keyState) {
 	if !k.empty() {
 		return

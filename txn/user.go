@@ -6,10 +6,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// User is a guard that has, or waits for, a latch, a lock or a pending version in a span; nil if there is none. To say so it
-// looks at the whole table: who waits for a lock is known only to the holder, whose keys may be others.
+// User returns a guard that holds or waits for a latch, lock or pending version in the span, or nil
+// if there is none. It may scan the whole table, because a guard that waits for a lock is reachable
+// only through the holder, whose keys may be outside the span.
 func (t *Table) User(s kv.Span) (user *Guard) {
-	seen := map[*Guard]bool{} // one may have many thousands of keys
+	seen := map[*Guard]bool{} // a guard may have thousands of keys
 	look := func(l *Latch) bool {
 		if l != nil && user == nil && !seen[l.guard] {
 			seen[l.guard], user = true, l.guard.userOf(s)
@@ -31,7 +32,8 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 	return user
 }
 
-// userOf is the guard, or one that waits for its locks, if that has declared something in a span.
+// userOf returns g if it has a latch in the span. Otherwise it returns such a guard among those
+// that wait for g's locks, or nil.
 func (g *Guard) userOf(s kv.Span) *Guard {
 	if g.touches(s) {
 		return g

@@ -10,10 +10,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Blocker is the guard of a lock that conflicts with the latches of a guard that holds them: the
-// one that was locked first, if there are several; nil if there is none. It is to be asked as
-// soon as the guard comes out of NextGranted; nothing that conflicts with a held latch is locked
-// later.
+// Blocker returns the holder of a lock that conflicts with the latches that g holds, or nil if
+// there is none. Of several holders it returns the one that locked first. Call it as soon as
+// NextGranted returns g. One check is enough, because no lock that conflicts with a held latch can
+// be taken later.
 func (t *Table) Blocker(g *Guard) *Guard {
 	if t.locks == 0 {
 		return nil
@@ -33,7 +33,8 @@ func (t *Table) Blocker(g *Guard) *Guard {
 	return b
 }
 
-// older is the guard of lock o if that stands in the way of l and was locked before b; else b.
+// earlierBlocker returns the holder of lock o if o conflicts with l and was taken before b's locks.
+// Otherwise it returns b.
 func earlierBlocker(b *Guard, l, o *Latch) *Guard {
 	if o == nil || o.guard == l.guard || !conflicts(l.Mode, o.Mode) || b != nil && b.locks.order < o.guard.locks.order {
 		return b
@@ -41,7 +42,8 @@ func earlierBlocker(b *Guard, l, o *Latch) *Guard {
 	return o.guard
 }
 
-// blockerInside looks at the locks on the keys of a wide latch.
+// blockerInside checks the key locks inside the span latch l. It returns the earliest blocker among
+// their holders and b.
 func (t *Table) blockerInside(l *Latch, b *Guard) *Guard {
 	t.eachKey(l.Span, func(k *keyState) bool {
 		b = k.blocker(l, b)
@@ -50,7 +52,8 @@ func (t *Table) blockerInside(l *Latch, b *Guard) *Guard {
 	return b
 }
 
-// blockerAround looks at the wide locks around a key, or over a part of a wide latch.
+// blockerAround checks the span locks that overlap l. It returns the earliest blocker among their
+// holders and b.
 func (t *Table) blockerAround(l *Latch, b *Guard) *Guard {
 	t.lockedSpans.Ascend(func(w *Latch) bool {
 		if l.endsBefore(w.Span.Start) {
@@ -64,7 +67,7 @@ func (t *Table) blockerAround(l *Latch, b *Guard) *Guard {
 	return b
 }
 
-// endsBefore reports whether the latch covers neither key nor anything after it.
+// endsBefore reports whether the latch lies entirely before key.
 func (l *Latch) endsBefore(key kv.Key) bool {
 	if l.Wide {
 		return len(l.Span.End) > 0 && bytes.Compare(l.Span.End, key) <= 0
@@ -72,7 +75,8 @@ func (l *Latch) endsBefore(key kv.Key) bool {
 	return bytes.Compare(l.Span.Start, key) < 0
 }
 
-// blocker looks at the locks on one key, of which the shared ones are in order.
+// blocker checks the locks on one key and returns the earliest blocker among their holders and b.
+// Shared locks are sorted by age, so only the first one of another guard matters.
 func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 	b = earlierBlocker(b, l, k.lock)
 	first := k.shared.head
@@ -82,10 +86,10 @@ func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 	return earlierBlocker(b, l, first)
 }
 
-// Wait gives up the latches of a guard that holds them and makes it wait for the locks of
-// another one, holding nothing (rules C2, F2). It comes out of NextGranted again when those locks
-// are gone and it has its latches. Drop takes it out. First come, first served: it keeps the
-// arrival of its Acquire, however often it waits.
+// Wait releases the latches of the granted guard g and parks it until holder's locks are released.
+// A parked guard holds nothing (rules C2, F2). NextGranted returns g again once it has reacquired
+// its latches, and Drop cancels the wait. Waiters are served in the order of their Acquire calls,
+// no matter how often they are parked.
 func (t *Table) Wait(g, holder *Guard) {
 	invariant.Check(g.state == held, "who waits for a lock has found it under latches")
 	invariant.Check(holder.locks != nil, "what is waited for is locked")
@@ -95,7 +99,7 @@ func (t *Table) Wait(g, holder *Guard) {
 	holder.locks.waiters = slices.Insert(holder.locks.waiters, i, g)
 }
 
-// unpark ends a wait for locks.
+// unpark removes a parked guard from its holder's waiters.
 func (t *Table) unpark(g *Guard) {
 	i, ok := g.holder.findWaiter(g)
 	invariant.Check(ok, "who is parked waits for its holder")
@@ -117,8 +121,8 @@ func (t *Table) declareAgain(waiters []*Guard) {
 	}
 }
 
-// Waiters calls f for the guards that wait for a holder's locks, in order of their arrival,
-// until f returns false. f must not change the table.
+// Waiters calls f for each guard that waits for holder's locks, in arrival order, until f returns
+// false. f must not modify the table.
 func (t *Table) Waiters(holder *Guard, f func(*Guard) bool) {
 	if holder.locks == nil {
 		return
