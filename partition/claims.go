@@ -11,25 +11,28 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// claims are the claims that began, oldest first, until they would end.
+// claims tracks the claims that have been granted, oldest first. A claim remains in the queue until
+// its timeout, even if it ends earlier.
 type claims struct {
 	*services
 	reads *reads
 	begun txn.FIFO[*claim]
 }
 
-// claim is keys that a transaction is about to write, as it says when it reads them: until its commit
-// comes nobody else writes them, so that it is not overtaken again and again. Transactions that claim a key get it
-// one after the other, each with the version of the one before.
+// claim reserves keys for a transaction that announces, when it reads them, that it will write
+// them. Other writers are held off until its commit arrives, so that the transaction does not lose
+// the same conflict repeatedly. Transactions that claim the same key receive it in turn, and each
+// reads the version that its predecessor wrote.
 //
-// It is no lock of the rules. It is in the memory of this leader only, a commit is validated as if there were no
-// claims, and one that is as old as claimMax is dropped, which also ends those of two that wait for each other.
+// A claim is not a lock in the sense of the transaction rules, and correctness does not depend on
+// it. It exists only in this leader's memory, and commits are validated as if there were no claims.
+// A claim is dropped after claimTimeout, which also breaks deadlocks between claims.
 type claim struct {
 	in *claims
 	intent
 	age    kv.Age
-	read   *read      // that waits for the keys
-	at     kv.Instant // since when they are held
+	read   *read      // read that waits for the keys
+	at     kv.Instant // time at which the read was released
 	phase  claimPhase
 	ticket lead.Ticket
 }
@@ -38,16 +41,17 @@ type claimPhase uint8
 
 const (
 	claimWaits claimPhase = iota
-	claimEarly            // the read goes on; the keys are still locked by one that is committed
+	claimEarly            // read released; a committed transaction still locks the keys
 	claimHeld
 	claimOver
 )
 
-// claimMax is how long keys are kept for a transaction whose commit does not come. Ticks end claims, so it
-// may be a tick more.
+// claimTimeout is how long keys stay claimed if the transaction's commit does not arrive. Claims
+// expire on ticks, so one can last up to a tick longer.
 const claimTimeout = 100 * time.Millisecond
 
-// add has a read wait until its transaction has the keys; then its timestamp is drawn.
+// add makes a read wait until its transaction has claimed the keys. The read requests its timestamp
+// only after that.
 func (ks *claims) add(r *read, id RequestID, age kv.Age) {
 	k := &claim{in: ks, age: age, read: r}
 	writes := make([]kv.Write, len(r.keys))
@@ -60,7 +64,7 @@ func (ks *claims) add(r *read, id RequestID, age kv.Age) {
 		return
 	}
 	if ks.begun.Len() >= ks.opts.RequestsMax || !ks.table.Acquire(&k.guard) {
-		ks.claimed(r, id) // it does without
+		ks.claimed(r, id) // at a limit: read without a claim
 		return
 	}
 	ks.requests.Add(&k.ticket, id, k)
@@ -68,12 +72,13 @@ func (ks *claims) add(r *read, id RequestID, age kv.Age) {
 
 func (k *claim) wanted() bool { return k.phase == claimWaits || k.phase == claimEarly }
 
-// transaction has no age: who claims asks what became of a holder, and wounds nobody.
+// transaction returns a zero age, so a waiting claim queries a lock holder's outcome but never
+// wounds (aborts) the holder.
 func (k *claim) transaction() (kv.TxID, kv.Age) { return kv.TxID{}, kv.Age{} }
 
 func (k *claim) headerBytes() (int, bool) { return 0, false }
 
-// ready keeps the keys and reads them.
+// ready locks the keys and starts the read, unless it has started early.
 func (k *claim) ready() {
 	k.in.table.Lock(&k.guard)
 	was := k.phase
@@ -83,7 +88,7 @@ func (k *claim) ready() {
 	}
 }
 
-// begin lets the read of a claim go on. From now on the claim is to end.
+// begin resumes the claim's read and starts the claim's timeout.
 func (ks *claims) begin(k *claim) {
 	k.at = ks.sink.Now()
 	ks.begun.Push(k)
@@ -94,8 +99,9 @@ func (ks *claims) begin(k *claim) {
 	ks.claimed(r, k.ticket.ID)
 }
 
-// beginEarly lets the first claim that waits for a transaction's locks read, once the transaction is known to be
-// committed: the read takes the values of the locks (rule D8a), and need not wait until they are versions.
+// beginEarly starts the read of the first claim that waits for a transaction's locks, once that
+// transaction is known to be committed. The read takes its values from the locks (rule D8a), so it
+// need not wait until they are resolved.
 func (ks *claims) beginEarly(locked *txn.Guard) {
 	var first *claim
 	ks.table.Waiters(locked, func(g *txn.Guard) bool {
@@ -111,7 +117,8 @@ func (ks *claims) beginEarly(locked *txn.Guard) {
 	}
 }
 
-// meetsOnly reports whether no key of a claim is locked by another than p.
+// blockedOnlyBy reports whether no guard other than locked holds an exclusive lock on a key of the
+// claim.
 func (k *claim) blockedOnlyBy(locked *txn.Guard) bool {
 	return !slices.ContainsFunc(k.guard.Latches, func(x txn.Latch) bool {
 		g := k.in.table.LockOn(x.Span.Start)
@@ -119,7 +126,7 @@ func (k *claim) blockedOnlyBy(locked *txn.Guard) bool {
 	})
 }
 
-// claimed goes on with a read that waited for a claim.
+// claimed resumes a read that waited for a claim.
 func (ks *claims) claimed(r *read, id RequestID) {
 	if r.at != 0 {
 		ks.reads.readAt(r, id, 0)
@@ -128,15 +135,15 @@ func (ks *claims) claimed(r *read, id RequestID) {
 	ks.reads.requestTimestamp(r, id)
 }
 
-// awaited: who meets a claim has asked pass.
+// awaited does nothing, because resolveConflict handles intents that encounter a claim.
 func (k *claim) awaited(*intent) {}
 
-// Nothing is evaluated for a claim, so it is not refused.
+// refuse responds with err. It is not expected to run, because a claim has nothing to evaluate.
 func (k *claim) refuse(err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 
 func (k *claim) refuseOnValue(_ kv.Key, err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 
-// end ends a claim; those behind it go on.
+// end releases a claim and unblocks the requests behind it.
 func (ks *claims) end(k *claim) {
 	was := k.phase
 	k.phase = claimOver
@@ -148,10 +155,15 @@ func (ks *claims) end(k *claim) {
 	}
 }
 
-// pass is what an intent does about a claim in its way; it has the latches. It goes on if the claim is its own
-// transaction's, which has served its purpose then, or if it only reads what is claimed. If it read what it
-// writes, then before whoever claims it, and is refused: it has to claim the key itself. Other claims, and
-// writes of what was not read, wait. So no transaction waits for a claim while it holds locks that it needs not have.
+// resolveConflict handles an intent x that holds its latches and is blocked by claim k. It reports
+// whether x can proceed.
+//
+//   - If k belongs to x's own transaction, or x only reads the claimed keys, k ends and x proceeds.
+//   - If x has read and now writes a claimed key, it would overtake the claiming transaction. It is
+//     rejected and must claim the key itself.
+//   - Other claims, and writes of keys that were not read, wait for k.
+//
+// As a result, no transaction waits for a claim while it holds locks unnecessarily.
 func (ks *claims) resolveConflict(k *claim, x *intent) (proceeds bool) {
 	_, age := x.owner.transaction()
 	other, claims := x.owner.(*claim)
@@ -182,7 +194,7 @@ func (ks *claims) resolveConflict(k *claim, x *intent) (proceeds bool) {
 	return false
 }
 
-// claimedOf is a key of a claim that x writes; nil if there is none.
+// claimedKeyWrittenBy returns a key of claim k that x writes, or nil.
 func (ks *claims) claimedKeyWrittenBy(k *claim, x *intent) kv.Key {
 	for i := range x.guard.Latches {
 		w := &x.guard.Latches[i]
@@ -193,7 +205,7 @@ func (ks *claims) claimedKeyWrittenBy(k *claim, x *intent) kv.Key {
 	return nil
 }
 
-// tick ends the claims that are too old.
+// tick ends the claims that have timed out.
 func (ks *claims) tick() {
 	late := ks.sink.Now().Add(-claimTimeout)
 	for ks.begun.Len() > 0 && (*ks.begun.At(0)).at <= late {

@@ -8,47 +8,48 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// commits are the commits that run.
+// commits manages the running commits.
 type commits struct {
 	*services
 	outcomes *outcomes
-	reads    *reads // by which a refused commit tells what a key holds
+	reads    *reads // serves rejections that reveal a key's value
 	feeds    *feeds
 }
 
-// phase of a commit. It only goes up.
+// phase is the progress of a commit. It only increases.
 type phase uint8
 
 const (
-	phasePreparing phase = iota // waits for its latches, for the engine, for its participants
-	phaseDrawing                // waits for its timestamp
-	phaseQueued                 // a pending version; not yet handed to the log
-	phaseProposed               // in the log of this term: the log alone decides
-	phaseCommitted              // answered; not yet applied
+	phasePreparing phase = iota // waiting for latches, the engine or participants
+	phaseDrawing                // waiting for its timestamp
+	phaseQueued                 // a pending version, not yet handed to the log
+	phaseProposed               // in this term's log, which alone decides the outcome
+	phaseCommitted              // response sent; not yet applied
 	phaseOver
 )
 
-// commit is a commit that is running: from its mark in the seen set until it is applied
-// or aborted.
+// commit is the state of a running commit, from its entry into the seen set until it is applied or
+// aborted.
 type commit struct {
 	intent
 	in             *commits
 	results        *results
 	phase          phase
 	timestamp      kv.Timestamp
-	token          uint64       // phaseDrawing
-	tickets        *lead.Ticket // who waits for the answer, in order of arrival
-	outcomeWaiters *lead.Ticket // who waits for the fate (rule E4)
-	first          lead.Ticket  // memory for the usual one
-	coordination   coordination // of a commit over several partitions; else nil
+	token          uint64       // identifies the timestamp request in phaseDrawing
+	tickets        *lead.Ticket // requests waiting for the response, in arrival order
+	outcomeWaiters *lead.Ticket // outcome queries waiting for the decision (rule E4)
+	first          lead.Ticket  // storage for the first ticket, to save an allocation
+	coordination   coordination // nil unless the commit spans several partitions
 }
 
-// results is what a commit answers beside its timestamp; it outlives the commit in the seen set.
+// results holds the contents of a commit's response other than the timestamp. The seen set keeps it
+// after the commit ends, to respond to duplicates.
 type results struct {
-	sums []int64 // of the WriteAdds, in order
-	// unwritten says that the commit wrote nothing: each answer needs the lease.
+	sums []int64 // results of the WriteAdds, in order
+	// unwritten is true if the commit wrote nothing. Every response to it then requires the lease.
 	unwritten bool
-	timing    *kv.Timing // nil: nobody asked for it
+	timing    *kv.Timing // nil unless timing was requested
 }
 
 func newCommit(in *commits, q *kv.Commit) *commit {
@@ -57,8 +58,9 @@ func newCommit(in *commits, q *kv.Commit) *commit {
 	return c
 }
 
-// admit is rule C1. Within the term and the window the seen set alone decides (rule
-// I8); otherwise what has happened is looked up before anything is refused.
+// admit handles an arriving commit, which may be a duplicate (rule C1). If the commit belongs to
+// this term and is inside the window, the seen set alone decides (rule I8). Otherwise its outcome
+// is looked up before it can be rejected.
 func (cs *commits) admit(id RequestID, req *kv.Request) {
 	q := req.Commit
 	if err := cs.limits().CheckCommit(q); err != nil {
@@ -75,7 +77,9 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 			return
 		}
 	}
-	if q.Term == 0 && req.Generation > cs.desc.Generation { // only who has applied the cut knows all from before it (rule X9)
+	// Only a leader that has applied the split entry knows all outcomes from before the split (rule
+	// X9).
+	if q.Term == 0 && req.Generation > cs.desc.Generation {
 		cs.sink.Reply(id, nil, cs.partition.notLeader(0, 0))
 		return
 	}
@@ -86,7 +90,8 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 	cs.outcomes.lookUp(k, id)
 }
 
-// start runs a commit whose id was never seen. Nothing is marked if it is refused.
+// start runs a commit with a new ID. If start rejects the commit, it does not record the ID, so the
+// client can send it again.
 func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 	if cs.gate.seal != unsealed {
 		cs.sink.Reply(id, nil, cs.sealed())
@@ -126,8 +131,8 @@ func (cs *commits) enter(c *commit, id RequestID) {
 	c.tickets = &c.first
 }
 
-// wanted reports whether the id is still marked running: the mark of a killed commit may have left
-// the window (rule I7).
+// wanted reports whether the ID is still marked as running. Checking for an abort mark would not be
+// enough, because that mark may have left the window (rule I7).
 func (c *commit) wanted() bool {
 	if c.in.running(c) {
 		return true
@@ -140,8 +145,8 @@ func (c *commit) transaction() (kv.TxID, kv.Age) { return c.req.ID, c.req.Age }
 
 func (c *commit) refuse(err *kv.Error) { c.in.abort(c, err) }
 
-// refuseBy aborts a commit because of what a key holds. The answer reveals that, so it is given
-// like a strong read of the key: once the version is applied, and under the lease.
+// refuseOnValue aborts a commit because of a key's value. The error reveals that value, so it is
+// served like a strong read of the key: after the version is applied, and under the lease.
 func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
 	err.Partition = c.in.id
 	err = c.addTiming(err)
@@ -160,7 +165,8 @@ func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
 	}
 }
 
-// awaited: an older one wounds it.
+// awaited aborts the commit if it is still preparing and the waiter is older (wound-wait). If the
+// commit is already committed, awaited asks the node to apply it immediately.
 func (c *commit) awaited(waiter *intent) {
 	id, age := waiter.owner.transaction()
 	if age.OlderThan(c.req.Age) && c.phase == phasePreparing {
@@ -170,7 +176,8 @@ func (c *commit) awaited(waiter *intent) {
 	}
 }
 
-// ready asks for the timestamp, or waits for the other participants, holding locks (rule H2).
+// ready requests the commit timestamp. A commit over several partitions first converts its latches
+// into locks and waits for the participants (rule H2).
 func (c *commit) ready() {
 	if c.coordination != nil {
 		c.coordination.ready()
@@ -193,8 +200,8 @@ func (cs *commits) running(c *commit) bool {
 	return e.Status == txn.Running && e.Owner == c
 }
 
-// ask asks for the commit timestamp: all latches are held, and what was read is valid
-// (rule B2). From here on reads await the commit (rule B3).
+// ask requests the commit timestamp. The commit must hold all its latches and have validated its
+// reads (rule B2). From now on, reads wait for the commit (rule B3).
 func (cs *commits) ask(c *commit) {
 	cs.table.Asked(&c.guard)
 	c.phase = phaseDrawing
@@ -206,7 +213,7 @@ func (c *commit) drawn(ts kv.Timestamp) {
 	c.in.drawn(c, ts)
 }
 
-// drawn proposes a commit at its timestamp.
+// drawn proposes a commit once it has received its timestamp.
 func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 	if q := c.req; ts <= q.Start || ts <= q.AsOf {
 		cs.abort(c, cs.futureTimestamp(max(q.Start, q.AsOf)))
@@ -230,8 +237,8 @@ func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 	cs.proposals.Add(c)
 }
 
-// validated ends a commit that wrote nothing: what it read was still valid at its timestamp,
-// provided that this node led then; so its answer needs the lease.
+// validated finishes a commit that writes nothing. Its reads were still valid at its timestamp,
+// provided that this node was the leader then, so the response requires the lease.
 func (cs *commits) validated(c *commit) {
 	cs.table.Drop(&c.guard)
 	cs.over(c)
@@ -242,10 +249,13 @@ func (cs *commits) validated(c *commit) {
 
 func (c *commit) Taken() { c.phase = phaseProposed }
 
-// Committed answers the client: reads await what is not applied (rule C6).
-// Whoever reads what was written waits until it is applied, and comes soon. So a commit in one partition is applied now. One
-// over several has taken several times as long, and beside that the wait is short: it is applied when somebody waits, for
-// what it wrote or for its locks.
+// Committed responds to the client before the entry is applied, which is safe because reads wait
+// for unapplied writes (rule C6). It reports whether the entry should be applied immediately.
+//
+// A read of the written keys often follows soon and must wait for the apply, so a single-partition
+// commit is always applied immediately. A commit over several partitions has already taken several
+// times longer, which makes that wait comparatively small. It is applied immediately only if a
+// request is waiting for its writes or locks.
 func (c *commit) Committed() bool {
 	c.phase = phaseCommitted
 	c.timer.End(c.in.sink.Now(), view.Agreeing)
@@ -265,7 +275,7 @@ func (cs *commits) answerOutcomeWaiters(c *commit) {
 	c.outcomeWaiters = nil
 }
 
-// Applied: the commit's versions are in the engine.
+// Applied finishes the commit once its versions are in the engine.
 func (c *commit) Applied() {
 	c.in.feeds.applied(&c.guard, c.timestamp)
 	c.in.table.Applied(&c.guard)
@@ -278,13 +288,15 @@ func (c *commit) Applied() {
 	c.in.answerOutcomeWaiters(c)
 }
 
-// answerAll answers everybody who waits for a commit that has happened.
+// answerAll sends a success response to every request that waits for the commit.
 func (cs *commits) answerAll(c *commit) {
 	var told results
 	if c.results != nil {
 		told = *c.results
 	}
-	if told.timing = c.timer.Timing(); c.timer != nil && !c.timer.Unasked { // later copies are told the same; it stays for long
+	// Keep the timing for later duplicates only if the client requested it, because results are
+	// retained for a long time.
+	if told.timing = c.timer.Timing(); c.timer != nil && !c.timer.Unasked {
 		c.results = new(told)
 	}
 	for t := c.tickets; t != nil; t = t.Copy {
@@ -293,8 +305,8 @@ func (cs *commits) answerAll(c *commit) {
 	c.tickets = nil
 }
 
-// abort ends a commit that is not proposed: its id is marked first (rule C3), then its latches
-// go, then everybody is told.
+// abort aborts a commit that is not proposed. It first marks the ID as aborted, then releases the
+// latches, and only then responds to the waiting requests (rule C3).
 func (cs *commits) abort(c *commit, err *kv.Error) {
 	err = c.addTiming(err)
 	ts := cs.kill(c)
@@ -307,7 +319,8 @@ func (cs *commits) abort(c *commit, err *kv.Error) {
 	c.outcomeWaiters = nil
 }
 
-// kill marks the id of a commit as aborted and gives up its latches; it returns those who wait.
+// kill marks the commit's ID as aborted and releases its latches or locks. It returns the list of
+// tickets that still need a response.
 func (cs *commits) kill(c *commit) *lead.Ticket {
 	invariant.Check(c.phase < phaseQueued, "what is proposed is decided by the log alone: %v", c.req.ID)
 	cs.seen.Abort(c.req.ID, c.req.AsOf)
@@ -325,7 +338,7 @@ func (cs *commits) kill(c *commit) *lead.Ticket {
 	return ts
 }
 
-// release gives up whatever a guard that is not proposed has.
+// release frees the latches or locks of a guard that is not proposed.
 func (cs *commits) release(g *txn.Guard) {
 	if g.Locked() {
 		cs.table.Unlock(g)
@@ -339,7 +352,8 @@ func (cs *commits) over(c *commit) {
 	cs.admitted -= c.declared.bytes
 }
 
-// await makes a ticket wait for the fate of a running commit.
+// await makes a ticket wait for the outcome of a running commit. If more than Options.CopiesMax
+// tickets wait, the oldest fails as ambiguous.
 func (cs *commits) await(c *commit, t *lead.Ticket, id RequestID) {
 	cs.requests.Add(t, id, c)
 	copies := 1
@@ -362,7 +376,7 @@ func (cs *commits) ambiguous(c *commit, why string) *kv.Error {
 	return e
 }
 
-// leave takes a ticket off the commit's list.
+// leave removes a ticket from the commit's wait lists.
 func (c *commit) leave(t *lead.Ticket) {
 	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
 		for p := list; *p != nil; p = &(*p).Copy {
@@ -405,7 +419,8 @@ func (c *commit) Deposed(t *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Err
 	return c.in.partition.notLeader(leader, term)
 }
 
-// wounded says that a commit gave way; by is the transaction that waits, zero if that is not known.
+// wounded returns the error for a commit that was aborted in favor of an older transaction. by is
+// the ID of that transaction, or zero if it is unknown.
 func (cs *commits) wounded(c *commit, by kv.TxID) *kv.Error {
 	e := kv.Errorf(kv.Conflict, "transaction %v gave way to an older one that waits for its locks: run it again under a new id", c.req.ID)
 	e.Partition, e.Key, e.ID = cs.id, c.req.Writes[0].Key, by

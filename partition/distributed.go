@@ -9,13 +9,14 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// New makes a partition that does not lead.
+// New returns a Partition that is not the leader yet.
 func New(id kv.PartitionID, opts Options, sink Sink) *Partition {
 	return newPartition(id, opts, sink, newDistributed)
 }
 
-// distributed is what a leader has to do with transactions over several partitions: as that of the anchor it coordinates, resolves and
-// recovers, as any other it takes part.
+// distributed implements transactions over several partitions for one leader. If this partition is
+// a transaction's anchor, the leader coordinates, resolves and recovers the transaction. Otherwise
+// it acts as a participant.
 type distributed struct {
 	*services
 	outcomes    *outcomes
@@ -88,7 +89,7 @@ func (ds *distributed) len() int {
 }
 
 func (ds *distributed) anchoredIn(s kv.Span) string {
-	var first string // the least, so that the order of the maps does not show
+	var first string // smallest description, to be independent of map order
 	note := func(a *kv.Attempt, participants []mvcc.Participant, acks *txn.AckSet) {
 		if !s.Contains(a.Anchor) {
 			return

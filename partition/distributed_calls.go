@@ -7,34 +7,36 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// remoteAsker is who asked another partition something.
+// remoteCaller receives the responses to its calls to other partitions.
 type remoteCaller interface {
-	// answered brings the answer to the call that was made with i.
+	// answered delivers the response to the call that was made with index i.
 	answered(i int, resp *kv.Response, err *kv.Error)
 }
 
-// remoteRequest is a question to another partition that is under way.
+// remoteRequest is an in-flight call to another partition.
 type remoteRequest struct {
 	by remoteCaller
 	i  int
 }
 
-// asked is a call whose answer is waited for, or has come.
+// pendingCall tracks the timeout of a call. It can remain queued after the response has arrived.
 type pendingCall struct {
 	token uint64
 	at    kv.Instant
-	more  int // how often it is waited for callMax once more
+	more  int // remaining extensions of the timeout by callTimeout
 }
 
-// callMax is how long an answer is waited for, and again for each callBytes that the call holds. The world gives a call up much
-// sooner, but it may have so many that it loses some.
+// A call times out after callTimeout, plus another callTimeout for each callBytesPerTimeout of
+// values that it carries. This is a backstop: the node normally fails a call much sooner, but may
+// drop calls when it has too many.
 const (
 	callTimeout         = 5 * time.Second
 	callBytesPerTimeout = 16 << 20
 )
 
-// ask calls the leader of another partition; by may be nil if the answer does not matter. It may never
-// come, or after the term, when it concerns nobody (rule A5).
+// ask sends a request to the leader of another partition. by may be nil if the response does not
+// matter. The response may never arrive, and it is ignored if it arrives after the term has ended
+// (rule A5).
 func (ca *remoteRequests) ask(req *kv.Request, by remoteCaller, i int) {
 	token := ca.partition.callTokens
 	ca.partition.callTokens++
@@ -45,7 +47,7 @@ func (ca *remoteRequests) ask(req *kv.Request, by remoteCaller, i int) {
 	ca.sink.Call(ca.partition, token, req.Partition, req)
 }
 
-// ValueBytes is how many bytes of values a Prepare holds, 0 if there is none.
+// ValueBytes returns the total size of the values in a Prepare, or 0 if q is nil.
 func ValueBytes(q *kv.Prepare) (n int) {
 	if q != nil {
 		for i := range q.Writes {
@@ -55,7 +57,7 @@ func ValueBytes(q *kv.Prepare) (n int) {
 	return n
 }
 
-// tick gives up the calls whose answers do not come: who has asked asks again (rules F1, H7).
+// tick fails the calls that have timed out, so that their callers retry them (rules F1, H7).
 func (ca *remoteRequests) tick() {
 	q, late := &ca.asked, ca.sink.Now().Add(-callTimeout)
 	for q.Len() > 0 {
@@ -74,7 +76,7 @@ func (ca *remoteRequests) tick() {
 	}
 }
 
-// retrier does something again that did not work.
+// retrier retries a failed operation.
 type retrier interface{ retry(i int) }
 
 type retry struct {
@@ -83,15 +85,15 @@ type retry struct {
 	i   int
 }
 
-// retryAfter is how long a call that did not get through waits to be made again.
+// retryAfter is the delay before a failed call is retried.
 const retryAfter = 100 * time.Millisecond
 
-// later lets who try again after a while.
+// retryLater schedules a call of who.retry(i) after retryAfter.
 func (ca *remoteRequests) retryLater(who retrier, i int) {
 	ca.retries.Push(retry{at: ca.sink.Now().Add(retryAfter), who: who, i: i})
 }
 
-// retryTick does what is due.
+// retryTick runs the retries that are due.
 func (ca *remoteRequests) retryTick() {
 	q, now := &ca.retries, ca.sink.Now()
 	for n := q.Len(); n > 0 && q.At(0).at <= now; n-- {
@@ -100,7 +102,8 @@ func (ca *remoteRequests) retryTick() {
 	}
 }
 
-// passing reports whether a call may succeed if it is made again; otherwise it was refused.
+// retryable reports whether a call that failed with err may succeed if it is retried. Any other
+// error is a rejection.
 func retryable(err *kv.Error) bool {
 	switch err.Kind {
 	case kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Closed, kv.Canceled:
@@ -109,10 +112,10 @@ func retryable(err *kv.Error) bool {
 	return false
 }
 
-// remoteRequests are what other partitions are being asked.
+// remoteRequests tracks the leader's calls to other partitions.
 type remoteRequests struct {
 	*services
-	byToken map[uint64]remoteRequest // of this term; never iterated
-	asked   txn.FIFO[pendingCall]    // the same, and answered ones between them, by time
-	retries txn.FIFO[retry]          // by time
+	byToken map[uint64]remoteRequest // in-flight calls of this term; never iterated
+	asked   txn.FIFO[pendingCall]    // timeout queue; may include completed calls
+	retries txn.FIFO[retry]          // scheduled retries, in time order
 }

@@ -11,22 +11,22 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// distributedCommit is a commit over several partitions, as the coordinator at the anchor's
-// leader sees the others. Until the commit is proposed all of this is in memory only (transactions.md, H).
+// distributedCommit is the coordinator's state for one commit over several partitions. Until the
+// commit is proposed, this state exists only in memory (section H of docs/design/transactions.md).
 type distributedCommit struct {
 	c            *commit
 	in           *coordinator
 	attempt      kv.Attempt
 	participants []mvcc.Participant // in the order of Commit.Parts
-	acks         *txn.AckSet        // who has acknowledged
-	locked       bool               // the own part is
-	staging      *staging           // of a parallel commit; else nil
+	acks         *txn.AckSet        // participants that acknowledged the Prepare
+	locked       bool               // whether the anchor's own part is locked
+	staging      *staging           // nil unless this is a parallel commit
 }
 
-// distributedOf is that of a commit that is coordinated here.
+// distributedOf returns the coordinator's state for c, which must span several partitions.
 func distributedOf(c *commit) *distributedCommit { return c.coordination.(*distributedCommit) }
 
-// extent is the smallest span with all that a part touches.
+// extent returns the smallest span that covers all reads and writes of a part.
 func extent(p *kv.Part) (s kv.Span) {
 	first := true
 	grow := func(x kv.Span) {
@@ -97,10 +97,12 @@ func (o *distributedCommit) append(dst []byte) []byte {
 }
 
 func (o *distributedCommit) headerBytes() (bytes int, locks bool) {
-	return command.RecordHeaderLen(&o.attempt, o.participants) + binary.MaxVarintLen64*len(o.participants), o.staging != nil // their terms may come
+	// Reserve space for the participants' terms, which may not be known yet.
+	return command.RecordHeaderLen(&o.attempt, o.participants) + binary.MaxVarintLen64*len(o.participants), o.staging != nil
 }
 
-// answered is a participant's acknowledgement or refusal; late ones are dropped (rule H4).
+// answered handles a participant's response to a Prepare. Responses are ignored once the commit has
+// left the preparing phase (rule H4).
 func (o *distributedCommit) answered(i int, resp *kv.Response, err *kv.Error) {
 	c := o.c
 	o.in.timePart(c, i, resp, err)
@@ -119,7 +121,7 @@ func (o *distributedCommit) answered(i int, resp *kv.Response, err *kv.Error) {
 	}
 }
 
-// retry asks a participant again.
+// retry resends the Prepare to participant i, unless it is no longer needed.
 func (o *distributedCommit) retry(i int) {
 	c := o.c
 	if c.phase < phaseQueued && !o.acks.Has(i) {
@@ -131,7 +133,7 @@ func (o *distributedCommit) record(c *commit) *record {
 	return &record{in: o.in.resolver, attempt: o.attempt, timestamp: c.timestamp, participants: o.participants, acks: txn.NewAckSet(len(o.participants))}
 }
 
-// decided ends the coordinator's part.
+// decided finishes a parallel commit at the coordinator, once the decision is applied.
 func (o *distributedCommit) decided(committed bool) {
 	c := o.c
 	if committed {

@@ -8,14 +8,16 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// coordinator commits the transactions over several partitions that have their anchor here.
+// coordinator commits the multi-partition transactions whose anchor is this partition.
 type coordinator struct {
 	*services
-	commits   *commits
-	outcomes  *outcomes
-	remote    *remoteRequests
-	resolver  *resolver
-	undecided map[kv.TxID]kv.Timestamp // staged, of this leader or an earlier one: c; the least is looked for only
+	commits  *commits
+	outcomes *outcomes
+	remote   *remoteRequests
+	resolver *resolver
+	// undecided holds the commit timestamps of transactions that this or an earlier leader has
+	// staged and that are not decided yet. No result depends on its iteration order.
+	undecided map[kv.TxID]kv.Timestamp
 }
 
 func (co *coordinator) begin(c *commit) *distributedCommit {
@@ -35,9 +37,11 @@ func (co *coordinator) begin(c *commit) *distributedCommit {
 	return o
 }
 
-// inParallel chooses the protocol of a commit, once: its participants are told with each Prepare, and whoever asks later
-// asks the transaction. Parallel commit saves a round of consensus where the messages cost nothing; between nodes it would be
-// as many messages as in two phases (docs/adr/0017).
+// inParallel reports whether q should use parallel commit. The choice is made once per commit and
+// included in every Prepare, so later code must consult the transaction instead of calling
+// inParallel again. Parallel commit saves a round of consensus when all leaders are on this node,
+// where messages are free. Between nodes it needs as many message exchanges as two-phase commit
+// (docs/adr/0017).
 func (co *coordinator) inParallel(q *kv.Commit) bool {
 	elsewhere := func(p kv.Part) bool { return !co.sink.Leads(p.Partition) }
 	return co.opts.Commit == Parallel || co.opts.Commit == Auto && !slices.ContainsFunc(q.Parts, elsewhere)
@@ -54,7 +58,9 @@ func (co *coordinator) prepareAt(c *commit, i int) {
 	}, distributedOf(c), i)
 }
 
-// locked holds the own part in locks, which can be wounded (rules F2, H2).
+// locked converts the latches of the anchor's own part into locks, so that an older transaction can
+// wound (abort) the commit (rules F2, H2). It requests the timestamp if all participants have
+// already acknowledged.
 func (co *coordinator) locked(c *commit) {
 	co.table.Lock(&c.guard)
 	distributedOf(c).locked = true
@@ -63,15 +69,17 @@ func (co *coordinator) locked(c *commit) {
 	}
 }
 
-// prepared goes on once all participants have acknowledged (rule H5).
+// prepared is called when all participants have acknowledged. It requests the timestamp if the
+// anchor's own part is locked too (rule H5).
 func (co *coordinator) prepared(c *commit) {
 	if distributedOf(c).locked {
 		co.commits.ask(c)
 	}
 }
 
-// abandon tells the participants of an aborted commit; that may be lost, and they then find out
-// when somebody meets the locks (rules H6, H9).
+// abortParticipants notifies the participants that a commit was aborted. The notification may be
+// lost. A participant then learns the outcome when it queries the anchor about the locks (rules H6,
+// H9).
 func (co *coordinator) abortParticipants(c *commit) {
 	for i := range c.req.Parts {
 		co.remote.ask(&kv.Request{Partition: c.req.Parts[i].Partition, Resolve: &kv.Resolve{ID: c.req.ID}}, nil, i)

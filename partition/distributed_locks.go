@@ -10,18 +10,21 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// question is what the anchor of a transaction is being asked, because others wait for its locks.
+// anchorQuery tracks a participant's queries to a transaction's anchor about the outcome. They are
+// sent when other requests wait for the transaction's locks.
 type anchorQuery struct {
 	ask     kv.AskKind
 	pending bool
-	at      kv.Instant // of the newest; before there was one, of the arrival
-	saved   int        // how many of the latches need not be saved any more if the anchor is gone (rule Q6)
+	at      kv.Instant // time of the latest query, initially the arrival time
+	// saved is the number of leading latches that no longer need to be saved in the core if the
+	// anchor's keyspace is deleted (rule Q6).
+	saved int
 }
 
-// fate is what the anchor said of a transaction.
+// finalOutcome is a transaction's outcome as reported by its anchor.
 type finalOutcome struct {
 	known  bool
-	commit kv.Timestamp // 0: aborted
+	commit kv.Timestamp // commit timestamp, or 0 if aborted
 }
 
 func (pa *participant) add(p *prepared) {
@@ -50,9 +53,10 @@ func (pa *participant) remove(p *prepared) {
 	p.prev, p.next = nil, nil
 }
 
-// admitResolve brings the fate of a transaction. Without a lock of it there is nothing to do, and
-// that confirms it (rule F6): but only once this node has proved that it leads, for a deposed leader does not
-// see the locks of its successor, and the anchor forgets what all have confirmed.
+// admitResolve handles a Resolve, which delivers a transaction's outcome. If the transaction has no
+// locks here, there is nothing to do and the Resolve is confirmed (rule F6). The node must first
+// prove that it is still the leader, because a deposed leader cannot see its successor's locks, and
+// the anchor deletes the record once all participants have confirmed.
 func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 	p := pa.byID[q.ID]
 	switch {
@@ -60,7 +64,8 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a Resolve names no transaction"))
 	case p == nil:
 		pa.confirm(id, q)
-	case p.phase < locking: // it is a late copy, or the transaction is aborted (rules H9, P12)
+	case p.phase < locking:
+		// The Prepare was a late duplicate, or the transaction aborted (rules H9, P12).
 		p.refuse(pa.aborted(p.ID))
 		pa.confirm(id, q)
 	case p.phase == unlocking:
@@ -73,7 +78,9 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 	}
 }
 
-// confirm says that there is no lock of a transaction. Nobody counts the answers of an aborted one.
+// confirm responds that the transaction has no locks here. For a committed transaction, it first
+// proves leadership with a barrier entry. An aborted transaction needs no proof, because the anchor
+// ignores the response.
 func (pa *participant) confirm(id RequestID, q *kv.Resolve) {
 	if q.Commit == 0 {
 		pa.sink.Reply(id, pa.acknowledgement(), nil)
@@ -85,7 +92,7 @@ func (pa *participant) confirm(id RequestID, q *kv.Resolve) {
 	pa.proposals.Add(b)
 }
 
-// learn notes the fate of a transaction, and has its locks removed (rule F3).
+// recordOutcome stores a transaction's outcome and starts removing its locks (rule F3).
 func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 	if !p.finalOutcome.known {
 		p.finalOutcome = f
@@ -100,7 +107,9 @@ func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 		if p.finalOutcome.commit != 0 {
 			pa.claims.beginEarly(&p.guard)
 		}
-	case inMemory: // what is not staged cannot be committed: a late copy, or aborted (rule P12)
+	case inMemory:
+		// An unstaged part cannot have committed, so it is a late duplicate or was aborted (rule
+		// P12).
 		p.refuse(pa.aborted(p.ID))
 	}
 }
@@ -115,12 +124,14 @@ func (pa *participant) resolve(p *prepared) {
 	pa.proposals.AddDeferred(r)
 }
 
-// resolution is the command that turns the locks of a transaction into versions, or drops them. It is
-// proposed only while they are in the log, once: so it finds them (rules F5, F6).
+// resolution is the command that converts a transaction's locks into versions, or drops them if it
+// aborted. It is proposed once, and only while the locks are in the log, so it always finds them
+// (rules F5, F6).
 type resolution struct {
 	p *prepared
-	// first says that the keys have no versions of the transaction yet. Had it been resolved here before, in
-	// this term or an earlier one, then its commit timestamp would not be above prepared.since.
+	// first is true if the keys are known to have no versions from this transaction yet. Had the
+	// transaction been resolved here before, in any term, its commit timestamp would not be above
+	// prepared.since.
 	first bool
 }
 
@@ -144,8 +155,9 @@ func (r *resolution) Append(dst []byte) []byte {
 
 func (r *resolution) Taken() {}
 
-// Committed: whatever becomes of this leader, the locks will go. Only now is the anchor told (rule H7, docs/adr/0025). Who
-// reads meanwhile is told what the locks hold; who writes waits until they are gone.
+// Committed confirms the resolution to the anchor. This must wait for the commit, because only then
+// will the locks be removed even if the leader changes (rule H7, docs/adr/0025). Until the entry is
+// applied, readers take the values from the locks and writers wait.
 func (r *resolution) Committed() bool {
 	p := r.p
 	p.phase = unlocking
@@ -156,7 +168,7 @@ func (r *resolution) Committed() bool {
 	return p.guard.Waiters() > 0
 }
 
-// Applied: the locks are gone. Whoever waited for that goes on.
+// Applied releases the locks in memory, which unblocks their waiters.
 func (r *resolution) Applied() {
 	p := r.p
 	p.phase = resolved
@@ -165,7 +177,8 @@ func (r *resolution) Applied() {
 	r.p.in.remove(p)
 }
 
-// awaited: an older one wounds the holder, a younger one asks what became of it.
+// awaited queries the anchor on behalf of a waiter. An older waiter wounds (aborts) the lock
+// holder, while a younger one only requests its outcome.
 func (p *prepared) awaited(waiter *intent) {
 	_, age := waiter.owner.transaction()
 	switch p.phase {
@@ -184,7 +197,9 @@ func pushKind(h *prepared, waiter kv.Age) kv.AskKind {
 	return kv.AskQuery
 }
 
-// inquire asks the anchor, unless that is under way. Of what is unclaimed the anchor may not have heard yet, and would abort it.
+// queryAnchor sends a query to the transaction's anchor, unless an equivalent one is in flight. It
+// skips unclaimed locks, because the anchor may not have received the transaction yet and would
+// abort it.
 func (pa *participant) queryAnchor(p *prepared, ask kv.AskKind) {
 	if p.arrived.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.ask == kv.AskWound || p.anchorQuery.ask == ask) {
 		return
@@ -199,7 +214,7 @@ func (pa *participant) outcomeRequest(p *prepared, ask kv.AskKind, at kv.Timesta
 	}}
 }
 
-// answered is the anchor's answer to a question of those who wait for the locks.
+// answered handles the anchor's response to queryAnchor.
 func (p *prepared) answered(ask int, resp *kv.Response, err *kv.Error) {
 	if int(p.anchorQuery.ask) == ask {
 		p.anchorQuery.pending = false
@@ -214,12 +229,14 @@ func (p *prepared) answered(ask int, resp *kv.Response, err *kv.Error) {
 	p.in.remote.retryLater(p, 0)
 }
 
-// fateIn is what an answer to a question says for ever. "No record" is proof of the abort here: the
-// locks are there, and nothing in the log can have removed them but what this leader proposes (rules D8c, E7, F3).
+// finalOutcomeOf extracts the final outcome from an anchor's response, and returns false if there
+// is none. Here "no record" proves an abort: the locks still exist, and only an entry proposed by
+// this leader could have removed them (rules D8c, E7, F3).
 func finalOutcomeOf(resp *kv.Response, err *kv.Error) (finalOutcome, bool) {
 	switch {
 	case err != nil && err.Kind == kv.Expired:
-		return finalOutcome{known: true}, true // the outcome is forgotten, so all its participants had confirmed
+		// The anchor has discarded the outcome, so all participants had confirmed it.
+		return finalOutcome{known: true}, true
 	case err != nil || resp.Outcome == kv.OutcomeUnknown:
 		return finalOutcome{}, false
 	case resp.Outcome == kv.OutcomeCommitted:
@@ -228,7 +245,7 @@ func finalOutcomeOf(resp *kv.Response, err *kv.Error) (finalOutcome, bool) {
 	return finalOutcome{known: true}, true
 }
 
-// retry asks again while somebody waits.
+// retry queries the anchor again if a request is still waiting for the locks.
 func (p *prepared) retry(_ int) {
 	if p.phase != locked && p.phase != inMemory || p.anchorQuery.pending {
 		return
@@ -244,11 +261,12 @@ func (p *prepared) retry(_ int) {
 	}
 }
 
-// watchEvery is after how long a lock is asked about even if nobody waits for it.
+// lockQueryInterval is how often the anchor is queried about a lock even if no request waits for
+// it.
 const lockQueryInterval = 5 * time.Second
 
-// tick looks at the locks that stay, so that none is left behind by an anchor that went away
-// (rule H9).
+// tick drops expired unclaimed locks and queries the anchors of old locks, so that a failed
+// coordinator cannot leave a lock behind (rule H9).
 func (pa *participant) tick() {
 	pa.dropUnclaimed()
 	old := pa.sink.Now().Add(-lockQueryInterval)
@@ -259,10 +277,12 @@ func (pa *participant) tick() {
 	}
 }
 
-// lockedBelow reports whether a transaction with s below g has or awaits locks; their anchors are asked
-// about those that are there (rule J2). A late copy of its Prepare could bring a value back below the GC threshold.
+// lockedBelow reports whether a transaction prevents raising the GC threshold to g, either because
+// it is staged at or below g, or because it read below g and holds or waits for locks. It queries
+// the anchors of those locks. Without this check, a late duplicate of a Prepare could restore a
+// deleted value below the GC threshold (rule J2).
 func (ds *distributed) lockedBelow(g kv.Timestamp) (found bool) {
-	for _, c := range ds.coordinator.undecided { // any: the order does not show
+	for _, c := range ds.coordinator.undecided { // the result is independent of map order
 		if c <= g {
 			return true
 		}

@@ -11,20 +11,22 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// staging is the second round of a parallel commit, as the coordinator sees it: all parts are on their
-// way to their logs at once, and the transaction is committed as soon as all are there (rules P2, P5).
+// staging is the coordinator's state for the second round of a parallel commit. All parts are
+// written to their logs concurrently, and the transaction is committed as soon as all of them are
+// durable (rules P2, P5).
 type staging struct {
 	acks *txn.AckSet // participants whose part is durable
-	own  bool        // the record is, with the own part
-	// begun is when the timestamp was drawn.
+	own  bool        // whether the record and the anchor's own part are durable
+	// begun is the time at which the commit received its timestamp.
 	begun kv.Instant
-	// decided: the entry that ends it is on its way. Nothing is counted any more (rule P8).
+	// decided is true once the decision entry is queued. Later responses are ignored (rule P8).
 	decided bool
-	// logged: and it says COMMITTED, and is in the log. Whoever would resolve is told (rule P6).
+	// logged is true once a COMMITTED decision is committed in the log. Only then is the outcome
+	// reported to callers that would resolve locks (rule P6).
 	logged bool
 }
 
-// stageAll has all parts staged, the own one among them.
+// stageAll stages the anchor's own part and asks every participant to stage its part.
 func (co *coordinator) stageAll(c *commit) {
 	co.undecided[c.req.ID] = c.timestamp
 	distributedOf(c).staging.begun = co.sink.Now()
@@ -34,7 +36,7 @@ func (co *coordinator) stageAll(c *commit) {
 	}
 }
 
-// stageEntry is the command with the record STAGING and the anchor's own part.
+// stageEntry is the command that writes the STAGING record and the anchor's own part.
 type stageEntry struct{ c *commit }
 
 func (e *stageEntry) EncodedLen() int {
@@ -57,11 +59,12 @@ func (e *stageEntry) Taken() { e.c.phase = max(e.c.phase, phaseProposed) }
 
 func (e *stageEntry) Committed() bool {
 	distributedOf(e.c).staging.own = true
-	if e.c.phase < phaseCommitted { // else its timing was told
+	if e.c.phase < phaseCommitted { // otherwise the timing was already reported
 		e.c.timer.End(distributedOf(e.c).in.sink.Now(), view.Agreeing)
 	}
 	distributedOf(e.c).in.commitIfAllStaged(e.c)
-	return false // what waits for it waits for the decision
+	// Waiters depend on the decision entry, so this entry need not be applied immediately.
+	return false
 }
 
 func (e *stageEntry) Applied() {}
@@ -81,7 +84,8 @@ func stageRequest(a *kv.Attempt, c kv.Timestamp, to mvcc.Participant, recover bo
 	return &kv.Request{Partition: to.Partition, Stage: &kv.Stage{ID: a.ID, AsOf: a.AsOf, Commit: c, Term: to.Term, Recover: recover}}
 }
 
-// answered counts a part that is durable; "never" ends the transaction (rules P5, P8).
+// answered handles a participant's response to a Stage. Success means that its part is durable, and
+// "never" (kv.Aborted) aborts the transaction (rules P5, P8).
 func (s stagePart) answered(i int, resp *kv.Response, err *kv.Error) {
 	o := distributedOf(s.c).staging
 	switch {
@@ -97,8 +101,9 @@ func (s stagePart) answered(i int, resp *kv.Response, err *kv.Error) {
 	}
 }
 
-// count commits a transaction of which all parts are durable: the client and reads are told at once, whoever would
-// resolve is not before the log says so (rules P5, P6).
+// commitIfAllStaged commits the transaction if all its parts are durable. The client and waiting
+// reads receive the outcome immediately. Callers that would resolve locks must wait until the
+// decision is in the log (rules P5, P6).
 func (co *coordinator) commitIfAllStaged(c *commit) {
 	s := distributedOf(c).staging
 	if s.decided || !s.acks.All() || !s.own {
@@ -111,7 +116,8 @@ func (co *coordinator) commitIfAllStaged(c *commit) {
 	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, commit: c.timestamp, participants: distributedOf(c).participants, guard: &c.guard})
 }
 
-// tellAskers tells those who ask that a transaction is committed.
+// notifyCommitted responds "committed" to the waiting outcome queries for which the filter returns
+// true.
 func (co *coordinator) notifyCommitted(c *commit, which func(*lead.Ticket) bool) {
 	for p := &c.outcomeWaiters; *p != nil; {
 		t := *p
@@ -124,27 +130,30 @@ func (co *coordinator) notifyCommitted(c *commit, which func(*lead.Ticket) bool)
 	}
 }
 
-// unstage aborts what may be staged by an entry of the anchor's log; nobody is told before it is applied (rule P8).
+// unstage aborts a transaction that may be staged by proposing a decision to the anchor's log. The
+// abort is not reported until that entry is applied (rule P8).
 func (co *coordinator) unstage(c *commit) {
 	distributedOf(c).staging.decided = true
 	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, guard: &c.guard})
 }
 
-// decision is the command that ends a staging at the anchor: STAGING becomes COMMITTED, or goes.
+// decision is the command that ends a parallel commit at the anchor. It changes the STAGING record
+// to COMMITTED, or deletes it.
 type decision struct {
 	in           *coordinator
 	by           decider
 	attempt      *kv.Attempt
-	commit       kv.Timestamp // c; 0: aborted
+	commit       kv.Timestamp // commit timestamp, or 0 to abort
 	participants []mvcc.Participant
-	guard        *txn.Guard // of the own part
+	guard        *txn.Guard // locks of the anchor's own part
 }
 
-// decider is whose staging it is: the coordinator's, or that of a later leader.
+// decider is the proposer of a decision: the original coordinator, or a later leader's recovery.
 type decider interface {
-	// committed: the log says COMMITTED. It reports whether somebody waits until that is applied.
+	// committed is called when a COMMITTED decision is committed in the log. It reports whether a
+	// request is waiting for the entry to be applied.
 	committed() (waits bool)
-	// decided: the decision is applied.
+	// decided is called when the decision is applied.
 	decided(committed bool)
 }
 
@@ -159,7 +168,8 @@ func (d *decision) Append(dst []byte) []byte {
 
 func (d *decision) Taken() {}
 
-// Committed: whatever becomes of this leader, no later one has to ask the participants. So they may resolve (rule P6).
+// Committed allows the participants of a committed transaction to resolve their locks. From now on,
+// no later leader has to ask them whether their parts were staged (rule P6).
 func (d *decision) Committed() bool { return d.commit == 0 || d.by.committed() }
 
 func (d *decision) Applied() {
@@ -167,7 +177,7 @@ func (d *decision) Applied() {
 	d.by.decided(d.commit != 0)
 }
 
-// withdraw ends a staged commit that the log has aborted.
+// withdraw cleans up a staged commit after its abort decision is applied.
 func (co *coordinator) withdraw(c *commit, err *kv.Error) {
 	err = c.addTiming(err)
 	co.seen.Abort(c.req.ID, c.req.AsOf)
@@ -182,8 +192,9 @@ func (co *coordinator) withdraw(c *commit, err *kv.Error) {
 	co.abortParticipants(c)
 }
 
-// outcomeOfStaging answers for a commit whose parts are on their way, or there. Nobody kills it, and nobody who could
-// resolve is told before it is decided in the log (rules P6, P8).
+// outcomeOfStaging handles an outcome query for a parallel commit that is in its second round. No
+// query can abort such a commit, and a caller that could resolve locks receives no response until
+// the decision is in the log (rules P6, P8).
 func (co *coordinator) outcomeOfStaging(t *lead.Ticket, q *kv.OutcomeOf, c *commit) {
 	reads := q.Ask == kv.AskRead
 	switch {
@@ -208,7 +219,7 @@ func lockKeysLen(g *txn.Guard) int {
 	return n
 }
 
-// appendGuardKeys encodes which locks a guard has.
+// appendGuardKeys encodes the strength and key of each of the guard's locks.
 func appendGuardKeys(dst []byte, g *txn.Guard) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(g.Latches)))
 	for i := range g.Latches {

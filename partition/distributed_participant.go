@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// participant locks what transactions with their anchor elsewhere read and write here.
+// participant locks the keys that transactions anchored in other partitions read and write in this
+// one.
 type participant struct {
 	*services
 	commits     *commits
@@ -21,60 +22,64 @@ type participant struct {
 	lockedReads *lockedReads
 
 	byID         map[kv.TxID]*prepared // never iterated
-	first, last  *prepared             // in order of arrival
-	newestCommit kv.Timestamp          // the newest commit timestamp among the fates told in this term
+	first, last  *prepared             // list in arrival order
+	newestCommit kv.Timestamp          // newest commit timestamp of an outcome learned in this term
 }
 
-// preparedPhase of a participant's part of a transaction. It only goes up.
+// preparedPhase is the progress of a transaction's part at a participant. It only increases.
 type preparedPhase uint8
 
 const (
-	preparing preparedPhase = iota // waits for its latches and for the engine
-	inMemory                       // locked in memory and acknowledged, of a parallel commit (rule P1)
-	locking                        // its locks are on their way to the log
-	locked                         // and there: acknowledged
-	resolving                      // their removal is on its way
-	unlocking                      // and in the log: confirmed
+	preparing preparedPhase = iota // waiting for latches or the engine
+	inMemory                       // parallel commit: locked in memory and acknowledged (rule P1)
+	locking                        // locks are being written to the log
+	locked                         // locks are committed and acknowledged
+	resolving                      // removal of the locks is being written to the log
+	unlocking                      // removal is committed and confirmed, but not applied
 	resolved
 )
 
-// prepared is what a transaction with its anchor elsewhere reads and writes here, from its Prepare
-// until its locks are resolved.
+// prepared is the local part of a transaction that is anchored in another partition. It exists from
+// the arrival of the Prepare until the locks are resolved.
 type prepared struct {
 	intent
 	kv.Attempt
 	in    *participant
 	phase preparedPhase
-	// oldest is what must not be below the GC threshold: s, or for blind ones what their client had observed (rule H3).
+	// oldest is the timestamp that must not be below the GC threshold. It is the transaction's read
+	// timestamp or, if the transaction read nothing, its as-of timestamp (rule H3).
 	oldest       kv.Timestamp
-	tickets      *lead.Ticket // copies of the Prepare
-	resolves     *lead.Ticket // wait until the removal of the locks is in the log
-	readers      []*read      // wait until the locks are in the engine
+	tickets      *lead.Ticket // Prepare and Stage requests awaiting a response
+	resolves     *lead.Ticket // Resolve requests waiting for the removal to commit
+	readers      []*read      // reads waiting for the locks to be applied
 	finalOutcome finalOutcome
 	since        since
 	anchorQuery  anchorQuery
 	arrived      arrival
-	staged       staged    // of a parallel commit
-	unapplied    bool      // its locks are on their way to the log, or from there to the engine
-	prev, next   *prepared // in the order of arrival
+	staged       staged    // parallel commit state
+	unapplied    bool      // whether the locks are queued or logged but not applied
+	prev, next   *prepared // list in arrival order
 }
 
-// arrival is how a prepare came here, or was found by a new leader.
+// arrival records when and how a Prepare arrived, or when a new leader restored its locks.
 type arrival struct {
 	at kv.Instant
-	// unclaimed: it was a client's copy, and the coordinator's own has not come in this term. So no acknowledgement counts, and
-	// the leader may drop all of it (rule H10).
+	// unclaimed is true if the client sent the Prepare and the coordinator's Prepare has not
+	// arrived in this term. No coordinator relies on the acknowledgment yet, so the leader may drop
+	// the locks (rule H10).
 	unclaimed bool
 }
 
-// since is a bound of timestamps, as of when the locks of a prepare were committed, or held in memory.
+// since is a lower bound on a prepared transaction's commit timestamp. It is recorded when the
+// locks are committed or, in a parallel commit, taken in memory.
 type since struct {
-	// at is the newest observed timestamp then. The acknowledgement came later, and so did the draw of
-	// the commit timestamp: it is above at (rule B2). 0: an earlier leader may have acknowledged.
+	// at is the newest timestamp known at that moment. The commit timestamp is requested after the
+	// acknowledgment, so it is above at (rule B2). at is 0 if an earlier leader may have
+	// acknowledged the locks.
 	at kv.Timestamp
-	// proven says that at is not below the commit timestamp of anything that was resolved here before: what was
-	// resolved in this term, its leader was told of; what was resolved in an earlier one was drawn before a
-	// draw that was answered in this one.
+	// proven is true if at is at least the commit timestamp of every transaction resolved here
+	// before. This holds once the leader has received a timestamp in its own term: that timestamp
+	// is above those resolved in earlier terms, and the leader knows those resolved in this term.
 	proven bool
 }
 
@@ -82,7 +87,8 @@ func (pa *participant) sinceNow() since {
 	return since{at: pa.newestKnown(), proven: pa.timestamps.answered}
 }
 
-// admitPrepare locks what a transaction reads and writes here (rule H3).
+// admitPrepare handles a Prepare by validating and locking the transaction's reads and writes in
+// this partition (rule H3).
 func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	q := req.Prepare
 	if err := pa.limits().CheckPrepare(q); err != nil {
@@ -90,7 +96,8 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		return
 	}
 	if p := pa.byID[q.ID]; p != nil {
-		if q.InMemory && !p.staged.inMemory { // a client's copy came first, and what is locked durably cannot be staged (rule H10)
+		// The client's Prepare arrived first, and its durable locks cannot be staged (rule H10).
+		if q.InMemory && !p.staged.inMemory {
 			pa.sink.Reply(id, nil, pa.aborted(q.ID))
 			return
 		}
@@ -141,7 +148,7 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	pa.requests.Add(p.tickets, id, p)
 }
 
-// prepareAgain answers another copy of a Prepare.
+// prepareAgain handles a duplicate Prepare.
 func (pa *participant) prepareAgain(p *prepared, id RequestID) {
 	if p.phase >= locked || p.phase == inMemory {
 		pa.sink.Reply(id, p.acknowledgement(), nil)
@@ -174,7 +181,8 @@ func (p *prepared) wanted() bool { return p.phase == preparing }
 
 func (p *prepared) transaction() (kv.TxID, kv.Age) { return p.ID, p.Age }
 
-// ready queues the locks, with what the writes come to, for the log.
+// ready proposes the locks together with the evaluated values. In a parallel commit it takes the
+// locks in memory instead.
 func (p *prepared) ready() {
 	if p.oldest < p.in.retained.gcProposed {
 		p.refuse(limits.TooOld(p.in.id, p.oldest, p.in.retained.gcProposed))
@@ -203,19 +211,20 @@ func (p *prepared) refuse(err *kv.Error) {
 	}
 }
 
-// refuseBy reveals what a key holds: so it is told once the version is applied and an entry of this
-// term, proposed now, has proved that this node leads.
+// refuseOnValue rejects a Prepare because of a key's value. The error reveals that value, so it
+// waits for a new barrier entry, which proves that the version is applied and that this node is
+// still the leader.
 func (p *prepared) refuseOnValue(_ kv.Key, err *kv.Error) {
 	p.addTiming(err)
 	p.in.proposals.Add(&barrier{in: p.in, tickets: p.in.dropPrepare(p), err: err})
 }
 
-// barrier is a command that does nothing: once it is applied, everything before it is, and this node
-// led when it was proposed.
+// barrier is a no-op command. Once it is applied, all earlier commands are applied too, and this
+// node is known to have been the leader when it was proposed.
 type barrier struct {
 	in      *participant
-	tickets *lead.Ticket // who waits for that
-	err     *kv.Error    // what they are told; nil: that all is well
+	tickets *lead.Ticket // requests waiting for the barrier
+	err     *kv.Error    // error to respond with, or nil to acknowledge
 }
 
 func (b *barrier) EncodedLen() int { return 1 }
@@ -229,7 +238,7 @@ func (b *barrier) Committed() bool { return true }
 func (b *barrier) Applied() {
 	for t := b.tickets; t != nil; t = t.Copy {
 		switch {
-		case !b.in.requests.Has(t): // waited too long
+		case !b.in.requests.Has(t): // already timed out
 		case b.err != nil:
 			b.in.requests.Answer(t, nil, b.err)
 		default:
@@ -246,7 +255,8 @@ func (b *barrier) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Er
 	return b.in.partition.notLeader(leader, term)
 }
 
-// dropPrepare ends a prepare that is not proposed; it returns those who wait for it.
+// dropPrepare discards a Prepare that is not proposed. It returns the list of tickets that still
+// need a response.
 func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 	invariant.Check(p.phase < locking, "what is proposed is decided by the log alone: %v", p.ID)
 	p.phase, p.task = resolved, nil
@@ -261,8 +271,9 @@ func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 
 func (p *prepared) Taken() {}
 
-// Committed: whatever becomes of this leader, the locks will be there. Only now are they acknowledged (rules H3 and P5,
-// docs/adr/0025). A part of a parallel commit is locked in memory already.
+// Committed acknowledges the locks. This must wait for the commit, because only then do the locks
+// survive a leader change (rules H3 and P5, docs/adr/0025). A part of a parallel commit is already
+// in the lock table.
 func (p *prepared) Committed() bool {
 	if !p.staged.inMemory {
 		p.since = p.in.sinceNow()
@@ -274,18 +285,20 @@ func (p *prepared) Committed() bool {
 	if p.finalOutcome.known {
 		p.in.resolve(p)
 	} else if p.staged.inMemory {
-		p.retry(0) // who came while it was on its way has not asked
+		// Query the anchor for waiters that arrived while the entry was in flight.
+		p.retry(0)
 	}
 	return false
 }
 
-// Applied: the locks are in the engine, with what they hold.
+// Applied frees the values in memory once the locks are in the engine, and resumes the reads that
+// waited for them.
 func (p *prepared) Applied() {
 	p.in.admitted -= p.declared.bytes
 	p.unapplied = false
 	p.req, p.declared = nil, declared{}
 	for i := range p.guard.Latches {
-		p.guard.Latches[i].Write = txn.Pending{} // the engine has it
+		p.guard.Latches[i].Write = txn.Pending{} // the engine now stores the value
 	}
 	for _, r := range p.readers {
 		p.in.lockedReads.lockAnswered(r)
@@ -293,7 +306,8 @@ func (p *prepared) Applied() {
 	p.readers = nil
 }
 
-// newestHere is the newest timestamp that is known here: observed, or of a transaction whose fate was told.
+// newestKnown returns the newest timestamp that the node has observed or that this leader has
+// learned from a transaction's outcome.
 func (pa *participant) newestKnown() kv.Timestamp { return max(pa.sink.Heard(), pa.newestCommit) }
 
 func (p *prepared) headerBytes() (bytes int, locks bool) {
@@ -334,7 +348,7 @@ func (p *prepared) tail(dst []byte) []byte {
 	return dst
 }
 
-// eachShared calls f for what is locked shared; a key has no End.
+// eachShared calls f for each shared lock. The span of a key lock has no End.
 func (p *prepared) eachShared(f func(kv.Span)) {
 	for i := range p.guard.Latches {
 		if x := &p.guard.Latches[i]; x.Mode == txn.Shared {
@@ -380,7 +394,7 @@ func (p *prepared) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.E
 	return p.in.partition.notLeader(leader, term)
 }
 
-// lockOf is what the latch of a guard is on the disk.
+// lockOf returns the strength and key under which a latch is stored as a lock on disk.
 func lockOf(x *txn.Latch) (strength mvcc.Strength, key kv.Key) {
 	if x.Mode == txn.Shared {
 		return mvcc.Shared, x.Span.Start

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// lockedReads are the reads that have to do with locks of transactions over several partitions.
+// lockedReads serves reads that encounter the locks of transactions over several partitions.
 type lockedReads struct {
 	*services
 	reads       *reads
@@ -16,13 +16,14 @@ type lockedReads struct {
 	participant *participant
 }
 
-// conflicts are the locks of other transactions that a read meets, and what their anchors say (rule D8). They
-// are asked after the read has awaited what is under way here, and before the engine is looked at: a
-// transaction that prepares later than that draws later than the read's timestamp.
+// conflicts tracks the locks that a read has encountered and its queries to their anchors (rule
+// D8). The queries are sent after the read has waited for local in-flight writes and before it
+// reads the engine. A transaction that prepares after that point receives a timestamp above the
+// read's.
 type conflicts struct {
-	locks []lockConflict // by key
+	locks []lockConflict // in key order
 	asked map[*prepared]int
-	left  int // questions without an answer, or locks that are not applied
+	left  int // outstanding queries or unapplied locks
 }
 
 type lockConflict struct {
@@ -30,7 +31,8 @@ type lockConflict struct {
 	p   *prepared
 }
 
-// readLocked serves a read once it is known what the locks in its way come to.
+// readLocked reports whether locks affect the read. If so, it takes over the read and serves it
+// once the anchors have responded.
 func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 	if r.task.Scan != nil {
 		lr.table.LocksIn(r.task.Scan.Span, func(key kv.Key, g *txn.Guard) bool {
@@ -50,7 +52,7 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 	if r.ticket.Work == nil {
 		lr.requests.Add(&r.ticket, id, r)
 	}
-	for i := range conflictsOf(r).locks { // in order of the keys
+	for i := range conflictsOf(r).locks { // in key order
 		lr.askFor(r, conflictsOf(r).locks[i].p)
 	}
 	if conflictsOf(r).left == 0 {
@@ -59,8 +61,10 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 	return true
 }
 
-// noteLock notes a lock that may matter. Those of the coordinators here were awaited if need be (rule
-// D3), and what was acknowledged after the read's timestamp was drawn commits above it. So does what is unclaimed, if ever.
+// noteLock adds a lock to the read's conflicts if the read may have to see its value. It skips the
+// locks of local coordinators, which the read has already waited for if necessary (rule D3). It
+// also skips locks that can only commit above the read's timestamp: those acknowledged after that
+// timestamp was allocated, those staged above it, and unclaimed ones.
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
 	if !remote || p.arrived.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
@@ -72,7 +76,7 @@ func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	conflictsOf(r).locks = append(conflictsOf(r).locks, lockConflict{key, p})
 }
 
-// askFor asks the anchor of a transaction, once for a read (rule D8).
+// askFor queries a transaction's anchor for the outcome, once per read (rule D8).
 func (lr *lockedReads) askFor(r *read, p *prepared) {
 	if _, done := conflictsOf(r).asked[p]; done || p.finalOutcome.known || p.staged.durable {
 		return
@@ -83,7 +87,7 @@ func (lr *lockedReads) askFor(r *read, p *prepared) {
 	lockQuery{lr, r, p}.ask(n)
 }
 
-// lockQuestion is a read's question about one transaction.
+// lockQuery is a read's query for the outcome of one transaction.
 type lockQuery struct {
 	in *lockedReads
 	r  *read
@@ -117,7 +121,8 @@ func (q lockQuery) answered(i int, resp *kv.Response, err *kv.Error) {
 	q.in.lockAnswered(q.r)
 }
 
-// lockAnswered counts what a read has waited for.
+// lockAnswered records that a query or lock that the read waited for has completed, and serves the
+// read after the last one.
 func (lr *lockedReads) lockAnswered(r *read) {
 	if !lr.requests.Has(&r.ticket) {
 		return // canceled
@@ -134,7 +139,8 @@ func (q lockQuery) retry(i int) {
 	}
 }
 
-// serveRead has the read made, with the locks whose transactions it must see.
+// serveRead executes the read, passing along the locks whose values it must see. It first waits for
+// those locks to be applied.
 func (lr *lockedReads) serveRead(r *read) {
 	lr.awaitLocks(r)
 	if conflictsOf(r).left > 0 {
@@ -148,7 +154,7 @@ func (lr *lockedReads) serveRead(r *read) {
 	lr.reads.serve(r, r.ticket.ID)
 }
 
-// seen is when the holder of a lock committed, if the read must see that; else 0.
+// seen returns the lock holder's commit timestamp if the read must see its write, and 0 otherwise.
 func (k lockConflict) seen(r *read) kv.Timestamp {
 	c := k.p.finalOutcome.commit
 	if k.p.staged.durable {
@@ -160,11 +166,11 @@ func (k lockConflict) seen(r *read) kv.Timestamp {
 	return c
 }
 
-// awaitLocks waits for what the read must see of locks that are in the log and not yet in the engine, from where
-// it will be read (docs/adr/0025).
+// awaitLocks makes the read wait for locks that it must see and that are committed but not applied.
+// The read takes their values from the engine (docs/adr/0025).
 func (lr *lockedReads) awaitLocks(r *read) {
 	for _, k := range conflictsOf(r).locks {
-		if k.p.phase == unlocking { // reads are cheaper without it
+		if k.p.phase == unlocking { // reads are cheaper once the lock is removed
 			lr.sink.Hasten(lr.partition)
 		}
 		if k.p.unapplied && k.seen(r) != 0 {
@@ -177,7 +183,7 @@ func (lr *lockedReads) awaitLocks(r *read) {
 	}
 }
 
-// leave takes a read that nobody waits for off the lists of those who wait for locks.
+// leave removes a canceled read from the wait lists of its locks.
 func (m *conflicts) leave(r *read) {
 	for _, k := range m.locks {
 		k.p.readers = slices.DeleteFunc(k.p.readers, func(x *read) bool { return x == r })

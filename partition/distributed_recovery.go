@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// recoverer is how a new leader begins: with the locks and records that are on the disk.
+// recoverer initializes a new leader from the locks and transaction records on disk.
 type recoverer struct {
 	*services
 	outcomes    *outcomes
@@ -16,23 +16,24 @@ type recoverer struct {
 	coordinator *coordinator
 	resolver    *resolver
 	participant *participant
-	recoveries  map[kv.TxID]*recovery // iterated only to be sorted
+	recoveries  map[kv.TxID]*recovery // iteration results must be sorted
 }
 
-// recovery is what a leader does about a record STAGING of an earlier term: whether all parts are durable
-// only the participants know (rule P9). The own part of the transaction is restored like that of a participant
-// whose anchor is here.
+// recovery decides a parallel commit whose STAGING record was left by an earlier term. Only the
+// participants know whether all parts are durable, so it queries them (rule P9). The anchor's own
+// part is restored like a participant's part, with this partition as its anchor.
 type recovery struct {
 	in           *recoverer
 	attempt      kv.Attempt
 	timestamp    kv.Timestamp
 	participants []mvcc.Participant
 	acks         *txn.AckSet  // participants whose part is durable
-	over         bool         // the entry that decides is on its way
-	tickets      *lead.Ticket // who waits for that
+	over         bool         // whether the decision entry is queued
+	tickets      *lead.Ticket // requests waiting for the decision
 }
 
-// recover asks all participants. What they have not staged by then they never will.
+// recover asks every participant whether its part is staged. A participant that has not staged its
+// part by then never will.
 func (rc *recoverer) recover(k *mvcc.Record) {
 	r := &recovery{in: rc, attempt: k.Attempt, timestamp: k.Timestamp, participants: k.Participants, acks: txn.NewAckSet(len(k.Participants))}
 	rc.recoveries[k.ID], rc.coordinator.undecided[k.ID] = r, k.Timestamp
@@ -74,7 +75,8 @@ func (r *recovery) decide(commit kv.Timestamp) {
 
 func (r *recovery) committed() bool { return true }
 
-// decided ends the own part, and goes on as after any commit or abort.
+// decided releases the locks of the anchor's own part, responds to waiting requests, and sends the
+// outcome to the participants.
 func (r *recovery) decided(committed bool) {
 	delete(r.in.recoveries, r.attempt.ID)
 	if p := r.in.participant.byID[r.attempt.ID]; p != nil {
@@ -101,7 +103,8 @@ func (r *recovery) decided(committed bool) {
 	}
 }
 
-// outcome answers a question: a read below the timestamp need not wait.
+// outcome handles an outcome query. It waits for the decision, unless it comes from a read below
+// the commit timestamp.
 func (r *recovery) outcome(id RequestID, q *kv.OutcomeOf) {
 	t := &lead.Ticket{ID: id, Outcome: true}
 	if q.Ask == kv.AskRead && q.At != 0 && q.At < r.timestamp {
@@ -135,8 +138,9 @@ func (r *recovery) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.E
 	return r.in.partition.notLeader(leader, term)
 }
 
-// restoring is a leader that does not know yet what is locked. What earlier leaders proposed is
-// applied, and it proposes nothing itself: so what it reads is the state in which it begins.
+// restoring receives the result of a new leader's scan for locks and records. All entries of
+// earlier leaders are applied, and this leader proposes nothing until the scan completes, so the
+// result is its exact initial state.
 type restoring struct{ in *recoverer }
 
 func (rc *recoverer) restore() {
@@ -167,7 +171,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 
 func (x restoring) retry(_ int) { x.in.distributed.restore() }
 
-// restoreLocks makes the lock table of what is on the disk.
+// restoreLocks rebuilds the lock table from the locks on disk.
 func (pa *participant) restoreLocks(locks []mvcc.Lock) {
 	for i := range locks {
 		k := &locks[i]
@@ -175,7 +179,8 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock) {
 		if p == nil {
 			p = &prepared{in: pa, Attempt: k.Attempt, phase: locked, arrived: arrival{at: pa.sink.Now()}, staged: staged{inMemory: k.Staged != 0, at: k.Staged}}
 			p.anchorQuery.at = p.arrived.at
-			p.owner = p // and oldest is 0: when it read is not known, it may have been long ago
+			// p.oldest remains 0, because the read timestamp is unknown and may be arbitrarily old.
+			p.owner = p
 			p.guard.Owner = &p.intent
 			pa.add(p)
 		}
@@ -187,6 +192,7 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock) {
 	}
 	for p := pa.first; p != nil; p = p.next {
 		pa.table.Restore(&p.guard)
-		pa.queryAnchor(p, kv.AskQuery) // its fate may have been told to the leader before
+		// The outcome may have been sent only to the previous leader.
+		pa.queryAnchor(p, kv.AskQuery)
 	}
 }

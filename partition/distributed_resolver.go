@@ -7,21 +7,22 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// resolver sees to it that the participants of what is committed make versions of their locks.
+// resolver ensures that the participants of committed transactions convert their locks into
+// versions.
 type resolver struct {
 	*services
 	remote  *remoteRequests
-	records map[kv.TxID]*record // iterated only to be sorted
+	records map[kv.TxID]*record // iteration results must be sorted
 }
 
-// record tells the participants of a commit that its entry is in the log here, until all have
-// confirmed; then the record goes (rules H7, H8).
+// record represents the record of a committed transaction at its anchor. It sends Resolve to each
+// participant until all have confirmed, and then proposes its own deletion (rules H7, H8).
 type record struct {
 	in           *resolver
 	attempt      kv.Attempt
 	timestamp    kv.Timestamp
 	participants []mvcc.Participant
-	acks         *txn.AckSet // who has confirmed
+	acks         *txn.AckSet // participants that have confirmed
 }
 
 func (rv *resolver) add(r *record) {
@@ -50,7 +51,8 @@ func (r *record) answered(i int, _ *kv.Response, err *kv.Error) {
 	}
 }
 
-// forget removes the record of a commit; its outcome stays, as the version at the anchor (rule I2).
+// forget is the command that deletes a transaction's record. The outcome remains available, because
+// the version at the anchor key carries the transaction ID (rule I2).
 type forget struct{ r *record }
 
 func (f *forget) command() *command.Command {

@@ -11,38 +11,42 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// staged is what of a participant's part is of parallel commit (transactions.md, P). Such a part is locked
-// in memory first, and its locks come into the log with the commit timestamp.
+// staged is a participant's state for a parallel commit (section P of docs/design/transactions.md).
+// The part is first locked in memory. Its locks are written to the log later, together with the
+// commit timestamp.
 type staged struct {
 	inMemory bool
-	at       kv.Timestamp // c, once it is on its way to the log; 0: not yet
-	// durable: the anchor has told a read that all parts are durable. So it is committed, but to resolve
-	// it is not allowed before the anchor's log says so (rule P6).
+	at       kv.Timestamp // commit timestamp once the part is queued for the log, else 0
+	// durable is true if the anchor has reported to a read that all parts are durable. The
+	// transaction is then committed, but its locks must not be resolved until the decision is in
+	// the anchor's log (rule P6).
 	durable       bool
-	closingNumber uint64 // number of the closing that waits, or has waited, for it; 0: none
+	closingNumber uint64 // timestamp closing that waits or waited for this part, or 0
 }
 
-// hold acknowledges what is locked in memory and validated (rule P1). Nothing of it outlives this term.
+// hold locks a validated part in memory and acknowledges it (rule P1). The locks do not outlive
+// this term.
 func (pa *participant) hold(p *prepared) {
 	pa.table.Lock(&p.guard)
 	p.phase, p.since = inMemory, pa.sinceNow()
 	pa.acknowledge(p)
 }
 
-// promisedNever reports whether a transaction may not be locked in memory here: "never" was said of it
-// in this term (rule P7), or may have been, and the mark has left the window.
+// promisedNever reports whether the transaction must not be locked in memory, because this leader
+// has promised never to stage it (rule P7). It also returns true if the transaction is older than
+// the window, where such a promise would have been evicted.
 func (pa *participant) promisedNever(q *kv.Prepare) bool {
 	return pa.seen.Look(q.ID).Status == txn.Aborted || q.AsOf <= pa.seen.Window()
 }
 
-// admitStage puts what is locked in memory into the log, at its commit timestamp (rules P2 to P5), or says
-// what became of it (rule P9).
+// admitStage handles a Stage request. It writes the in-memory locks to the log with their commit
+// timestamp (rules P2 to P5). For a recovery, it only reports whether they were staged (rule P9).
 func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 	p := pa.byID[q.ID]
 	switch {
 	case q.ID.IsZero() || q.Commit == 0 || q.Term == 0:
 		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a Stage names no transaction, no timestamp or no term"))
-	case q.Term > pa.term: // a later leader knows more
+	case q.Term > pa.term: // only a later leader can respond
 		pa.sink.Reply(id, nil, pa.partition.notLeader(0, q.Term))
 	case p != nil && p.staged.at == q.Commit && p.phase >= locked:
 		pa.sink.Reply(id, p.acknowledgement(), nil)
@@ -55,15 +59,16 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 	}
 }
 
-// closedAt reports whether nothing may be staged at c any more: in-memory locks hold back neither what is
-// closed nor the GC threshold (rule P4).
+// closedAt reports whether c is too old for staging, because it is at or below the closed timestamp
+// or the proposed GC threshold. In-memory locks do not hold back either of them (rule P4).
 func (pa *participant) closedAt(c kv.Timestamp) bool {
 	return c <= max(pa.timestamps.closing.newest, pa.retained.gcProposed)
 }
 
-// isOver reports whether what is locked in memory is a late copy, of a transaction that was resolved here at c: then
-// this leader was told of c before. The timestamp of one that is not over was drawn after its lock was
-// acknowledged, so above all that was observed then (rule B2).
+// alreadyResolved reports whether the in-memory locks come from a late duplicate of a transaction
+// that was already resolved here at c. In that case the leader knew c before it took the locks. A
+// live transaction requests its timestamp after the acknowledgment, so its c is above every
+// timestamp known then (rule B2).
 func (p *prepared) alreadyResolved(c kv.Timestamp) bool {
 	return c <= p.since.at
 }
@@ -84,8 +89,9 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 	pa.requests.Add(t, id, p)
 }
 
-// sayNever promises that a transaction will not be staged here in the term that was named: who counts on
-// that may abort it, while a deposed coordinator still counts acknowledgements (rule P7).
+// refuseStage responds "never": it promises that the transaction will not be staged here in the
+// given term. The recipient may abort the transaction while a deposed coordinator is still
+// collecting acknowledgments, so the promise must hold for the rest of the term (rule P7).
 func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
 	if q.Term == pa.term {
 		if pa.seen.Full(pa.sink.Heard()) {
@@ -100,14 +106,15 @@ func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
 	pa.sink.Reply(id, nil, pa.aborted(q.ID))
 }
 
-// ignored reports whether a read at a timestamp need not look at the locks of a participant's part: they
-// are staged above it (rule P10). What is only in memory may have its timestamp below it (rule P11).
+// ignored reports whether a read at the given timestamp can skip the part's locks because they are
+// staged above it (rule P10). Locks that are only in memory cannot be skipped, since their commit
+// timestamp may be lower (rule P11).
 func (s *staged) ignored(p *prepared, at kv.Timestamp) bool {
 	return s.inMemory && s.at > at
 }
 
-// answeredStaged takes the answer to a read's question about a part of a parallel commit. It reports false if
-// the read has to ask again.
+// answeredStaged handles the anchor's response to a read's query about a parallel commit. It
+// returns false if it has scheduled a retry of the query.
 func (q lockQuery) answeredStaged(i int, resp *kv.Response, err *kv.Error) bool {
 	p := q.p
 	f, ok := finalOutcomeOf(resp, err)
@@ -124,13 +131,15 @@ func (q lockQuery) answeredStaged(i int, resp *kv.Response, err *kv.Error) bool 
 	return true
 }
 
-// stageLen is the length of a stage: its header, its writes, its tail.
+// stageLen returns the encoded length of a stage command, including header, writes and shared
+// locks.
 func stageLen(x *intent, a *kv.Attempt, participants []mvcc.Participant) int {
 	return command.RecordHeaderLen(a, participants) + command.UvarintLen(uint64(len(x.guard.Latches))) + bodyLen(x)
 }
 
-// appendStageHeader encodes what precedes the writes of a transaction's part of this partition, which goes into the log
-// with all its locks; at the anchor where names the others.
+// appendStageHeader encodes the fields of a stage command that precede the writes. The command logs
+// all of the transaction's locks in this partition. At the anchor, participants lists the other
+// partitions.
 func appendStageHeader(dst []byte, x *intent, a *kv.Attempt, c kv.Timestamp, participants []mvcc.Participant) []byte {
 	dst = command.AppendRecordHeader(dst, command.KindStage, a, c, participants)
 	return binary.AppendUvarint(dst, uint64(len(x.guard.Latches)))
@@ -146,7 +155,8 @@ func appendStageTail(dst []byte, x *intent) []byte {
 	return dst
 }
 
-// moves notes that a lock in memory is staged, or goes.
+// releaseClosing stops the pending timestamp closing from waiting for p, whose in-memory locks are
+// being staged or dropped.
 func (pa *participant) releaseClosing(p *prepared) {
 	if c := &pa.timestamps.closing; p.staged.closingNumber == c.number && c.inMemoryLocks > 0 {
 		c.inMemoryLocks--

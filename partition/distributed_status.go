@@ -10,11 +10,11 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// Restoring reports whether this node leads and does not know yet what is locked.
+// Restoring reports whether this node is the leader but has not loaded the locks from disk yet.
 func (p *Partition) Restoring() bool { return p.lead != nil && p.lead.restoring }
 
-// Transactions is the transactions over several partitions that are under way here, the oldest
-// first, and how many more than max there are. Without leadership there are none.
+// Transactions returns up to max of the multi-partition transactions in progress here, oldest
+// first, and the number omitted. It returns nothing unless this node is the leader.
 func (p *Partition) Transactions(max int) (list []kv.TransactionStatus, more int) {
 	if p.lead == nil {
 		return nil, 0
@@ -45,13 +45,13 @@ func (p *Partition) Transactions(max int) (list []kv.TransactionStatus, more int
 // listed is one transaction in one of its roles.
 type listed struct {
 	attempt *kv.Attempt
-	guard   *txn.Guard // nil: it has no locks
+	guard   *txn.Guard // nil if it holds no locks
 	status  func() kv.TransactionStatus
 }
 
-// listed collects all, in no order that means anything.
+// listed returns all transactions in progress, in unspecified order.
 func (ds *distributed) listed() (all []listed) {
-	coordinated := map[kv.TxID]bool{} // looked up only
+	coordinated := map[kv.TxID]bool{} // never iterated
 	add := func(c *commit) {
 		if c.coordination != nil && !coordinated[c.req.ID] {
 			coordinated[c.req.ID] = true
@@ -63,7 +63,8 @@ func (ds *distributed) listed() (all []listed) {
 			add(c)
 		}
 	}
-	// Nobody may wait for a commit any more, but then it is proposed, and has a lock.
+	// A commit may have no waiting requests left. It is then proposed and holds a lock, so it can
+	// be found in the lock table.
 	ds.table.LocksIn(ds.desc.Span, func(_ kv.Key, g *txn.Guard) bool {
 		if c, ok := g.Owner.(*intent).owner.(*commit); ok {
 			add(c)
@@ -73,11 +74,11 @@ func (ds *distributed) listed() (all []listed) {
 	for p := ds.participant.first; p != nil; p = p.next {
 		all = append(all, listed{&p.Attempt, &p.guard, p.status})
 	}
-	for _, r := range ds.recoverer.recoveries { // to be sorted
+	for _, r := range ds.recoverer.recoveries { // the caller sorts the result
 		all = append(all, listed{attempt: &r.attempt, status: r.status})
 	}
-	for _, r := range ds.resolver.records { // to be sorted
-		if !coordinated[r.attempt.ID] { // until it is applied, the coordinator has its locks
+	for _, r := range ds.resolver.records { // the caller sorts the result
+		if !coordinated[r.attempt.ID] { // listed as a coordinator until it is applied
 			all = append(all, listed{attempt: &r.attempt, status: r.status})
 		}
 	}
@@ -121,7 +122,7 @@ func (p *prepared) status() kv.TransactionStatus {
 	if p.phase >= locked || p.since.at != 0 {
 		since = p.in.observedSince(p.since.at)
 	} else {
-		for t := p.tickets; t != nil; t = t.Copy { // the last one is the first copy that still waits
+		for t := p.tickets; t != nil; t = t.Copy { // the last ticket is the oldest
 			since = time.Duration(p.in.sink.Now() - t.Arrived)
 		}
 	}
@@ -140,7 +141,8 @@ func (r *recovery) status() kv.TransactionStatus {
 	return s
 }
 
-// listLocks adds the locks of a transaction, as long as there is room for their keys.
+// listLocks adds a transaction's locks to s while their keys fit into the remaining byte budget,
+// room. It only counts the rest.
 func (ds *distributed) listLocks(s *kv.TransactionStatus, g *txn.Guard, room *int) {
 	if g == nil {
 		return

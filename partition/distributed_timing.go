@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// timePart notes what a participant says of its time that has acknowledged or refused; a late one does not matter any more.
+// timePart records the timing that a participant reported when it acknowledged or rejected the
+// Prepare. Late responses are ignored.
 func (co *coordinator) timePart(c *commit, i int, resp *kv.Response, err *kv.Error) {
 	t := c.timer
 	if t == nil || c.phase != phasePreparing || err != nil && retryable(err) {
@@ -19,7 +20,8 @@ func (co *coordinator) timePart(c *commit, i int, resp *kv.Response, err *kv.Err
 	p.Node, p.Spent = told.Node, told.Spent
 }
 
-// timeStaged notes that a participant's part is durable; what it says of its time covers both rounds.
+// timeStaged records the timing of a participant whose part has become durable. The reported timing
+// covers both rounds.
 func (co *coordinator) timeStaged(c *commit, i int, resp *kv.Response) {
 	t := c.timer
 	if t == nil {
@@ -42,7 +44,8 @@ func partTiming(t *view.Timer, c *commit, i int) *kv.PartTiming {
 	return &t.Spent.Parts[i]
 }
 
-// refused puts into the error that ends a prepare what that has waited for by now.
+// addTiming sets the partition in the error that ends a Prepare, and attaches the time spent so
+// far.
 func (p *prepared) addTiming(err *kv.Error) {
 	err.Partition = p.in.id
 	if p.phase == preparing && p.task == nil {
@@ -51,7 +54,7 @@ func (p *prepared) addTiming(err *kv.Error) {
 	err.Timing = p.timer.Timing()
 }
 
-// toldBy is the timing in an answer, all zero if there is none.
+// reportedTiming returns the timing in a response or error, or the zero value if there is none.
 func reportedTiming(resp *kv.Response, err *kv.Error) (told kv.Timing) {
 	switch {
 	case err != nil && err.Timing != nil:

@@ -6,26 +6,33 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// unclaimedMax is how long the coordinator's own Prepare may stay away after a client's copy. It is longer than the way round
-// the world, since a writer may wait so long for a commit that never comes.
+// unclaimedTimeout is how long a participant waits for the coordinator's Prepare after it has
+// received the client's. It only needs to exceed a network round trip around the world. It is kept
+// short because writers can be blocked this long by a commit that never arrives.
 const unclaimedTimeout = 500 * time.Millisecond
 
-// claim notes that the coordinator's own Prepare has come: it will count on the acknowledgement. It reports false if the locks
-// are on their way out, so that they must not be acknowledged any more.
+// claim records the arrival of the coordinator's Prepare. From now on the coordinator relies on the
+// acknowledgment. claim returns false if the locks are already being removed and must not be
+// acknowledged.
 func (pa *participant) claim(p *prepared) bool {
 	if p.phase > locked {
 		return false
 	}
 	p.arrived.unclaimed = false
 	if p.phase == locked {
-		p.since = pa.sinceNow() // the commit timestamp will be drawn after this acknowledgement, not after that of the copy
-		p.retry(0)              // who waits has not asked
+		// The commit timestamp is requested after this acknowledgment, not after the one sent to
+		// the client.
+		p.since = pa.sinceNow()
+		// Query the anchor for existing waiters, which was not allowed while the locks were
+		// unclaimed.
+		p.retry(0)
 	}
 	return true
 }
 
-// dropUnclaimed undoes the copies whose coordinators stay away, as if they had never come: the transactions are not aborted by
-// that, and their coordinators can still lock the keys.
+// dropUnclaimed undoes client-sent Prepares that no coordinator has claimed in time, as if they had
+// never arrived. This does not abort the transactions, and their coordinators can still lock the
+// keys.
 func (pa *participant) dropUnclaimed() {
 	old := pa.sink.Now().Add(-unclaimedTimeout)
 	for p := pa.first; p != nil && p.arrived.at <= old; {
@@ -34,7 +41,7 @@ func (pa *participant) dropUnclaimed() {
 		case !p.arrived.unclaimed:
 		case p.phase == preparing:
 			p.refuse(pa.unclaimedTooLong(p.ID))
-		case p.phase == locked: // in the log, so that an entry has to remove them
+		case p.phase == locked: // durable locks must be removed by a log entry
 			p.finalOutcome = finalOutcome{known: true}
 			pa.resolve(p)
 		}

@@ -12,25 +12,28 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// unresolvedAfter is the age at which a transaction is reported to the core. Nearly all end within
-// milliseconds, so a healthy partition reports nothing.
+// unresolvedAfter is the age at which an unresolved transaction is reported to the core. Nearly all
+// transactions end within milliseconds, so a healthy partition reports nothing.
 const unresolvedAfter = time.Second
 
-// lostWrites are the writes whose outcome was lost, on their way to the core (rule Q6).
+// lostWrites collects writes whose outcome was lost when their anchor's keyspace was deleted. The
+// core must save them before their locks are removed (rule Q6).
 type lostWrites struct {
-	reading bool           // the values of some locks are being read
-	unsent  []kv.LostWrite // for the next report
+	reading bool           // whether a read of lock values is in flight
+	unsent  []kv.LostWrite // writes to include in the next report
 }
 
 func (x *lostWrites) evaluated(_ *view.Task, r *view.Result) {
 	x.reading = false
-	if page, ok := r.Found.(view.LockValues); ok { // after an error, the next settlement reads again
+	// After an error, the next call of Settle reads the values again.
+	if page, ok := r.Found.(view.LockValues); ok {
 		x.unsent = page
 	}
 }
 
-// Unresolved describes the transactions that have been unresolved here for some time. Count is 0 if
-// there are none, or if this node does not lead. Lost writes are returned once.
+// Unresolved summarizes the transactions that have been unresolved here for at least
+// unresolvedAfter. Count is 0 if there are none or if this node is not the leader. Each batch of
+// lost writes is returned only once.
 func (p *Partition) Unresolved() kv.Unresolved {
 	u := kv.Unresolved{Partition: p.id}
 	if p.lead == nil {
@@ -44,7 +47,8 @@ func (p *Partition) Unresolved() kv.Unresolved {
 			continue
 		}
 		u.Count, u.Age = u.Count+1, max(u.Age, time.Duration(now-x.arrived.at))
-		if x.AsOf != 0 { // the arrival is forgotten when the leader changes
+		// The arrival time resets on a leader change, so also estimate the age from AsOf.
+		if x.AsOf != 0 {
 			u.Age = max(u.Age, ds.observedSince(x.AsOf)-ds.opts.SeenWindow)
 		}
 		awaited[x.Anchor.Keyspace()] = true
@@ -62,7 +66,8 @@ func (p *Partition) Unresolved() kv.Unresolved {
 	return u
 }
 
-// anchored is a transaction whose record is here and awaits responses from its participants.
+// anchored is a transaction whose record is in this partition and that is waiting for responses
+// from its participants.
 type anchored struct {
 	attempt      *kv.Attempt
 	timestamp    kv.Timestamp
@@ -71,7 +76,8 @@ type anchored struct {
 	asker        remoteCaller // a *record, a *recovery or a stagePart
 }
 
-// anchoredFor returns those whose commit timestamp has at least the given age, ordered by id.
+// anchoredFor returns the anchored transactions whose commit timestamp is at least age old, ordered
+// by ID.
 func (ds *distributed) anchoredFor(age time.Duration) (all []anchored) {
 	for _, r := range ds.resolver.records {
 		if ds.observedSince(r.timestamp) >= age {
@@ -93,7 +99,8 @@ func (ds *distributed) anchoredFor(age time.Duration) (all []anchored) {
 	return all
 }
 
-// Settle ends the transactions that wait for keyspaces which no longer exist (rules Q5 to Q7).
+// Settle finishes the transactions that are waiting for keyspaces that no longer exist (rules Q5 to
+// Q7).
 func (p *Partition) Settle(s *kv.Settlement) {
 	l := p.lead
 	if l == nil || l.restoring {
@@ -115,7 +122,8 @@ func (p *Partition) Settle(s *kv.Settlement) {
 	l.run()
 }
 
-// unsaved is the key of the next exclusive lock that the core has not saved, or nil if there is none.
+// unsaved returns the key of the next exclusive lock that the core has not saved, or nil if there
+// is none.
 func (p *prepared) unsaved() kv.Key {
 	for ; p.anchorQuery.saved < len(p.guard.Latches); p.anchorQuery.saved++ {
 		if x := &p.guard.Latches[p.anchorQuery.saved]; x.Mode != txn.Shared {
@@ -125,11 +133,11 @@ func (p *prepared) unsaved() kv.Key {
 	return nil
 }
 
-// settle removes the locks whose anchor is gone. It returns about a page of those that have to be
-// saved first, without their values.
+// settle removes the locks whose anchor's keyspace was deleted. Some locks must be saved in the
+// core first; settle returns about one page of them, without their values.
 func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 	room := kv.LostWritesPageBytes
-	var next *prepared // p may leave the list
+	var next *prepared // p may be removed from the list
 	for p := pa.first; p != nil; p = next {
 		next = p.next
 		anchor := p.Anchor.Keyspace()
@@ -137,7 +145,7 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 		switch {
 		case !drained && !slices.Contains(s.Undrained, anchor):
 		case p.arrived.unclaimed, p.phase != locked && p.phase != inMemory:
-		case p.staged.durable: // the anchor has told a read that it committed
+		case p.staged.durable: // the anchor reported the commit to a read
 			pa.recordOutcome(p, finalOutcome{known: true, commit: p.staged.at})
 		case drained, p.phase == inMemory, p.unsaved() == nil:
 			pa.recordOutcome(p, finalOutcome{known: true})
@@ -153,8 +161,8 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 	return unsaved
 }
 
-// settleRecords responds in place of the participants that are gone. It returns up to a page of the
-// recoveries that have to be reported first.
+// settleRecords responds on behalf of participants whose keyspaces were deleted. Some recoveries
+// must be reported to the core first; settleRecords returns up to one page of them.
 func (ds *distributed) settleRecords(s *kv.Settlement) (unsaved []kv.LostWrite) {
 	room := kv.LostWritesPageBytes
 	for _, a := range ds.anchoredFor(unresolvedAfter) {

@@ -1,73 +1,91 @@
-// Package partition is the replicated unit of data as its leader sees it: put, read, compare-and-set, transactions. The node's loop drives
-// one Partition for each replica; it speaks through Sink, never blocks, and drops all its state with the term (rule A5).
+// Package partition implements the leader of a partition, the unit of replicated data. It serves
+// puts, reads, compare-and-sets and transactions. The node's event loop drives one Partition per
+// replica. A Partition emits its effects through Sink, never blocks, and discards all its state
+// when its term ends (rule A5).
 //
-// What happens to a put, and who sees to it:
+// Rule IDs such as A5 refer to docs/design/transactions.md, and c stands for a commit timestamp. A
+// put passes through these steps:
 //
 //	kv.Request ─► Partition.Request
 //	                  │
-//	              commits.admit      was this id seen? is it of this term? (C1)
+//	              commits.admit      detects duplicates and checks the term (C1)
 //	                  │
-//	              txn.Table          latches on all keys at once (C2)
+//	              txn.Table          latches all keys (C2)
 //	                  │
-//	              intents.granted    a lock in the way? reads still valid? what do the writes come to? (C3)
+//	              intents.granted    checks for locks, validates reads, evaluates writes (C3)
 //	                  │
-//	              timestamps.draw    the oracle is asked, only now (B2)
+//	              timestamps.draw    only now requests a timestamp from the oracle (B2)
 //	                  │
-//	              lead.Proposals     one entry of the log for all that is queued
+//	              lead.Proposals     batches all queued commands into one log entry
 //	                  │
-//	              commit.Committed   the client is answered (C6); machine.Machine applies the entry on every replica
+//	              commit.Committed   responds to the client (C6); machine.Machine then
+//	                  │              applies the entry on every replica
 //	                  │
-//	              commit.Applied     the latches go, the id stays as committed
+//	              commit.Applied     removes the pending version, marks the ID as committed
 //
-// The parts of a leader own their state: commits, reads, feeds (who waits for a change), outcomes (what became of a commit), claims (who is about to write a hot
-// key), intents (what is latched and evaluated together). They share the services of a term: requests, proposals,
-// timestamps, latches, ids.
+// A leader consists of components that each own their state:
 //
-// Packages below this one:
+//	commits    running commits
+//	reads      reads that wait for a timestamp or for in-flight writes
+//	feeds      change feed requests that wait for a change
+//	outcomes   queries for the outcome of a commit
+//	claims     reservations of hot keys by transactions that are about to write them
+//	intents    latching, validation and evaluation of a transaction's local part
 //
-//	command   the bytes of the commands in the log
-//	machine   the state machine that applies them, the same on all replicas
-//	view      what is read from an engine snapshot, away from the loop; reads of replicas that do not lead
-//	lead      requests that are owed an answer, and commands on their way through the log
-//	limits    what is refused
+// They share the services of the term: pending requests, proposals, timestamp requests, the latch
+// table and the set of seen transaction IDs.
+//
+// The subpackages are:
+//
+//	command   encoding of the commands in the log
+//	machine   the state machine that applies commands, identically on all replicas
+//	view      reads of engine snapshots outside the event loop, including follower reads
+//	lead      bookkeeping of pending requests and in-flight proposals
+//	limits    request validation
 //
 // # Transactions over several partitions
 //
-// They are a layer of their own, in the files distributed*.go, which the others know as the interfaces distributedLayer and
-// coordination only; a test keeps it so. On top of the same latches, evaluation and log the anchor's leader is the coordinator, the other
-// leaders are participants:
+// These transactions are a separate layer, in the files distributed*.go. The other files use that
+// layer only through the interfaces distributedLayer and coordination, which a test enforces. It
+// builds on the same latches, evaluation and log. One partition, the anchor, stores the
+// transaction's record. Its leader is the coordinator, and the other leaders are participants. In
+// two-phase commit they proceed as follows (braces denote log commands):
 //
-//	coordinator                                            participant
-//	  own part: latches, then locks in memory
-//	  Prepare ───────────────────────────────────────────►   latches, validates, {prepare} in the log: durable locks
-//	  all have acknowledged ◄────────────────────────────    (committed)
-//	  draws c; {record} in the log is the commit point
-//	resolver: Resolve(c), until confirmed ───────────────►   {resolve}: versions at c, locks gone
-//	  {forget} ◄─────────────────────────────────────────    (committed)
+//	coordinator                                     participant
+//	  latches its part, then locks it in memory
+//	  Prepare ────────────────────────────────────►   latches, validates, logs {prepare}: durable locks
+//	  all have acknowledged ◄─────────────────────    (entry committed)
+//	  obtains c; logs {record}, the commit point
+//	resolver: Resolve(c), until confirmed ────────►   logs {resolve}: locks become versions at c
+//	  logs {forget} ◄─────────────────────────────    (entry committed)
 //
-// In parallel (rules P), if this node leads all participants, it takes one round of consensus:
+// If this node leads all participants, it uses parallel commit (rules P1 to P12), which needs only
+// one round of consensus before the response:
 //
-//	coordinator                                            participant
-//	  own part: latches, then locks in memory
-//	  Prepare, in memory ────────────────────────────────►   latches, validates, locks in memory
-//	  all have acknowledged ◄────────────────────────────
-//	  draws c; {stage} in the log: STAGING
-//	  Stage(c) ──────────────────────────────────────────►   {stage} in the log, durable locks at c
-//	  all are durable: committed ◄───────────────────────    (committed), or "never"
-//	  {decide} in the log: COMMITTED, or gone
+//	coordinator                                     participant
+//	  latches its part, then locks it in memory
+//	  Prepare, in memory ─────────────────────────►   latches, validates, locks in memory
+//	  all have acknowledged ◄─────────────────────
+//	  obtains c; logs {stage}: record is STAGING
+//	  Stage(c) ───────────────────────────────────►   logs {stage}: durable locks at c
+//	  all parts durable: committed ◄──────────────    (entry committed), or "never": a final refusal
+//	  logs {decide}: record COMMITTED or deleted
 //	resolver: as above
 //
-// A new leader begins with the locks and records on its disk (recoverer). A read that meets locks asks their anchors what
-// they come to (lockedReads).
+// A new leader first loads the locks and records from its disk (recoverer). A read that encounters
+// locks queries their anchors for the outcome (lockedReads).
 //
 // # Invariants
 //
-//   - An id is committed at most once, and only in the term that it names (A1, A2). What is called aborted was marked before it was told.
-//   - A timestamp is asked for under all latches, after validation (B2); the versions of a key are proposed in ascending order (B4).
-//   - A proposed write holds up no other writer: it is a version to those behind it (C5b). Reads await it until it is applied.
-//   - What reveals the state of a key is answered by the node under the lease: reads, and the refusal of a compare-and-set (D5).
-//   - Nobody removes a lock but by a command of this log, and only for what the anchor said (F4).
-//   - Every wait and every queue has a limit (Options), and every request one answer.
-//
-// The rules are in docs/design/transactions.md.
+//   - A transaction ID commits at most once, and only in the term that it specifies (A1, A2). An ID
+//     is marked as aborted before the abort is reported.
+//   - A commit requests its timestamp after validation, while it holds all its latches (B2). The
+//     versions of a key are proposed in ascending timestamp order (B4).
+//   - A proposed write does not block other writers, which treat it as a version (C5b). Reads wait
+//     until it is applied.
+//   - The node sends any response that reveals the state of a key under the leader lease. This
+//     covers reads and failed compare-and-sets (D5).
+//   - A durable lock is removed only by a command in this partition's log, and only on the anchor's
+//     response (F4).
+//   - Every wait and every queue has a limit (Options), and every request receives one response.
 package partition

@@ -11,19 +11,21 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// To encode tens of MiB keeps the loop for longer than other nodes wait for its heartbeats. So what a large intent
-// writes is encoded by a reader, after it was evaluated and while it holds its latches. What is known later, above all
-// the timestamp, is put before it when the command is taken for the log, into room that was left there.
+// Encoding tens of MiB would block the event loop for longer than other nodes wait for its
+// heartbeats. The writes of a large intent are therefore encoded ahead of time by a reader
+// goroutine, after evaluation and while the intent holds its latches. The buffer reserves space for
+// the header, which contains the timestamp and is filled in when the command is handed to the log.
 
-// writing is a command whose writes may be encoded ahead.
+// preEncodable is a command whose writes can be encoded ahead of time.
 type preEncodable interface {
 	lead.Proposal
-	// head appends what precedes the writes, tail what follows them.
+	// head appends the bytes that precede the writes, and tail appends the bytes that follow them.
 	head(dst []byte) []byte
 	tail(dst []byte) []byte
 }
 
-// evaluatedWell goes on with an intent that may be done, a large one once its writes are encoded.
+// finishEvaluation notifies the owner that the intent was evaluated successfully. For a large
+// intent, it first has a reader goroutine encode the writes.
 func (in *intents) finishEvaluation(x *intent) {
 	if x.declared.bytes < in.opts.EncodeAheadBytes {
 		x.owner.ready()
@@ -40,10 +42,12 @@ func (in *intents) finishEvaluation(x *intent) {
 	in.sink.Read(x.task)
 }
 
-// headBytes has room for the format of the entry, the length of the command and the header of a write.
+// headBytes is enough space for the entry's format byte, the command's length and the header of a
+// write command.
 const headBytes = 1 + command.WriteHeaderBytes + 3*binary.MaxVarintLen64
 
-// bodyLen is not less than what the writes and shared locks of an intent take, whatever the command.
+// bodyLen returns an upper bound on the encoded size of an intent's writes and shared locks, for
+// any kind of command.
 func bodyLen(x *intent) (n int) {
 	for i := range x.req.Writes {
 		v, tombstone := x.written(i)
@@ -57,13 +61,14 @@ func bodyLen(x *intent) (n int) {
 	return n
 }
 
-// entry makes an entry of one command whose writes were encoded ahead, without copying them; nil: they were not.
+// entry builds a single-command log entry around the pre-encoded writes, without copying them. It
+// returns nil if the writes were not pre-encoded or the header does not fit.
 func (x *intent) entry(c preEncodable, size int) []byte {
 	if x.encoded == nil {
 		return nil
 	}
 	data := x.encoded
-	x.encoded = nil // it is the log's from now on
+	x.encoded = nil // ownership passes to the log
 	var buf [256]byte
 	head := c.head(binary.AppendUvarint(append(buf[:0], command.Format), uint64(size)))
 	from := x.room - len(head)
@@ -72,7 +77,8 @@ func (x *intent) entry(c preEncodable, size int) []byte {
 	}
 	copy(data[from:], head)
 	data = c.tail(data)[from:]
-	const checkedMax = 2 << 20 // bytes: to encode more here is what all this avoids
+	// Checking larger entries would block the event loop, which pre-encoding exists to avoid.
+	const checkedMax = 2 << 20
 	if invariant.Expensive && len(data) <= checkedMax {
 		now := c.Append(binary.AppendUvarint([]byte{command.Format}, uint64(size)))
 		invariant.Check(bytes.Equal(data, now), "what is encoded ahead is what would be encoded now: %x, %x", data, now)

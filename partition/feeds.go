@@ -10,23 +10,25 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// feeds are the scans of changes. Each is a read at a timestamp like any other, with all that it awaits: that is why nothing below
-// its answer's timestamp can follow (rule W1). What has changed lately is remembered, so that most need not search the engine; and one
-// that may wait for a change does so here, before it is a read.
+// feeds serves change feed requests. Each one is an ordinary read at a timestamp and waits for the
+// same in-flight writes, which guarantees that no change can later appear at or below the
+// response's timestamp (rule W1). Recent writes are tracked in memory, so that most requests need
+// not search the engine. A long-polling request waits here for a change before it becomes a read.
 type feeds struct {
 	*services
 	reads   *reads
 	recent  recentWrites
-	waiting []*waitingFeed // in the order of arrival
-	on      bool           // recent is kept
-	asked   kv.Instant     // when the newest came
+	waiting []*waitingFeed // in arrival order
+	on      bool           // whether recent is being maintained
+	asked   kv.Instant     // arrival time of the latest request
 }
 
-// feedsForgotten is how long a version is remembered for feeds, and after how long without a feed none is. Those that keep up ask for
-// less: so a node whose partitions are all followed has what was written in that time in memory, however many they are.
+// feedRetention is how long a write is tracked for feeds, and how long tracking continues after the
+// last feed request. Consumers that keep up need less. Even if all of a node's partitions have
+// feeds, the node tracks only the writes of this period, regardless of the number of partitions.
 const feedRetention = 10 * time.Second
 
-// waitingFeed is a feed that waits for a change.
+// waitingFeed is a feed request that is waiting for a change.
 type waitingFeed struct {
 	in     *feeds
 	ticket lead.Ticket
@@ -54,10 +56,12 @@ func (fs *feeds) admit(id RequestID, req *kv.Request) {
 	fs.waiting = append(fs.waiting, w)
 }
 
-// drawn tells from when on everything is noted: what was in the engine when the timestamp was asked for is below it.
+// drawn sets the timestamp above which recent is complete. It was requested after tracking began,
+// so every untracked version in the engine is below it.
 func (fs *feeds) drawn(t kv.Timestamp) { fs.recent.from(t) }
 
-// read makes the read of a feed. Any timestamp will do that was drawn, if only it brings the feed on.
+// read starts the read for a feed request. Unless the request specifies a timestamp, any already
+// allocated timestamp that advances the feed will do.
 func (fs *feeds) read(id RequestID, req *kv.Request) {
 	q := req.Scan
 	r := &read{in: fs.reads, at: q.Timestamp, task: view.Task{Scan: q, Timer: fs.newTimer(req.Trace)}}
@@ -71,7 +75,9 @@ func (fs *feeds) read(id RequestID, req *kv.Request) {
 	fs.reads.readAt(r, id, 0)
 }
 
-// complete says to a read that is about to be made what it need not search for. All that it must see is applied, or a candidate.
+// complete attaches the tracked writes to a feed's read task, so that the task need not search the
+// engine. At this point, every write that the read must see is either applied or listed in
+// t.Candidates.
 func (fs *feeds) complete(t *view.Task) {
 	f := t.Scan.Feed
 	if !fs.recent.covers(f.After) {
@@ -83,7 +89,8 @@ func (fs *feeds) complete(t *view.Task) {
 	}
 }
 
-// committed has those go on that wait for what a transaction has written. It need not be applied: their reads wait for that.
+// committed resumes the feed requests that wait for a key that the transaction wrote. The writes
+// need not be applied yet, because the resulting reads wait for that.
 func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 	if len(fs.waiting) == 0 {
 		return
@@ -97,7 +104,7 @@ func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 	})
 }
 
-// applied notes what a transaction has written.
+// applied adds a transaction's writes to recent.
 func (fs *feeds) applied(g *txn.Guard, at kv.Timestamp) {
 	if !fs.on || at == 0 {
 		return
@@ -110,13 +117,14 @@ func (fs *feeds) applied(g *txn.Guard, at kv.Timestamp) {
 	fs.committed(g, at)
 }
 
-// goOn makes a read of a feed that has waited.
+// resume turns a waiting feed request into a read.
 func (w *waitingFeed) resume() {
 	w.in.requests.Remove(&w.ticket)
 	w.in.read(w.ticket.ID, w.req)
 }
 
-// tick answers those who have waited long enough, and forgets what nobody asks for.
+// tick resumes the feed requests whose wait time has elapsed, evicts old writes, and stops tracking
+// if no feed is active.
 func (fs *feeds) tick() {
 	now := fs.sink.Now()
 	fs.waiting = slices.DeleteFunc(fs.waiting, func(w *waitingFeed) bool {
@@ -138,7 +146,7 @@ func (w *waitingFeed) Canceled(*lead.Ticket) {
 	w.in.waiting = slices.DeleteFunc(w.in.waiting, func(x *waitingFeed) bool { return x == w })
 }
 
-// Expired answers one that waits for longer than anything may.
+// Expired fails a feed request that has waited longer than Options.WaitMax.
 func (w *waitingFeed) Expired(t *lead.Ticket) {
 	w.Canceled(t)
 	w.in.sink.Reply(t.ID, nil, w.in.waitedTooLong())

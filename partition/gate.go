@@ -8,34 +8,37 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// gate keeps requests away from the keys that a split takes from the partition (docs/design/splits.md),
-// and new work away from a sealed partition.
+// gate blocks requests for the keys that a split is moving out of the partition
+// (docs/design/splits.md). It also rejects new work in a sealed partition.
 type gate struct {
 	seal     sealPhase
 	phase    gatePhase
 	keys     kv.Span
-	splitOff []*kv.Descriptor // the partitions that were split off last, for those who still ask here
+	splitOff []*kv.Descriptor // most recently split-off partitions, for redirects
 }
 
 type gatePhase uint8
 
 const (
 	gateOpen     gatePhase = iota
-	gateDraining           // nothing new is written or locked there; what runs comes to its end
-	gateShut               // nothing is answered there: the cut may be committed, and another leader may have the keys
+	gateDraining           // no new writes or locks on the keys; running ones finish
+	// In gateShut, no request for the keys is served, because the split entry may be committed and
+	// another leader may own them.
+	gateShut
 )
 
 const splitOffMax = 4
 
-// Drain begins a split at a key: new writes from there on are held back, until Reopen.
+// Drain starts a split at the key from. New writes at or above that key wait until Reopen.
 func (p *Partition) Drain(from kv.Key) {
 	if l := p.lead; l != nil {
 		l.gate.phase, l.gate.keys = gateDraining, kv.Span{Start: from, End: l.desc.Span.End}
 	}
 }
 
-// Shut holds back the reads of the keys as well, if nothing is under way there any more: then the cut may be proposed (rules
-// X2, X3). Otherwise it hurries what is left, and names some of it.
+// Shut also blocks reads of the keys being split off, once no work on them is in flight. It then
+// returns "", and the split entry may be proposed (rules X2, X3). Otherwise it expedites the
+// remaining work and returns a description of part of it.
 func (p *Partition) Shut() (left string) {
 	l := p.lead
 	if l.gate.seal != unsealed {
@@ -51,8 +54,8 @@ func (p *Partition) Shut() (left string) {
 	return ""
 }
 
-// Reopen ends a split, and lets go on what was held back. upper is the partition that has the keys now, nil if the split was
-// given up before it was proposed.
+// Reopen ends a split and resumes the blocked requests. upper is the partition that now owns the
+// keys, or nil if the split was abandoned before it was proposed.
 func (p *Partition) Reopen(upper *kv.Descriptor) {
 	l := p.lead
 	if l == nil {
@@ -66,7 +69,7 @@ func (p *Partition) Reopen(upper *kv.Descriptor) {
 	l.run()
 }
 
-// underWay names something that has begun in a span and is not at its end; "" if there is nothing.
+// describeInFlight describes one unfinished operation in the span, or returns "" if there is none.
 func (l *leader) describeInFlight(s kv.Span) string {
 	if l.restoring {
 		return "the locks that earlier leaders have left"
@@ -81,7 +84,8 @@ func (l *leader) describeInFlight(s kv.Span) string {
 	return "a claim"
 }
 
-// holdsBack reports whether a request has to wait at the gate. Whatever helps to end what runs passes while it drains.
+// mustPark reports whether a request has to wait for the split. While the gate is draining,
+// requests that help running work finish are let through.
 func (l *leader) mustPark(q *kv.Request) bool {
 	switch {
 	case l.gate.phase == gateOpen || !touches(q, l.gate.keys):
@@ -94,12 +98,14 @@ func (l *leader) mustPark(q *kv.Request) bool {
 	return q.Read != nil && !q.Read.Claim.IsZero()
 }
 
-// refuses reports whether a new Prepare is turned away. It must not wait: it has locks elsewhere, for which those may wait that
-// the split waits for.
+// refuses reports whether a new Prepare must be rejected because of the split. Making it wait could
+// deadlock: its transaction holds locks elsewhere, which may block the transactions that the split
+// is waiting for.
 func (g *gate) refuses(q *kv.Request) bool { return g.phase == gateDraining && touches(q, g.keys) }
 
-// parkReads takes back the reads of the keys that are not handed to the engine yet. A timestamp that one of them is still to
-// get may lie above the first writes of the new partition, which this leader would not see.
+// parkReads parks the reads of the split-off keys that have not been handed to the engine yet. Such
+// a read could still receive a timestamp above the new partition's first writes, which this leader
+// would not see.
 func (l *leader) parkReads() {
 	for t := range l.requests.All() {
 		var q *kv.Request
@@ -116,7 +122,7 @@ func (l *leader) parkReads() {
 	}
 }
 
-// touches reports whether a request names a key of a span.
+// touches reports whether a request refers to a key in the span.
 func touches(q *kv.Request, s kv.Span) bool {
 	switch {
 	case q.Commit != nil:

@@ -11,59 +11,63 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// intent is what is latched, validated and evaluated together: the part of a transaction that
-// lies in this partition.
+// intent is the part of a transaction that lies in this partition. It is latched, validated and
+// evaluated as a unit.
 type intent struct {
-	in       *intents // once a task is made for it
+	in       *intents // set when a task is created
 	owner    intentOwner
-	req      *kv.Commit // its Start, Reads, Spans and Writes
+	req      *kv.Commit // only Start, Reads, Spans and Writes are used
 	guard    txn.Guard
 	declared declared
-	task     *view.Task  // what the engine is asked; nil: nothing
-	timer    *view.Timer // nil: nobody asks where the time goes
-	locks    bool        // the latches become locks
-	encoded  []byte      // the writes, encoded ahead behind so much room; nil: they were not
+	task     *view.Task  // in-flight reader task, or nil
+	timer    *view.Timer // nil unless the request is timed
+	locks    bool        // whether the latches will become locks
+	encoded  []byte      // pre-encoded writes after room reserved bytes, or nil
 	room     int
 	latch    [1]txn.Latch
 }
 
-// intentOwner is whose an intent is. After wanted each intent comes to one of the others, unless
-// its guard is dropped before.
+// intentOwner receives the result of evaluating an intent. After wanted returns true, one of ready,
+// refuse and refuseOnValue follows, unless the guard is dropped first.
 type intentOwner interface {
-	// wanted reports whether the intent is to go on; if not, it was ended otherwise (rule I7).
+	// wanted reports whether the intent should proceed. It returns false if the intent has already
+	// ended, for example by an abort (rule I7).
 	wanted() bool
-	// ready: all latches are held, no lock is in the way, the reads are valid, the writes evaluated.
+	// ready is called when all latches are held, no lock conflicts, the reads are valid and the
+	// writes are evaluated.
 	ready()
-	// refuse: it can not be done.
+	// refuse is called when the intent fails.
 	refuse(err *kv.Error)
-	// refuseBy: it can not be done because of what a key holds.
+	// refuseOnValue is called when the intent fails because of a key's current value.
 	refuseOnValue(key kv.Key, err *kv.Error)
 	transaction() (kv.TxID, kv.Age)
-	// precedes is how many bytes may precede its writes in an entry of the log, 0 if it writes nothing, and whether they are locks there.
+	// headerBytes returns the maximum number of bytes that precede the writes in a log entry, or 0
+	// if the owner writes nothing. It also reports whether the writes are logged as locks.
 	headerBytes() (bytes int, locks bool)
-	// awaited: another one waits for the locks (rule F1).
+	// awaited is called when another intent starts waiting for this one's locks (rule F1).
 	awaited(waiter *intent)
 }
 
-// declared is what an intent latches, and what it does with it.
+// declared holds the data derived from an intent's request during latching and evaluation.
 type declared struct {
-	bytes  int             // keys and values
-	blind  bool            // no expectation, no sum, nothing read: no evaluation is needed
-	at     []int           // the latch of each write; nil: there is one write and one latch
-	newest kv.Timestamp    // of the versions that the evaluation looked at
-	values []command.Value // what the writes come to; nil: as they are in the request
+	bytes  int             // total size of the written keys and values
+	blind  bool            // no reads, conditions or additions, so no evaluation
+	at     []int           // latch index of each write; nil for a single write and latch
+	newest kv.Timestamp    // newest version timestamp seen during evaluation
+	values []command.Value // evaluated values; nil if the request's values apply
 }
 
-// spansLatchedMax bounds the latches of a commit's read spans; beyond it neighbours are
-// latched together with what lies between them. What is validated stays exact.
+// spansLatchedMax limits the number of span latches of a commit. Beyond it, neighboring spans share
+// a latch that also covers the gaps between them. Validation still uses the exact spans.
 const spansLatchedMax = 16
 
 func isBlindWrite(w *kv.Write) bool {
 	return w.Kind != kv.WriteAdd && w.Expect.Kind == kv.ExpectNothing
 }
 
-// declare makes the guard: writes exclusive, reads shared, each key once, in key order. Writes of ahead bytes and more are
-// encoded before they are proposed; meanwhile no blind write may overtake them.
+// declare builds the guard, with one latch per key in key order: exclusive for writes and shared
+// for reads. A write of at least ahead bytes is pre-encoded before it is proposed. It never gets a
+// Blind latch, so that other blind writes cannot overtake it during the encoding.
 func (x *intent) declare(ahead int) *kv.Error {
 	x.guard.Owner = x
 	x.declared.blind = len(x.req.Reads) == 0 && len(x.req.Spans) == 0
@@ -84,10 +88,10 @@ func (x *intent) declare(ahead int) *kv.Error {
 	return x.declareMany()
 }
 
-// keyUse is one mention of a key in a commit.
+// keyUse is one read or write of a key in a commit.
 type keyUse struct {
 	key   kv.Key
-	write int // index of the write; -1: a read
+	write int // index of the write, or -1 for a read
 }
 
 func (x *intent) declareMany() *kv.Error {
@@ -102,7 +106,7 @@ func (x *intent) declareMany() *kv.Error {
 		if c := bytes.Compare(a.key, b.key); c != 0 {
 			return c
 		}
-		return b.write - a.write // the write before the read
+		return b.write - a.write // sort writes before reads
 	})
 	spans := mergeSpans(x.req.Spans)
 	latches := make([]txn.Latch, 0, len(uses)+len(spans))
@@ -128,8 +132,7 @@ func (x *intent) declareMany() *kv.Error {
 	return nil
 }
 
-// mergeSpans are at most spansLatchedMax spans that cover the given ones, in order and apart
-// from each other.
+// mergeSpans returns at most spansLatchedMax sorted, disjoint spans that cover the given spans.
 func mergeSpans(spans []kv.Span) []kv.Span {
 	if len(spans) == 0 {
 		return nil
@@ -157,7 +160,7 @@ func mergeSpans(spans []kv.Span) []kv.Span {
 	return merged[:n]
 }
 
-// latchOf is the latch of a write.
+// latchOf returns the latch of the write with the given index.
 func (x *intent) latchOf(write int) *txn.Latch {
 	if x.declared.at == nil {
 		return &x.guard.Latches[0]
@@ -165,12 +168,12 @@ func (x *intent) latchOf(write int) *txn.Latch {
 	return &x.guard.Latches[x.declared.at[write]]
 }
 
-// written is what a write comes to.
+// written returns the evaluated value of write i.
 func (x *intent) written(i int) (v []byte, tombstone bool) {
 	return command.Written(x.req.Writes, x.declared.values, i)
 }
 
-// fillLatches tells the latches what their keys will hold.
+// fillLatches stores the evaluated value of each write in its latch.
 func (x *intent) fillLatches() {
 	for i := range x.req.Writes {
 		v, tombstone := x.written(i)
@@ -178,7 +181,7 @@ func (x *intent) fillLatches() {
 	}
 }
 
-// reads reports whether a key is among what was read.
+// reads reports whether the intent's read set includes key.
 func (x *intent) reads(key kv.Key) bool {
 	return slices.ContainsFunc(x.req.Reads, func(m kv.ReadMark) bool { return bytes.Equal(m.Key, key) }) ||
 		slices.ContainsFunc(x.req.Spans, func(s kv.Span) bool { return s.Contains(key) })

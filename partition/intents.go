@@ -11,14 +11,15 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// intents latches, validates and evaluates what is to be written, in one partition or in several.
+// intents validates and evaluates latched intents, for both single-partition and multi-partition
+// transactions.
 type intents struct {
 	*services
 	claims *claims
 }
 
-// granted goes on with an intent that has all its latches: a lock in the way makes it wait for
-// that, holding nothing (rules C2, F2).
+// granted evaluates an intent that has received all its latches. If another transaction's lock
+// conflicts, the intent instead releases its latches and waits for that lock (rules C2, F2).
 func (in *intents) granted(x *intent) {
 	if !x.owner.wanted() {
 		in.table.Drop(&x.guard)
@@ -42,14 +43,14 @@ func (in *intents) granted(x *intent) {
 	in.evaluate(x)
 }
 
-// evaluator gets the result of a task that does not serve.
+// evaluator receives the result of an internal task, that is, one with Serve unset.
 type evaluator interface {
 	evaluated(t *view.Task, r *view.Result)
 }
 
-// evaluate finds out, under all latches, whether the reads are valid (rule C3) and
-// what its writes come to. Pending versions are taken for versions (rule C5b); the engine is
-// asked only for keys that have none.
+// evaluate validates the reads (rule C3) and computes the written values, while all latches are
+// held. Pending versions count as versions (rule C5b), so the current value of a written key is
+// read from the engine only if the key has no pending version.
 func (in *intents) evaluate(x *intent) {
 	if key := in.pendingConflict(x); key != nil {
 		x.owner.refuse(in.conflict(x, key, in.pendingWriter(key)))
@@ -81,10 +82,10 @@ func (in *intents) evaluate(x *intent) {
 	in.sink.Read(x.task)
 }
 
-// evaluated goes on with what the engine said.
+// evaluated continues with the result of the intent's evaluation or pre-encoding task.
 func (x *intent) evaluated(t *view.Task, r *view.Result) {
 	if x.task != t {
-		return // ended meanwhile
+		return // the intent has already ended
 	}
 	x.task = nil
 	x.timer.Read(x.in.sink.Now(), r)
@@ -99,7 +100,7 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 	case r.Conflict != nil:
 		x.owner.refuse(x.in.conflict(x, r.Conflict, r.Writer))
 		return
-	// The GC threshold of the engine's state was proposed before that state was read.
+	// The proposed GC threshold is at least that of the engine snapshot that was just read.
 	case (len(x.req.Reads) > 0 || len(x.req.Spans) > 0) && x.req.Start < x.in.retained.gcProposed:
 		x.owner.refuse(limits.TooOld(x.in.id, x.req.Start, x.in.retained.gcProposed))
 		return
@@ -120,7 +121,8 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 	x.in.finishEvaluation(x)
 }
 
-// pendingConflict is a read key with a pending version that the reads did not see.
+// pendingConflict returns a key in the read set that has a pending version above the read
+// timestamp, or nil.
 func (in *intents) pendingConflict(x *intent) kv.Key {
 	for _, m := range x.req.Reads {
 		if p, ok := in.table.Newest(m.Key); ok && p.Timestamp > x.req.Start {
@@ -135,7 +137,8 @@ func (in *intents) pendingConflict(x *intent) kv.Key {
 	return nil
 }
 
-// pendingWriter is the transaction of the newest pending version of a key; zero if it has none.
+// pendingWriter returns the transaction that wrote the newest pending version of key, or zero if
+// there is none.
 func (in *intents) pendingWriter(key kv.Key) (id kv.TxID) {
 	if g := in.table.Writer(key); g != nil {
 		id, _ = g.Owner.(*intent).owner.transaction()
@@ -143,7 +146,8 @@ func (in *intents) pendingWriter(key kv.Key) (id kv.TxID) {
 	return id
 }
 
-// conflict says that a key was written since it was read; by is who did, zero if that is not known.
+// conflict returns the error for a key that was written after the transaction read it. by is the
+// writer's ID, or zero if it is unknown.
 func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
 	id, _ := x.owner.transaction()
 	e := limits.KeyError(kv.Conflict, key, "written after %v, at which commit %v read it: read again and commit under a new id", x.req.Start, id)
@@ -151,8 +155,8 @@ func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
 	return e
 }
 
-// resolve checks the condition of a write against the newest version of its key, and works
-// out a sum.
+// resolve checks the condition of write i against v, the newest version of its key. For a WriteAdd
+// it also computes the sum.
 func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	w := &x.req.Writes[i]
 	x.declared.newest = max(x.declared.newest, v.Timestamp)

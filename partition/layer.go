@@ -5,34 +5,56 @@ import (
 	"github.com/kvd-db/kvd/partition/lead"
 )
 
-// distributedLayer is what the leader of a partition has to do with transactions of which a part lies in others: the files
-// distributed*.go implement it, and no other file knows more of them.
+// distributedLayer is the leader's interface to transactions over several partitions. The files
+// distributed*.go implement it, and no other file depends on their internals.
 type distributedLayer interface {
-	admit(id RequestID, req *kv.Request) bool // false: it is none of theirs
+	// admit handles a Prepare, Stage or Resolve. It returns false for any other request.
+	admit(id RequestID, req *kv.Request) bool
 	coordinate(c *commit) coordination
-	restore() // what is locked, when leadership begins
+	// restore loads the locks and records when leadership begins.
+	restore()
 	tick()
-	answered(token uint64, resp *kv.Response, err *kv.Error) (known bool) // the answer to a call
-	readLocked(r *read, id RequestID) (waits bool)                        // a read meets locks
-	cancelRead(r *read)                                                   // nobody waits for it any more
-	outcome(id RequestID, q *kv.OutcomeOf) bool                           // false: nothing is known of it here
-	join(id kv.TxID, t *lead.Ticket) bool                                 // false: nobody is finding out what became of it
-	anchoredIn(s kv.Span) string                                          // names a transaction whose record lies there; "": there is none
+	// answered delivers the response to a call to another partition.
+	answered(token uint64, resp *kv.Response, err *kv.Error) (known bool)
+	// readLocked takes over a read if it encounters locks, and reports whether it did.
+	readLocked(r *read, id RequestID) (waits bool)
+	// cancelRead stops tracking a canceled read.
+	cancelRead(r *read)
+	// outcome handles an outcome query. It returns false if the transaction has no record here.
+	outcome(id RequestID, q *kv.OutcomeOf) bool
+	// join makes t wait for a transaction's recovery. It returns false if none is in progress.
+	join(id kv.TxID, t *lead.Ticket) bool
+	// anchoredIn describes a transaction whose record is in the span, or returns "".
+	anchoredIn(s kv.Span) string
 	lockedBelow(g kv.Timestamp) bool
-	markInMemoryLocks(closing uint64) int // locks in memory for which a closing waits
+	// markInMemoryLocks makes a timestamp closing wait for the transactions that are locked in
+	// memory, and returns their number.
+	markInMemoryLocks(closing uint64) int
 	len() int
 }
 
-// coordination is what a commit over several partitions does otherwise than one that lies in this one alone.
+// coordination holds the hooks that make a commit over several partitions differ from a
+// single-partition commit.
 type coordination interface {
-	begin()                  // it is entered, and waits for its latches
-	ready()                  // its own part is latched, valid and evaluated
-	drawn() (own bool)       // it has its timestamp; own: and is proposed by the protocol itself
-	committed() (waits bool) // its entry is in the log
-	killed()                 // it was aborted before it was proposed
+	// begin is called when the commit is admitted and waits for its latches.
+	begin()
+	// ready is called when the local part is latched, validated and evaluated.
+	ready()
+	// drawn is called when the commit receives its timestamp. It reports whether it has proposed
+	// the commit itself.
+	drawn() (own bool)
+	// committed is called when the entry is committed. It reports whether a request is waiting for
+	// the entry to be applied.
+	committed() (waits bool)
+	// killed is called when the commit is aborted before it is proposed.
+	killed()
 	asked(t *lead.Ticket, q *kv.OutcomeOf) (own bool)
-	encodedLen() int // of what precedes its versions in the log
+	// encodedLen returns the length of the header that precedes the versions in the log.
+	encodedLen() int
 	append(dst []byte) []byte
-	headerBytes() (bytes int, locks bool) // as of an intentOwner
-	waits() bool                          // for the others
+	// headerBytes is like intentOwner.headerBytes.
+	headerBytes() (bytes int, locks bool)
+	// waits reports whether the local part is locked, so that the commit waits only for the
+	// participants.
+	waits() bool
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/partition/lead"
 )
 
-// leader is all volatile state of a leader: it is dropped with the term (rules A4, A5). It hands on what happens; its parts decide.
+// leader holds all volatile state of a leader and is discarded when the term ends (rules A4, A5).
+// It only dispatches events; its components make the decisions.
 type leader struct {
 	*services
 	commits  commits
@@ -38,13 +39,14 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 	}
 }
 
-// full reports whether no more requests are admitted. Draws whose askers have given up count too: they
-// stay until the oracle answers, and while it cannot be reached clients come and go.
+// full reports whether new requests must be rejected. Timestamp requests count even if their
+// clients have given up, because they remain queued until the oracle responds and would pile up
+// while it is unreachable.
 func (l *leader) full() bool {
 	return max(l.requests.Len(), l.timestamps.queue.Len()) >= l.opts.RequestsMax
 }
 
-// run lets everything go on that the last event has set free.
+// run resumes all work that the last event has unblocked.
 func (l *leader) run() {
 	for {
 		if g := l.table.NextGranted(); g != nil {
@@ -63,9 +65,10 @@ func (l *leader) park(id RequestID, req *kv.Request) {
 	l.requests.Add(&k.ticket, id, k)
 }
 
-// unpark admits the parked requests that need not wait any more.
+// unpark admits the parked requests that no longer need to wait.
 func (l *leader) unpark() {
-	for _, t := range slices.Collect(l.requests.All()) { // to admit one may answer others
+	// Iterate over a copy, because admitting one request may complete others.
+	for _, t := range slices.Collect(l.requests.All()) {
 		if p, ok := t.Work.(*parked); ok && !l.restoring && !l.mustPark(p.req) {
 			l.requests.Remove(t)
 			l.admit(t.ID, p.req)
@@ -73,7 +76,8 @@ func (l *leader) unpark() {
 	}
 }
 
-// parked is a request that is not admitted yet: the leader does not know what is locked, or a split holds it back.
+// parked is a request that is waiting for admission, because the leader is still loading its locks
+// or a split blocks the request.
 type parked struct {
 	in     *services
 	ticket lead.Ticket

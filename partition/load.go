@@ -2,10 +2,10 @@ package partition
 
 import "github.com/kvd-db/kvd/partition/lead"
 
-// Load is what a leader holds in memory of what comes and goes.
+// Load reports the sizes of a leader's in-memory queues.
 type Load = lead.Load
 
-// Load looks at the queues of the partition.
+// Load returns the current sizes of the partition's queues.
 func (p *Partition) Load() Load {
 	l := p.lead
 	if l == nil {
@@ -14,7 +14,7 @@ func (p *Partition) Load() Load {
 	return Load{Requests: l.requests.Len(), CommitBytes: l.admitted, SeenIDs: l.seen.Len(), Draws: l.timestamps.queue.Len()}
 }
 
-// WithDefaults are the options with their zero fields filled in.
+// WithDefaults returns the options with zero fields set to their defaults.
 func (o Options) WithDefaults() Options {
 	o.setDefaults()
 	return o

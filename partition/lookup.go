@@ -6,21 +6,21 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// lookup is a commit, or the question for its outcome, that waits for what the engine
-// knows of it.
+// lookup is a commit or an outcome query that is waiting for the transaction's outcome to be read
+// from the engine.
 type lookup struct {
 	in     *outcomes
 	ticket lead.Ticket
 	id     kv.TxID
 	term   kv.Term
 	asOf   kv.Timestamp
-	anchor kv.Key     // nil: the commit writes nothing, there is nothing to find
-	commit *kv.Commit // nil: an Outcome
+	anchor kv.Key     // nil if the commit writes nothing and so has no stored outcome
+	commit *kv.Commit // nil for an outcome query
 }
 
 func (o *outcomes) lookUp(k *lookup, id RequestID) {
 	if k.term > o.term {
-		o.sink.Reply(id, nil, o.partition.notLeader(0, k.term)) // a later leader knows more (rule E5)
+		o.sink.Reply(id, nil, o.partition.notLeader(0, k.term)) // only a later leader can respond (rule E5)
 		return
 	}
 	k.ticket.ID, k.ticket.Outcome = id, k.commit == nil
@@ -57,9 +57,10 @@ func (k *lookup) evaluated(_ *view.Task, r *view.Result) {
 	}
 }
 
-// notFound answers for an id that no version carries, in a state with the horizon given. A
-// commit of an older term that is not there never will be (rule E6), nor will one of this
-// term that is neither there nor seen and lies before the window (rule I6).
+// notFound responds for a transaction ID that no version carries. horizon is the outcome horizon of
+// the state that was searched. Such a commit can never succeed if it belongs to an older term (rule
+// E6), or if it belongs to this term, is not in the seen set and is older than the window (rule
+// I6).
 func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 	switch {
 	case horizon != 0 && k.asOf <= horizon:

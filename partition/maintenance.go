@@ -5,21 +5,21 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// ProposeGC queues the command that raises the GC threshold to g.
-// It reports false if g would be no progress, lies above the outcome horizon, or may still be reached by a commit
-// that draws (rule J2).
+// ProposeGC queues a command that raises the GC threshold to g. It returns false if g is not an
+// increase, is above the outcome horizon, or could pass an in-flight timestamp request or a
+// transaction that holds locks (rule J2).
 func (p *Partition) ProposeGC(g kv.Timestamp) bool {
 	l := p.lead
 	if l == nil || l.restoring || g <= l.retained.gcProposed || g > l.retained.horizonProposed || l.timestamps.below(g) || l.distributed.lockedBelow(g) {
 		return false
 	}
-	l.retained.gcProposed = g // counts at once (rule C3)
+	l.retained.gcProposed = g // effective immediately (rule C3)
 	l.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindGC, Timestamp: g}})
 	return true
 }
 
-// ProposeHorizon queues the command that raises the outcome horizon
-// to h. It reports false if h would be no progress or is not OutcomeHorizon in the past (rule I2).
+// ProposeHorizon queues a command that raises the outcome horizon to h. It returns false if h is
+// not an increase or is less than kv.OutcomeHorizon in the past (rule I2).
 func (p *Partition) ProposeHorizon(h kv.Timestamp) bool {
 	l := p.lead
 	if l == nil || h <= l.retained.horizonProposed || h.UnixMillis()+kv.OutcomeHorizon.Milliseconds() > p.sink.Heard().UnixMillis() {
@@ -30,8 +30,8 @@ func (p *Partition) ProposeHorizon(h kv.Timestamp) bool {
 	return true
 }
 
-// ProposeDigest queues a marker: each replica is asked for the digest of its state at the
-// marker's index. It reports false if this node does not lead.
+// ProposeDigest queues a marker that makes each replica compute a digest of its state at the
+// marker's log index. It returns false if this node is not the leader.
 func (p *Partition) ProposeDigest(id uint64) bool {
 	if p.lead == nil {
 		return false
@@ -40,8 +40,9 @@ func (p *Partition) ProposeDigest(id uint64) bool {
 	return true
 }
 
-// ProposeDescriptor queues a new descriptor in place of the one of a generation; it is applied
-// only if that is still in force. It reports false if this node does not lead.
+// ProposeDescriptor queues a command that replaces the partition's descriptor with d. The command
+// takes effect only if the current descriptor still has the generation replaces. It returns false
+// if this node is not the leader.
 func (p *Partition) ProposeDescriptor(d *kv.Descriptor, replaces kv.Generation) bool {
 	if p.lead == nil {
 		return false
@@ -50,7 +51,7 @@ func (p *Partition) ProposeDescriptor(d *kv.Descriptor, replaces kv.Generation) 
 	return true
 }
 
-// mark is a command that concerns nobody once it is proposed.
+// maintenanceCommand is a command that needs no follow-up after it is proposed.
 type maintenanceCommand struct{ command.Command }
 
 func (m *maintenanceCommand) EncodedLen() int {

@@ -6,48 +6,58 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// CommitMode is how a leader commits what goes over several partitions. As a participant it takes
-// part in both: so it may differ between nodes.
+// CommitMode selects the protocol with which a leader coordinates transactions over several
+// partitions. Every leader can participate in both protocols, so nodes may use different modes.
 type CommitMode uint8
 
-// The modes.
+// The commit modes. The protocols are specified in docs/design/transactions.md.
 const (
-	Auto     CommitMode = iota // in parallel if this node leads all participants when the commit begins, else in two phases
-	TwoPhase                   // transactions.md, H: prepare everywhere, then the record
-	Parallel                   // transactions.md, P: lock in memory everywhere, then stage everywhere at once
+	// Auto uses parallel commit if this node leads all participants when the commit begins, and
+	// two-phase commit otherwise.
+	Auto CommitMode = iota
+	// TwoPhase prepares all participants and then writes the record (section H).
+	TwoPhase
+	// Parallel locks all parts in memory and then stages them concurrently (section P).
+	Parallel
 )
 
-// Options bound one partition. The zero value of a field means its default.
+// Options holds the limits and settings of one partition. A zero field selects the default.
 type Options struct {
-	// WaitersPerKeyMax bounds the commits that hold or wait for the latch of one key.
+	// WaitersPerKeyMax limits the number of commits that hold or wait for the latch on one key.
 	WaitersPerKeyMax int
-	// RequestsMax bounds the requests that are not answered and the draws that are under way.
+	// RequestsMax limits the number of pending requests and the number of in-flight timestamp
+	// requests.
 	RequestsMax int
-	// CommitBytesMax bounds the keys and values of the commits that are admitted and not yet
-	// applied; one that is larger runs alone.
+	// CommitBytesMax limits the total size of the keys and values of commits that are admitted but
+	// not applied. A commit that exceeds it is admitted only if it runs alone.
 	CommitBytesMax int
-	// EncodeAheadBytes is from how many bytes on the writes of a commit are encoded by a reader instead of the loop.
+	// EncodeAheadBytes is the size from which a commit's writes are encoded by a reader goroutine
+	// instead of the event loop.
 	EncodeAheadBytes int
-	// CopiesMax bounds the copies of one commit that wait for the same answer; beyond it the
-	// oldest is told to ask for the outcome.
+	// CopiesMax limits the number of duplicates of one commit that wait for the same response.
+	// Beyond it, the oldest fails as ambiguous and its sender must query the outcome.
 	CopiesMax int
-	// SeenIDsMax bounds the seen set (rule I6): beyond it its window shrinks.
+	// SeenIDsMax limits the number of transaction IDs kept for duplicate detection. Beyond it, the
+	// window shrinks (rule I6).
 	SeenIDsMax int
-	// PreparedMax bounds the transactions of other anchors that hold or wait for locks here.
+	// PreparedMax limits the number of transactions anchored elsewhere that hold or wait for locks
+	// here.
 	PreparedMax int
-	// SeenWindow is how far W lies behind the newest observed timestamp (rule I6).
+	// SeenWindow is how long transaction IDs are kept for duplicate detection, measured back from
+	// the newest observed timestamp (rule I6).
 	SeenWindow time.Duration
-	// WaitMax is how long a request may wait for anything here.
+	// WaitMax limits how long a request may wait in the partition.
 	WaitMax time.Duration
-	// Commit is how transactions commit that have their anchor here.
+	// Commit selects the protocol for transactions that are anchored in this partition.
 	Commit CommitMode
-	// Node is which one this is, for those who ask where the time went; 0: they are not told.
+	// Node is the ID of this node, for timing reports. If it is 0, the reports identify no node.
 	Node kv.NodeID
-	// TimeAll: answers say where the time went though nobody has asked, if they had to wait for anything.
+	// TimeAll adds timing to the response of every request that had to wait, even if the client did
+	// not request it.
 	TimeAll bool
 }
 
-// Defaults of Options.
+// Default values of Options.
 const (
 	WaitersPerKeyMaxDefault = 10_000
 	RequestsMaxDefault      = 50_000

@@ -7,16 +7,17 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// outcomes tells what became of commits: of those that run, of those of this term, and of what the engine has.
+// outcomes reports the outcomes of commits, using the running commits, this term's seen set and the
+// engine.
 type outcomes struct {
 	*services
 	commits *commits
 	reads   *reads
 }
 
-// admit tells what became of a commit, and makes it final (rules E1 to E6, I1): one
-// that is not proposed is killed, one that was never seen is marked before it is called
-// aborted.
+// admit handles an outcome query (rules E1 to E6, I1). To make the response final, a wound or a
+// client's query aborts a commit that is not proposed yet. An unknown ID is marked as aborted
+// before the abort is reported.
 func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 	if err := o.limits().CheckOutcome(q); err != nil {
 		o.sink.Reply(id, nil, err)
@@ -41,7 +42,7 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 			o.lookUpOutcome(id, q)
 			return
 		}
-		if full { // a mark takes as much room as a commit
+		if full { // an abort mark takes as much space as a commit
 			o.sink.Reply(id, nil, o.overloaded("commits of the last moments", o.opts.SeenIDsMax))
 			return
 		}
@@ -50,7 +51,8 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 	}
 }
 
-// lookUpOutcome looks among the records, which outlive the outcomes, and then in the engine (rule E1).
+// lookUpOutcome searches the transaction records and then the versions in the engine (rule E1).
+// Records come first because one can outlive the outcome horizon.
 func (o *outcomes) lookUpOutcome(id RequestID, q *kv.OutcomeOf) {
 	if o.distributed.outcome(id, q) {
 		return
@@ -58,17 +60,17 @@ func (o *outcomes) lookUpOutcome(id RequestID, q *kv.OutcomeOf) {
 	o.lookUp(&lookup{in: o, id: q.ID, term: q.Term, asOf: q.AsOf, anchor: q.Anchor}, id)
 }
 
-// outcomeOfRunning answers for a commit that runs here (rules E2 to E4).
+// outcomeOfRunning handles an outcome query for a commit that is running here (rules E2 to E4).
 func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) {
 	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery
 	switch {
 	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.asked(t, q):
 	case c.phase >= phaseQueued && q.Ask == kv.AskRead && q.At != 0 && q.At < c.timestamp:
-		o.answerUndecided(t) // for this read
+		o.answerUndecided(t) // valid only for this read
 	case c.phase == phaseCommitted:
 		o.answerCommitted(t, c.timestamp, nil)
 	case c.phase >= phaseQueued && q.Ask == kv.AskFinal:
-		o.commits.await(c, t, t.ID) // only the log knows
+		o.commits.await(c, t, t.ID) // only the log can decide now
 	case c.phase >= phaseQueued, c.phase == phaseDrawing && nonAborting:
 		o.requests.Add(t, t.ID, c)
 		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
@@ -83,11 +85,12 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 	}
 }
 
-// ownTerm reports whether an id of a term can be committed here (rule A2).
+// ownTerm reports whether t is this leader's term. Only the leader of the term that a commit
+// specifies can commit it (rule A2).
 func (o *outcomes) ownTerm(t kv.Term) bool { return t == o.term }
 
-// beforeWindow reports whether an id that is not in the seen set may have been there, or may
-// be older than what outcomes are kept for (rules I3, I6).
+// beforeWindow reports whether an ID with this as-of timestamp is too old for the seen set to
+// decide. The ID may have been evicted, or may be at or below the outcome horizon (rules I3, I6).
 func (o *outcomes) beforeWindow(asOf kv.Timestamp) bool {
 	if o.retained.horizon != 0 && asOf <= o.retained.horizon {
 		return true
@@ -95,7 +98,7 @@ func (o *outcomes) beforeWindow(asOf kv.Timestamp) bool {
 	return asOf <= o.seen.Window()
 }
 
-// answerSeen answers a copy of a commit that was seen in this term.
+// answerSeen handles a duplicate of a commit that was seen in this term.
 func (o *outcomes) answerSeen(id RequestID, q *kv.Commit, e txn.Entry) {
 	t := &lead.Ticket{ID: id}
 	switch e.Status {
@@ -114,7 +117,8 @@ func (o *outcomes) answerSeen(id RequestID, q *kv.Commit, e txn.Entry) {
 	}
 }
 
-// answerCommitted answers a ticket, which need not be entered.
+// answerCommitted responds to a ticket that the transaction committed at ts. The ticket need not
+// have been added to the pending requests.
 func (o *outcomes) answerCommitted(t *lead.Ticket, ts kv.Timestamp, res *results) {
 	resp := &kv.Response{Timestamp: ts, Term: o.term, Heard: max(o.sink.Heard(), ts)}
 	if t.Outcome {
@@ -132,7 +136,8 @@ func (o *outcomes) answerCommitted(t *lead.Ticket, ts kv.Timestamp, res *results
 	o.requests.Answer(t, resp, nil)
 }
 
-// answerAborted tells that a commit is finally aborted; err says why.
+// answerAborted responds to a ticket that the transaction is permanently aborted. A commit request
+// receives err as the reason.
 func (o *outcomes) answerAborted(t *lead.Ticket, err *kv.Error) {
 	if t.Outcome {
 		o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeAborted, Term: o.term, Heard: o.sink.Heard()}, nil)
@@ -141,7 +146,8 @@ func (o *outcomes) answerAborted(t *lead.Ticket, err *kv.Error) {
 	o.requests.Answer(t, nil, err)
 }
 
-// answerUndecided says that a commit is not decided, and will be above whatever the asker has.
+// answerUndecided responds that the transaction is undecided, and can only commit above the
+// timestamp of the querying read.
 func (o *outcomes) answerUndecided(t *lead.Ticket) {
 	o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeUnknown, Term: o.term, Heard: o.sink.Heard()}, nil)
 }

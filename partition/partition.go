@@ -6,33 +6,33 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// Partition is the part of one replica that decides: while its node leads the partition's
-// group it admits requests, evaluates them, and proposes commands. It belongs to the node's
-// loop.
+// Partition is the decision-making part of a replica. While its node leads the partition's Raft
+// group, it admits requests, evaluates them and proposes commands. Only the node's event loop may
+// use it.
 type Partition struct {
 	id    kv.PartitionID
 	opts  Options
 	sink  Sink
-	lead  *leader                        // nil while the node does not lead
-	layer func(*leader) distributedLayer // what its leaders have to do with others
+	lead  *leader                        // nil unless this node is the leader
+	layer func(*leader) distributedLayer // creates a leader's multi-partition layer
 
-	// tokens counts the draws ever asked for, so that no answer is taken for that to a draw
-	// of another term (rule A5).
+	// tokens counts timestamp requests across all terms, so that a response cannot be matched to a
+	// request from another term (rule A5).
 	tokens uint64
-	// calling counts the calls to other partitions in the same way.
+	// callTokens counts calls to other partitions, for the same reason.
 	callTokens uint64
 }
 
-// newPartition makes a partition that does not lead.
+// newPartition returns a Partition that is not the leader yet.
 func newPartition(id kv.PartitionID, opts Options, sink Sink, layer func(*leader) distributedLayer) *Partition {
 	opts.setDefaults()
 	return &Partition{id: id, opts: opts, sink: sink, layer: layer}
 }
 
-// ID is the partition's number.
+// ID returns the partition's ID.
 func (p *Partition) ID() kv.PartitionID { return p.id }
 
-// Leading reports whether requests are served, and in which term.
+// Leading returns the current term and true if this replica is serving requests as the leader.
 func (p *Partition) Leading() (kv.Term, bool) {
 	if p.lead == nil {
 		return 0, false
@@ -40,9 +40,9 @@ func (p *Partition) Leading() (kv.Term, bool) {
 	return p.lead.term, true
 }
 
-// Lead begins to serve in a term. The arguments are the applied state at the moment when an
-// entry of the term itself is applied (rule A6): before that the node refuses requests. desc
-// must not be changed afterwards.
+// Lead starts serving requests in a term. The node calls it once an entry of that term is applied,
+// and rejects requests until then (rule A6). desc, gc and horizon are the applied state at that
+// moment. The caller must not modify desc afterwards.
 func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, gc, horizon kv.Timestamp) {
 	invariant.Check(p.lead == nil, "partition %d begins to lead once per term", p.id)
 	s := newServices(p, term, desc)
@@ -59,8 +59,9 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, gc, horizon kv.Times
 	s.distributed.restore()
 }
 
-// Unlead discards all volatile state (rule A5) and answers what waits: NotLeader where
-// nothing was done, Ambiguous for what is proposed. leader and term are what the node knows.
+// Unlead discards all volatile state (rule A5) and fails the waiting requests: with Ambiguous if a
+// commit was already proposed, and with NotLeader otherwise. leader and term are the node's best
+// knowledge of the new leader.
 func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 	l := p.lead
 	if l == nil {
@@ -70,8 +71,8 @@ func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 	l.requests.Depose(leader, term)
 }
 
-// Request admits a request; it is answered by one Reply or by a serving task. The request
-// is not changed, and must not be changed by others until then.
+// Request admits a request. The response is delivered either by one Sink.Reply or by a serving
+// task. The partition does not modify req, and the caller must not modify it before the response.
 func (p *Partition) Request(id RequestID, req *kv.Request) {
 	l := p.lead
 	if l == nil {
@@ -90,8 +91,8 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 	l.run()
 }
 
-// Cancel says that nobody waits for a request any more: no answer follows. A commit that is
-// not proposed and for which no other copy waits is marked aborted; a proposed one goes on.
+// Cancel abandons a request, which then receives no response. A commit is aborted if it is not
+// proposed and no duplicate of it is waiting. A proposed commit continues.
 func (p *Partition) Cancel(id RequestID) {
 	l := p.lead
 	if l != nil && l.requests.Cancel(id) {
@@ -99,21 +100,22 @@ func (p *Partition) Cancel(id RequestID) {
 	}
 }
 
-// Drawn brings the answer to a draw.
+// Drawn delivers the timestamp that was requested with Sink.Draw.
 func (p *Partition) Drawn(token uint64, ts kv.Timestamp) {
 	l := p.lead
 	if l == nil {
 		return
 	}
-	l.timestamps.answered = true // of one that was given up, too: it was drawn in this term
+	// An abandoned request counts too, since its timestamp was allocated in this term.
+	l.timestamps.answered = true
 	if d := l.timestamps.take(token); d != nil {
 		d.drawn(ts)
 		l.run()
 	}
 }
 
-// ReadDone brings the result of a task that does not serve. One of another term concerns
-// nobody (rule A5).
+// ReadDone delivers the result of an internal task, that is, one with Serve unset. Results from
+// another term are ignored (rule A5).
 func (p *Partition) ReadDone(t *view.Task, r *view.Result) {
 	l := p.lead
 	if l == nil || t.Term != l.term {
@@ -125,15 +127,16 @@ func (p *Partition) ReadDone(t *view.Task, r *view.Result) {
 	}
 }
 
-// Answered brings the answer to a call.
+// Answered delivers the response to a Sink.Call.
 func (p *Partition) Answered(token uint64, resp *kv.Response, err *kv.Error) {
 	if l := p.lead; l != nil && l.distributed.answered(token, resp, err) {
 		l.run()
 	}
 }
 
-// TakeProposal is the data of the next entry of the log, of at most maxBytes, or of one command if that alone is larger; nil if nothing
-// is queued. From now on the entry counts as proposed; it must reach the log, in this order, or the node must stop leading.
+// TakeProposal returns the data of the next log entry, or nil if no command is queued. The entry is
+// at most maxBytes long, unless it consists of a single larger command. It now counts as proposed:
+// the node must append the entries to the log in this order, or stop leading.
 func (p *Partition) TakeProposal(maxBytes int) []byte {
 	if p.lead == nil {
 		return nil
@@ -141,9 +144,10 @@ func (p *Partition) TakeProposal(maxBytes int) []byte {
 	return p.lead.proposals.Take(maxBytes)
 }
 
-// Committed says that the next entry of those taken, in order, is committed under an index. Its
-// commits are answered now, before they are applied (rule C6), since reads await them until then. It reports
-// whether somebody waits until the entry is applied; if not, that is in no hurry before Sink.Hasten.
+// Committed notifies the partition that the oldest proposed entry was committed at index. The
+// entry's commits receive their responses now, which is safe because reads wait until it is applied
+// (rule C6). Committed reports whether the entry should be applied immediately. If not, the node
+// may defer the apply until Sink.Hasten is called.
 func (p *Partition) Committed(term kv.Term, index kv.LogIndex) (waits bool) {
 	l := p.lead
 	if l == nil || term != l.term {
@@ -154,8 +158,9 @@ func (p *Partition) Committed(term kv.Term, index kv.LogIndex) (waits bool) {
 	return waits
 }
 
-// Applied says that everything up to index is in the engine of this node, with the GC threshold and
-// the outcome horizon that are in force then. Entries are Committed before.
+// Applied notifies the partition that all entries up to index are in this node's engine. gc and
+// horizon are the resulting GC threshold and outcome horizon. Committed must have been called for
+// these entries.
 func (p *Partition) Applied(index kv.LogIndex, gc, horizon kv.Timestamp) {
 	l := p.lead
 	if l == nil {
@@ -166,15 +171,15 @@ func (p *Partition) Applied(index kv.LogIndex, gc, horizon kv.Timestamp) {
 	l.run()
 }
 
-// SetDescriptor replaces the descriptor once a new one is applied.
+// SetDescriptor replaces the descriptor after a new one has been applied.
 func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 	if p.lead != nil {
 		p.lead.desc = d
 	}
 }
 
-// Tick moves the window of the seen set forward (rule I6) and ends what waited too long. It
-// is called every 100 ms or so.
+// Tick advances the window of seen transaction IDs (rule I6), handles timeouts and retries, and
+// flushes deferred commands. The node calls it about every 100 ms.
 func (p *Partition) Tick() {
 	l := p.lead
 	if l == nil {
@@ -191,7 +196,7 @@ func (p *Partition) Tick() {
 	l.proposals.FlushDeferred()
 }
 
-// Inflight is what is queued or proposed and not yet applied.
+// Inflight returns the number and size of the commands that are queued or proposed but not applied.
 func (p *Partition) Inflight() (commands, bytes int) {
 	if p.lead == nil {
 		return 0, 0
@@ -199,8 +204,8 @@ func (p *Partition) Inflight() (commands, bytes int) {
 	return p.lead.proposals.InFlight()
 }
 
-// Waiting is the number of requests that wait for an answer here, and of transactions over several
-// partitions that are not at their end, and of claims.
+// Waiting returns the total number of pending requests, unfinished multi-partition transactions and
+// claims.
 func (p *Partition) Waiting() int {
 	if p.lead == nil {
 		return 0

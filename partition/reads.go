@@ -7,28 +7,28 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// reads are the reads that wait.
+// reads admits reads and manages them until they can be executed.
 type reads struct {
 	*services
 	claims *claims
 	feeds  *feeds
 }
 
-// read is a read that is not yet handed over by serve: it waits for its timestamp, or
-// for writes under way (rule D2). Afterwards nothing of it is left here.
+// read is a read that is waiting for its timestamp or for in-flight writes (rule D2). Once serve
+// has handed it to the node, the leader keeps no state for it.
 type read struct {
 	in        *reads
 	ticket    lead.Ticket
 	await     txn.Await
-	keys      []kv.Key // of a Read, or the key that the answer of a refused commit reveals
+	keys      []kv.Key // keys to read, or the key revealed by a rejected commit
 	at        kv.Timestamp
 	task      view.Task
-	conflicts any // of the locks that it meets; nil: none
+	conflicts any // *conflicts if the read encountered locks, else nil
 
-	token   uint64 // of the draw
+	token   uint64 // identifies the timestamp request
 	drawing bool
 
-	notBefore kv.Timestamp // what is drawn must not be below it
+	notBefore kv.Timestamp // lower bound for the requested timestamp
 }
 
 func (rs *reads) admit(id RequestID, req *kv.Request) {
@@ -56,8 +56,9 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 	r.timeIfWaiting()
 }
 
-// readAt begins a read that has a timestamp, or says what it must not be below: then it is the newest
-// closed one, which is no draw away, or one that is drawn.
+// readAt starts a read that specifies either a timestamp or a lower bound. With a bound, it uses
+// the newest closed timestamp if that is recent enough, which saves a request to the oracle, and
+// requests a timestamp otherwise.
 func (rs *reads) readAt(r *read, id RequestID, notBefore kv.Timestamp) {
 	if t := rs.timestamps.closing.newest; r.at == 0 && notBefore <= t && t >= rs.retained.gc {
 		r.at = t
@@ -70,7 +71,8 @@ func (rs *reads) readAt(r *read, id RequestID, notBefore kv.Timestamp) {
 	rs.await(r, id)
 }
 
-// askUnchanged begins a question about keys that were read before, up to a timestamp that it brings or that is drawn.
+// askUnchanged starts a query for how long previously read keys have remained unchanged. The query
+// extends to the request's timestamp, or to a newly allocated one.
 func (rs *reads) askUnchanged(r *read, id RequestID, before kv.Timestamp) {
 	if r.at != 0 && !rs.unproven(r.at) {
 		rs.await(r, id)
@@ -80,8 +82,8 @@ func (rs *reads) askUnchanged(r *read, id RequestID, before kv.Timestamp) {
 	rs.requestTimestamp(r, id)
 }
 
-// readNewest begins a read of newest versions. What it does not wait for draws a timestamp above all that is observed now
-// (rule D11).
+// readNewest starts a read of the newest versions. Any write that the read does not wait for will
+// receive a timestamp above the one observed now (rule D11).
 func (rs *reads) readNewest(r *read, id RequestID) {
 	r.at, r.task.Until = txn.Strong, rs.sink.Heard()
 	rs.await(r, id)
@@ -105,22 +107,24 @@ func (rs *reads) admitScan(id RequestID, req *kv.Request) {
 	r.timeIfWaiting()
 }
 
-// unproven reports whether nothing shows yet that a timestamp was drawn (rule D1).
+// unproven reports whether ts is above every timestamp that this node has observed, so that the
+// oracle may not have allocated it yet (rule D1).
 func (rs *reads) unproven(ts kv.Timestamp) bool {
 	return ts > rs.sink.Heard()
 }
 
-// drawForRead gives a read of more than one key its timestamp: what is newest for one key and
-// newest for another is not one state, since versions are applied in the order of the log (rule B5).
-// A read that brings a timestamp which is above all that this node has observed draws as well: what it
-// brought is from the past if a timestamp drawn now is above it.
+// requestTimestamp requests a timestamp from the oracle for a read. A read of several keys needs
+// one because versions are applied in log order, not timestamp order, so the newest versions of
+// different keys need not form a consistent state (rule B5). A read with an unproven timestamp
+// needs one as a check: its timestamp is in the past if the new one is higher.
 func (rs *reads) requestTimestamp(r *read, id RequestID) {
 	rs.requests.Add(&r.ticket, id, r)
 	r.drawing = true
 	r.token = rs.timestamps.draw(r)
 }
 
-// drawn looks for writes under way only now that r is known (rule D1).
+// drawn continues the read with its timestamp. The read must not look for in-flight writes before
+// the timestamp is known (rule D1).
 func (r *read) drawn(ts kv.Timestamp) {
 	r.drawing = false
 	r.task.Timer.End(r.in.sink.Now(), view.Drawing)
@@ -134,14 +138,16 @@ func (r *read) drawn(ts kv.Timestamp) {
 	r.in.await(r, r.ticket.ID)
 }
 
-// await waits for the writes under way that the read may have to see, and then serves it.
+// await waits for the in-flight writes that the read may have to see, and then serves it.
 func (rs *reads) await(r *read, id RequestID) {
 	r.await.Owner, r.await.At = r, r.at
 	if rs.nothingToAwait(r) {
 		rs.serveOrCheckLocks(r, id)
 		return
 	}
-	rs.sink.Hasten(rs.partition) // it may wait for what is committed: of the rest Guard.Awaited tells then
+	// The read may be waiting for a committed write whose apply was deferred. Writes that commit
+	// later detect the read through Guard.Awaited.
+	rs.sink.Hasten(rs.partition)
 	if r.ticket.Work == nil {
 		rs.requests.Add(&r.ticket, id, r)
 	}
@@ -154,7 +160,7 @@ func (rs *reads) nothingToAwait(r *read) bool {
 	return rs.table.AwaitKeys(&r.await, r.keys)
 }
 
-// readReady serves a read whose awaited writes are decided.
+// readReady serves a read that has finished waiting for in-flight writes.
 func (rs *reads) readReady(r *read) {
 	rs.serveOrCheckLocks(r, r.ticket.ID)
 }
@@ -168,8 +174,8 @@ func (rs *reads) fillTask(r *read, id RequestID) {
 	}
 }
 
-// serve hands a read over to be executed, at hand or by the reader pool. Only now may the engine snapshot be taken
-// (rule D4).
+// serve hands a read to the node, which executes it from the version cache or on the reader pool.
+// The engine snapshot must not be taken before this point (rule D4).
 func (rs *reads) serve(r *read, id RequestID) {
 	if r.ticket.Work != nil {
 		rs.requests.Remove(&r.ticket)
@@ -179,7 +185,8 @@ func (rs *reads) serve(r *read, id RequestID) {
 	rs.sink.Read(&r.task)
 }
 
-// serveKnown answers a ticket with what is known already but holds only under the lease.
+// serveKnown responds to a ticket with a result that is already known but is valid only under the
+// lease.
 func (rs *reads) serveKnown(t *lead.Ticket, res *view.Result) {
 	rs.requests.Remove(t)
 	rs.sink.Read(&view.Task{Request: t.ID, Partition: rs.id, Term: rs.term, Serve: true, Known: res})
@@ -204,7 +211,8 @@ func (r *read) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error
 	return r.addTiming(r.in.partition.notLeader(leader, term))
 }
 
-// unlocked serves a read unless locks are in its way: then it is served once it is known what they come to.
+// serveOrCheckLocks serves a read immediately if no lock affects it, and otherwise after the
+// anchors of the locks have responded.
 func (rs *reads) serveOrCheckLocks(r *read, id RequestID) {
 	if rs.table.Locks() == 0 || r.task.Known != nil || !rs.distributed.readLocked(r, id) {
 		rs.serve(r, id)

@@ -9,28 +9,29 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// recentWrites are the versions that came into the engine lately.
+// recentWrites tracks the keys and timestamps of recently applied versions, for change feeds.
 //
-// Invariant: once since is known, every version above it is in the list, or not applied yet.
+// Invariant: once since is set, every version above it is either in the list or not applied yet.
 type recentWrites struct {
-	since     kv.Timestamp   // 0: not known
-	list      []view.Written // by timestamp, then by key
-	forgotten kv.Timestamp   // the newest that was in the list and is not any more
+	since     kv.Timestamp   // the list is complete above this timestamp; 0 if unknown
+	list      []view.Written // sorted by timestamp, then by key
+	forgotten kv.Timestamp   // newest timestamp evicted from the list
 	bytes     int
-	room      []byte // for keys: what is noted must not keep the message alive that brought it
+	// Keys are copied into room, so that they do not keep their request messages in memory.
+	room []byte
 }
 
 const (
 	recentWritesMax = 1 << 15
-	recentBytesMax  = 4 << 20  // of keys
-	recentRoomBytes = 16 << 10 // at once
-	recentPageMax   = 1 << 12  // writes in one answer, unless one transaction has more
+	recentBytesMax  = 4 << 20  // total size of the keys
+	recentRoomBytes = 16 << 10 // allocation unit of the key buffer
+	recentPageMax   = 1 << 12  // writes per response, unless one transaction has more
 )
 
-// from says that all above a timestamp was noted.
+// from records that every version above t has been tracked.
 func (x *recentWrites) from(t kv.Timestamp) { x.since = max(t, x.forgotten) }
 
-// add notes a version.
+// add tracks a version, evicting old ones if the list is full.
 func (x *recentWrites) add(at kv.Timestamp, key kv.Key) {
 	if len(x.list) >= recentWritesMax || x.bytes >= recentBytesMax {
 		x.drop(len(x.list)/4 + 1)
@@ -40,7 +41,8 @@ func (x *recentWrites) add(at kv.Timestamp, key kv.Key) {
 	}
 	n := len(x.room)
 	x.room = append(x.room, key...)
-	i := len(x.list) // nearly always: versions come in about the order of their timestamps
+	// Versions arrive roughly in timestamp order, so the position is nearly always the end.
+	i := len(x.list)
 	for i > 0 && (x.list[i-1].At > at || x.list[i-1].At == at && bytes.Compare(x.list[i-1].Key, key) > 0) {
 		i--
 	}
@@ -48,7 +50,7 @@ func (x *recentWrites) add(at kv.Timestamp, key kv.Key) {
 	x.bytes += len(key)
 }
 
-// drop forgets the oldest ones.
+// drop evicts the n oldest versions.
 func (x *recentWrites) drop(n int) {
 	for _, w := range x.list[:n] {
 		x.bytes -= len(w.Key)
@@ -62,27 +64,29 @@ func (x *recentWrites) drop(n int) {
 	}
 }
 
-// forget drops what is older than a timestamp, once that is a good part of all: the rest is moved each time.
+// forget evicts the versions at or below t, but only if they make up more than a quarter of the
+// list, because eviction moves all remaining elements.
 func (x *recentWrites) forget(t kv.Timestamp) {
 	if n := x.after(t); n > len(x.list)/4 {
 		x.drop(n)
 	}
 }
 
-// covers reports whether all that came after a timestamp is known.
+// covers reports whether the list is complete above the given timestamp.
 func (x *recentWrites) covers(after kv.Timestamp) bool { return x.since != 0 && after >= x.since }
 
-// after is where the versions above a timestamp begin.
+// after returns the index of the first version above t.
 func (x *recentWrites) after(t kv.Timestamp) int {
 	return sort.Search(len(x.list), func(i int) bool { return x.list[i].At > t })
 }
 
-// any reports whether there is a version in a span above a timestamp.
+// any reports whether the span has a version above the given timestamp.
 func (x *recentWrites) any(s kv.Span, after kv.Timestamp) bool {
 	return slices.ContainsFunc(x.list[x.after(after):], func(w view.Written) bool { return s.Contains(w.Key) })
 }
 
-// in are the versions in a span above a timestamp, up to another one, or to where the page is full.
+// in returns the span's versions with timestamps in (after, upTo]. If the page fills up, it stops
+// early at a transaction boundary.
 func (x *recentWrites) in(s kv.Span, after, upTo kv.Timestamp) *view.Recent {
 	found := &view.Recent{Complete: upTo}
 	for i := x.after(after); i < len(x.list) && x.list[i].At <= upTo; i++ {

@@ -5,21 +5,23 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// sealPhase is how far a partition is closed to new work because its keyspace is being dropped
-// (docs/design/drops.md).
+// sealPhase is the progress of sealing a partition, which closes it to new work because its
+// keyspace is being dropped (docs/design/drops.md).
 type sealPhase uint8
 
 const (
 	unsealed     sealPhase = iota
-	sealProposed           // this leader refuses new work
-	sealDurable            // and so will every later one
+	sealProposed           // this leader rejects new work
+	sealDurable            // all later leaders will reject new work too
 )
 
-// Seal closes the partition to new work for good, and reports whether it is drained: the seal is
-// durable and no commit, lock or record is left (rules Q2, Q3). It is called until then.
+// Seal permanently closes the partition to new work. It reports whether the partition is drained,
+// which means that the seal is durable and no commit, lock or record remains (rules Q2, Q3). The
+// node calls it repeatedly until then.
 //
-// generation is that of the core's descriptor. The partition is sealed only if the core knows its
-// present span, since otherwise the core would not wait for a half that was split off (rule Q4).
+// generation is the descriptor generation known to the core. The partition is sealed only if that
+// generation is current, because otherwise the core would not wait for a half that was split off
+// (rule Q4).
 func (p *Partition) Seal(generation kv.Generation) (drained bool) {
 	l := p.lead
 	if l == nil || l.restoring {
@@ -48,8 +50,8 @@ func (e sealEntry) Committed() bool {
 
 func (sealEntry) Applied() {}
 
-// sealed refuses a request to a sealed partition. The kind makes a client refresh its map, and the
-// key keeps a coordinator from looking for the partition on other nodes.
+// sealed returns the error for a request to a sealed partition. Its kind makes a client refresh its
+// partition map, and its key stops a coordinator from looking for the partition on other nodes.
 func (s *services) sealed() *kv.Error {
 	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped: nothing was done", s.id)
 	e.Partition, e.Key = s.id, s.desc.Span.Start

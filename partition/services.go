@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// services is what all parts of a leader work with, in one term.
+// services holds the state that all components of a leader share during one term.
 type services struct {
 	partition *Partition
 	id        kv.PartitionID
@@ -21,7 +21,7 @@ type services struct {
 	desc     *kv.Descriptor
 	retained retained
 	table    *txn.Table // latches and locks
-	seen     *txn.Seen  // the ids of the commits of this term
+	seen     *txn.Seen  // transaction IDs seen in this term
 
 	requests    lead.Requests
 	proposals   lead.Proposals
@@ -29,8 +29,8 @@ type services struct {
 	distributed distributedLayer
 	gate        gate
 
-	admitted  int  // bytes of the keys and values of the commits that run and of the locks that are not applied
-	restoring bool // what is locked is not known yet
+	admitted  int  // key and value bytes of running commits and unapplied locks
+	restoring bool // whether the locks are still being loaded from disk
 }
 
 func newServices(p *Partition, term kv.Term, desc *kv.Descriptor) *services {
@@ -42,9 +42,10 @@ func newServices(p *Partition, term kv.Term, desc *kv.Descriptor) *services {
 	}
 }
 
-// retained is how far back the partition answers.
+// retained holds the GC threshold and the outcome horizon, which limit how far back the partition
+// can serve reads and outcome queries.
 type retained struct {
-	gc, horizon                 kv.Timestamp // applied
+	gc, horizon                 kv.Timestamp // applied values
 	gcProposed, horizonProposed kv.Timestamp // never below the applied ones
 }
 
@@ -81,7 +82,7 @@ func (s *services) futureTimestamp(ts kv.Timestamp) *kv.Error {
 	return e
 }
 
-// newTimer is nil unless the time is wanted.
+// newTimer returns a new timer if wanted is true, and nil otherwise.
 func (s *services) newTimer(wanted bool) *view.Timer {
 	if !wanted {
 		return nil
@@ -89,7 +90,7 @@ func (s *services) newTimer(wanted bool) *view.Timer {
 	return view.NewTimer(s.sink.Now(), s.opts.Node)
 }
 
-// observedSince is the time of the oracle that has gone by since a timestamp, as far as it was observed.
+// observedSince returns the time between t and the newest timestamp that this node has observed.
 func (s *services) observedSince(t kv.Timestamp) time.Duration {
 	return time.Duration(s.sink.Heard().UnixMillis()-t.UnixMillis()) * time.Millisecond
 }

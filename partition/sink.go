@@ -6,41 +6,44 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// RequestID is given by the host to each request that it admits.
+// RequestID identifies a request. The host assigns one to each request that it admits.
 type RequestID = lead.RequestID
 
-// Sink takes a partition's decisions; the node implements it. Calls do not re-enter the
-// partition.
+// Sink receives a partition's effects and is implemented by the node. Its methods must not call
+// back into the partition.
 type Sink interface {
-	// Draw asks the oracle for one timestamp; the answer comes later as Drawn(token, ts).
-	// Draws asked for in the same turn get ascending timestamps in the order asked, and are
-	// answered in that order; a draw never rides on a request already under way (rule B1).
+	// Draw requests one timestamp from the oracle. The node delivers it later by calling
+	// Drawn(token, ts). Requests made in the same event-loop iteration receive ascending timestamps
+	// and are delivered in request order. A request is never served by an oracle call that is
+	// already in flight (rule B1).
 	Draw(p *Partition, token uint64)
-	// Read runs t.Execute on an engine snapshot taken now or later, off the loop, or t.ExecuteAtHand
-	// in the loop when the turn's effects are handed out. A serving task is answered by the node itself, if
-	// the lease still holds afterwards, or leadership was confirmed before (rule D5); any other comes
-	// back as ReadDone.
+	// Read executes a task. It either runs t.Execute outside the event loop, on an engine snapshot
+	// taken now or later, or runs t.ExecuteAtHand in the loop when the iteration's effects are
+	// dispatched. If t.Serve is set, the node sends the response itself, provided that the lease
+	// still holds afterwards or leadership was confirmed beforehand (rule D5). Otherwise the node
+	// passes the result to ReadDone.
 	Read(t *view.Task)
-	// Reply answers a request. Every request gets one answer, unless it is canceled or its
-	// answer was handed over with a serving task.
+	// Reply responds to a request. It is called once for every request that is neither canceled nor
+	// handed to the node as a serving task.
 	Reply(id RequestID, resp *kv.Response, err *kv.Error)
-	// Call asks the leader of another partition; the answer comes later as Answered(token, resp,
-	// err), at most once. It may never come.
+	// Call sends a request to the leader of another partition. The node delivers the response later
+	// by calling Answered(token, resp, err), at most once and possibly never.
 	Call(p *Partition, token uint64, to kv.PartitionID, req *kv.Request)
-	// Leads reports whether this node leads another partition too, as far as is known without asking. To be wrong costs
-	// time, and nothing else.
+	// Leads reports whether this node also leads partition p, according to local information. A
+	// wrong result affects only performance.
 	Leads(p kv.PartitionID) bool
-	// Closed says that everything at or below t is applied, proposed or queued (rule G1): once what is
-	// queued is proposed, t may be published with the last index of the log. The node checks its
-	// lease after t was drawn.
+	// Closed reports that every write at or below t is applied, proposed or queued (rule G1). Once
+	// the queued commands are proposed, the node may publish t with the log's last index. The node
+	// must check its lease after t was allocated.
 	Closed(p *Partition, t kv.Timestamp)
-	// Propose says that commands are queued: the node calls TakeProposal at the end of the
-	// turn, until it returns nil.
+	// Propose signals that commands are queued. At the end of the event-loop iteration, the node
+	// calls TakeProposal until it returns nil.
 	Propose(p *Partition)
-	// Hasten says that somebody waits until what is committed is applied, of which Committed said that nobody does.
+	// Hasten asks the node to apply committed entries immediately, because a request now waits for
+	// an entry that Committed allowed it to defer.
 	Hasten(p *Partition)
-	// Now is the time of the current event.
+	// Now returns the time of the current event.
 	Now() kv.Instant
-	// Heard is the newest observed timestamp of this node.
+	// Heard returns the newest timestamp that this node has observed.
 	Heard() kv.Timestamp
 }

@@ -7,29 +7,32 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// timestamps are the draws of a term that are under way, by consecutive tokens, and how far timestamps are closed.
+// timestamps tracks a term's in-flight timestamp requests, which have consecutive tokens, and its
+// closed timestamp.
 type timestamps struct {
 	partition *Partition
-	first     uint64 // token of the first in the queue
+	first     uint64 // token of the first request in queue
 	queue     txn.FIFO[draw]
 	closing   closing
-	// answered says that a draw of this term was: what is observed is above all that was drawn before
-	// the term.
+	// answered is true once a timestamp request of this term has completed. The node's observed
+	// timestamp is then above all timestamps allocated before the term.
 	answered bool
 }
 
-// drawer waits for a timestamp.
+// timestampWaiter receives a requested timestamp.
 type timestampWaiter interface {
 	drawn(ts kv.Timestamp)
 }
 
-// draw is one draw that was asked for; drawer is nil once it is answered or given up.
+// draw is one timestamp request. Its waiter is nil once the request has completed or was abandoned.
 type draw struct {
 	timestampWaiter timestampWaiter
-	heard           kv.Timestamp // when it was asked for: the answer is above it (rule B1)
+	// heard is the observed timestamp at the time of the request. The result will be above it (rule
+	// B1).
+	heard kv.Timestamp
 }
 
-// draw asks the oracle for a timestamp for d, and returns the token.
+// draw requests a timestamp from the oracle on behalf of d and returns the request's token.
 func (s *timestamps) draw(d timestampWaiter) uint64 {
 	token := s.partition.tokens
 	s.partition.tokens++
@@ -38,7 +41,7 @@ func (s *timestamps) draw(d timestampWaiter) uint64 {
 	return token
 }
 
-// take ends a draw: who asked for it, nil if it is not under way.
+// take removes a timestamp request and returns its waiter, or nil if the request is not in flight.
 func (s *timestamps) take(token uint64) timestampWaiter {
 	if token < s.first || token-s.first >= uint64(s.queue.Len()) {
 		return nil
@@ -53,32 +56,36 @@ func (s *timestamps) take(token uint64) timestampWaiter {
 	return asker
 }
 
-// below reports whether a draw under way may still be answered at or below ts.
+// below reports whether an in-flight request could still receive a timestamp at or below ts.
 func (s *timestamps) below(ts kv.Timestamp) bool {
 	return s.queue.Len() > 0 && s.queue.At(0).heard < ts
 }
 
-// closing is how far the timestamps of a term are closed: whatever commits at or below newest is
-// applied, in the log or queued for it.
+// closing tracks the closing of timestamps in a term. Every write that commits at or below newest
+// is already applied, in the log, or queued for the log.
 type closing struct {
 	newest        kv.Timestamp
-	next          kv.Timestamp // waits; 0 = none
-	pending       uint64       // token: all draws before it must be at their end
-	number        uint64       // of the newest closing
-	inMemoryLocks int          // locks in memory that were acknowledged before it
-	until         kv.Instant   // they are waited for
+	next          kv.Timestamp // timestamp waiting to be closed, or 0
+	pending       uint64       // timestamp requests with lower tokens must finish first
+	number        uint64       // sequence number of the latest closing
+	inMemoryLocks int          // transactions locked in memory before this closing began
+	until         kv.Instant   // deadline for waiting for those transactions
 }
 
-// stayMax is how long a closing waits for locks in memory. What is locked there may have its timestamp
-// already, and if that were closed now, it would never be staged (rule P4): right, but in vain.
+// closingWaitMax limits how long a closing waits for in-memory locks. Their transaction may already
+// have its commit timestamp, and closing that timestamp would prevent it from being staged (rule
+// P4). The resulting abort would be correct but wasteful.
 const closingWaitMax = 200 * time.Millisecond
 
-// Close closes timestamp t, which was drawn on purpose a moment ago (rule G1). Sink.Closed follows, at
-// once or when all draws that were asked for by now are answered or given up: what they are for may
-// have a timestamp below t, and is queued then. What is asked for from now on is above t, and prepared
-// locks need no wait (rule G2); those in memory are waited for, though not for long. While one closing waits no other begins.
+// Close starts closing timestamp t, which the node has just obtained for this purpose (rule G1).
+// Sink.Closed is called once all timestamp requests now in flight have completed or were abandoned,
+// which may be immediately. Their commits may receive timestamps below t, and are queued by then.
 //
-// It reports false if this node does not lead, or one waits: no Closed follows.
+// Later requests receive timestamps above t, and durable locks need no wait (rule G2). In-memory
+// locks are waited for, up to closingWaitMax.
+//
+// Close returns false, and Sink.Closed is not called, if this node is not the leader or another
+// closing is in progress.
 func (p *Partition) Close(t kv.Timestamp) bool {
 	l := p.lead
 	if l == nil || l.timestamps.closing.next != 0 {
@@ -92,7 +99,7 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	return true
 }
 
-// closed tells the node when nothing is left to wait for.
+// closed completes the pending closing and notifies the node, if there is nothing left to wait for.
 func (s *timestamps) closed() {
 	c := &s.closing
 	if c.next == 0 || s.first < c.pending || c.inMemoryLocks > 0 && s.partition.sink.Now() < c.until {

@@ -5,7 +5,8 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// waitTimer is newTimer for what has to wait: with Options.TimeAll there is one in any case.
+// waitTimer is like newTimer, for a request that has to wait. With Options.TimeAll it returns a
+// timer even if the client did not request timing.
 func (s *services) waitTimer(asked bool) *view.Timer {
 	t := s.newTimer(asked || s.opts.TimeAll)
 	if t != nil {
@@ -14,14 +15,15 @@ func (s *services) waitTimer(asked bool) *view.Timer {
 	return t
 }
 
-// timeIfWaiting is called in the turn that admits a read. Most are served in it, and need no timer.
+// timeIfWaiting starts a timer for a newly admitted read that has to wait. Most reads are served in
+// the event-loop iteration that admits them and need no timer.
 func (r *read) timeIfWaiting() {
 	if r.task.Timer == nil && r.ticket.Work != nil {
 		r.task.Timer = r.in.waitTimer(false)
 	}
 }
 
-// refused puts into the error that ends a commit what that has waited for by now.
+// addTiming returns the error that ends a commit, with the time spent so far attached.
 func (c *commit) addTiming(err *kv.Error) *kv.Error {
 	t := c.timer
 	if t == nil {
@@ -38,7 +40,7 @@ func (c *commit) addTiming(err *kv.Error) *kv.Error {
 	return &told
 }
 
-// refused puts into the error that ends a read what that has waited for by now.
+// addTiming attaches the time spent so far to the error that ends a read.
 func (r *read) addTiming(err *kv.Error) *kv.Error {
 	s := view.Waiting
 	if r.drawing {

@@ -6,8 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ReviseBuilder encodes the versions and rows of a large revise one by one, so that its author need
-// not keep them.
+// ReviseBuilder encodes the versions and rows of a large revise command incrementally, so that the
+// caller need not keep them in memory.
 type ReviseBuilder struct{ versions, rows encodedList }
 
 // encodedList keeps its items in chunks, because growing one buffer would copy it several times.
@@ -15,12 +15,12 @@ type encodedList struct {
 	full  [][]byte
 	last  []byte
 	count int
-	bytes int // in full
+	bytes int // total size of the chunks in full
 }
 
 const chunkBytes = 256 << 10
 
-// added counts the item that was just appended to last.
+// added counts the item that was just appended to last, and starts a new chunk if last is full.
 func (l *encodedList) added() {
 	if l.count++; len(l.last) >= chunkBytes {
 		l.full, l.bytes = append(l.full, l.last), l.bytes+len(l.last)
@@ -32,7 +32,8 @@ func (l *encodedList) len(more int) int {
 	return UvarintLen(uint64(l.count+more)) + l.bytes + len(l.last)
 }
 
-// append leaves it to the caller to append more items.
+// append encodes the list with its item count increased by more. The caller must append that many
+// items.
 func (l *encodedList) append(dst []byte, more int) []byte {
 	dst = binary.AppendUvarint(dst, uint64(l.count+more))
 	for _, chunk := range l.full {
@@ -53,10 +54,10 @@ func (b *ReviseBuilder) AddRow(r Row) {
 	b.rows.added()
 }
 
-// Versions is the number of versions so far.
+// Versions returns the number of versions added so far.
 func (b *ReviseBuilder) Versions() int { return b.versions.count }
 
-// Len is the length of what Append appends.
+// Len returns the number of bytes that Append appends.
 func (b *ReviseBuilder) Len(more []Row) int {
 	n := 1 + 8 + 8 + b.versions.len(0) + b.rows.len(len(more))
 	for i := range more {
@@ -65,7 +66,7 @@ func (b *ReviseBuilder) Len(more []Row) int {
 	return n
 }
 
-// Append is AppendRevise for the versions and rows so far, followed by more rows.
+// Append is like AppendRevise for the versions and rows added so far, followed by the rows in more.
 func (b *ReviseBuilder) Append(dst []byte, revision kv.Revision, more []Row) []byte {
 	dst = b.rows.append(b.versions.append(appendReviseHead(dst, revision, 0), 0), len(more))
 	for i := range more {

@@ -1,5 +1,6 @@
-// Package command has the commands in a partition's log, and their bytes. A leader appends them in parts, without building
-// a Command; whoever applies an entry reads them with Each.
+// Package command defines the commands in a partition's log and their encoding. A leader encodes
+// commands piece by piece, without building a Command. Replicas decode them with Each when they
+// apply an entry.
 package command
 
 import (
@@ -10,10 +11,11 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// entryFormat is the first byte of every entry's data.
+// Format is the first byte of every entry's data.
 const Format = 1
 
-// Kind is the first byte of a command. Numbers are durable. The bytes of an entry:
+// Kind is the first byte of a command. The values are stored on disk and must not change. In the
+// following grammar of an entry, parentheses give sizes in bytes and c is the commit timestamp:
 //
 //	entry      = format 1, then per command: length (uvarint), command
 //	write      = 1, id (16), asOf (8), c (8), number of versions (uvarint), versions
@@ -31,21 +33,21 @@ const Format = 1
 //	barrier    = 12
 //	decide     = 13, attempt, c (8; 0 = aborted), number of participants (uvarint), per participant as
 //	             in record; number of locks (uvarint), per lock as in resolve
-//	revise     = 14, revision (8; 0 = none is used), GC threshold (8; 0 = as it is), number of versions
-//	             (uvarint), versions, number of rows (uvarint), per row: key, 1, value | key, 0: it goes
-//	import     = 15, revision of the keyspace from now on (8; 0 = more is to come), GC threshold (8),
+//	revise     = 14, revision (8; 0 = none is used), GC threshold (8; 0 = unchanged), number of versions
+//	             (uvarint), versions, number of rows (uvarint), per row: key, 1, value | key, 0 (delete)
+//	import     = 15, new revision of the keyspace (8; 0 = more pages follow), GC threshold (8),
 //	             number of versions (uvarint), per version: revision (uvarint), version; rows as in revise
 //	seal       = 16
-//	revoke     = 17, revision (8), prefix of the rows that name the keys to delete; rows as in revise
+//	revoke     = 17, revision (8), prefix of the rows that list the keys to delete; rows as in revise
 //	attempt    = id (16), term (8), asOf (8), age (16), partition of the anchor (uvarint), anchor key
-//	lock       = 1, version                          exclusive, with what is written
-//	           | 2, key, end                         shared; no end: the key alone
+//	lock       = 1, version                          exclusive, with the value to write
+//	           | 2, key, end                         shared; an empty end locks only the key
 //	descriptor = 5, generation that it replaces (uvarint), partition (uvarint), keyspace (uvarint),
 //	             start, end, generation (uvarint), next replica (uvarint), number of replicas
 //	             (uvarint), per replica: id (uvarint), node (uvarint), role (1)
 //
-// Keys and values are a length (uvarint) and bytes; numbers of 8 bytes are big-endian; uvarints
-// have their shortest form.
+// Keys and values are encoded as a uvarint length followed by the bytes. 8-byte numbers are
+// big-endian, and uvarints use their shortest form.
 type Kind byte
 
 const (
@@ -68,38 +70,43 @@ const (
 	KindRevoke  Kind = 17 // since version 9
 )
 
-// Version is one version that a command makes.
+// Version is a key version that a command writes.
 type Version struct {
 	Key kv.Key
-	// Head, unless it is empty, is written before Value: together they are the value. Decoded versions have none.
+	// Head is an optional prefix of the value: the stored value is Head followed by Value. It is
+	// empty in decoded versions.
 	Head      []byte
 	Value     []byte
 	Tombstone bool
-	Revision  kv.Revision // import
+	Revision  kv.Revision // set only in an import
 }
 
-// Command is one decoded command. Keys and values alias the entry.
+// Command is one decoded command. Its keys and values alias the entry's data.
 type Command struct {
 	Kind Kind
 
-	// Attempt is whose it is: its ID and AsOf only, of a write.
+	// Attempt identifies the command's transaction. A write command sets only ID and AsOf.
 	kv.Attempt
-	// Timestamp is c, the GC threshold of setGC or revise, or the outcome horizon of setHorizon.
+	// Timestamp is the commit timestamp, the GC threshold of a setGC or revise, or the outcome
+	// horizon of a setHorizon.
 	Timestamp kv.Timestamp
-	// Versions are what a write or a record writes. The first one carries the id (rule I9).
+	// Versions are the versions that the command writes. In a write or a record, the first one is
+	// stored with the transaction ID and serves as the outcome (rule I9).
 	Versions     []Version
-	Locks        []mvcc.Lock        // prepare, stage; of a resolve or a decide only their keys and strengths
+	Locks        []mvcc.Lock        // prepare, stage; resolve and decide set only keys and strengths
 	Participants []mvcc.Participant // record, stage, decide
-	First        bool               // resolve: the locks' keys have no versions at c yet
+	First        bool               // resolve: the keys have no versions at the commit timestamp yet
 
-	Digest     uint64         // id of a digest marker
-	Descriptor *kv.Descriptor // the new descriptor; it replaces Generation
+	Digest     uint64         // ID of a digest marker
+	Descriptor *kv.Descriptor // new descriptor, which replaces that of Generation
 	Generation kv.Generation
 
-	Revision kv.Revision // revise: of its versions; 0: it uses none. Import: of the keyspace from now on; 0: more is to come
-	Rows     []Row       // revise, import, revoke
-	// Attached is, in a revoke, the prefix of the rows that name the keys to delete: the rest of such
-	// a row's key is a user key. The rows are removed too.
+	// In a revise, Revision is the revision of the versions, or 0 if the command uses none. In an
+	// import, it is the keyspace's new revision, or 0 if more pages follow.
+	Revision kv.Revision
+	Rows     []Row // revise, import, revoke
+	// Attached is set in a revoke. It is the prefix of the rows that list the keys to delete: the
+	// rest of each such row's key is a user key. The rows are deleted too.
 	Attached kv.Key
 }
 
@@ -125,18 +132,19 @@ func AppendBytes(dst, b []byte) []byte {
 	return kv.AppendInSteps(dst, b)
 }
 
-// appendDescriptor appends what kv.AppendDescriptor does, without the byte of its format: that is the entry's.
+// appendDescriptor is like kv.AppendDescriptor but omits the format byte, because the entry has its
+// own.
 func appendDescriptor(dst []byte, d *kv.Descriptor) []byte {
 	return append(dst, kv.AppendDescriptor(nil, d)[1:]...)
 }
 
-// appendTimestamp encodes setGC and setHorizon.
+// appendTimestamp encodes a setGC or setHorizon command.
 func appendTimestamp(dst []byte, kind Kind, ts kv.Timestamp) []byte {
 	dst = append(dst, byte(kind))
 	return binary.BigEndian.AppendUint64(dst, uint64(ts))
 }
 
-// AppendWriteHeader encodes what precedes the versions of a write.
+// AppendWriteHeader encodes the fields of a write command that precede its versions.
 func AppendWriteHeader(dst []byte, id kv.TxID, asOf, c kv.Timestamp) []byte {
 	dst = append(dst, byte(KindWrite))
 	dst = append(dst, id[:]...)
@@ -192,19 +200,20 @@ func Append(dst []byte, c *Command) []byte {
 	return dst
 }
 
-// decoder takes an encoding apart; after the first failure everything is zero.
+// decoder parses an encoded command. After the first failure, all its methods return zero values.
 type decoder struct {
 	codec.Reader
-	newer bool // it is not wrong, but written by a newer program
+	newer bool // the failure is due to a newer format, not corruption
 }
 
-// unknown is for what has a meaning to newer programs only: its checksum was right.
+// unknown fails the decoding on a value that this binary does not know. The entry's checksum was
+// valid, so a newer binary must have written the value.
 func (d *decoder) unknown(what string) {
 	d.newer = d.newer || !d.Failed()
 	d.Fail(what)
 }
 
-// bytes reads a byte string; an empty one is not nil.
+// bytes reads a byte string. An empty string is returned as a non-nil slice.
 func (d *decoder) bytes() []byte { return d.Take(d.Count(1)) }
 
 func (d *decoder) timestamp() kv.Timestamp {
@@ -240,7 +249,8 @@ func (d *decoder) version() Version {
 	return v
 }
 
-// descriptor reads all that is left. It is a copy, since descriptors outlive the entry.
+// descriptor decodes the remaining bytes as a descriptor. The result does not alias the entry,
+// because descriptors outlive it.
 func (d *decoder) descriptor() *kv.Descriptor {
 	format := kv.AppendDescriptor(nil, &kv.Descriptor{})[:1]
 	x, err := kv.DecodeDescriptor(append(format, d.Take(len(d.Rest()))...))
@@ -253,7 +263,7 @@ func (d *decoder) descriptor() *kv.Descriptor {
 	return x
 }
 
-// decode decodes one command into c, whose memory is reused.
+// decode decodes one command into c, reusing c's memory.
 func decode(b []byte, c *Command) *kv.Error {
 	d := decoder{Reader: codec.NewReader(b)}
 	*c = Command{Kind: Kind(d.Byte()), Versions: c.Versions[:0], Locks: c.Locks[:0], Participants: c.Participants[:0], Rows: c.Rows[:0]}
@@ -292,7 +302,8 @@ func decode(b []byte, c *Command) *kv.Error {
 	return nil
 }
 
-// Each decodes the commands of an entry, in order.
+// Each decodes the commands of an entry and calls f for each one, in order. It stops at the first
+// error.
 func Each(data []byte, f func(*Command) *kv.Error) *kv.Error {
 	if len(data) > 0 && data[0] > Format {
 		return kv.Newer("an entry of the log has format %d, this program knows formats up to %d", data[0], Format)
@@ -316,9 +327,9 @@ func Each(data []byte, f func(*Command) *kv.Error) *kv.Error {
 	return nil
 }
 
-// RaisesGC reports whether an entry's data has a command that raises the GC threshold.
+// RaisesGC reports whether an entry contains a command that raises the GC threshold.
 func RaisesGC(data []byte) (raises bool) {
-	_ = Each(data, func(c *Command) *kv.Error { // what does not decode raises nothing
+	_ = Each(data, func(c *Command) *kv.Error { // an undecodable command raises nothing
 		raises = raises || c.Kind == KindGC || (c.Kind == KindRevise || c.Kind == KindImport) && c.Timestamp != 0
 		return nil
 	})

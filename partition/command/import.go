@@ -6,7 +6,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ImportLen is the length of what AppendImport appends.
+// ImportLen returns the number of bytes that AppendImport appends.
 func ImportLen(versions []Version, rows []Row) int {
 	n := ReviseLen(versions, rows)
 	for i := range versions {
@@ -15,8 +15,8 @@ func ImportLen(versions []Version, rows []Row) int {
 	return n
 }
 
-// AppendImport encodes an import: versions of another store, each at its own revision. newest is the revision of the keyspace from now on,
-// or 0 if more is to come.
+// AppendImport encodes an import command, which loads versions from another store, each at its own
+// revision. newest is the keyspace's new revision, or 0 if more pages follow.
 func AppendImport(dst []byte, newest kv.Revision, gc kv.Timestamp, versions []Version, rows []Row) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, byte(KindImport)), uint64(newest))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(gc))

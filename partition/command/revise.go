@@ -7,38 +7,40 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Row is a row without versions that a revise sets, or removes if Value is nil.
+// Row is an unversioned row that a revise command sets, or deletes if Value is nil.
 type Row struct {
 	Key   kv.Key
 	Value []byte
 }
 
-// What happens to a row.
+// Encoded operations on a row.
 const (
 	rowRemoved byte = 0
 	rowSet     byte = 1
 )
 
-// RevisionRow is the full key of the row that holds the newest revision of a keyspace (8 bytes, big-endian). Without it the keyspace
-// is at revision 1.
+// RevisionRow returns the full key of the row that stores a keyspace's newest revision (8 bytes,
+// big-endian). If the row is absent, the keyspace is at revision 1.
 func RevisionRow(k kv.KeyspaceID) kv.Key { return kv.MakeKey(k, []byte{'r'}) }
 
-// ObservedRow is the full key of the row that holds the newest timestamp that a leader of the keyspace had observed when it gave
-// a revision away (8 bytes, big-endian). It counts for the versions of the command that sets it, and for all later ones.
+// ObservedRow returns the full key of the row that stores the newest timestamp that a leader of the
+// keyspace had observed when it assigned a revision (8 bytes, big-endian). The timestamp applies to
+// the versions of the command that sets it and of all later commands.
 func ObservedRow(k kv.KeyspaceID) kv.Key { return kv.MakeKey(k, []byte{'o'}) }
 
-// RevisedID is what a version of a revisioned keyspace has in place of a transaction's id: the timestamp of ObservedRow, and its
-// position among the changes of the revision, which keep their order by it.
+// RevisedID returns the value that a version in a revisioned keyspace stores instead of a
+// transaction ID. It combines the timestamp from ObservedRow with the version's position in its
+// revision, which preserves the order of the revision's changes.
 func RevisedID(observed kv.Timestamp, position int) (id kv.TxID) {
 	binary.BigEndian.PutUint64(id[:], uint64(observed))
 	binary.BigEndian.PutUint64(id[8:], uint64(position))
 	return id
 }
 
-// ObservedOf is the timestamp in a RevisedID.
+// ObservedOf returns the timestamp in a RevisedID.
 func ObservedOf(id kv.TxID) kv.Timestamp { return kv.Timestamp(binary.BigEndian.Uint64(id[:])) }
 
-// PositionOf is the position in a RevisedID.
+// PositionOf returns the position in a RevisedID.
 func PositionOf(id kv.TxID) int { return int(binary.BigEndian.Uint64(id[8:])) }
 
 func (v *Version) len() int {
@@ -58,7 +60,7 @@ func (v *Version) append(dst []byte) []byte {
 	return kv.AppendInSteps(append(dst, v.Head...), v.Value)
 }
 
-// ReviseLen is the length of what AppendRevise appends.
+// ReviseLen returns the number of bytes that AppendRevise appends.
 func ReviseLen(versions []Version, rows []Row) int {
 	n := 1 + 8 + 8 + UvarintLen(uint64(len(versions))) + UvarintLen(uint64(len(rows)))
 	for i := range versions {
@@ -70,8 +72,9 @@ func ReviseLen(versions []Version, rows []Row) int {
 	return n
 }
 
-// AppendRevise encodes a revise: what a transaction of a revisioned keyspace has changed. revision is 0 if it uses none; then it has no
-// versions. gc is the new GC threshold, or 0.
+// AppendRevise encodes a revise command, which holds the changes of one transaction in a revisioned
+// keyspace. revision is 0 if the transaction uses no revision, in which case it has no versions. gc
+// is the new GC threshold, or 0 to leave it unchanged.
 func AppendRevise(dst []byte, revision kv.Revision, gc kv.Timestamp, versions []Version, rows []Row) []byte {
 	dst = binary.AppendUvarint(appendReviseHead(dst, revision, gc), uint64(len(versions)))
 	dst = appendVersions(dst, versions)
@@ -83,7 +86,8 @@ func appendReviseHead(dst []byte, revision kv.Revision, gc kv.Timestamp) []byte 
 	return binary.BigEndian.AppendUint64(dst, uint64(gc))
 }
 
-// AppendRevoke encodes the end of a lease whose keys the replicas look up: see Command.Attached.
+// AppendRevoke encodes a revoke command, which ends a lease. Each replica looks up the lease's keys
+// itself; see Command.Attached.
 func AppendRevoke(dst []byte, revision kv.Revision, attached kv.Key, rows []Row) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, byte(KindRevoke)), uint64(revision))
 	return appendRows(AppendBytes(dst, attached), rows)

@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// The encodings of the commands of two-phase and of parallel commit; command.go has the bytes.
+// This file encodes and decodes the commands of two-phase and parallel commit. The format is
+// documented at Kind.
 
 func AttemptLen(a *kv.Attempt) int {
 	return len(a.ID) + 8 + 8 + len(a.Age) + UvarintLen(uint64(a.Partition)) + BytesLen(a.Anchor)
@@ -35,7 +36,7 @@ func appendExclusive(dst []byte, key kv.Key, value []byte, tombstone bool) []byt
 	return appendVersion(append(dst, byte(mvcc.Exclusive)), key, value, tombstone)
 }
 
-// AppendShared encodes a shared lock; one of a key has no end.
+// AppendShared encodes a shared lock. The span of a key lock has no End.
 func AppendShared(dst []byte, s kv.Span) []byte {
 	dst = AppendBytes(append(dst, byte(mvcc.Shared)), s.Start)
 	return AppendBytes(dst, s.End)
@@ -45,7 +46,7 @@ func participantLen(p mvcc.Participant) int {
 	return UvarintLen(uint64(p.Partition)) + UvarintLen(uint64(p.Term)) + BytesLen(p.Span.Start) + BytesLen(p.Span.End)
 }
 
-// RecordHeaderLen is the length of what appendRecordHeader appends.
+// RecordHeaderLen returns the number of bytes that AppendRecordHeader appends.
 func RecordHeaderLen(a *kv.Attempt, where []mvcc.Participant) int {
 	n := 1 + AttemptLen(a) + 8 + UvarintLen(uint64(len(where)))
 	for _, p := range where {
@@ -54,7 +55,8 @@ func RecordHeaderLen(a *kv.Attempt, where []mvcc.Participant) int {
 	return n
 }
 
-// AppendRecordHeader encodes what precedes the versions of a record, and the locks of a stage or a decide.
+// AppendRecordHeader encodes the fields that precede the versions of a record command, or the locks
+// of a stage or decide command.
 func AppendRecordHeader(dst []byte, kind Kind, a *kv.Attempt, c kv.Timestamp, where []mvcc.Participant) []byte {
 	dst = appendAttempt(append(dst, byte(kind)), a)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c))
@@ -68,7 +70,7 @@ func AppendRecordHeader(dst []byte, kind Kind, a *kv.Attempt, c kv.Timestamp, wh
 	return dst
 }
 
-// AppendResolveHeader encodes what precedes the locks of a resolve.
+// AppendResolveHeader encodes the fields of a resolve command that precede its locks.
 func AppendResolveHeader(dst []byte, id kv.TxID, c kv.Timestamp, first bool) []byte {
 	dst = append(append(dst, byte(KindResolve)), id[:]...)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c))
@@ -78,7 +80,7 @@ func AppendResolveHeader(dst []byte, id kv.TxID, c kv.Timestamp, first bool) []b
 	return append(dst, 0)
 }
 
-// appendTransaction is Append for these kinds.
+// appendTransaction implements Append for transaction, barrier and seal commands.
 func appendTransaction(dst []byte, c *Command) []byte {
 	switch c.Kind {
 	case KindPrepare:
@@ -145,7 +147,7 @@ func (d *decoder) id(id *kv.TxID) {
 	}
 }
 
-// transaction decodes the rest of a command of these kinds.
+// transaction decodes the body of a transaction, barrier or seal command.
 func (d *decoder) transaction(c *Command) {
 	switch c.Kind {
 	case KindPrepare:

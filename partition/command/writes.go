@@ -2,10 +2,10 @@ package command
 
 import "github.com/kvd-db/kvd/kv"
 
-// Value is what an evaluated write comes to.
+// Value is the result of evaluating a write.
 type Value struct {
 	Bytes []byte
-	Sum   int64 // WriteAdd
+	Sum   int64 // result of a WriteAdd
 }
 
 func Written(writes []kv.Write, values []Value, i int) (v []byte, tombstone bool) {
@@ -16,7 +16,7 @@ func Written(writes []kv.Write, values []Value, i int) (v []byte, tombstone bool
 	return w.Value, w.Kind == kv.WriteDelete
 }
 
-// AppendWrites encodes what writes come to, as versions or as exclusive locks.
+// AppendWrites encodes evaluated writes as versions, or as exclusive locks if locks is true.
 func AppendWrites(dst []byte, writes []kv.Write, values []Value, locks bool) []byte {
 	for i := range writes {
 		v, tombstone := Written(writes, values, i)

@@ -6,14 +6,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Deferred is work that nobody waits for, in the order in which it came. It goes together with other work, since by
-// itself each piece would cost much more, or after a while.
+// Deferred is a FIFO list of work that no request is waiting for. The work is batched with other
+// work, or done after a delay, because doing each item separately would cost much more.
 type Deferred[T any] struct {
 	Items []T
-	Since kv.Instant // when the oldest one came
+	Since kv.Instant // time at which the oldest item was added
 }
 
-// Add puts work behind the rest.
+// Add appends an item.
 func (d *Deferred[T]) Add(now kv.Instant, x T) {
 	if len(d.Items) == 0 {
 		d.Since = now
@@ -21,7 +21,8 @@ func (d *Deferred[T]) Add(now kv.Instant, x T) {
 	d.Items = append(d.Items, x)
 }
 
-// Release moves what is due to the end of a list.
+// Release removes the items for which due returns true, appends them to list, and returns the
+// result.
 func (d *Deferred[T]) Release(list []T, due func(T) bool) []T {
 	d.Items = slices.DeleteFunc(d.Items, func(x T) bool {
 		if !due(x) {
@@ -33,7 +34,7 @@ func (d *Deferred[T]) Release(list []T, due func(T) bool) []T {
 	return list
 }
 
-// ReleaseAll moves everything to the end of a list.
+// ReleaseAll removes all items, appends them to list, and returns the result.
 func (d *Deferred[T]) ReleaseAll(list []T) []T {
 	list = append(list, d.Items...)
 	clear(d.Items)

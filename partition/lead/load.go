@@ -1,9 +1,10 @@
 package lead
 
-// Load is what a leader holds in memory of what comes and goes; all zero while it does not lead.
+// Load reports the sizes of a leader's in-memory queues. All fields are zero on a replica that is
+// not the leader.
 type Load struct {
-	Requests    int // without an answer
-	CommitBytes int // of the commits that are admitted and not yet applied
+	Requests    int // requests awaiting a response
+	CommitBytes int // size of the commits that are admitted but not applied
 	SeenIDs     int
-	Draws       int // asked for and not answered; those that were given up count until they are
+	Draws       int // timestamp requests awaiting the oracle, including abandoned ones
 }

@@ -10,62 +10,66 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// Proposal is something for the log, with what becomes of it.
+// Proposal is a command for the log, with callbacks that report its progress.
 type Proposal interface {
-	// EncodedLen is the length of what append appends; it does not change.
+	// EncodedLen returns the number of bytes that Append appends. The result must not change.
 	EncodedLen() int
 	Append(dst []byte) []byte
-	// Taken: it is on its way to the log.
+	// Taken is called when the command has been put into a log entry.
 	Taken()
-	// Committed: it is in the log for ever. It reports whether somebody waits until it is applied.
+	// Committed is called when the entry is committed. It reports whether the entry should be
+	// applied immediately, because a request is waiting for it.
 	Committed() (waits bool)
-	// Applied: it is in the engine as well.
+	// Applied is called when the entry has been applied to the engine.
 	Applied()
 }
 
-// ahead is a proposal that may have been encoded before it is taken.
+// preEncoded is a proposal that may have been encoded ahead of time.
 type preEncoded interface {
-	// Entry is the data of an entry with nothing else, of which size bytes are the command; nil: it was not encoded.
+	// Entry returns the data of an entry that holds only this command, whose encoded length is
+	// size. It returns nil if the command was not pre-encoded.
 	Entry(size int) []byte
 }
 
-// Proposals are the commands on their way to the engine, in order: queued, then in entries that
-// are proposed, then in entries that are committed. The deferred ones have no place in the order yet.
+// Proposals tracks a leader's commands in order until they are applied. A command is first queued,
+// then part of a proposed entry, and then part of a committed entry. Deferred commands enter this
+// order only when they are queued.
 type Proposals struct {
-	wake      func() // has the node take what is queued
+	wake      func() // asks the node to call Take
 	queue     txn.FIFO[queued]
-	deferred  Deferred[queued] // to be queued when there is anything else to propose
+	deferred  Deferred[queued] // queued as soon as another command is proposed
 	proposed  txn.FIFO[entry]
 	committed txn.FIFO[entry]
-	commands  int // in all four
+	commands  int // total across the four lists above
 	bytes     int
-	woken     bool // wake was called since the last take
+	woken     bool // whether wake was called since the last Take
 	spare     [][]Proposal
 }
 
 // queued is a command that is not yet in an entry.
 type queued struct {
 	proposal Proposal
-	size     int // encoded, in bytes
+	size     int // encoded size in bytes
 }
 
-// entry is an entry of the log in flight.
+// entry is an in-flight log entry.
 type entry struct {
-	index     kv.LogIndex // committed ones
+	index     kv.LogIndex // set when the entry is committed
 	proposals []Proposal
 	bytes     int
 }
 
-// NewProposals begins without any; wake is called when there is something to Take.
+// NewProposals returns an empty Proposals that calls wake when there are commands to Take.
 func NewProposals(wake func()) Proposals { return Proposals{wake: wake} }
 
-// InFlight is what is queued or proposed and not yet applied.
+// InFlight returns the number and size of the commands that have been added but not applied.
 func (g *Proposals) InFlight() (commands, bytes int) { return g.commands, g.bytes }
 
-// Queued is how many commands are in no entry yet, beside those deferred.
+// Queued returns the number of commands that are not in an entry yet, excluding deferred ones.
 func (g *Proposals) Queued() int { return g.queue.Len() }
 
-// Untaken are the commands that are in no entry yet, beside those deferred. If leadership ends now they never happen.
+// Untaken iterates over the commands that are not in an entry yet, excluding deferred ones. If
+// leadership ends now, they will never take effect.
 func (g *Proposals) Untaken() iter.Seq[Proposal] {
 	return func(yield func(Proposal) bool) {
 		for i := range g.queue.Len() {
@@ -76,7 +80,7 @@ func (g *Proposals) Untaken() iter.Seq[Proposal] {
 	}
 }
 
-// Deferred is how many commands wait for others to go with.
+// Deferred returns the number of deferred commands.
 func (g *Proposals) Deferred() int { return len(g.deferred.Items) }
 
 // Add queues a command.
@@ -85,7 +89,7 @@ func (g *Proposals) Add(c Proposal) {
 	g.wakeOnce()
 }
 
-// count counts a command that is on its way from now on.
+// count adds a command to the in-flight totals and returns its queue element.
 func (g *Proposals) count(c Proposal) queued {
 	x := queued{c, c.EncodedLen()}
 	g.commands++
@@ -93,7 +97,7 @@ func (g *Proposals) count(c Proposal) queued {
 	return x
 }
 
-// announce has the node take what is queued.
+// wakeOnce asks the node to call Take, unless it has already been asked.
 func (g *Proposals) wakeOnce() {
 	if !g.woken {
 		g.woken = true
@@ -101,7 +105,8 @@ func (g *Proposals) wakeOnce() {
 	}
 }
 
-// Take encodes queued commands, in order, into the data of one entry.
+// Take encodes queued commands, in order, into the data of one entry. It returns nil if the queue
+// is empty. The entry exceeds maxBytes only if it holds a single command.
 func (g *Proposals) Take(maxBytes int) []byte {
 	g.woken = false
 	if g.queue.Len() > 0 {
@@ -139,7 +144,7 @@ func (g *Proposals) Take(maxBytes int) []byte {
 	return data
 }
 
-// fitting is how many queued commands go into an entry, and its length.
+// fitting returns how many queued commands fit into one entry, and the entry's length.
 func (g *Proposals) fitting(maxBytes int) (n, size int) {
 	size = 1
 	for n < g.queue.Len() {
@@ -154,7 +159,8 @@ func (g *Proposals) fitting(maxBytes int) (n, size int) {
 	return n, size
 }
 
-// Commit says that the oldest proposed entry is committed. It reports whether somebody waits until it is applied.
+// Commit marks the oldest proposed entry as committed. It reports whether any of its commands needs
+// to be applied immediately.
 func (g *Proposals) Commit(index kv.LogIndex) (waits bool) {
 	e, ok := g.proposed.Pop()
 	if !ok {
@@ -168,7 +174,7 @@ func (g *Proposals) Commit(index kv.LogIndex) (waits bool) {
 	return waits
 }
 
-// Apply says that all entries up to index are applied.
+// Apply marks all entries up to index as applied.
 func (g *Proposals) Apply(index kv.LogIndex) {
 	for g.committed.Len() > 0 && g.committed.At(0).index <= index {
 		e, _ := g.committed.Pop()
@@ -181,25 +187,28 @@ func (g *Proposals) Apply(index kv.LogIndex) {
 	}
 }
 
-// Commands that nobody waits for travel with others: an entry of their own costs every replica as much as
-// that of a commit. They are what follows the commit point of a transaction over several
-// partitions: the removal of its locks, while nobody waits for them, and of its record.
+// Commands that no request waits for are deferred and share an entry with other commands, because a
+// separate entry costs every replica as much as a commit does. They are the cleanup after a
+// multi-partition transaction commits: removing its record, and removing its locks if no request
+// waits for them.
 //
-// They are in no order with the other commands of the partition, nor need they be. A lock that is to be
-// removed holds up whoever would write the key, until its removal is applied; a record has been confirmed.
+// Deferred commands need no ordering relative to the partition's other commands. A lock blocks
+// writers of its key until its removal is applied, and a record is removed only after all
+// participants have confirmed.
 
-// DeferredMax is how many commands wait for others to go with: then they go alone.
+// DeferredMax is the number of deferred commands at which they are proposed without waiting for
+// another command.
 const DeferredMax = 64
 
-// AddDeferred queues a command for the next entry that is made for another reason, or for the next tick.
+// AddDeferred adds a command that is proposed with the next entry, or at the next tick.
 func (g *Proposals) AddDeferred(c Proposal) {
-	g.deferred.Add(0, g.count(c)) // they go with the next tick at the latest
+	g.deferred.Add(0, g.count(c)) // no time needed: the next tick flushes the list
 	if len(g.deferred.Items) >= DeferredMax {
 		g.FlushDeferred()
 	}
 }
 
-// FlushDeferred has everything that waits for others to go with proposed now.
+// FlushDeferred queues all deferred commands to be proposed now.
 func (g *Proposals) FlushDeferred() {
 	if len(g.deferred.Items) > 0 {
 		g.queueDeferred()
@@ -207,7 +216,7 @@ func (g *Proposals) FlushDeferred() {
 	}
 }
 
-// queueDeferred puts what waits behind what is queued.
+// queueDeferred moves the deferred commands to the end of the queue.
 func (g *Proposals) queueDeferred() {
 	for _, x := range g.deferred.Items {
 		g.queue.Push(x)
@@ -216,7 +225,7 @@ func (g *Proposals) queueDeferred() {
 	g.deferred.Items = g.deferred.Items[:0]
 }
 
-// listsKeptMax bounds the lists that are kept for reuse.
+// listsKeptMax limits the number of proposal slices kept for reuse.
 const listsKeptMax = 64
 
 func (g *Proposals) spareLists() []Proposal {

@@ -1,5 +1,6 @@
-// Package lead has what the leader of any replicated state machine needs, whatever its commands are: the requests that are owed an
-// answer (Requests), and the commands on their way through the log (Proposals).
+// Package lead provides the bookkeeping that the leader of any replicated state machine needs,
+// independent of its commands. Requests tracks the requests that await a response, and Proposals
+// tracks commands until they are applied.
 package lead
 
 import (
@@ -8,56 +9,56 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// RequestID is given by the host to each request that it admits; no two requests that wait
-// at a node have the same.
+// RequestID identifies a request. The host assigns one to each request that it admits, and it is
+// unique among the node's pending requests.
 type RequestID uint64
 
-// Work is what a request waits for.
+// Work is an operation that requests wait for.
 type Work interface {
-	// Canceled: nobody waits for the ticket any more.
+	// Canceled is called when the ticket's request is canceled and needs no response.
 	Canceled(t *Ticket)
-	// Expired: the ticket has waited as long as is allowed, and is to be answered.
+	// Expired is called when the ticket has timed out. It must send the response.
 	Expired(t *Ticket)
-	// Deposed: what the ticket is told when leadership ends.
+	// Deposed returns the error to send for the ticket when leadership ends.
 	Deposed(t *Ticket, leader kv.NodeID, term kv.Term) *kv.Error
 }
 
-// Ticket is one request that is owed an answer. Several may wait for the same work: the
-// copies of a commit, and those who ask for its outcome.
+// Ticket represents one request that awaits a response. Several tickets can wait for the same work,
+// such as the duplicates of a commit and the queries for its outcome.
 type Ticket struct {
 	ID      RequestID
 	Arrived kv.Instant
 	Work    Work
-	Outcome bool    // the answer is that to an Outcome
-	Reads   bool    // and a read asks: it resolves nothing
-	Copy    *Ticket // the next one that waits for the same work
+	Outcome bool    // whether the request is an outcome query
+	Reads   bool    // whether the query comes from a read, which resolves no locks
+	Copy    *Ticket // next ticket that waits for the same work
 
-	prev, next *Ticket // of all tickets
+	prev, next *Ticket // list of all tickets
 }
 
-// Answers takes the answers to requests, and has the time.
+// Answers sends responses and provides the current time.
 type Answers interface {
 	Now() kv.Instant
 	Reply(id RequestID, resp *kv.Response, err *kv.Error)
 }
 
-// Requests are all tickets of a leader, by id and in order of arrival.
+// Requests holds all tickets of a leader, indexed by ID and in arrival order.
 type Requests struct {
 	to             Answers
 	byID           map[RequestID]*Ticket // never iterated
 	oldest, newest *Ticket
 }
 
-// NewRequests begins without any.
+// NewRequests returns an empty Requests that responds through to.
 func NewRequests(to Answers) Requests { return Requests{to: to, byID: make(map[RequestID]*Ticket)} }
 
-// Len is how many wait.
+// Len returns the number of waiting requests.
 func (s *Requests) Len() int { return len(s.byID) }
 
-// Has reports whether a ticket still waits.
+// Has reports whether a ticket is still waiting.
 func (s *Requests) Has(t *Ticket) bool { return s.byID[t.ID] == t }
 
-// All are the tickets, the oldest first; the one at hand may be removed.
+// All iterates over the tickets, oldest first. The caller may remove the current ticket.
 func (s *Requests) All() iter.Seq[*Ticket] {
 	return func(yield func(*Ticket) bool) {
 		for t := s.oldest; t != nil; {
@@ -70,7 +71,7 @@ func (s *Requests) All() iter.Seq[*Ticket] {
 	}
 }
 
-// Add has a request wait for work.
+// Add registers t as the ticket of request id, which waits for w.
 func (s *Requests) Add(t *Ticket, id RequestID, w Work) {
 	t.ID, t.Arrived, t.Work = id, s.to.Now(), w
 	s.byID[id] = t
@@ -83,7 +84,7 @@ func (s *Requests) Add(t *Ticket, id RequestID, w Work) {
 	s.newest = t
 }
 
-// Remove takes a ticket out; it does nothing to one that is out.
+// Remove removes a ticket. It does nothing if the ticket is not registered.
 func (s *Requests) Remove(t *Ticket) {
 	if !s.Has(t) {
 		return
@@ -102,13 +103,14 @@ func (s *Requests) Remove(t *Ticket) {
 	t.prev, t.next = nil, nil
 }
 
-// Answer replies to a ticket and takes it out.
+// Answer removes a ticket and sends its response.
 func (s *Requests) Answer(t *Ticket, resp *kv.Response, err *kv.Error) {
 	s.Remove(t)
 	s.to.Reply(t.ID, resp, err)
 }
 
-// Cancel takes a request out for which nobody waits any more. It reports false if there is none.
+// Cancel removes a request without responding, and notifies its Work. It returns false if the
+// request is unknown.
 func (s *Requests) Cancel(id RequestID) bool {
 	t := s.byID[id]
 	if t == nil {
@@ -119,7 +121,7 @@ func (s *Requests) Cancel(id RequestID) bool {
 	return true
 }
 
-// Expire ends what waits since that time or longer.
+// Expire times out the requests that arrived at or before since.
 func (s *Requests) Expire(since kv.Instant) {
 	for t := s.oldest; t != nil && t.Arrived <= since; t = s.oldest {
 		s.Remove(t)
@@ -127,7 +129,7 @@ func (s *Requests) Expire(since kv.Instant) {
 	}
 }
 
-// Depose tells all that leadership has ended.
+// Depose fails all waiting requests because leadership has ended.
 func (s *Requests) Depose(leader kv.NodeID, term kv.Term) {
 	for t := s.oldest; t != nil; t = t.next {
 		s.to.Reply(t.ID, nil, t.Work.Deposed(t, leader, term))

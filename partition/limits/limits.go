@@ -1,22 +1,24 @@
-// Package limits refuses requests that no partition may take, or that this one cannot.
+// Package limits validates requests to a partition. It rejects requests that are malformed or too
+// large, and requests for keys or timestamps that the partition cannot serve.
 package limits
 
 import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Limits are what requests to a partition must keep to: its keys, what it retains, and the limits of the product.
+// Limits checks requests against a partition's key range, its GC threshold and kvd's size limits.
 type Limits struct {
 	Partition  kv.PartitionID
 	Descriptor *kv.Descriptor
-	GC         kv.Timestamp     // below it nothing is retained
-	SplitOff   []*kv.Descriptor // some of the partitions that have what were its keys
+	GC         kv.Timestamp     // GC threshold; older timestamps are rejected
+	SplitOff   []*kv.Descriptor // some partitions split off from this one, for redirects
 }
 
-// FullKeyBytesMax is the longest full key of any scheme.
+// FullKeyBytesMax is the maximum length of a full key, including its prefix, in any partitioning
+// scheme.
 const FullKeyBytesMax = kv.KeyspacePrefixBytes + kv.BucketBytes + kv.KeyBytesMax
 
-// checkKey insists on a key that lies here.
+// checkKey rejects a key that is too long or outside this partition.
 func (l Limits) checkKey(k kv.Key) *kv.Error {
 	if len(k) > FullKeyBytesMax {
 		return kv.LimitError("the length of a key in bytes", kv.KeyBytesMax, int64(len(k)-kv.KeyspacePrefixBytes-kv.BucketBytes), "use a shorter key")
@@ -27,7 +29,7 @@ func (l Limits) checkKey(k kv.Key) *kv.Error {
 	return nil
 }
 
-// CheckKeys insists on keys that lie here.
+// CheckKeys rejects keys that are too long or outside this partition.
 func (l Limits) CheckKeys(keys ...kv.Key) *kv.Error {
 	for _, k := range keys {
 		if err := l.checkKey(k); err != nil {
@@ -37,13 +39,13 @@ func (l Limits) CheckKeys(keys ...kv.Key) *kv.Error {
 	return nil
 }
 
-// CheckSpan insists on a span that lies here.
+// CheckSpan rejects a span that extends outside this partition or whose bounds are too long.
 func (l Limits) CheckSpan(s kv.Span) *kv.Error {
 	if !l.Descriptor.Span.ContainsSpan(s) {
 		if !l.Descriptor.Span.Contains(s.Start) {
 			return l.wrongPartition(s.Start)
 		}
-		return l.wrongPartition(l.Descriptor.Span.End) // the first key that is not here
+		return l.wrongPartition(l.Descriptor.Span.End) // first key outside the partition
 	}
 	if len(s.Start) > FullKeyBytesMax || len(s.End) > FullKeyBytesMax+1 {
 		return kv.LimitError("the length of a key in bytes", FullKeyBytesMax, int64(max(len(s.Start), len(s.End))), "use shorter bounds")
@@ -57,7 +59,7 @@ func (l Limits) wrongPartition(k kv.Key) *kv.Error {
 	return e
 }
 
-// CheckCommit insists on a commit that can be executed here.
+// CheckCommit rejects a commit that is malformed, too large, or addressed to the wrong partition.
 func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 	if q.ID.IsZero() {
 		return kv.Errorf(kv.Invalid, "a commit has no id: draw 16 random bytes")
@@ -84,8 +86,8 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 	return l.checkReads(q.ID, q.Reads, q.Spans)
 }
 
-// checkParts insists on a commit that can be coordinated here. What lies in the parts their
-// partitions check.
+// checkParts rejects a multi-partition commit that this partition cannot coordinate. Each
+// participant checks the contents of its own part.
 func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 	if len(q.Writes) == 0 {
 		return kv.Errorf(kv.Invalid, "commit %v writes nothing in the partition to which it was sent: send it to that of its first write", q.ID)
@@ -116,7 +118,7 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 	return nil
 }
 
-// CheckPrepare insists on a prepare that can be executed here.
+// CheckPrepare rejects a Prepare that is malformed, too large, or addressed to the wrong partition.
 func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	n := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	switch {
@@ -133,7 +135,7 @@ func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	return l.checkReads(q.ID, q.Reads, q.Spans)
 }
 
-// checkWrites also adds up the bytes of keys and values.
+// checkWrites checks each write and returns the total size of the keys and values.
 func (l Limits) checkWrites(ws []kv.Write) (size int, err *kv.Error) {
 	for i := range ws {
 		if err := l.checkWrite(&ws[i]); err != nil {
@@ -184,8 +186,8 @@ func (l Limits) CheckOutcome(q *kv.OutcomeOf) *kv.Error {
 	return l.checkKey(q.Anchor)
 }
 
-// checkTimestamp insists on a timestamp that is retained; 0 is none. That it is from the
-// past is seen when the read is admitted.
+// checkTimestamp rejects a timestamp below the GC threshold. 0 means no timestamp and is accepted.
+// Future timestamps are detected later, when the read is admitted.
 func (l Limits) checkTimestamp(ts kv.Timestamp) *kv.Error {
 	if ts != 0 && ts < l.GC {
 		return TooOld(l.Partition, ts, l.GC)
@@ -217,7 +219,7 @@ func (l Limits) CheckScan(q *kv.Scan) *kv.Error {
 	return l.checkBound(q.Timestamp, q.NotBefore)
 }
 
-// checkFeed insists on what a scan of changes may ask for.
+// checkFeed rejects options that are invalid for a change feed scan.
 func (l Limits) checkFeed(q *kv.Scan) *kv.Error {
 	f := q.Feed
 	switch {
@@ -233,7 +235,8 @@ func (l Limits) checkFeed(q *kv.Scan) *kv.Error {
 	return l.checkTimestamp(f.After)
 }
 
-// checkBound insists on one bound, with a timestamp that is retained.
+// checkBound rejects a read that has both a timestamp and a lower bound, or a timestamp below the
+// GC threshold.
 func (l Limits) checkBound(at, notBefore kv.Timestamp) *kv.Error {
 	if at != 0 && notBefore != 0 {
 		return kv.Errorf(kv.Invalid, "a read names its timestamp and one that it must not be below: leave one out")
@@ -260,7 +263,7 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 	return l.checkBound(q.Timestamp, q.NotBefore)
 }
 
-// checkUnchanged insists on what the question needs until when keys stayed as they were (rule D12).
+// checkUnchanged validates a query for how long keys have remained unchanged (rule D12).
 func (l Limits) checkUnchanged(q *kv.Read) *kv.Error {
 	if q.Follower || q.NotBefore != 0 || !q.Claim.IsZero() {
 		return kv.Errorf(kv.Invalid, "only the leader says until when keys stayed as they were: leave out the bound, the claim and the other replicas")
@@ -277,8 +280,8 @@ func TooOld(p kv.PartitionID, ts, gc kv.Timestamp) *kv.Error {
 	return e
 }
 
-// KeyError is an error about one key. Its message does not name the key: how much of it is the
-// user's only those know who know the scheme of the keyspace (kv.Keyspace.UserError).
+// KeyError returns an error about one key. The message omits the key, because extracting the user's
+// part of it requires the keyspace's partitioning scheme. kv.Keyspace.UserError adds the key later.
 func KeyError(k kv.Kind, key kv.Key, format string, args ...any) *kv.Error {
 	e := kv.Errorf(k, format, args...)
 	e.Key = key

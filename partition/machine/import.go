@@ -6,8 +6,8 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// imported applies a page of the history of another store: versions at revisions of their own. That is for keyspaces in which nothing was ever
-// changed.
+// applyImport applies one page of another store's history, in which each version has its own
+// revision. The keyspace must never have been modified.
 func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if err := m.revisions.load(m.state.Descriptor.Keyspace, b); err != nil {
 		return err
@@ -15,7 +15,8 @@ func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) er
 	if m.revisions.newest != initialRevision {
 		return kv.Errorf(kv.Corruption, "a history is to be imported at revision %d, where there is one already: replace this replica", m.revisions.newest)
 	}
-	b.Late() // the page may come once more, after others
+	// A duplicate of this page may be applied after later pages.
+	b.Late()
 	position := 0
 	for i := range c.Versions {
 		v := &c.Versions[i]

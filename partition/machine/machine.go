@@ -1,5 +1,5 @@
-// Package machine is the state machine of a partition below its log: it applies committed entries to a batch of the
-// engine, in the same way on all replicas.
+// Package machine implements the replicated state machine of a partition. It applies committed log
+// entries to an engine batch, identically on all replicas.
 package machine
 
 import (
@@ -9,35 +9,37 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// Machine is the applied state of one replica below the log. Given the same entries, all
-// replicas of a partition reach the same state. It belongs to whoever applies entries; it
-// holds no data, which goes into the batches.
+// Machine holds the applied state of one replica. Given the same entries, all replicas of a
+// partition reach the same state. A Machine keeps only metadata and writes the data to batches.
+// Only the goroutine that applies entries may use it.
 type Machine struct {
 	state mvcc.ReplicaState
-	// changed says that more than Applied differs from what was last put into a batch.
+	// changed is true if state has changed, other than in its applied index and term, since it was
+	// last written to a batch.
 	changed   bool
 	revisions revisions
 }
 
-// Result is what one entry did that others need to know of.
+// Result describes the effects of one entry that the caller needs to know about.
 type Result struct {
 	Index      kv.LogIndex
-	Writes     int            // write commands
+	Writes     int            // number of commands that wrote versions
 	GC         kv.Timestamp   // GC threshold after the entry
 	Horizon    kv.Timestamp   // outcome horizon after the entry
-	Descriptor *kv.Descriptor // the new one; nil if it did not change
-	Digests    []uint64       // ids of the digest markers: the state to be digested is that at Index
+	Descriptor *kv.Descriptor // new descriptor, or nil if unchanged
+	Digests    []uint64       // IDs of digest markers, which refer to the state at Index
 }
 
-// New begins with an applied state.
+// New returns a Machine that starts from the applied state st.
 func New(st *mvcc.ReplicaState) *Machine { return &Machine{state: *st} }
 
-// State is the applied state. It must not be changed.
+// State returns the applied state. The caller must not modify it.
 func (m *Machine) State() *mvcc.ReplicaState { return &m.state }
 
-// Apply applies all commands of an entry to the batch, and an entry without data (a leader's
-// first one) as well. index must be the one after the last applied. An error is Corruption
-// or comes from the engine: the replica stops, and the batch is thrown away.
+// Apply applies all commands of an entry to the batch. It also accepts an empty entry, such as a
+// new leader's first one. index must directly follow the last applied index. An error is either of
+// kind Corruption or comes from the engine; the caller must then stop the replica and discard the
+// batch.
 func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte, b *mvcc.Batch) (Result, error) {
 	if index != m.state.Applied+1 {
 		invariant.Violated("entries are applied one by one: %d came after %d", index, m.state.Applied)
@@ -53,21 +55,22 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte, b *mvcc.Ba
 	return res, nil
 }
 
-// SetConfState notes Raft's configuration as of the last applied entry, which the next Finish writes.
+// SetConfState records the Raft configuration as of the last applied entry. The next Finish writes
+// it.
 func (m *Machine) SetConfState(conf []byte) {
 	m.state.ConfState = conf
 	m.changed = true
 }
 
-// SetDescriptor replaces the descriptor as part of a configuration change that is the last
-// applied entry; the next Finish writes it.
+// SetDescriptor replaces the descriptor when the last applied entry was a configuration change. The
+// next Finish writes it.
 func (m *Machine) SetDescriptor(d *kv.Descriptor) {
 	m.state.Descriptor = *d.Clone()
 	m.changed = true
 }
 
-// SetCounters notes how much the replica holds, as last measured, which the next Finish writes.
-// It is the one part of the state that each replica finds out for itself.
+// SetCounters records the latest measurement of the replica's size. The next Finish writes it. This
+// is the only part of the state that each replica determines independently.
 func (m *Machine) SetCounters(c mvcc.Counters) {
 	if m.state.Counters != c {
 		m.state.Counters = c
@@ -75,7 +78,8 @@ func (m *Machine) SetCounters(c mvcc.Counters) {
 	}
 }
 
-// Finish puts how far the replica has applied into the batch: once, after the last Apply.
+// Finish writes the applied index and any changed state to the batch. Call it once per batch, after
+// the last Apply.
 func (m *Machine) Finish(b *mvcc.Batch) error {
 	p := m.state.Descriptor.Partition
 	if err := m.revisions.finish(m.state.Descriptor.Keyspace, b); err != nil {
@@ -102,7 +106,8 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 			m.changed = true
 		}
 	case command.KindGC:
-		// Outcomes are versions: those above the outcome horizon must stay (rule I9), so the GC threshold never passes it.
+		// Outcomes are stored as versions and must be kept above the outcome horizon (rule I9), so
+		// the GC threshold never passes the horizon.
 		if g := min(c.Timestamp, m.state.Horizon); g > m.state.GC {
 			m.state.GC = g
 			m.changed = true
@@ -123,7 +128,7 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 	return nil
 }
 
-// transaction applies the commands of two-phase and of parallel commit.
+// transaction applies a command of two-phase or parallel commit.
 func (m *Machine) transaction(c *command.Command, b *mvcc.Batch, res *Result) error {
 	switch c.Kind {
 	case command.KindPrepare:
@@ -158,8 +163,8 @@ func (m *Machine) lock(c *command.Command, b *mvcc.Batch) error {
 	return nil
 }
 
-// resolve makes versions of the locks of a committed transaction, and drops those of an aborted
-// one. It touches no lock of another (rule F5).
+// resolve converts the locks of a committed transaction into versions, or drops those of an aborted
+// transaction. It never touches another transaction's locks (rule F5).
 func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 	if c.Timestamp != 0 && c.Timestamp <= m.state.GC {
 		invariant.Violated("nothing is written at or below G: %d, %d", c.Timestamp, m.state.GC)
@@ -173,8 +178,8 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 	})
 }
 
-// takeLocks takes the locks away that a command names and that are still its transaction's. Of the exclusive
-// ones of a committed one it has the version made.
+// takeLocks removes the locks that the command lists, if its transaction still holds them. If the
+// transaction committed, it calls put for each exclusive lock to write the version.
 func takeLocks(c *command.Command, b *mvcc.Batch, put func(*mvcc.Lock) error) error {
 	for i := range c.Locks {
 		k, ok, err := b.TakeLock(c.Locks[i].Key, c.Locks[i].Strength, c.ID)
@@ -192,8 +197,9 @@ func takeLocks(c *command.Command, b *mvcc.Batch, put func(*mvcc.Lock) error) er
 	return nil
 }
 
-// write makes the versions of a commit. Those of a key come in timestamp order (rule B4): the
-// engine checks it where that costs no read, or always with the build tag "invariants".
+// write stores the versions of a commit. The versions of a key must arrive in timestamp order (rule
+// B4). The engine checks this when it can do so without a read, and always with the build tag
+// "invariants".
 func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 	if c.Timestamp <= m.state.GC {
 		invariant.Violated("nothing is written at or below G: %d, %d", c.Timestamp, m.state.GC)
@@ -218,12 +224,13 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 		if err != nil {
 			return kv.AsError(err)
 		}
-		id = kv.TxID{} // the first write of the commit is the anchor, which alone carries the id (rule I9)
+		// Only the first write, at the anchor key, carries the transaction ID (rule I9).
+		id = kv.TxID{}
 	}
 	return nil
 }
 
-// descriptor takes a new descriptor if it was made from the current one.
+// descriptor installs a new descriptor, provided that it was derived from the current one.
 func (m *Machine) descriptor(c *command.Command, res *Result) {
 	if c.Generation != m.state.Descriptor.Generation || c.Descriptor.Partition != m.state.Descriptor.Partition {
 		return

@@ -9,19 +9,19 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// revisions is where a revisioned keyspace stands.
+// revisions caches the newest revision and the observed timestamp of a revisioned keyspace.
 type revisions struct {
-	newest  kv.Revision // 0: not read yet
-	changed bool        // since it was last put into a batch
+	newest  kv.Revision // 0 until loaded
+	changed bool        // whether newest needs to be written to the batch
 
 	observed kv.Timestamp // see command.ObservedRow
-	raised   bool         // since it was last put into a batch
+	raised   bool         // whether observed needs to be written to the batch
 }
 
-// revisionAtFirst is that of an empty keyspace.
+// initialRevision is the revision of an empty keyspace.
 const initialRevision kv.Revision = 1
 
-// load reads the newest revision, once: from then on the machine knows it.
+// load reads the newest revision and the observed timestamp on first use.
 func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	if x.newest != 0 {
 		return nil
@@ -47,7 +47,8 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	return nil
 }
 
-// observe takes a value of command.ObservedRow. A new leader may know less than the one before.
+// observe raises the observed timestamp to v, a value of command.ObservedRow. It keeps the maximum,
+// because a new leader may have observed less than its predecessor.
 func (x *revisions) observe(v []byte) error {
 	if len(v) != 8 {
 		return kv.Errorf(kv.Corruption, "the observed timestamp of a revisioned keyspace is %x: replace this replica", v)
@@ -56,7 +57,7 @@ func (x *revisions) observe(v []byte) error {
 	return nil
 }
 
-// finish puts the newest revision into the batch of its changes.
+// finish writes the newest revision and the observed timestamp to the same batch as their changes.
 func (x *revisions) finish(k kv.KeyspaceID, b *mvcc.Batch) error {
 	if x.raised {
 		x.raised = false
@@ -71,8 +72,9 @@ func (x *revisions) finish(k kv.KeyspaceID, b *mvcc.Batch) error {
 	return b.PutRow(command.RevisionRow(k), binary.BigEndian.AppendUint64(nil, uint64(x.newest)))
 }
 
-// revise applies what a transaction of a revisioned keyspace has changed. What does not fit to the state is damage of this replica: the
-// others may be whole.
+// revise applies the changes of a transaction in a revisioned keyspace. A command that is
+// inconsistent with the state is reported as corruption of this replica, since the other replicas
+// may be intact.
 func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if err := m.revisions.load(m.state.Descriptor.Keyspace, b); err != nil {
 		return err
@@ -91,7 +93,8 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 
 func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	ts := kv.Timestamp(c.Revision)
-	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest // rule R31
+	// A revise without versions may skip revisions (rule R31).
+	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest
 	if c.Revision != m.revisions.newest+1 && !jumps || ts <= m.state.GC {
 		return kv.Errorf(kv.Corruption, "revision %d came after revision %d, with the GC threshold %d: replace this replica", c.Revision, m.revisions.newest, m.state.GC)
 	}
@@ -109,7 +112,7 @@ func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	return nil
 }
 
-// deleteAttached deletes the keys that the rows below a prefix name, in key order, and those rows.
+// deleteAttached deletes the rows with the given prefix and the keys that they list, in key order.
 func (m *Machine) deleteAttached(prefix kv.Key, ts kv.Timestamp, b *mvcc.Batch) error {
 	if err := m.checkKey(prefix); err != nil {
 		return err
@@ -148,7 +151,7 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 		}
 		var err error
 		switch {
-		case bytes.Equal(r.Key, observed): // written once for all commands of the batch
+		case bytes.Equal(r.Key, observed): // finish writes this row once per batch
 			err, m.revisions.raised = m.revisions.observe(r.Value), true
 		case r.Value == nil:
 			err = b.DeleteRow(r.Key)
@@ -162,7 +165,8 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 	return nil
 }
 
-// refused is the error of a write. What the engine holds to be too long no leader puts into a log.
+// asCorruption converts the engine's rejection of an oversized or invalid write into a corruption
+// error, because no leader proposes such a write. It returns other errors unchanged.
 func asCorruption(err error) error {
 	if k := kv.KindOf(err); k == kv.Limit || k == kv.Invalid {
 		return kv.Errorf(kv.Corruption, "a command in the log cannot be applied: %v: replace this replica", err)
@@ -177,8 +181,9 @@ func (m *Machine) checkKey(k kv.Key) error {
 	return nil
 }
 
-// compact raises the GC threshold to that of a revise; 0: it stays. The outcome horizon rises with it: revisions are no outcomes that
-// somebody asks for, and the GC threshold never passes it.
+// compact raises the GC threshold to gc, unless it is already that high. The GC threshold must
+// never pass the outcome horizon, so compact raises the horizon too. That is safe because a
+// revisioned keyspace's versions do not serve as transaction outcomes.
 func (m *Machine) compact(gc kv.Timestamp) error {
 	if gc <= m.state.GC {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// stage writes what a transaction has in this partition as locks at its timestamp, and at the anchor its
-// record (rule P2).
+// stage writes a transaction's part as locks that carry the commit timestamp. At the anchor it also
+// writes the STAGING record (rule P2).
 func (m *Machine) stage(c *command.Command, b *mvcc.Batch) error {
 	if c.Timestamp <= m.state.GC {
 		invariant.Violated("nothing is staged at or below G: %d, %d", c.Timestamp, m.state.GC)
@@ -21,8 +21,9 @@ func (m *Machine) stage(c *command.Command, b *mvcc.Batch) error {
 	return b.PutRecord(&mvcc.Record{Attempt: c.Attempt, State: mvcc.RecordStaging, Timestamp: c.Timestamp, Participants: c.Participants})
 }
 
-// decide ends the staging of a transaction at its anchor (rules P6, P8): its own locks become versions,
-// of which the one at the anchor key carries the id (rule I9), and its record says that it is committed; or all goes.
+// decide ends a parallel commit at its anchor (rules P6, P8). On commit, the anchor's locks become
+// versions, the version at the anchor key carries the transaction ID (rule I9), and the record is
+// marked as committed. On abort, the locks and the record are deleted.
 func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if c.Timestamp != 0 && c.Timestamp <= m.state.GC {
 		invariant.Violated("nothing is written at or below G: %d, %d", c.Timestamp, m.state.GC)
@@ -47,7 +48,7 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 	return b.ReplaceRecord(&mvcc.Record{Attempt: c.Attempt, State: mvcc.RecordCommitted, Timestamp: c.Timestamp, Participants: c.Participants})
 }
 
-// checkStaged insists on the one timestamp at which a staged lock can commit.
+// checkStaged asserts that a staged lock commits at the timestamp at which it was staged.
 func checkStaged(k *mvcc.Lock, c kv.Timestamp) {
 	if k.Staged != 0 && k.Staged != c {
 		invariant.Violated("what was staged commits at that timestamp: %d, %d", k.Staged, c)

@@ -5,13 +5,13 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// Ahead is what a reader encodes.
+// Ahead describes large writes that a reader goroutine encodes ahead of their proposal.
 type Ahead struct {
 	Writes []kv.Write
-	Values []command.Value // what they come to; nil: as they are in the request
-	Locks  bool            // they become locks, not versions
-	Room   int             // bytes left free before them
-	Size   int             // bytes of memory, with what may follow them
+	Values []command.Value // evaluated values; nil if the request's values apply
+	Locks  bool            // encode the writes as locks instead of versions
+	Room   int             // bytes to reserve before the writes
+	Size   int             // buffer capacity, including any bytes that follow the writes
 }
 
 func (a *Ahead) execute() *Result {

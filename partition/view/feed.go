@@ -9,23 +9,25 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// Recent is what a leader knows to have changed after the timestamp of a feed, so that the engine need not be searched for it.
+// Recent lists the writes after a feed's timestamp that the leader has tracked in memory, which
+// saves a search of the engine.
 type Recent struct {
-	Writes   []Written // by timestamp; all up to Complete, but for those of Task.Candidates
+	Writes   []Written // all writes up to Complete except Task.Candidates, by timestamp
 	Complete kv.Timestamp
 }
 
-// Written is a version that is in the engine.
+// Written identifies a version in the engine.
 type Written struct {
 	At  kv.Timestamp
 	Key kv.Key
 }
 
-// executeFeed finds what has changed in a span after one timestamp, up to the task's. As any read at that, it shows all that will
-// ever be committed there by then.
+// executeFeed returns the changes in a span after the feed's timestamp, up to the task's timestamp.
+// Like any read, it sees every write that will ever commit at or below that timestamp.
 func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	f := t.Scan.Feed
-	if err := t.checkRetained(r, f.After); err != nil { // what was overwritten before may be gone
+	// Versions below the GC threshold may have been deleted.
+	if err := t.checkRetained(r, f.After); err != nil {
 		return &Result{Err: err}
 	}
 	changes, complete, err := t.changes(r)
@@ -48,7 +50,8 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	return &Result{Response: resp}
 }
 
-// changes are the versions that are in the engine, and up to when they are complete.
+// changes returns the changed versions in the engine, and the timestamp up to which the list is
+// complete.
 func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 	left := limit(t.Scan.Bytes, kv.ScanPageBytesMax)
 	if t.Recent == nil {
@@ -73,8 +76,8 @@ func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 	return all, t.Recent.Complete, nil
 }
 
-// addCommittedLocks adds what is still a lock, or was one when the leader looked, though its transaction is committed (rule D8a). What
-// belongs to one transaction is in the order of the keys then.
+// addCommittedLocks adds the writes of committed transactions that were still locks when the leader
+// checked (rule D8a). The result is sorted by timestamp and then by key.
 func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complete kv.Timestamp) ([]mvcc.Changed, error) {
 	for i := range t.Candidates {
 		c := &t.Candidates[i]
@@ -91,7 +94,7 @@ func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complet
 				return nil, err
 			}
 			if !there || k.ID != c.ID {
-				continue // shared
+				continue // it was a shared lock
 			}
 			v = mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}
 			if bytes.Equal(k.Anchor, k.Key) {
@@ -108,10 +111,11 @@ func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complet
 	}), nil
 }
 
-// addPrevious reads what was there before each change. It is retained: the change came after the feed's timestamp.
-// The page ends before the transaction with which these values exceed pageBytes, unless that is the first.
+// addPrevious adds the previous value to each change. Those values are still retained, because each
+// change is above the feed's timestamp. If they exceed pageBytes, the page is cut before the
+// transaction that crosses the limit, unless it is the first.
 func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
-	size, first := 0, 0 // first is where the transaction at hand begins
+	size, first := 0, 0 // first is the index at which the current transaction starts
 	for i := range resp.Changes {
 		c := &resp.Changes[i]
 		if c.Version != resp.Changes[first].Version {
@@ -128,7 +132,7 @@ func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
 			resp.Changes, resp.Timestamp = resp.Changes[:first], c.Version-1
 			return nil
 		}
-		if size > kv.CommitBytesMax { // the client reads them itself
+		if size > kv.CommitBytesMax { // the client then reads the values separately
 			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(size), "watch without previous values, or with a newer client")
 		}
 		c.Previous = &kv.Row{Key: c.Key, Value: v.Value, Version: v.Timestamp}

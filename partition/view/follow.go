@@ -7,37 +7,38 @@ import (
 	"github.com/kvd-db/kvd/partition/limits"
 )
 
-// Follow is what a read at a replica that does not lead goes by (rule G5). Nothing of it needs a lease:
-// below a closed timestamp nothing changes any more but that locks turn into versions.
+// Follow holds the state of a follower read (rule G5). The read needs no lease, because below a
+// closed timestamp the only possible change is that locks become versions.
 type Follow struct {
-	// replica and applied are those by which the node saw that the timestamp is covered. The state that
-	// is read must be the same replica's, and not an older one.
+	// replica and applied are the replica ID and log index with which the node verified that the
+	// timestamp is closed. The snapshot must belong to the same replica and be at least as recent.
 	replica   kv.ReplicaID
 	applied   kv.LogIndex
-	locks     []followerLock // in the first state that was read, by key
+	locks     []followerLock // locks found in the first snapshot, in key order
 	asked     []kv.Attempt
 	responses []anchorResponse
 	left      int
 }
 
-// followedLock is a lock in the way of a follower's read.
+// followerLock is a lock that a follower read encountered.
 type followerLock struct {
 	key     kv.Key
-	attempt int // among those asked about
+	attempt int // index into Follow.asked
 }
 
-// followed is what an anchor has said to a follower's read.
+// anchorResponse is an anchor's response to a follower read's outcome query.
 type anchorResponse struct {
 	known  bool
-	commit kv.Timestamp // 0: undecided, or above the read's timestamp
+	commit kv.Timestamp // 0 if undecided or committed above the read's timestamp
 }
 
-// FollowLocksMax bounds the locks that one read of a follower may meet: beyond it the leader answers,
-// which has them in memory.
+// FollowLocksMax limits the number of locks that a follower read may encounter. Beyond it, the read
+// is passed to the leader, which has the locks in memory.
 const FollowLocksMax = 1024
 
-// FollowerTask is a read of a replica that does not lead, at a timestamp that is closed there with an
-// index that it has applied. Its result is the answer, unless Questions says otherwise.
+// FollowerTask returns a task for a follower read. The timestamp at must be closed at a log index
+// that the replica has applied. The task's result is the response, unless Unanswered reports that
+// it encountered locks; see Questions.
 func FollowerTask(id lead.RequestID, q *kv.Request, at, heard kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex) *Task {
 	t := &Task{
 		Request: id, Partition: q.Partition, Serve: true, Read: q.Read, Scan: q.Scan, At: at, Heard: heard,
@@ -49,22 +50,22 @@ func FollowerTask(id lead.RequestID, q *kv.Request, at, heard kv.Timestamp, repl
 	return t
 }
 
-// On says to those who ask where the time goes on which node the task is.
+// On records the executing node in the task's timing, if the task is timed.
 func (t *Task) On(node kv.NodeID) {
 	if t.Timer != nil {
 		t.Timer.Spent.Node = node
 	}
 }
 
-// Follows reports whether the task was made by FollowerTask.
+// Follows reports whether the task was created by FollowerTask.
 func (t *Task) Follows() bool { return t.Follow != nil }
 
-// Unanswered reports whether the result is no answer yet: locks are in the way.
+// Unanswered reports whether the read encountered locks, so that res is not a response yet.
 func (t *Task) Unanswered(res *Result) bool { return len(res.Locks) > 0 }
 
-// executeFollower reads if there is no lock in the way, or their anchors were asked. A lock that was not
-// in the first state is ignored: its entry lies above the closed index, so its transaction had not
-// prepared when the timestamp was drawn.
+// executeFollower performs the read if it encounters no locks or has already queried their anchors.
+// Otherwise it returns the locks. A lock that was not in the first snapshot is ignored: its entry
+// is above the closed index, so its transaction had not prepared when the timestamp was allocated.
 func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 	f := t.Follow
 	applied, err := r.Applied(t.Partition)
@@ -93,7 +94,7 @@ func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 	return t.executeScan(r)
 }
 
-// checkFollower insists on what a leader insists on, by the applied state.
+// checkFollower validates the request as a leader would, using the applied state.
 func (t *Task) checkFollower(kept *mvcc.Retained) error {
 	applied := limits.Limits{Partition: t.Partition, Descriptor: kept.Descriptor, GC: kept.GC}
 	var err *kv.Error
@@ -108,7 +109,8 @@ func (t *Task) checkFollower(kept *mvcc.Retained) error {
 	return nil
 }
 
-// exclusiveLocks are the locks of a state that the read meets, by key, without their values.
+// exclusiveLocks returns the exclusive locks that the read encounters in the snapshot, in key order
+// and without their values.
 func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
 	add := func(k *mvcc.Lock) error {
 		if ignoredByFollower(k, t.At) {
@@ -134,8 +136,9 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
 	return locks, nil
 }
 
-// Questions are what the anchors of the locks in the way must be asked, one for each
-// transaction; Answered takes the answers. It reports false if the leader must answer.
+// Questions returns the outcome queries to send to the anchors of the locks in res, one per
+// transaction. Pass the responses to Answered. Questions returns false if the leader must serve the
+// read instead.
 func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 	f := t.Follow
 	if len(res.Locks) > FollowLocksMax {
@@ -160,9 +163,10 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 	return qs, true
 }
 
-// Answered takes the answer to question i (rules D8a, D8b). It reports false if the leader must answer: the anchor
-// cannot be asked, or has no record, which proves nothing here, since this replica may only not have
-// applied yet what removed the lock (rules E7, G5).
+// Answered records the response to query i (rules D8a, D8b). It returns false if the leader must
+// serve the read instead, because the anchor is unreachable or has no record. A missing record does
+// not prove an abort here, since this replica may not have applied the lock's resolution yet (rules
+// E7, G5).
 func (t *Task) Answered(i int, resp *kv.Response, err *kv.Error) bool {
 	f := t.Follow
 	switch {
@@ -179,7 +183,8 @@ func (t *Task) Answered(i int, resp *kv.Response, err *kv.Error) bool {
 	return true
 }
 
-// Again is the same read with what the anchors have said; false: not all have answered.
+// Again returns a task that repeats the read using the anchors' responses. It returns false if some
+// responses are still missing.
 func (t *Task) Again() (*Task, bool) {
 	f := t.Follow
 	if f.left > 0 {

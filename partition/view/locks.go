@@ -7,12 +7,13 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// Restore asks for the locks and records that are on the disk: with them a new leader begins.
+// Restore requests the locks and transaction records on disk, from which a new leader initializes
+// its state.
 type Restore struct{ Span kv.Span }
 
-// Restored is what was there.
+// Restored is the result of a Restore.
 type Restored struct {
-	Locks   []mvcc.Lock // by key; values are left out
+	Locks   []mvcc.Lock // in key order, without values
 	Records []mvcc.Record
 	Sealed  bool
 }
@@ -40,15 +41,17 @@ func (x *Restore) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 	return &Result{Restored: found}
 }
 
-// Candidate is a key whose lock belongs to a transaction that is committed at or below the read's
-// timestamp: the lock's value is a version at Timestamp, if the lock is still there (rule D8a).
+// Candidate is a key that is locked by a transaction that committed at or below the read's
+// timestamp. If the lock still exists, the read treats its value as a version at Timestamp (rule
+// D8a).
 type Candidate struct {
 	Key       kv.Key
 	ID        kv.TxID
 	Timestamp kv.Timestamp
 }
 
-// candidate is what a read of a key must take for its newest version beside found, nil if that is it.
+// candidate returns the committed lock's value if it supersedes found as the newest version of key.
+// Otherwise it returns nil.
 func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool) (*mvcc.Version, error) {
 	for i := range t.Candidates {
 		c := &t.Candidates[i]
@@ -60,14 +63,15 @@ func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool
 			return nil, err
 		}
 		if !there || k.ID != c.ID || ok && found.Timestamp >= c.Timestamp {
-			return nil, nil // resolved meanwhile, or a late copy under newer versions
+			return nil, nil // already resolved, or a late duplicate below newer versions
 		}
 		return &mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}, nil
 	}
 	return nil, nil
 }
 
-// ignoredByFollower is the same for a lock in the engine.
+// ignoredByFollower reports whether a follower read can skip a lock because it is staged above the
+// read's timestamp (rule P10).
 func ignoredByFollower(k *mvcc.Lock, at kv.Timestamp) bool {
 	return k.Staged > at
 }

@@ -5,8 +5,9 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// LockValues is a Look that completes lost writes, of which the leader knows only the keys, from
-// their locks. Result.Found is a LockValues with the first page of them.
+// LockValues is a Look that fills in the values of lost writes from their locks, because the leader
+// keeps only the keys in memory. Result.Found is a LockValues with the first page of completed
+// writes.
 type LockValues []kv.LostWrite
 
 // Length implements Look.
@@ -15,7 +16,7 @@ func (LockValues) Length() Length { return Long }
 // ExecuteAtHand implements Look.
 func (LockValues) ExecuteAtHand(*Task, mvcc.Newest) (*Result, bool) { return nil, false }
 
-// Execute implements Look. It leaves out locks that have been resolved meanwhile.
+// Execute implements Look. It omits locks that have been resolved in the meantime.
 func (x LockValues) Execute(_ *Task, r *mvcc.Reader) *Result {
 	var page LockValues
 	for i, bytes := 0, 0; i < len(x) && bytes < kv.LostWritesPageBytes; i++ {

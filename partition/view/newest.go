@@ -5,19 +5,22 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// holds completes the answer to a read of newest versions: it is the state from the newest version that the read met until
-// what the node had observed when the read arrived (rule D11).
+// setValidity completes the response to a read of the newest versions with the interval in which it
+// is valid. The interval runs from the newest version that the read encountered to the timestamp
+// that the node had observed when the read arrived (rule D11).
 func (t *Task) setValidity(resp *kv.Response, newest kv.Timestamp, view versions) *Result {
 	kept, ok := view.Replica(t.Partition)
 	if !ok {
 		return Failed(replicaRemoved(t.Partition))
 	}
-	// A deletion below the GC threshold may be gone. Since is never 0, so that nothing holds at a node that has observed nothing.
+	// Tombstones below the GC threshold may have been deleted. Since is at least 1, so that the
+	// interval is empty if the node has not observed any timestamp.
 	resp.Since, resp.Timestamp = max(newest, kept.GC, 1), t.Until
 	return &Result{Response: resp}
 }
 
-// executeUnchanged finds out until when keys stayed as they were at the timestamp at which they were read before (rule D12).
+// executeUnchanged returns the latest timestamp, up to the task's, at which the keys still had the
+// values that were read earlier (rule D12).
 func (t *Task) executeUnchanged(r *mvcc.Reader) *Result {
 	before, until := t.Read.Unchanged, t.At
 	if err := t.checkRetained(r, before); err != nil {
@@ -32,7 +35,8 @@ func (t *Task) executeUnchanged(r *mvcc.Reader) *Result {
 			until = min(until, c-1)
 		}
 	}
-	for i := range t.Candidates { // each is a write of one of the keys, whether its lock is still there or not
+	// Each candidate is a write to one of the keys, whether or not its lock still exists.
+	for i := range t.Candidates {
 		if c := t.Candidates[i].Timestamp; c > before {
 			until = min(until, c-1)
 		}

@@ -8,26 +8,28 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// scanPage is one page of a scan: what the engine has, with committed locks for versions among it.
+// scanPage builds one page of a scan by merging the engine's versions with the values of committed
+// locks.
 type scanPage struct {
 	args   mvcc.ScanArgs
 	rows   []kv.Row
 	resume kv.Key
 	count  int64
-	keys   int // that may still be added
+	keys   int // remaining capacity in keys
 	bytes  int
 }
 
-// committedLock is the lock of a committed transaction as the newest version of its key.
+// committedLock is a committed transaction's lock that counts as the newest version of its key.
 type committedLock struct {
 	key     kv.Key
 	version mvcc.Version
 }
 
-// read reads the page in pieces between the keys with committed locks.
+// read fills the page by scanning the ranges between the keys that have committed locks.
 func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
 	if p.args.After = t.Scan.After; p.args.After != 0 {
-		if err := t.checkRetained(r, p.args.After); err != nil { // older deletions may be gone
+		// Older tombstones may have been garbage-collected.
+		if err := t.checkRetained(r, p.args.After); err != nil {
 			return err
 		}
 	}
@@ -47,7 +49,8 @@ func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
 			return err
 		}
 		if p.full() {
-			p.resume = k.key // the first key that is not in the page, or the bound above it
+			// Resume at the first key that is not in the page or, in a reverse scan, just above it.
+			p.resume = k.key
 			if p.args.Reverse {
 				p.resume = k.key.Next()
 			}
@@ -80,7 +83,8 @@ func limit(asked, most int) int {
 
 func (p *scanPage) full() bool { return p.keys <= 0 || p.bytes <= 0 }
 
-// piece adds what the engine has in a span; done: the page ends within it.
+// piece adds the engine's rows in a span to the page. It reports whether the page ends inside the
+// span.
 func (p *scanPage) piece(r *mvcc.Reader, s kv.Span) (done bool, err error) {
 	if s.IsEmpty() {
 		return false, nil
@@ -125,7 +129,7 @@ func (p *scanPage) add(k *committedLock) {
 	p.rows = append(p.rows, row)
 }
 
-// committedLocks are the candidates that count, in the order of the scan.
+// committedLocks returns the candidates that supersede the engine's versions, in scan order.
 func (t *Task) committedLocks(r *mvcc.Reader) (locks []committedLock, err error) {
 	for i := range t.Candidates {
 		key := t.Candidates[i].Key

@@ -1,6 +1,10 @@
-// Package view is what is read from an engine snapshot, away from the loop that decides: reads and scans, of leaders (Task) and of
-// replicas that do not lead (FollowerTask); what commits must know of the newest versions (Evaluation); whether a
-// commit has happened (Lookup); locks and records, with which a new leader begins (Restore).
+// Package view reads a partition's applied state from engine snapshots, normally outside the event
+// loop. It provides:
+//
+//   - reads and scans at leaders (Task) and at followers (FollowerTask);
+//   - the newest versions that a commit needs for validation (Evaluation);
+//   - the outcome of a commit (Lookup);
+//   - the locks and records that a new leader starts from (Restore).
 package view
 
 import (
@@ -14,15 +18,16 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// Task is a look at the applied state: in the loop if all of it is at hand (ExecuteAtHand), else by the reader
-// pool (Execute). Exactly one of Read, Scan, Evaluation, Lookup, Restore, ahead,
-// Known and Look is set.
+// Task is one read of the applied state. It runs in the event loop if the version cache has all the
+// data (ExecuteAtHand), and on the reader pool otherwise (Execute). Exactly one of Read, Scan,
+// Evaluation, Lookup, Restore, Ahead, Known and Look is set.
 type Task struct {
 	Request   lead.RequestID
 	Partition kv.PartitionID
 	Term      kv.Term
-	// Serve says that the result is the answer to Request, if the lease still holds after
-	// that (rule D5). Otherwise the result goes to ReadDone.
+	// Serve is true if the result is the response to Request. The node sends it if the lease still
+	// holds after the read (rule D5). If Serve is false, the result is passed to the leader's
+	// ReadDone.
 	Serve bool
 
 	Read       *kv.Read
@@ -30,60 +35,64 @@ type Task struct {
 	Evaluation *Evaluation
 	Lookup     *Lookup
 	Restore    *Restore
-	Known      *Result // nothing is to be read, but the answer needs the lease
+	Known      *Result // precomputed result that only needs the lease check
 	Look       Look
 
-	Recent *Recent      // of a feed: what its leader knows; nil: it does not know enough
-	At     kv.Timestamp // Read and Scan: r; txn.Strong: whatever is newest
-	// Candidates are locks that may be versions to this read, by key.
+	Recent *Recent      // writes tracked by the leader for a feed; nil if incomplete
+	At     kv.Timestamp // timestamp of a Read or Scan; txn.Strong reads the newest versions
+	// Candidates lists the committed locks that this read may have to treat as versions, in key
+	// order.
 	Candidates []Candidate
 
-	Ahead  *Ahead // nothing is to be read, but much to be encoded
+	Ahead  *Ahead // large writes to encode; the task reads nothing
 	Heard  kv.Timestamp
-	Until  kv.Timestamp // Read, Scan with Newest: the node's observed timestamp when it arrived
-	Owner  any          // whom ReadDone concerns
-	Follow *Follow      // of a replica that does not lead
-	Timer  *Timer       // nil: nobody asks where the time goes
+	Until  kv.Timestamp // with Newest: the node's observed timestamp at arrival
+	Owner  any          // recipient of the result in ReadDone
+	Follow *Follow      // set for a follower read
+	Timer  *Timer       // nil unless the request is timed
 }
 
-// Evaluation is what a commit needs to know of the applied state while it holds its latches.
+// Evaluation requests the data that a commit needs from the applied state while it holds its
+// latches.
 type Evaluation struct {
-	Newest []kv.Key     // the newest version of each is wanted
-	Start  kv.Timestamp // versions above it are conflicts in Keys and Spans
+	Newest []kv.Key     // keys whose newest versions are needed
+	Start  kv.Timestamp // a version above Start in Keys or Spans is a conflict
 	Keys   []kv.ReadMark
 	Spans  []kv.Span
 }
 
-// Lookup asks whether a commit has happened: an outcome is the version that the commit's id
-// wrote at its anchor key, above asOf (rule I9).
+// Lookup checks whether a transaction has committed. It searches the anchor key for a version above
+// AsOf that carries the transaction's ID (rule I9).
 type Lookup struct {
 	Anchor kv.Key
 	ID     kv.TxID
 	AsOf   kv.Timestamp
-	Sums   []kv.Key // keys whose value at the commit timestamp is a sum to be repeated
+	Sums   []kv.Key // keys of WriteAdds whose results must be returned again
 }
 
-// Result is what a task has found.
+// Result is the result of a task.
 type Result struct {
 	Response *kv.Response
 	Err      *kv.Error
 
-	Versions []FoundVersion // Evaluation: for each of Newest
-	Conflict kv.Key         // Evaluation: a key that was overwritten after Start; nil = none
-	Writer   kv.TxID        // who wrote Conflict, if its newest version tells: only a commit's first one does
-	// Committed is the commit timestamp that a Lookup found; 0 = none. None is final only
-	// for a commit above Horizon, which is that of the same state.
+	Versions []FoundVersion // Evaluation: one per key in Newest
+	Conflict kv.Key         // Evaluation: a key written after Start, or nil
+	// Writer is the transaction that wrote Conflict, if known. Only the first version that a commit
+	// writes carries its ID.
+	Writer kv.TxID
+	// Committed is the commit timestamp that a Lookup found, or 0. A 0 is conclusive only for a
+	// commit above Horizon, the outcome horizon of the same snapshot.
 	Committed kv.Timestamp
 	Horizon   kv.Timestamp
 	Sums      []int64
-	Took      time.Duration // to Execute; measured if the task is Timed
+	Took      time.Duration // duration of Execute, if the task is Timed
 	Restored  *Restored
-	Encoded   []byte      // ahead
-	Locks     []mvcc.Lock // of a follower's read, by key
-	Found     any         // of a Look that does not serve
+	Encoded   []byte      // Ahead: the encoded writes
+	Locks     []mvcc.Lock // locks that a follower read encountered, in key order
+	Found     any         // result of a Look with Serve unset
 }
 
-// FoundVersion is the newest version of a key. Timestamp 0: it has none.
+// FoundVersion is the newest version of a key. Timestamp is 0 if the key has no version.
 type FoundVersion struct {
 	Timestamp kv.Timestamp
 	Value     []byte
@@ -92,29 +101,30 @@ type FoundVersion struct {
 
 func (v *FoundVersion) Present() bool { return v.Timestamp != 0 && !v.Tombstone }
 
-// Look is what the leader of another kind of partition asks for.
+// Look is a custom read, for example one defined by the leader of another kind of partition.
 type Look interface {
 	Length() Length
-	// Execute is a pure function of the reader. It runs off the loop.
+	// Execute performs the read outside the event loop. It must be a pure function of the reader.
 	Execute(t *Task, r *mvcc.Reader) *Result
-	// ExecuteAtHand is Execute if all of it is at hand. false: nothing is known.
+	// ExecuteAtHand is like Execute but uses only the version cache. It returns false on a cache
+	// miss.
 	ExecuteAtHand(t *Task, n mvcc.Newest) (*Result, bool)
 }
 
-// Length is how long a task may take, and who waits for it.
+// Length classifies a task by its expected duration and priority.
 type Length uint8
 
-// The lengths.
+// The task classes.
 const (
 	Short Length = iota
-	Long         // and others wait for it
-	Scan         // it gives way to others
+	Long         // long-running, and other requests wait for it
+	Scan         // long-running, and yields to other tasks
 )
 
-// ShortScanKeysMax is how many keys a scan may have that counts as short.
+// ShortScanKeysMax is the largest key limit with which a scan counts as Short.
 const ShortScanKeysMax = 128
 
-// Length is how long the task may take.
+// Length returns the task's class.
 func (t *Task) Length() Length {
 	switch {
 	case t.Look != nil:
@@ -127,7 +137,7 @@ func (t *Task) Length() Length {
 	return Short
 }
 
-// Execute is a pure function of the reader. It runs off the loop.
+// Execute runs the task outside the event loop. It is a pure function of the reader.
 func (t *Task) Execute(r *mvcc.Reader) *Result {
 	switch {
 	case t.Known != nil:
@@ -153,14 +163,15 @@ func (t *Task) Execute(r *mvcc.Reader) *Result {
 	}
 }
 
-// Failed is the result of a task that came to an error.
+// Failed returns the Result of a task that failed with err.
 func Failed(err error) *Result { return &Result{Err: kv.AsError(err)} }
 
-// AtHandKeysMax bounds what a task looks for in the loop.
+// AtHandKeysMax limits the number of keys that a task may look up in the event loop.
 const AtHandKeysMax = 32
 
-// ExecuteAtHand is Execute for what asks for few keys, if their versions are at hand: it is cheap enough for the
-// loop. false: nothing is known, and Execute must be called.
+// ExecuteAtHand runs a task with few keys against the version cache, which is cheap enough for the
+// event loop. It returns false if the task is unsuitable or misses the cache; the caller must then
+// use Execute.
 func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	if t.Look != nil {
 		return t.Look.ExecuteAtHand(t, n)
@@ -168,7 +179,8 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	v := &cachedVersions{Newest: n}
 	var res *Result
 	switch e := t.Evaluation; {
-	case t.Timer != nil || t.Follow != nil || t.Ahead != nil || len(t.Candidates) > 0: // these are about more than newest versions
+	case t.Timer != nil || t.Follow != nil || t.Ahead != nil || len(t.Candidates) > 0:
+		// These tasks need more than the newest versions.
 		return nil, false
 	case t.Known != nil:
 		return t.Known, true
@@ -186,17 +198,18 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	return res, true
 }
 
-// versions is what a task needs of a view that looks up keys only.
+// versions is the interface that a task needs for point lookups.
 type versions interface {
 	Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error)
 	Replica(p kv.PartitionID) (mvcc.Retained, bool)
 }
 
-// atHand notes whether something was not at hand.
+// cachedVersions implements versions on top of the version cache and records whether a lookup
+// missed.
 type cachedVersions struct {
 	mvcc.Newest
 	missed bool
-	told   int // keys
+	told   int // number of cache hits
 }
 
 var errNotCached = kv.Errorf(kv.Internal, "a version is not at hand: report this")
@@ -211,13 +224,13 @@ func (a *cachedVersions) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, err
 	return v, true, nil
 }
 
-// executeRead reads keys. r may be nil if there are no Candidates.
+// executeRead reads the requested keys. r may be nil if there are no Candidates.
 func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 	if err := t.checkRetained(view, t.At); err != nil {
 		return &Result{Err: err}
 	}
 	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Heard: t.Heard}
-	var newest kv.Timestamp // of all that a read of newest versions meets, deletions included
+	var newest kv.Timestamp // newest version encountered, including tombstones
 	kept := 0
 	for i, k := range t.Read.Keys {
 		v, ok, err := view.Get(k, t.At)
@@ -278,8 +291,9 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	return &Result{Response: resp}
 }
 
-// checkRetained compares a timestamp with the GC threshold of the state that is read, or a newer one (rule D6), and the keys with its span:
-// those that were split off since the read was admitted may have been collected or deleted here.
+// checkRetained checks at against the GC threshold of the snapshot or of a newer state (rule D6).
+// It also checks the keys against the partition's span, because keys that were split off since the
+// read was admitted may have been garbage-collected or deleted here.
 func (t *Task) checkRetained(r versions, at kv.Timestamp) *kv.Error {
 	kept, ok := r.Replica(t.Partition)
 	switch {
@@ -299,7 +313,7 @@ func replicaRemoved(p kv.PartitionID) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "partition %d has left this node: ask another one", p)
 }
 
-// execute validates. r may be nil if there are no Spans.
+// execute validates the reads and fetches the newest versions. r may be nil if there are no Spans.
 func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 	res := &Result{}
 	for _, m := range e.Keys {
@@ -372,8 +386,9 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 			return Failed(err)
 		}
 		if (!ok || v.Timestamp != c) && c <= gc {
-			// Overwritten and collected, which the anchor's version was not: as if none were
-			// left. asOf < c <= GC threshold <= outcome horizon, so the answer is "expired".
+			// The sum was overwritten and garbage-collected, although the anchor's version remains.
+			// Respond as if both were collected: since asOf < c <= GC threshold <= outcome horizon,
+			// the client receives "expired".
 			return &Result{Horizon: horizon}
 		}
 		sum, bad := strconv.ParseInt(string(v.Value), 10, 64)

@@ -6,36 +6,36 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Timer measures where the time of one request goes. A nil one, that of a request whose asker does not
-// want to know, measures nothing. It knows the instants of turns: what is done within one takes no time.
+// Timer measures how one request spends its time. A nil Timer is valid and measures nothing. Its
+// resolution is one event-loop iteration, so work within an iteration takes zero time.
 type Timer struct {
 	Admitted kv.Instant
-	since    kv.Instant // when what it waits for now began
+	since    kv.Instant // start of the current wait
 	Spent    kv.Timing
-	Unasked  bool // it is for the node, in case the request is slow
+	Unasked  bool // not requested by the client; kept in case the request is slow
 }
 
-// stage is what a request waits for.
+// stage is a category of waiting time.
 type stage uint8
 
 const (
-	Waiting  stage = iota // for latches, locks, writes under way
-	Drawing               // for its timestamp
-	Agreeing              // for the log
+	Waiting  stage = iota // waiting for latches, locks or in-flight writes
+	Drawing               // waiting for a timestamp
+	Agreeing              // waiting for consensus
 )
 
 func NewTimer(now kv.Instant, node kv.NodeID) *Timer {
 	return &Timer{Admitted: now, since: now, Spent: kv.Timing{Node: node}}
 }
 
-// Begin: what was waited for until now counts as nothing.
+// Begin starts a new interval and discards the time since the previous one.
 func (t *Timer) Begin(now kv.Instant) {
 	if t != nil {
 		t.since = now
 	}
 }
 
-// End counts what has passed since the last begin or end.
+// End attributes the time since the last Begin or End to stage s.
 func (t *Timer) End(now kv.Instant, s stage) {
 	if t == nil {
 		return
@@ -52,7 +52,7 @@ func (t *Timer) End(now kv.Instant, s stage) {
 	}
 }
 
-// Read counts what an evaluation took.
+// Read adds the duration of an evaluation to the storage time and starts a new interval.
 func (t *Timer) Read(now kv.Instant, r *Result) {
 	if t != nil {
 		t.Spent.Storage += r.Took
@@ -60,7 +60,8 @@ func (t *Timer) Read(now kv.Instant, r *Result) {
 	}
 }
 
-// Again is a timer that goes on from one whose timing was told, and must not change any more.
+// Again returns a copy of t that continues measuring. Use it after t's timing has been reported,
+// because t must not change from then on.
 func (t *Timer) Again(now kv.Instant) *Timer {
 	if t == nil {
 		return nil
@@ -70,7 +71,8 @@ func (t *Timer) Again(now kv.Instant) *Timer {
 	return &next
 }
 
-// Timing is what an answer tells. It must not change any more.
+// Timing returns the timing to include in a response. The result aliases the timer, which must not
+// change afterwards.
 func (t *Timer) Timing() *kv.Timing {
 	if t == nil {
 		return nil
@@ -78,31 +80,32 @@ func (t *Timer) Timing() *kv.Timing {
 	return &t.Spent
 }
 
-// Timed reports whether the time that Execute takes is asked for: Result.Took.
+// Timed reports whether the caller should measure the duration of Execute and store it in
+// Result.Took.
 func (t *Task) Timed() bool { return t.Timer != nil }
 
-// Time measures what is left of a task, unless all of it is measured.
+// Time starts timing the rest of the task, unless it is already timed.
 func (t *Task) Time() {
 	if t.Timer == nil {
 		t.Timer = &Timer{Unasked: true}
 	}
 }
 
-// Waited counts what passed at a replica that does not lead until anchors had answered.
+// Waited adds the time that a follower read spent waiting for responses from anchors.
 func (t *Task) Waited(d time.Duration) {
 	if t.Timer != nil {
 		t.Timer.Spent.LockWait += d
 	}
 }
 
-// Proven counts what passed until a proof of leadership was there.
+// Proven adds the time spent waiting for a confirmation of leadership.
 func (t *Task) Proven(d time.Duration) {
 	if t.Timer != nil {
 		t.Timer.Spent.Consensus += d
 	}
 }
 
-// Tell puts the timing into the answer to a read, or its refusal.
+// Tell attaches the task's timing to the response or error in r.
 func (t *Task) Tell(r *Result) {
 	switch {
 	case t.Timer == nil:
@@ -113,7 +116,8 @@ func (t *Task) Tell(r *Result) {
 	}
 }
 
-// Refuse is an error with the timing of a read that it ends; r, if there is one, was found and may not be told.
+// Refuse returns err with the task's timing attached. r, if not nil, is a result that was read but
+// must not be returned; only its duration is used.
 func (t *Task) Refuse(err *kv.Error, r *Result) *kv.Error {
 	if t.Timer == nil {
 		return err
