@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// cluster is the real one, for one sweep: its calls fail once the context has ended.
+// cluster implements sweep.Cluster on a real cluster, for one sweep. Its calls fail once ctx is
+// done.
 type cluster struct {
 	*Sweeper
 	ctx context.Context
@@ -100,7 +101,8 @@ func (c cluster) Leases() (kv.Keyspace, *kv.Error) {
 func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 	a, err := c.options.Router.Revised(c.ctx, leases, q)
 	if err != nil {
-		if err.Kind == kv.NotFound { // the keyspace was dropped; there may be another one by now
+		// The keyspace was dropped and may have been recreated.
+		if err.Kind == kv.NotFound {
 			_ = c.options.Router.Refresh(c.ctx, kv.KeyspaceLeases)
 		}
 		c.options.Router.ReportRetry("finding leases that have ended", err)

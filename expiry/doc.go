@@ -1,7 +1,8 @@
-// Package expiry removes keys that have expired. Every node runs a Sweeper, which has the time, the goroutines and the connections; package
-// sweep decides.
+// Package expiry deletes expired keys. Every node runs a Sweeper, which provides the clock,
+// goroutines and connections. The decisions are made in package sweep.
 //
-// The client writes a key that expires together with an entry of an index, the keyspace kv.KeyspaceExpiry (kv.Expiry):
+// A client writes an expiring key together with an entry (kv.Expiry) in the expiry index, which is
+// the keyspace kv.KeyspaceExpiry:
 //
 //	Put(k, WithTTL) ──► one transaction ──┬──► k                      version v
 //	                                      └──► entry: k, TTL, due     version v
@@ -9,15 +10,20 @@
 //	every half second, on the node that leads a shard of the index:
 //	entries that are due ──► delete k if it still has version v ──► delete the entry
 //
-// Promises:
-//   - A key goes only if its time has passed since its commit, by cluster time without its steps: no clock of a
-//     client or of a single node counts (docs/design/time.md).
-//   - A key that was written again, by whatever kind of write, is left alone.
-//   - A key that was written while its lease ended goes soon after: what ended leases have left is looked at twice.
-//   - An entry goes after its key. So a sweeper may end at any point, and several may sweep the same shard.
-//   - No more than pageEntries entries of a shard are in memory, and nothing is read that is not due.
+// Guarantees:
+//   - A key is deleted only after its TTL has elapsed since its commit. The TTL is measured in
+//     cluster time, excluding steps of that clock, so it does not depend on the clock of any client
+//     or single node (docs/design/time.md).
+//   - A key that has been rewritten, by any kind of write, is not deleted.
+//   - A key that is written just as its lease ends is deleted soon afterwards, because the sweeper
+//     searches twice for the keys of an ended lease.
+//   - An entry is deleted after its key. A sweeper can therefore stop at any point, and several can
+//     sweep the same shard.
+//   - At most one page of entries per shard is in memory, and entries that are not due are not
+//     read.
 //
-// Deleted entries stay in the engine as tombstones until they are collected. So a sweeper does not begin at the start of a shard, but a
-// little before the place where it ended. What lies further back is found by a look at the whole shard now and then: entries of clients that
-// died before they could put them right.
+// Deleted entries remain in the engine as tombstones until they are garbage-collected. To avoid
+// scanning them, a sweep starts shortly before the position where the previous one ended. An
+// occasional full scan finds entries further back, which were misfiled by clients that crashed
+// before they could correct them.
 package expiry

@@ -21,5 +21,5 @@ func (m *metrics) removed(entries []kv.Expiry, now kv.Timestamp) {
 	}
 }
 
-// Metrics are what the sweeper tells of itself.
+// Metrics returns the sweeper's Prometheus metrics.
 func (s *Sweeper) Metrics() prometheus.Collector { return s.metrics.late }

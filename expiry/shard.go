@@ -10,25 +10,27 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// shard is a part of the index. One goroutine at most sweeps it.
+// shard is one part of the expiry index. At most one goroutine sweeps it at a time.
 type shard struct {
 	sweep.Shard
-	busy          chan struct{} // of one; held while it is swept, with all but ended
-	lastErrorKind kv.Kind       // of the error that ended the last sweep; 0: none did
+	// busy is a semaphore of capacity 1. It is held during a sweep and guards all fields except
+	// ended.
+	busy          chan struct{}
+	lastErrorKind kv.Kind // kind of the last sweep's error, or 0
 	log           hclog.Logger
 
 	mu    sync.Mutex
-	ended sweep.Ended // leases that have ended since the last sweep began
+	ended sweep.Ended // leases that have ended since the last sweep started
 }
 
-// hear takes note of leases that have ended.
+// addEnded records ended leases for the next sweep.
 func (x *shard) addEnded(ended sweep.Ended) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.ended.Merge(ended)
 }
 
-// forget is for a while in which this node did not care for the shard.
+// forget records that ended leases may have been missed, because this node does not lead the shard.
 func (x *shard) forget() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -43,7 +45,7 @@ func (x *shard) take() sweep.Ended {
 	return ended
 }
 
-// sweep deals with all that is due.
+// sweep processes all entries that are due, and logs a failure.
 func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
 	err := x.Sweep(c, index, x.take())
 	if ctx.Err() == nil {
@@ -51,8 +53,8 @@ func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
 	}
 }
 
-// report tells the log how a sweep ended, but the same kind of error only once: the next sweep follows half a second later, and a full disk may stay
-// full for hours.
+// report logs a sweep's error, unless the previous sweep failed with the same kind of error. Sweeps
+// run every half second, and a condition such as a full disk can last for hours.
 func (x *shard) report(err *kv.Error) {
 	if err == nil {
 		x.lastErrorKind = 0

@@ -13,20 +13,21 @@ import (
 )
 
 const (
-	// roundEvery is the time from one look at what is due to the next.
+	// sweepInterval is the interval between sweeps.
 	sweepInterval = 500 * time.Millisecond
-	// askEvery is after how many rounds the cluster is asked again who leads what of the index, and which leases have ended.
+	// refreshRounds is the number of sweep intervals between queries for the shards' leaders and
+	// for ended leases.
 	refreshRounds = 2
 )
 
-// Options of a Sweeper.
+// Options configures a Sweeper.
 type Options struct {
-	Router *router.Router // of the node
+	Router *router.Router // the node's router
 	Node   kv.NodeID
-	Log    hclog.Logger // nil: none
+	Log    hclog.Logger // nil disables logging
 }
 
-// Sweeper removes the keys whose entries lie in shards that its node leads.
+// Sweeper deletes the expired keys whose index entries are in shards that its node leads.
 type Sweeper struct {
 	options Options
 	metrics *metrics
@@ -37,7 +38,7 @@ type Sweeper struct {
 	running sync.WaitGroup
 }
 
-// Start begins to sweep, until Close.
+// Start starts a Sweeper, which runs until Close is called.
 func Start(o Options) *Sweeper {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
@@ -53,13 +54,13 @@ func Start(o Options) *Sweeper {
 	return s
 }
 
-// Close ends the sweeping. The router must still be open.
+// Close stops the sweeper and waits for its goroutines. Call it before closing the router.
 func (s *Sweeper) Close() {
 	s.stop()
 	s.running.Wait()
 }
 
-// run begins the sweeps. Each shard has one goroutine at most.
+// run starts sweeps periodically, with at most one goroutine per shard.
 func (s *Sweeper) run(ctx context.Context) {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
@@ -90,13 +91,14 @@ func (s *Sweeper) run(ctx context.Context) {
 					defer func() { <-x.busy }()
 					x.sweep(ctx, cluster{s, ctx}, index)
 				})
-			default: // it is still being swept
+			default: // the previous sweep is still running
 			}
 		}
 	}
 }
 
-// led are the shards that this node leads. The others will be looked at as a whole when it does.
+// led returns the shards that this node leads. It marks the other shards, so that all their leases
+// are checked if this node becomes their leader.
 func (s *Sweeper) led(index kv.Keyspace) (all []*shard) {
 	for i := range s.shards {
 		x := &s.shards[i]
@@ -109,7 +111,8 @@ func (s *Sweeper) led(index kv.Keyspace) (all []*shard) {
 	return all
 }
 
-// index is the index as the core has it now; without ID if there is none, or nobody can say.
+// index returns the expiry index keyspace as currently known to the core. Its ID is 0 if it does
+// not exist or the lookup fails.
 func (s *Sweeper) index(ctx context.Context) kv.Keyspace {
 	var index kv.Keyspace
 	err := s.options.Router.Refresh(ctx, kv.KeyspaceExpiry)

@@ -2,5 +2,5 @@
 
 package invariant
 
-// Expensive says whether costly checks run.
+// Expensive is true if costly checks are enabled, by the build tag "invariants".
 const Expensive = false

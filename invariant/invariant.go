@@ -1,7 +1,10 @@
-// Package invariant holds the assertions: Check is always on, Expensive is for checks
-// behind `if invariant.Expensive` that are compiled in by the build tag "invariants".
-// A broken one panics with the sentence that was violated. The package also holds the
-// switch for planted bugs (test/planted/bugs), compiled in by the build tag "mutants".
+// Package invariant provides assertions. Check is always enabled. Costly checks are guarded by `if
+// invariant.Expensive` and compiled in only with the build tag "invariants". A failed assertion
+// panics with a description of the invariant.
+//
+// The package also defines the planted bugs, or mutants: deliberate defects that prove that the
+// tests detect a broken rule (test/planted/bugs). They can be enabled only with the build tag
+// "mutants".
 package invariant
 
 import (
@@ -11,18 +14,19 @@ import (
 
 const violated = "invariant violated: "
 
-// Check panics with the violated sentence unless ok.
+// Check panics with the formatted description of an invariant unless ok is true.
 func Check(ok bool, sentence string, args ...any) {
 	if !ok {
 		panic(violated + fmt.Sprintf(sentence, args...))
 	}
 }
 
-// Violated panics with a sentence that does not hold. It is Check for hot paths, where even the arguments of a check that
-// holds would cost an allocation.
+// Violated panics with the formatted description of a broken invariant. Hot paths use it instead of
+// Check, whose arguments allocate even when the check passes.
 func Violated(sentence string, args ...any) { Check(false, sentence, args...) }
 
-// Broken reports whether what was recovered from a panic says that a Check failed: nobody may go on after that.
+// Broken reports whether a recovered panic value comes from a failed assertion. The caller must not
+// continue after such a panic.
 func Broken(recovered any) bool {
 	s, ok := recovered.(string)
 	return ok && strings.HasPrefix(s, violated)

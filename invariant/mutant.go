@@ -1,10 +1,11 @@
 package invariant
 
-// Mutant names one planted bug: a rule of the design switched off. The names are those
-// of the rules, so that a mutant that is missed points at the rule that is not tested.
+// Mutant identifies a planted bug, which disables one design rule. The rules in docs/design cite
+// these names, so an undetected mutant points to an untested rule. The comment on a mutant
+// describes the faulty behavior.
 type Mutant string
 
-// The mutants of liveness and leases.
+// Mutants of liveness and leases.
 const (
 	FromReceive        Mutant = "FromReceive"
 	NoMargin           Mutant = "NoMargin"
@@ -19,35 +20,35 @@ const (
 	LeaseAfterTransfer Mutant = "LeaseAfterTransfer"
 	TermNotCompared    Mutant = "TermNotCompared"
 	CachedClock        Mutant = "CachedClock"
-	CheckBefore        Mutant = "CheckBefore" // harmless, see rule 17: listed to show that it is
+	CheckBefore        Mutant = "CheckBefore" // harmless by rule L17; listed to demonstrate that
 	NoCheckQuorum      Mutant = "NoCheckQuorum"
 	NoWakeOnEpoch      Mutant = "NoWakeOnEpoch"
 	NoIncRelease       Mutant = "NoIncRelease"
-	HeldDropped        Mutant = "HeldDropped"   // of L23 and L82: a leader that has lost its vote tells nobody
-	TransferBlind      Mutant = "TransferBlind" // a leader hands over to whoever is named, however much of the log that one lacks
+	HeldDropped        Mutant = "HeldDropped"   // a leader that has lost its vote notifies no other node (rules L23, L82)
+	TransferBlind      Mutant = "TransferBlind" // leadership is transferred however far the target's log lags
 	NoFarewell         Mutant = "NoFarewell"
-	RemovedAtOnce      Mutant = "RemovedAtOnce"    // a voter loses its vote and its place in one change
-	VotesTellNothing   Mutant = "VotesTellNothing" // who campaigns and votes does not say what is committed
-	ToTheSilent        Mutant = "ToTheSilent"      // a leader hands over to a node that does not answer
-	ToTheRestarted     Mutant = "ToTheRestarted"   // a leader hands over to a node that may not campaign yet
-	NoPatience         Mutant = "NoPatience"       // what is large may take no longer than what is small
-	GuessPassedOn      Mutant = "GuessPassedOn"    // nodes outside the core tell each other their guesses, and search on from there
-	RemovedTrusted     Mutant = "RemovedTrusted"   // a node goes by its replica of the core though that one's leader says that it leads no more
-	RemovedWaits       Mutant = "RemovedWaits"     // a node waits for ever until its replica of the core has a leader again
-	SilentUncalled     Mutant = "SilentUncalled"   // the core's leader sends the registry only to nodes that report
-	FormerMapKept      Mutant = "FormerMapKept"    // a node that has left the core goes by the map that it had then
+	RemovedAtOnce      Mutant = "RemovedAtOnce"    // a voter is demoted and removed in a single change
+	VotesTellNothing   Mutant = "VotesTellNothing" // candidates and voters do not report their commit index
+	ToTheSilent        Mutant = "ToTheSilent"      // leadership is transferred to an unresponsive node
+	ToTheRestarted     Mutant = "ToTheRestarted"   // leadership is transferred to a node that may not campaign yet
+	NoPatience         Mutant = "NoPatience"       // timeouts do not grow with the size of the data
+	GuessPassedOn      Mutant = "GuessPassedOn"    // nodes outside the core exchange and follow guesses about its leader
+	RemovedTrusted     Mutant = "RemovedTrusted"   // a node trusts its core replica although that replica's leader reports that it no longer leads
+	RemovedWaits       Mutant = "RemovedWaits"     // a node waits forever for its core replica to have a leader again
+	SilentUncalled     Mutant = "SilentUncalled"   // the core's leader sends the registry only to nodes that report to it
+	FormerMapKept      Mutant = "FormerMapKept"    // a node that has left the core keeps using its old map
 
-	// of upgrades
-	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster's version rises while older programs can still open a store
+	// Upgrades.
+	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster version rises while older binaries can still open a store
 
-	// of docs/adr/0008: several loops a node
-	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease counts loop 0's promise for the followers of every loop
-	StalledLeads      Mutant = "StalledLeads"      // loop 0 keeps its leaderships, without leases, while another loop stands still
-	RenewWhileStalled Mutant = "RenewWhileStalled" // a node asks for support while one of its loops stands still
-	ReleaseByOneLoop  Mutant = "ReleaseByOneLoop"  // log segments go that another loop needs
+	// Several event loops per node (docs/adr/0008).
+	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease counts loop 0's support for the followers of every loop
+	StalledLeads      Mutant = "StalledLeads"      // loop 0 keeps leading, without leases, while another loop stalls
+	RenewWhileStalled Mutant = "RenewWhileStalled" // a node requests support while one of its loops stalls
+	ReleaseByOneLoop  Mutant = "ReleaseByOneLoop"  // log segments are deleted while another loop needs them
 )
 
-// The mutants of one-partition transactions (rules A to D, I).
+// Mutants of single-partition transactions (rules A to D, I).
 const (
 	NoTerm           Mutant = "NoTerm"
 	SelfRestart      Mutant = "SelfRestart"
@@ -72,12 +73,12 @@ const (
 	OutcomeForgotten Mutant = "OutcomeForgotten"
 	WindowForgets    Mutant = "WindowForgets"
 	WindowWaits      Mutant = "WindowWaits"
-	HeardInvented    Mutant = "HeardInvented" // a node tells of a timestamp that nobody has drawn
-	HeardUnproven    Mutant = "HeardUnproven" // of rule D1
+	HeardInvented    Mutant = "HeardInvented" // a node reports a timestamp that the oracle never allocated
+	HeardUnproven    Mutant = "HeardUnproven" // a read's timestamp is not verified to be in the past (rule D1)
 	DrawSeqRestarts  Mutant = "DrawSeqRestarts"
 )
 
-// The mutants of two-phase commit (rules D to H).
+// Mutants of two-phase commit (rules D to H).
 const (
 	StrongNoAwaitCoord Mutant = "StrongNoAwaitCoord"
 	DrawFirst2         Mutant = "DrawFirst2"
@@ -94,18 +95,18 @@ const (
 	SharedVolatile     Mutant = "SharedVolatile"
 	NoShared           Mutant = "NoShared"
 	ConfirmEarly       Mutant = "ConfirmEarly"
-	ConfirmUnproved    Mutant = "ConfirmUnproved" // of rule H7
+	ConfirmUnproved    Mutant = "ConfirmUnproved" // a participant confirms without proving leadership (rule H7)
 	AbortOnDepose      Mutant = "AbortOnDepose"
 	GhostNoTerm        Mutant = "GhostNoTerm"
 	ResolveBelowGC     Mutant = "ResolveBelowGC"
 	GCApplied          Mutant = "GCApplied"
-	FirstUnproven      Mutant = "FirstUnproven" // of rule F3
-	StageOver          Mutant = "StageOver"     // of docs/adr/0017
-	LockUnapplied      Mutant = "LockUnapplied" // of docs/adr/0025: a read does not wait until the lock that it must see is applied
-	AheadAcked         Mutant = "AheadAcked"    // of rule H10: a lock that is on its way out is acknowledged
+	FirstUnproven      Mutant = "FirstUnproven" // a resolve assumes without proof that its versions are new (rule F3)
+	StageOver          Mutant = "StageOver"     // a late duplicate of a resolved transaction is staged (rule P2)
+	LockUnapplied      Mutant = "LockUnapplied" // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
+	AheadAcked         Mutant = "AheadAcked"    // a lock that is being removed is acknowledged (rule H10)
 )
 
-// The mutants of parallel commit (rules P).
+// Mutants of parallel commit (rules P).
 const (
 	PCNoTerm       Mutant = "PCNoTerm"
 	PCClosedNoHold Mutant = "PCClosedNoHold"
@@ -118,166 +119,168 @@ const (
 	PCPresume      Mutant = "PCPresume"
 	PCIgnoreStage  Mutant = "PCIgnoreStage"
 	PCIgnoreMem    Mutant = "PCIgnoreMem"
-	PCTimeout      Mutant = "PCTimeout" // safe: a live coordinator that has not counted all gives up through the log
+	PCTimeout      Mutant = "PCTimeout" // harmless: a coordinator that lacks acknowledgments aborts through the log
 )
 
-// The mutants of closed timestamps and reads at followers (rules G).
+// Mutants of closed timestamps and follower reads (rules G).
 const (
 	ClosedNoWait        Mutant = "ClosedNoWait"
 	ClosedAppliedIdx    Mutant = "ClosedAppliedIdx"
 	ClosedGhost         Mutant = "ClosedGhost"
-	ClosedKeepsIndex    Mutant = "ClosedKeepsIndex" // of rule G5
+	ClosedKeepsIndex    Mutant = "ClosedKeepsIndex" // a follower pairs an old log index with a new closed timestamp (rule G5)
 	FollowerIgnoresLock Mutant = "FollowerIgnoresLock"
 	NoRecAbortedF       Mutant = "NoRecAbortedF"
 )
 
-// HoldForgotten: a new leader of the core tells how far may be collected before open snapshots have
-// told it what they hold (docs/adr/0015).
+// HoldForgotten makes a new leader of the core allow garbage collection before open snapshots have
+// renewed their GC holds (docs/adr/0015).
 const HoldForgotten Mutant = "HoldForgotten"
 
-// GatherBlind: leaders gather at the oracle's node whether it has time for them or not.
+// GatherBlind moves leaders to the oracle's node whether or not that node has spare capacity.
 const GatherBlind Mutant = "GatherBlind"
 
-// CoreInOneZone: the core takes as many voters as there are nodes for, whatever their failure domains.
+// CoreInOneZone makes the core choose its number of voters from the number of nodes alone,
+// ignoring their failure domains.
 const CoreInOneZone Mutant = "CoreInOneZone"
 
-// TwinsHeard: two copies of a node are heard in turns, and counted as one that has what both have.
+// TwinsHeard accepts messages from two clones of a node alternately, and treats them as one node
+// that has the data of both.
 const TwinsHeard Mutant = "TwinsHeard"
 
-// The mutants of storage.
+// Mutants of storage.
 const (
 	NoSyncBeforeAnswer  Mutant = "NoSyncBeforeAnswer"
 	AnswersOutOfOrder   Mutant = "AnswersOutOfOrder"
 	TornMiddleCut       Mutant = "TornMiddleCut"
-	ShortLogAccepted    Mutant = "ShortLogAccepted" // a log without its newest segments is taken for a shorter one
-	ClosingTrusted      Mutant = "ClosingTrusted"   // where a log was closed is believed though somebody has written on
-	LostLogIgnored      Mutant = "LostLogIgnored"   // a replica that has less than its leader knows of it goes on
-	LongestWaits        Mutant = "LongestWaits"     // a replica lets others try first that have less of the log
-	VanishedIgnored     Mutant = "VanishedIgnored"  // a node does not notice that a replica of its own is gone, and the partition stays without it
+	ShortLogAccepted    Mutant = "ShortLogAccepted" // a log that lacks its newest segments is accepted as a shorter log
+	ClosingTrusted      Mutant = "ClosingTrusted"   // a log's recorded closing position is trusted despite later writes
+	LostLogIgnored      Mutant = "LostLogIgnored"   // a replica continues although it has lost entries that it acknowledged
+	LongestWaits        Mutant = "LongestWaits"     // a replica lets replicas with shorter logs campaign first
+	VanishedIgnored     Mutant = "VanishedIgnored"  // a node does not notice a missing replica, so it is never replaced
 	RecycledAccepted    Mutant = "RecycledAccepted"
 	PebbleAheadAccepted Mutant = "PebbleAheadAccepted"
 	FaultyRejoins       Mutant = "FaultyRejoins"
 	LogCutPastFlushed   Mutant = "LogCutPastFlushed"
 	LogCutUnderCopy     Mutant = "LogCutUnderCopy"
-	LogCutAtOnce        Mutant = "LogCutAtOnce" // replicas keep nothing for others that were away for a moment
+	LogCutAtOnce        Mutant = "LogCutAtOnce" // replicas keep no log entries for briefly absent peers
 	ApplyWithoutIndex   Mutant = "ApplyWithoutIndex"
 	CommitAboveLog      Mutant = "CommitAboveLog"
 	FullDropsApply      Mutant = "FullDropsApply"
 	IngestErrorIgnored  Mutant = "IngestErrorIgnored"
 	DamageServed        Mutant = "DamageServed"
-	ReadErrorPasses     Mutant = "ReadErrorPasses"    // a sector that the disk cannot read is an error like any other
-	PanicSpreads        Mutant = "PanicSpreads"       // a log entry that cannot be read ends the process, not the replica
-	AtHandEarly         Mutant = "AtHandEarly"        // a version at hand is served to a view that does not show it
-	AtHandLate          Mutant = "AtHandLate"         // a view brings a version that was overwritten since it was opened
-	AtHandKept          Mutant = "AtHandKept"         // versions stay at hand when their replica goes
-	AtHandUnder         Mutant = "AtHandUnder"        // what is resolved late, under newer versions, is taken for the newest
-	AtHandStale         Mutant = "AtHandStale"        // a version stays at hand when it is overwritten
-	AtHandIngest        Mutant = "AtHandIngest"       // a version stays at hand when a snapshot takes the place of all
-	ShortRowsStay       Mutant = "ShortRowsStay"      // what is removed in the batch that overwrites it is not removed from the store
-	LocksSurviveIngest  Mutant = "LocksSurviveIngest" // a copy without locks leaves those that came while it arrived
+	ReadErrorPasses     Mutant = "ReadErrorPasses"    // an unreadable sector is treated as an ordinary error
+	PanicSpreads        Mutant = "PanicSpreads"       // an unreadable log entry stops the process instead of the replica
+	AtHandEarly         Mutant = "AtHandEarly"        // a cached version is served to a snapshot that should not see it
+	AtHandLate          Mutant = "AtHandLate"         // a snapshot caches a version that was overwritten after it was opened
+	AtHandKept          Mutant = "AtHandKept"         // versions remain cached after their replica is removed
+	AtHandUnder         Mutant = "AtHandUnder"        // a lock resolved late, below newer versions, is cached as the newest
+	AtHandStale         Mutant = "AtHandStale"        // a version remains cached after it is overwritten
+	AtHandIngest        Mutant = "AtHandIngest"       // a version remains cached after a replica snapshot is installed
+	ShortRowsStay       Mutant = "ShortRowsStay"      // a stored lock or record that one batch overwrites and deletes remains
+	LocksSurviveIngest  Mutant = "LocksSurviveIngest" // a replica snapshot without locks keeps locks written during its transfer
 )
 
-// The mutants of reads without a draw (rules D11, D12).
+// Mutants of reads that request no timestamp (rules D11, D12).
 const (
-	NewestLate      Mutant = "NewestLate"      // the leader notes what it has observed when it answers, not when the read arrives
-	NewestDeleted   Mutant = "NewestDeleted"   // deletions are no versions from which on an answer holds
-	NewestCollected Mutant = "NewestCollected" // nor is the GC threshold a timestamp before which it does not
-	NewestAnyway    Mutant = "NewestAnyway"    // the client takes answers that do not overlap for one state
-	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot that reads again does so at the upper end of what it has read
-	BoundIgnored    Mutant = "BoundIgnored"    // the timestamp that is drawn beside a first read does not bound the snapshot
-	BoundObserved   Mutant = "BoundObserved"   // the node answers a client's draw with the timestamp that it has observed
+	NewestLate      Mutant = "NewestLate"      // the leader records its observed timestamp at the response, not at arrival
+	NewestDeleted   Mutant = "NewestDeleted"   // tombstones do not limit a response's validity interval
+	NewestCollected Mutant = "NewestCollected" // the GC threshold does not limit a response's validity interval
+	NewestAnyway    Mutant = "NewestAnyway"    // the client combines responses whose intervals do not overlap
+	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot continues reading at the upper end of its interval
+	BoundIgnored    Mutant = "BoundIgnored"    // the timestamp requested with the first read does not bound the snapshot
+	BoundObserved   Mutant = "BoundObserved"   // the node returns its observed timestamp instead of a fresh one
 )
 
-// The mutants of bounded queues.
+// Mutants of bounded queues.
 const (
 	QueueUnbounded Mutant = "QueueUnbounded"
 	ReadLeak       Mutant = "ReadLeak"
 )
 
-// The mutants of revisioned keyspaces.
+// Mutants of revisioned keyspaces.
 const (
-	OverlayEarly         Mutant = "OverlayEarly"         // a proposed change is forgotten before all who read the engine earlier are decided
-	NothingUnlogged      Mutant = "NothingUnlogged"      // a transaction that changes nothing tells what is not committed
-	ReadUnapplied        Mutant = "ReadUnapplied"        // a range does not wait for what is committed
-	RevisionApart        Mutant = "RevisionApart"        // the newest revision is not in the batch of its changes
-	CompactionEatsDelete Mutant = "CompactionEatsDelete" // a deletion at the revision of a compaction goes with the rest
-	RingGap              Mutant = "RingGap"              // a change between what is read from the engine and what is in memory is in neither
-	MarkAhead            Mutant = "MarkAhead"            // changes are called complete up to one that they lack
-	OmittedSpanShort     Mutant = "OmittedSpanShort"     // the span of an omitted revision lacks its last key
-	PieceSkipsKeys       Mutant = "PieceSkipsKeys"       // a piece that previous values shorten keeps its old cursor
-	PreviousEarly        Mutant = "PreviousEarly"        // what was there before a change is read before the engine shows it
-	RenewUnproven        Mutant = "RenewUnproven"        // a lease is renewed by somebody who may lead no more
-	PauseExpires         Mutant = "PauseExpires"         // time in which the leader stood still counts for leases
-	LeaseKept            Mutant = "LeaseKept"            // a new leader does not give leases their whole time
-	OldLeaseDeletes      Mutant = "OldLeaseDeletes"      // a key goes with a lease that it had once
-	UnlistedOverlooked   Mutant = "UnlistedOverlooked"   // a transaction is decided on keys that an ended lease has deleted
+	OverlayEarly         Mutant = "OverlayEarly"         // a proposed change is discarded while earlier engine reads still need it
+	NothingUnlogged      Mutant = "NothingUnlogged"      // a transaction without changes reveals uncommitted state
+	ReadUnapplied        Mutant = "ReadUnapplied"        // a range read does not wait for committed writes to be applied
+	RevisionApart        Mutant = "RevisionApart"        // the newest revision is not written in the same batch as its changes
+	CompactionEatsDelete Mutant = "CompactionEatsDelete" // compaction removes a deletion at exactly the compacted revision
+	RingGap              Mutant = "RingGap"              // a change is missed between the engine's history and the in-memory history
+	MarkAhead            Mutant = "MarkAhead"            // changes are reported as complete up to a revision that they omit
+	OmittedSpanShort     Mutant = "OmittedSpanShort"     // the span of an omitted revision excludes its last key
+	PieceSkipsKeys       Mutant = "PieceSkipsKeys"       // a response shortened by previous values keeps its old cursor
+	PreviousEarly        Mutant = "PreviousEarly"        // a change's previous value is read before it is applied
+	RenewUnproven        Mutant = "RenewUnproven"        // a lease is renewed by a leader that may have been deposed
+	PauseExpires         Mutant = "PauseExpires"         // time during which the leader was paused counts against leases
+	LeaseKept            Mutant = "LeaseKept"            // a new leader does not restart leases with their full TTL
+	OldLeaseDeletes      Mutant = "OldLeaseDeletes"      // a key is deleted with a lease that it is no longer attached to
+	UnlistedOverlooked   Mutant = "UnlistedOverlooked"   // a transaction is evaluated on keys that an ended lease has deleted
 	UnlistedStillRead    Mutant = "UnlistedStillRead"    // a read does not wait until the keys of an ended lease are deleted
 	LargeUnapplied       Mutant = "LargeUnapplied"       // a large write is evaluated before the revisions ahead of it are applied
 	LargeOverlooked      Mutant = "LargeOverlooked"      // requests do not wait for the changes of a large write
-	LargeKeepsLeases     Mutant = "LargeKeepsLeases"     // the leader's leases keep the keys that a large write has deleted
-	ImportsMix           Mutant = "ImportsMix"           // a page is taken whoever imports
-	ImportForgotten      Mutant = "ImportForgotten"      // a new leader does not know that an import is under way
-	LatePageShown        Mutant = "LatePageShown"        // a late copy of a page brings old versions into the version cache
-	RevisedTwice         Mutant = "RevisedTwice"         // the client sends a write again whose answer was lost
-	WriteRepeated        Mutant = "WriteRepeated"        // a node retries a write under a new ID without asking for its receipt
-	IDLeftOpen           Mutant = "IDLeftOpen"           // a leader answers "not executed" and still executes the write when it arrives
-	OlderTermExecuted    Mutant = "OlderTermExecuted"    // a leader executes a write that names an earlier term
-	DeposedDenies        Mutant = "DeposedDenies"        // a leader answers "not executed" for a write that names a later term
+	LargeKeepsLeases     Mutant = "LargeKeepsLeases"     // the leader's leases keep keys that a large write has deleted
+	ImportsMix           Mutant = "ImportsMix"           // a page is accepted from any importer
+	ImportForgotten      Mutant = "ImportForgotten"      // a new leader does not know that an import is in progress
+	LatePageShown        Mutant = "LatePageShown"        // a late duplicate of a page puts old versions into the version cache
+	RevisedTwice         Mutant = "RevisedTwice"         // the client resends a write whose response was lost
+	WriteRepeated        Mutant = "WriteRepeated"        // a node retries a write with a new ID without querying its receipt
+	IDLeftOpen           Mutant = "IDLeftOpen"           // a leader responds "not executed" but executes the write when it arrives
+	OlderTermExecuted    Mutant = "OlderTermExecuted"    // a leader executes a write that specifies an earlier term
+	DeposedDenies        Mutant = "DeposedDenies"        // a leader responds "not executed" for a write that specifies a later term
 	ReceiptUnlogged      Mutant = "ReceiptUnlogged"      // receipts are kept in memory only
-	ReceiptUncommitted   Mutant = "ReceiptUncommitted"   // a query is answered from a receipt that is not committed yet
-	ReceiptOverwritten   Mutant = "ReceiptOverwritten"   // a late write replaces the receipt of a newer one in its slot
+	ReceiptUncommitted   Mutant = "ReceiptUncommitted"   // a query is served from an uncommitted receipt
+	ReceiptOverwritten   Mutant = "ReceiptOverwritten"   // a late write replaces a newer write's receipt in its slot
 	RebuiltAtNewest      Mutant = "RebuiltAtNewest"      // a response is rebuilt from the newest state
-	CollectedAtOnce      Mutant = "CollectedAtOnce"      // a compaction removes the versions from which a response is rebuilt
+	CollectedAtOnce      Mutant = "CollectedAtOnce"      // a compaction removes the versions needed to rebuild a response
 	PinsForgotten        Mutant = "PinsForgotten"        // a new leader does not keep the versions that stored receipts need
 	DiscardedDenied      Mutant = "DiscardedDenied"      // a write whose receipt was deleted counts as not executed
 )
 
-// The mutants of automatic compaction.
+// Mutants of automatic compaction.
 const (
-	CompactedYoung     Mutant = "CompactedYoung"     // a sample counts when it has half the age
-	CompactedWhileHeld Mutant = "CompactedWhileHeld" // a hold is ignored
-	HoldLostWithLeader Mutant = "HoldLostWithLeader" // a new leader does not honor the holds of the previous one
+	CompactedYoung     Mutant = "CompactedYoung"     // a revision sample is used at half the required age
+	CompactedWhileHeld Mutant = "CompactedWhileHeld" // a compaction hold is ignored
+	HoldLostWithLeader Mutant = "HoldLostWithLeader" // a new leader does not honor its predecessor's compaction holds
 )
 
-// The mutants of keys that expire.
+// Mutants of key expiration.
 const (
-	ExpiredByGuess   Mutant = "ExpiredByGuess"   // a sweeper takes its own idea of the time for the oracle's
-	RewrittenExpires Mutant = "RewrittenExpires" // a key goes though it was written again
-	EntryWithoutKey  Mutant = "EntryWithoutKey"  // an entry goes though its key could not be removed
-	KeptUnseen       Mutant = "KeptUnseen"       // the next sweep begins behind what this one could not remove
-	NoLookBack       Mutant = "NoLookBack"       // or exactly where this one ended
-	LeaseUnasked     Mutant = "LeaseUnasked"     // a key goes though its lease lives
-	MisfiledStays    Mutant = "MisfiledStays"    // a client leaves entries where its wrong idea of the time has put them
+	ExpiredByGuess   Mutant = "ExpiredByGuess"   // a sweeper uses its local time estimate instead of the oracle's time
+	RewrittenExpires Mutant = "RewrittenExpires" // a key is deleted although it was rewritten
+	EntryWithoutKey  Mutant = "EntryWithoutKey"  // an index entry is deleted although deleting its key failed
+	KeptUnseen       Mutant = "KeptUnseen"       // the next sweep starts after entries that this one failed to process
+	NoLookBack       Mutant = "NoLookBack"       // the next sweep starts exactly where this one ended
+	LeaseUnasked     Mutant = "LeaseUnasked"     // a key is deleted although its lease is still active
+	MisfiledStays    Mutant = "MisfiledStays"    // a client does not move entries that it filed under a wrong time
 )
 
-// The mutants of change feeds (rules W).
+// Mutants of change feeds (rules W).
 const (
-	FeedAhead       Mutant = "FeedAhead"       // an answer does not wait for writes under way
-	MarkPastLock    Mutant = "MarkPastLock"    // nor for what locks come to
-	FeedGap         Mutant = "FeedGap"         // what a leader remembers counts as all that there was, from the beginning
-	FeedParts       Mutant = "FeedParts"       // a page ends within a transaction
+	FeedAhead       Mutant = "FeedAhead"       // a response does not wait for in-flight writes
+	MarkPastLock    Mutant = "MarkPastLock"    // a response does not wait for the outcome of locks
+	FeedGap         Mutant = "FeedGap"         // the leader's tracked writes count as complete from the beginning of time
+	FeedParts       Mutant = "FeedParts"       // a page ends in the middle of a transaction
 	FeedMergedEarly Mutant = "FeedMergedEarly" // a client does not wait for all partitions
 )
 
-// The mutants of splits (rules X).
+// Mutants of splits (rules X).
 const (
-	SplitServesOn  Mutant = "SplitServesOn"  // the old leader answers reads of the upper half until it has applied the cut
-	SplitLateDraw  Mutant = "SplitLateDraw"  // or those that waited for their timestamp when it was proposed
-	SplitNoDrain   Mutant = "SplitNoDrain"   // the cut is proposed whatever is latched or locked
-	SplitAskOld    Mutant = "SplitAskOld"    // a partition takes a commit for aborted whose anchor was split off
-	NextKeyspace   Mutant = "NextKeyspace"   // a reverse scan that lacks its last partition asks for the keyspace behind its own
-	SplitTwice     Mutant = "SplitTwice"     // a client gives a commit a new name after a split, though a copy was lost
-	SplitLockStays Mutant = "SplitLockStays" // the question for an anchor does not follow it
-	SplitWideCopy  Mutant = "SplitWideCopy"  // a copy counts whose span was chosen on the other side of a cut
-	SplitKeepsRows Mutant = "SplitKeepsRows" // a copy leaves what the old replica had beyond it
-	SplitForgotten Mutant = "SplitForgotten" // the core takes the replicas of a reserved id for orphans
-	SplitReborn    Mutant = "SplitReborn"    // a replica begins anew under an id that has answered
-	SplitStillborn Mutant = "SplitStillborn" // a birth that a crash cut short is taken for damage
+	SplitServesOn  Mutant = "SplitServesOn"  // the old leader serves reads of the upper half until it applies the split entry
+	SplitLateDraw  Mutant = "SplitLateDraw"  // the old leader serves reads that awaited a timestamp when the split was proposed
+	SplitNoDrain   Mutant = "SplitNoDrain"   // the split entry is proposed regardless of latches and locks
+	SplitAskOld    Mutant = "SplitAskOld"    // a partition reports an abort for a commit whose anchor key was split off
+	NextKeyspace   Mutant = "NextKeyspace"   // a reverse scan that lacks its last partition looks up the next keyspace
+	SplitTwice     Mutant = "SplitTwice"     // after a split, a client retries with a new ID although an attempt's response was lost
+	SplitLockStays Mutant = "SplitLockStays" // an outcome query does not follow the anchor key to its new partition
+	SplitWideCopy  Mutant = "SplitWideCopy"  // a replica snapshot is accepted although its span is from the other side of a split
+	SplitKeepsRows Mutant = "SplitKeepsRows" // a replica snapshot keeps the old replica's rows outside its span
+	SplitForgotten Mutant = "SplitForgotten" // the core treats the replicas of a reserved partition ID as orphans
+	SplitReborn    Mutant = "SplitReborn"    // a replica starts from scratch under an ID that has already responded
+	SplitStillborn Mutant = "SplitStillborn" // a replica whose creation by a split was interrupted by a crash counts as damaged
 )
 
-// The mutants of users (rules U).
+// Mutants of users and permissions (rules U).
 const (
-	RevokeVolatile Mutant = "RevokeVolatile" // a grant that was revoked is back after a restart
-	PolicyStale    Mutant = "PolicyStale"    // the core's leader goes on handing out the policy from before a revocation
+	RevokeVolatile Mutant = "RevokeVolatile" // a revoked grant reappears after a restart
+	PolicyStale    Mutant = "PolicyStale"    // the core's leader keeps distributing the policy from before a revocation
 	PolicyGoesBack Mutant = "PolicyGoesBack" // a deposed leader replaces a newer policy
 )

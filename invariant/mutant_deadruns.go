@@ -1,9 +1,9 @@
 package invariant
 
-// The mutants of skipped tombstones (rule S13).
+// Mutants of skipping runs of tombstones in scans (rule S13).
 const (
 	DeadRunKept    Mutant = "DeadRunKept"    // a write does not split a run of tombstones
 	DeadRunTooNew  Mutant = "DeadRunTooNew"  // a scan skips keys that were deleted after its timestamp
-	DeadRunLate    Mutant = "DeadRunLate"    // a scan adds a run although its engine snapshot is out of date
-	DeadRunWritten Mutant = "DeadRunWritten" // a write during a scan does not shorten the run that it adds
+	DeadRunLate    Mutant = "DeadRunLate"    // a scan records a run although its engine snapshot is out of date
+	DeadRunWritten Mutant = "DeadRunWritten" // a write during a scan does not shorten the run that the scan records
 )

@@ -1,11 +1,11 @@
 package invariant
 
-// The mutants of dropping keyspaces (rules Q1 to Q7).
+// Mutants of dropping keyspaces (rules Q1 to Q7).
 const (
 	SealVolatile  Mutant = "SealVolatile"  // a new leader does not know that its partition is sealed
 	DrainedEarly  Mutant = "DrainedEarly"  // a sealed partition counts as drained while a record remains
-	SealingIsGone Mutant = "SealingIsGone" // a keyspace counts as gone while its partitions still drain
-	GoneAwaited   Mutant = "GoneAwaited"   // a record waits for a participant that is gone
+	SealingIsGone Mutant = "SealingIsGone" // a keyspace counts as deleted while its partitions are still draining
+	GoneAwaited   Mutant = "GoneAwaited"   // a record keeps waiting for a deleted participant
 	LostUnsaved   Mutant = "LostUnsaved"   // a lock whose outcome is lost is removed without saving its value
-	StagingLost   Mutant = "StagingLost"   // a recovery takes a participant that was deleted undrained for a refusal
+	StagingLost   Mutant = "StagingLost"   // a recovery treats a participant that was deleted undrained as a refusal
 )

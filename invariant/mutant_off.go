@@ -5,8 +5,8 @@ package invariant
 // Plant does nothing in a binary without the build tag "mutants".
 func Plant(Mutant) {}
 
-// Mutated is false: the compiler removes the branch.
+// Mutated always returns false without the build tag "mutants", so the compiler removes the branch.
 func Mutated(Mutant) bool { return false }
 
-// MutantsBuilt says whether this binary can plant bugs.
+// MutantsBuilt is true if this binary can enable planted bugs.
 const MutantsBuilt = false

@@ -4,11 +4,11 @@ package invariant
 
 var planted Mutant
 
-// Plant switches one rule off for the whole process; it is called once, before anything runs.
+// Plant enables one planted bug for the whole process. Call it once, before anything else runs.
 func Plant(m Mutant) { planted = m }
 
-// Mutated reports whether the bug is planted.
+// Mutated reports whether the planted bug m is enabled.
 func Mutated(m Mutant) bool { return planted == m }
 
-// MutantsBuilt says whether this binary can plant bugs.
+// MutantsBuilt is true if this binary can enable planted bugs.
 const MutantsBuilt = true

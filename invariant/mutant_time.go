@@ -1,14 +1,14 @@
 package invariant
 
-// The mutants of cluster time (rules T).
+// Mutants of cluster time (rules T).
 const (
-	ClockFromBound   Mutant = "ClockFromBound"   // after an outage cluster time continues where it stopped
-	OwnClockTrusted  Mutant = "OwnClockTrusted"  // the leader takes its own wall clock for the majority
-	ElectionIsOutage Mutant = "ElectionIsOutage" // a new leader starts from the wall clocks
-	JumpFollowed     Mutant = "JumpFollowed"     // a jump of the wall clocks is followed at once
-	StepEndsTTL      Mutant = "StepEndsTTL"      // a step of cluster time counts towards TTLs
-	StepEndsHolds    Mutant = "StepEndsHolds"    // holds lapse by a step of cluster time
+	ClockFromBound   Mutant = "ClockFromBound"   // after an outage, cluster time continues where it stopped
+	OwnClockTrusted  Mutant = "OwnClockTrusted"  // the leader uses its own wall clock instead of the majority's
+	ElectionIsOutage Mutant = "ElectionIsOutage" // a new leader restarts cluster time from the wall clocks
+	JumpFollowed     Mutant = "JumpFollowed"     // cluster time follows a jump of the wall clocks immediately
+	StepEndsTTL      Mutant = "StepEndsTTL"      // a step of cluster time counts toward TTLs
+	StepEndsHolds    Mutant = "StepEndsHolds"    // a step of cluster time expires GC holds
 	DoubtUnrecorded  Mutant = "DoubtUnrecorded"  // unverified periods are not recorded
-	LeadAccumulates  Mutant = "LeadAccumulates"  // a new leader takes the stored bound for its clock
-	WindowInherited  Mutant = "WindowInherited"  // a new leader grants at once, however far ahead the bound is
+	LeadAccumulates  Mutant = "LeadAccumulates"  // a new leader uses the stored timestamp bound as its clock
+	WindowInherited  Mutant = "WindowInherited"  // a new leader issues timestamps immediately, however far ahead the bound is
 )

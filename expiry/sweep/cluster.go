@@ -1,8 +1,10 @@
-// Package sweep decides what a sweeper of keys that expire does: which entries of the index are due, which keys go, and what becomes of the
-// entries. It has no clock and starts no goroutine: package expiry drives it on a cluster, the simulator on a simulated one.
+// Package sweep implements the logic of key expiration: which entries of the expiry index are due,
+// which keys to delete, and how to update the entries. It reads no clock and starts no goroutine.
+// Package expiry drives it on a real cluster, and the simulator on a simulated one.
 //
-// A Shard is swept by one caller at a time, and remembers how far it was swept. Several nodes may sweep the same shard at once, and each sweep may
-// end at any point: nothing goes because of what a sweep knew, but for what the commit checks.
+// A Shard remembers its progress and must be swept by one caller at a time. Several nodes may sweep
+// the same shard concurrently, and a sweep may stop at any point. This is safe because every key
+// deletion is conditional on the key's version, which the commit checks.
 package sweep
 
 import (
@@ -11,42 +13,48 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Cluster is what a sweep asks, and has do things. Every call may take long, and anything may happen meanwhile. Once nobody wants the sweep any
-// more all calls fail, and it ends soon.
+// Cluster is a sweep's interface to the cluster. Any call may take a long time, and the cluster may
+// change arbitrarily in the meantime. Once the sweep is canceled, all calls fail, so that it ends
+// quickly.
 type Cluster interface {
 	Times() Times
-	// Draw is a timestamp that the oracle gives now, for a read of a key.
+	// Draw obtains a fresh timestamp from the oracle by reading key.
 	Draw(key kv.Key) (kv.Timestamp, *kv.Error)
-	// Scan reads keys, limit at most.
+	// Scan returns up to limit rows in the span.
 	Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error)
-	// Commit makes several commits at once, and says what came of each within a time.
+	// Commit runs several commits concurrently and returns the result of each, waiting no longer
+	// than within.
 	Commit(all [][]kv.Write, within time.Duration) []*kv.Error
-	// Partition is where a key lies; 0: that is not known.
+	// Partition returns the partition that contains k, or 0 if it is unknown.
 	Partition(k kv.Key) kv.PartitionID
-	// Keyspaces are all that there are by the core's leader, and where their keys lie is known afterwards.
+	// Keyspaces returns all keyspaces according to the core's leader. It also refreshes the
+	// partition map that Partition uses.
 	Keyspaces() ([]kv.Keyspace, *kv.Error)
-	// Leases is the keyspace kv.KeyspaceLeases. The error is NotFound if there is none.
+	// Leases returns the keyspace kv.KeyspaceLeases, or a NotFound error if it does not exist.
 	Leases() (kv.Keyspace, *kv.Error)
-	// Revised asks that keyspace.
+	// Revised sends a request to the leases keyspace.
 	Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error)
-	// Removed hears of entries whose keys are gone, as of a timestamp.
+	// Removed is called with the entries whose keys were deleted, and the current timestamp.
 	Removed(entries []kv.Expiry, now kv.Timestamp)
-	// Unreadable hears, once, of an entry that nobody can read here: its key stays.
+	// Unreadable is called once for an entry that this binary cannot decode. The entry's key is not
+	// deleted.
 	Unreadable(entry []byte, why *kv.Error)
 }
 
-// TimedCluster is a Cluster that can ask the core's leader for cluster time. With any other Cluster,
-// and with a leader of an older release, keys expire by drawn timestamps alone.
+// TimedCluster is a Cluster that can query the core's leader for cluster time. With any other
+// Cluster, or with a leader that runs an older release, expiration is based only on the oracle's
+// timestamps.
 type TimedCluster interface {
 	Cluster
 	// ClusterTime returns nil if the leader runs an older release.
 	ClusterTime() (*kv.ClusterTime, *kv.Error)
 }
 
-// Times are all the times that a process knows.
+// Times holds a process's views of the current time.
 type Times struct {
-	Clock    kv.Instant   // its own
-	Observed kv.Timestamp // the newest one that came from the oracle
-	// Present is the oracle's time as far as the process can tell: it adds its own clock to Observed. 0: nothing was observed yet.
+	Clock    kv.Instant   // local clock
+	Observed kv.Timestamp // newest timestamp received from the oracle
+	// Present estimates the oracle's current time as Observed plus the local time elapsed since. It
+	// is 0 if no timestamp has been observed yet.
 	Present kv.Timestamp
 }

@@ -2,13 +2,13 @@ package sweep
 
 import "github.com/kvd-db/kvd/kv"
 
-// place is where a key lies; partition 0: it is not known.
+// location is the keyspace and partition of a key. The partition is 0 if it is unknown.
 type location struct {
 	keyspace  kv.KeyspaceID
 	partition kv.PartitionID
 }
 
-// group is entries whose keys lie in one partition.
+// group is a set of entries whose keys are in the same partition.
 type group struct {
 	location
 	entries []kv.Expiry
@@ -22,8 +22,9 @@ func (g *group) deletions() []kv.Write {
 	return writes
 }
 
-// group parts entries by partition, and leaves out what cannot be removed now. void are those about keys that are gone with their keyspace,
-// and all but the newest of several about one key.
+// group groups the due entries by partition and postpones those whose keys cannot be deleted now.
+// It separately returns the obsolete entries: those whose keyspace was dropped, and those
+// superseded by a newer entry for the same key.
 func (s *sweep) group(due []kv.Expiry) (groups []group, obsolete []kv.Expiry) {
 	newest := map[string]int{}
 	for i, e := range due {
@@ -53,7 +54,8 @@ func (s *sweep) group(due []kv.Expiry) (groups []group, obsolete []kv.Expiry) {
 	return groups, obsolete
 }
 
-// place finds a key. If nobody knows where it lies, all keyspaces are asked for, once in a sweep.
+// location returns the location of k. If it is unknown, location loads all keyspaces, unless this
+// sweep has already done so, and tries again.
 func (s *sweep) location(k kv.Key) location {
 	p := s.cluster.Partition(k)
 	if p == 0 && s.known == nil {
@@ -74,5 +76,6 @@ func (s *sweep) loadKeyspaces() {
 	}
 }
 
-// dropped reports whether there is no such keyspace any more. Only the core's leader can say that: a node may not have heard of a new one.
+// dropped reports whether the keyspace no longer exists. It relies on the list from the core's
+// leader, because the local node may not know about a new keyspace yet.
 func (s *sweep) dropped(id kv.KeyspaceID) bool { return s.known != nil && !s.known[id] }

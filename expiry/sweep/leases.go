@@ -8,16 +8,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// endedMax is how many ended leases a shard remembers; if there are more, it looks at all its leases.
+// endedMax limits the number of ended leases that a shard tracks. Beyond it, the next sweep checks
+// all of the shard's leases.
 const endedMax = 10_000
 
-// Ended are leases that have ended. The zero value has none.
+// Ended is a set of leases that have ended. The zero value is empty.
 type Ended struct {
 	leases map[kv.LeaseID]bool
-	all    bool // some were missed: all leases that entries name must be looked at
+	all    bool // some were missed, so every lease in the index must be checked
 }
 
-// Add adds a lease.
+// Add adds a lease to the set.
 func (e *Ended) Add(l kv.LeaseID) {
 	if e.leases == nil {
 		e.leases = map[kv.LeaseID]bool{}
@@ -27,28 +28,31 @@ func (e *Ended) Add(l kv.LeaseID) {
 	}
 }
 
-// Forget is for a while in which nobody listens.
+// Forget discards the set and records that ended leases may have been missed, so that the next
+// sweep checks all leases.
 func (e *Ended) Forget() { e.leases, e.all = nil, true }
 
-// Merge adds others.
+// Merge adds the leases in others to the set.
 func (e *Ended) Merge(others Ended) {
-	for l := range others.leases { // a set: the order does not matter
+	for l := range others.leases { // order does not matter for a set
 		e.Add(l)
 	}
 	e.all = e.all || others.all
 }
 
-// lateMax is how long after the end of a lease a key may still be written under it: the client had seen the lease before it sent the commit.
-// One that waits longer than usual for that is found by a look at the whole shard.
+// lateWriteMax is how long after a lease ends a key can normally still be written under it, by a
+// client that saw the lease before it sent the commit. A key whose commit takes even longer is
+// found by the next full scan of the shard.
 const lateWriteMax = kv.Instant(kv.RequestTimeoutDefault + time.Second)
 
-// secondLook is for leases that were looked at when they ended.
+// recheck schedules a second search for the keys of ended leases, to catch late writes.
 type recheck struct {
 	at    kv.Instant
 	ended Ended
 }
 
-// due is the leases whose keys are to be looked for now: those that have ended since the last time, and once more those of lateMax ago.
+// due returns the leases whose keys should be searched for now: those that have ended since the
+// last call, and those first searched for lateWriteMax ago.
 func (x *Shard) due(now kv.Instant) (all Ended) {
 	if x.ended.all || len(x.ended.leases) > 0 {
 		x.rechecks = append(x.rechecks, recheck{now.Add(time.Duration(lateWriteMax)), x.ended})
@@ -62,10 +66,11 @@ func (x *Shard) due(now kv.Instant) (all Ended) {
 	return all
 }
 
-// Follower hears which leases have ended: their marks are deleted with them.
+// Follower detects ended leases by following the deletions of their marker keys, which are deleted
+// together with the leases.
 type Follower struct {
 	keyspace kv.KeyspaceID
-	upTo     kv.Revision // all changes up to it were heard of; 0: none yet
+	upTo     kv.Revision // revision up to which changes were processed; initially 0
 }
 
 // Follow returns the leases that have ended since the last call.
@@ -82,7 +87,8 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	marks := kv.Keys{Key: index.FullKey(start), End: index.FullKey(end)}
 	for f.upTo != 0 {
 		a, err := c.Revised(index, &kv.Revised{Changes: &kv.Changes{Keys: marks, After: f.upTo}})
-		if err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Limit) { // these changes will never come
+		// These changes cannot be retrieved, so restart from the current revision.
+		if err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Limit) {
 			f.upTo = 0
 			break
 		}
@@ -108,7 +114,7 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	return ended
 }
 
-// leased removes the keys of leases that have ended.
+// sweepLeases deletes the keys of leases that have ended.
 func (s *sweep) sweepLeases(whole bool) *kv.Error {
 	ended := s.due(s.cluster.Times().Clock)
 	if ended.all || whole {
@@ -123,7 +129,8 @@ func (s *sweep) sweepLeases(whole bool) *kv.Error {
 	return nil
 }
 
-// everyLease looks at all leases that entries name.
+// sweepAllLeases checks every lease that has entries in the shard, and deletes the keys of those
+// that have ended.
 func (s *sweep) sweepAllLeases() (err *kv.Error) {
 	defer func() {
 		if err != nil {
@@ -155,7 +162,9 @@ func (s *sweep) sweepAllLeases() (err *kv.Error) {
 func (s *sweep) over(l kv.LeaseID) (bool, *kv.Error) {
 	index, err := s.cluster.Leases()
 	if err != nil {
-		if err.Kind == kv.NotFound { // it was dropped: the next one, which has none of its leases, will settle it
+		// The leases keyspace was dropped. Once it is recreated without the old leases, they will
+		// count as ended.
+		if err.Kind == kv.NotFound {
 			err = nil
 		}
 		return false, err

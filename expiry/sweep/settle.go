@@ -8,18 +8,21 @@ import (
 )
 
 const (
-	// commitsMax is how many commits of a sweep are under way at most.
+	// commitsMax limits the number of in-flight commits of a sweep.
 	commitsMax = 16
-	// commitPatience is how long they may take.
+	// commitTimeout limits the duration of a set of commits.
 	commitTimeout = 5 * time.Second
-	// misfiledMin is how long before its time an entry is filed again, and not looked at until then.
+	// misfiledMin is how early an entry must have come due to be moved to its correct position in
+	// the index, where sweeps skip it until then.
 	misfiledMin = time.Second
-	// clockMargin is added to every TTL. It covers the drift that cluster time follows without a
-	// record, and the age of the clock from which the key's timestamp was drawn (rule T6).
+	// clockMargin is added to every TTL. It covers the drift that cluster time follows without
+	// recording a step, and the staleness of the clock reading behind the key's timestamp (rule
+	// T6).
 	clockMargin = kv.ClockDriftMax + 100*time.Millisecond
 )
 
-// settle removes the keys whose time is over, and the entries that are done with. An error is about the index.
+// settle deletes the expired keys among entries, and then deletes or moves their index entries. It
+// does not report failures to delete keys, which a later sweep retries.
 func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	if len(entries) == 0 {
 		return nil
@@ -30,12 +33,14 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	}
 	now, misfiled := clock.Now, kv.MakeTimestamp(misfiledMin.Milliseconds(), 0)
 	var due []kv.Expiry
-	var changes []kv.Write // of the index
-	// A faulty client can write two entries that belong in the same place, and a commit with a key twice would always be refused.
+	var changes []kv.Write // changes to the index
+	// A faulty client can write two entries that move to the same index key, and a commit that
+	// writes a key twice is always rejected.
 	refiled := map[string]bool{}
 	for _, e := range entries {
 		switch end := clock.End(&e); {
-		case e.Lease != 0, end <= now: // only the entries of ended leases are settled
+		case e.Lease != 0, end <= now:
+			// Entries with a lease are passed here only after the lease has ended.
 			due = append(due, e)
 		case end > now+misfiled && end > e.Due:
 			changes = append(changes, s.drop(&e))
@@ -57,14 +62,16 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	return s.cluster.Commit([][]kv.Write{changes}, commitTimeout)[0]
 }
 
-// drop deletes an entry. Nobody writes the same one again, so it needs no condition.
+// drop returns a write that deletes an index entry. It needs no condition, because the same entry
+// is never written again.
 func (s *sweep) drop(e *kv.Expiry) kv.Write {
 	key, _ := e.Encode()
 	return kv.Write{Kind: kv.WriteDelete, Key: s.index.FullKey(key)}
 }
 
-// clock returns the time by which entries are judged. Timestamps will not do if there is a choice:
-// they are ahead after a change of the core's leader, and do not show the steps of cluster time.
+// clock returns the time against which expiration is checked. It prefers cluster time to
+// timestamps, because timestamps run ahead after a change of the core's leader and do not reveal
+// steps of cluster time.
 func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 	t := s.cluster.Times()
 	if c, ok := s.cluster.(TimedCluster); ok {
@@ -84,8 +91,9 @@ func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 	return &kv.ClusterTime{Now: now}, err
 }
 
-// remove deletes the keys of entries that still have the entries' versions, and returns the entries that are done with. All keys of a
-// partition go in one commit. If one of them has another version by now, nothing has gone, and each half is tried.
+// remove deletes each entry's key if it still has the entry's version, and returns the entries that
+// are no longer needed. It deletes all keys of a partition in one commit. If any key has changed,
+// that commit has no effect, and remove retries each half of it separately.
 func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 	groups, done := s.group(due)
 	end := s.cluster.Times().Clock.Add(commitTimeout)
@@ -104,7 +112,7 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 			case err.Kind == kv.Expectation && len(g.entries) > 1:
 				half := len(g.entries) / 2
 				groups = append(groups, group{g.location, g.entries[:half]}, group{g.location, g.entries[half:]})
-			case err.Kind == kv.Expectation: // it was written again, or deleted
+			case err.Kind == kv.Expectation: // the key was rewritten or deleted
 				done = append(done, g.entries...)
 			default:
 				s.postpone(g)
@@ -115,7 +123,8 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 	return done
 }
 
-// keep leaves entries for the next sweep; this one tries nothing more in their partition.
+// postpone leaves the entries for the next sweep, and makes this sweep skip their partition from
+// now on.
 func (s *sweep) postpone(g group) {
 	s.failed[g.location] = true
 	for _, e := range g.entries {

@@ -7,31 +7,32 @@ import (
 )
 
 const (
-	// pageEntries is how many entries of a shard are dealt with together.
+	// pageEntries is the number of index entries processed in one batch.
 	pageEntries = 512
-	// lookBack is how far before the place where the last sweep ended the next one begins: clients are wrong about the time of a commit by
-	// a second at most, and what was committed a moment ago may not have been seen.
+	// lookBack is how far each sweep overlaps the previous one. Clients misjudge the time of a
+	// commit by up to a second, and the previous sweep may have missed very recent commits.
 	lookBack = 3 * time.Second
-	// wholeEvery is the time from one look at a whole shard to the next.
+	// fullScanInterval is the interval between full scans of a shard.
 	fullScanInterval = 5 * time.Minute
-	// unreadableMax is how many entries that cannot be read are told of.
+	// unreadableMax limits the number of undecodable entries that are reported.
 	unreadableMax = 100
 )
 
-// Shard is a part of the index, and how far it was swept.
+// Shard is one part of the expiry index, together with the progress of its sweeps.
 type Shard struct {
 	No       uint8
-	ended    Ended     // leases that have ended, whose keys may still be there
-	rechecks []recheck // in the order of their time
-	// low: before it there is nothing left to do, but for what was filed wrongly.
+	ended    Ended     // ended leases that may still have keys
+	rechecks []recheck // in time order
+	// low is the due time before which all entries have been processed, except for misfiled ones.
 	low     kv.Timestamp
-	whole   kv.Instant // of the last look at all
-	scanned bool       // there was one
-	// unreadable are entries that were told of.
+	whole   kv.Instant // time of the last full scan
+	scanned bool       // whether a full scan has completed
+	// unreadable holds the undecodable entries that were already reported.
 	unreadable map[string]bool
 }
 
-// Sweep deals with all that is due. ended are the leases that have ended since the last sweep.
+// Sweep processes all entries that are due. ended holds the leases that have ended since the last
+// sweep.
 func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	x.ended.Merge(ended)
 	t := c.Times()
@@ -53,22 +54,22 @@ func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	return nil
 }
 
-// back is a timestamp some time before another.
+// subtract returns the timestamp d before t, or 0 if that would underflow.
 func subtract(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return t - min(t, kv.MakeTimestamp(d.Milliseconds(), 0))
 }
 
-// sweep is one sweep of a shard.
+// sweep holds the state of one sweep of a shard.
 type sweep struct {
 	*Shard
 	cluster Cluster
 	index   kv.Keyspace
-	low     kv.Timestamp           // the least Due of the entries that stay
-	failed  map[location]bool      // their keys cannot be removed now
-	known   map[kv.KeyspaceID]bool // all keyspaces that there are; nil: not asked for yet
+	low     kv.Timestamp           // earliest Due among the remaining entries
+	failed  map[location]bool      // partitions whose keys cannot be deleted now
+	known   map[kv.KeyspaceID]bool // all existing keyspaces; nil until loaded
 }
 
-// all deals with all entries between two keys of the index.
+// all processes all index entries from start up to end.
 func (s *sweep) all(start, end []byte) *kv.Error {
 	for start != nil {
 		entries, next, err := s.page(start, end, pageEntries)
@@ -83,8 +84,8 @@ func (s *sweep) all(start, end []byte) *kv.Error {
 	return nil
 }
 
-// page reads entries from a key of the index on; next is where to go on, nil at the end. What cannot be read is left alone: it may come from a
-// newer kvd.
+// page reads up to limit index entries from start. next is the key at which to continue, or nil at
+// the end. Undecodable entries are left in place, because a newer kvd may have written them.
 func (s *sweep) page(start, end []byte, limit int) (entries []kv.Expiry, next []byte, err *kv.Error) {
 	rows, err := s.cluster.Scan(kv.Span{Start: s.index.FullKey(start), End: s.index.FullKey(end)}, limit)
 	if err != nil {
@@ -105,7 +106,7 @@ func (s *sweep) page(start, end []byte, limit int) (entries []kv.Expiry, next []
 	return entries, next, nil
 }
 
-// skip tells of an entry that cannot be read, unless that was done.
+// skip reports an undecodable entry, unless it was already reported or unreadableMax is reached.
 func (s *sweep) skip(key []byte, why *kv.Error) {
 	if s.unreadable[string(key)] || len(s.unreadable) >= unreadableMax {
 		return
