@@ -21,9 +21,9 @@ import (
 
 // streams are where data and talk go, and which of them a person looks at.
 type streams struct {
-	in                   io.Reader
-	out, err             io.Writer
-	inTTY, outTTY, ttErr bool
+	in                    io.Reader
+	out, err              io.Writer
+	inTTY, outTTY, errTTY bool
 }
 
 // mode is how commands come in.

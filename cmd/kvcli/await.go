@@ -27,21 +27,21 @@ type progress struct {
 
 // await looks until something is done, however long that takes while it gets somewhere. What is left goes to standard error when it
 // changes. goesOn tells what holds if the wait ends early.
-func (c *invocation) await(cmd *cobra.Command, goesOn string, look func(context.Context, store.Store) (progress, error)) error {
-	patience := max(stallDefault, c.globals.timeout)
+func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(context.Context, store.Store) (progress, error)) error {
+	waitLimit := max(stallDefault, c.globals.timeout)
 	if cmd.Flags().Changed("timeout") {
-		patience = c.globals.timeout
+		waitLimit = c.globals.timeout
 	}
 	moved, said, saidAt := time.Now(), "", time.Time{}
 	for {
 		var p progress
 		err := c.withStore(cmd, func(ctx context.Context, s store.Store) (err error) {
-			p, err = look(ctx, s)
+			p, err = poll(ctx, s)
 			return err
 		})
 		switch {
 		case cmd.Context().Err() != nil:
-			c.say(goesOn)
+			c.printNotice(exitNotice)
 			return cmd.Context().Err()
 		case transient(err):
 			p = progress{text: kv.AsError(err).Message}
@@ -50,11 +50,11 @@ func (c *invocation) await(cmd *cobra.Command, goesOn string, look func(context.
 		}
 		if p.moving {
 			moved = time.Now()
-		} else if time.Since(moved) >= patience {
-			return kv.Errorf(kv.Timeout, "nothing has moved for %v: %s; %s", patience, p.text, goesOn)
+		} else if time.Since(moved) >= waitLimit {
+			return kv.Errorf(kv.Timeout, "nothing has moved for %v: %s; %s", waitLimit, p.text, exitNotice)
 		}
 		if p.text != said && time.Since(saidAt) >= time.Second {
-			c.say(p.text)
+			c.printNotice(p.text)
 			said, saidAt = p.text, time.Now()
 		}
 		pause(cmd.Context(), pollEvery)
@@ -68,7 +68,7 @@ func transient(err error) bool {
 }
 
 // say writes a line of talk, which may quote the cluster.
-func (c *invocation) say(text string) {
+func (c *invocation) printNotice(text string) {
 	fmt.Fprintf(c.app.err, "%s\n", output.Harmless([]byte(text)))
 }
 

@@ -150,7 +150,7 @@ func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
 	}
 	b.options.Timeout = b.globals.timeout
 	b.options.Note = b.warn
-	if b.app.ttErr {
+	if b.app.errTTY {
 		b.options.Progress = b.show
 	}
 	return nil

@@ -102,7 +102,7 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	if err := o.WithDefaults().Validate(); err != nil {
 		return err
 	}
-	if err := c.checkDials(cmd.Flags(), o.Workload); err != nil {
+	if err := c.checkWorkloadFlags(cmd.Flags(), o.Workload); err != nil {
 		return err
 	}
 	o.Observe.Progress = func(p bench.Progress) { fmt.Fprintln(c.app.err, p) }
@@ -167,7 +167,7 @@ func denied(res *bench.Result) error {
 }
 
 // benchDials are the flags that only some workloads have a use for.
-var benchDials = map[string]func(workload string) bool{
+var workloadFlags = map[string]func(workload string) bool{
 	"accounts":    func(w string) bool { return w == "bank" },
 	"audit-stale": func(w string) bool { return w == "bank" },
 	"keys":        func(w string) bool { return w != "bank" },
@@ -180,9 +180,9 @@ var benchDials = map[string]func(workload string) bool{
 
 // checkDials refuses a zero that would be taken for the default, and says which flags have no use. It
 // is for options that are valid else: of a workload that does not exist no flag has a use.
-func (c *invocation) checkDials(f *pflag.FlagSet, workload string) (err error) {
+func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err error) {
 	f.Visit(func(x *pflag.Flag) {
-		if used := benchDials[x.Name]; used != nil && !used(workload) {
+		if used := workloadFlags[x.Name]; used != nil && !used(workload) {
 			fmt.Fprintf(c.app.err, "--%s has no use in the workload %s\n", x.Name, workload)
 			return
 		}

@@ -78,18 +78,18 @@ func (m *mixFlags) read(c *invocation, f *pflag.FlagSet, o *bench.Options) error
 		fmt.Fprintf(c.app.err, "these properties have no use here: %s\n", strings.Join(unused, " "))
 	}
 	o.Workload, o.Mix = file.Workload, file.Mix
-	unlessGiven(f, &o.Keys, file.Keys, "keys")
-	unlessGiven(f, &o.ValueBytes, file.ValueBytes, "value-bytes")
-	unlessGiven(f, &o.Workers, file.Workers, "workers")
-	unlessGiven(f, &o.Rate, file.Rate, "rate")
-	unlessGiven(f, &o.Ordered, file.Ordered, "ordered")
-	unlessGiven(f, &o.Duration, file.Duration, "duration")
-	unlessGiven(f, &o.Operations, file.Operations, "operations", "duration")
+	setUnlessFlagged(f, &o.Keys, file.Keys, "keys")
+	setUnlessFlagged(f, &o.ValueBytes, file.ValueBytes, "value-bytes")
+	setUnlessFlagged(f, &o.Workers, file.Workers, "workers")
+	setUnlessFlagged(f, &o.Rate, file.Rate, "rate")
+	setUnlessFlagged(f, &o.Ordered, file.Ordered, "ordered")
+	setUnlessFlagged(f, &o.Duration, file.Duration, "duration")
+	setUnlessFlagged(f, &o.Operations, file.Operations, "operations", "duration")
 	return nil
 }
 
 // unlessGiven takes what a file says, if it says anything and none of the flags was given.
-func unlessGiven[T comparable](f *pflag.FlagSet, option *T, value T, flags ...string) {
+func setUnlessFlagged[T comparable](f *pflag.FlagSet, option *T, value T, flags ...string) {
 	if !slices.ContainsFunc(flags, f.Changed) {
 		*option = cmp.Or(value, *option)
 	}

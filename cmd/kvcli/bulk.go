@@ -99,7 +99,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	})
 	meter.clear()
 	c.note = plural(sum.Keys-sum.Replaced.Rows, "key")
-	c.tellReplaced(sum)
+	c.reportReplaced(sum)
 	if printErr := c.one(summaryRecord(sum, verb), ""); err == nil {
 		err = printErr
 	}
@@ -110,7 +110,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 }
 
 // tellReplaced warns that an import has left fewer keys than it had rows.
-func (c *invocation) tellReplaced(s transfer.Summary) {
+func (c *invocation) reportReplaced(s transfer.Summary) {
 	r := s.Replaced
 	if r.Rows > 0 {
 		fmt.Fprintf(c.app.err, "%s replaced by a later row with the same key, such as %s: %s left %s\n",
@@ -148,7 +148,7 @@ type progressMeter struct {
 }
 
 func (c *invocation) progressMeter(verb string) *progressMeter {
-	if !c.app.ttErr {
+	if !c.app.errTTY {
 		return &progressMeter{}
 	}
 	return &progressMeter{w: c.app.err, verb: verb}

@@ -34,9 +34,9 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
-		c.say("warning: this read by time may miss writes: the core's leader did not confirm cluster time in time")
+		c.printNotice("warning: this read by time may miss writes: the core's leader did not confirm cluster time in time")
 	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read reports other errors
-		c.say("warning: this read by time may miss writes: " + kv.AsError(err).Message)
+		c.printNotice("warning: this read by time may miss writes: " + kv.AsError(err).Message)
 	}
 }
 

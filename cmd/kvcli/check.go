@@ -58,7 +58,7 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 			if err != nil {
 				return errors.Join(l.Close(), fmt.Errorf("partition %d: %w", id, err))
 			}
-			d, m := judge(a, replicasWanted(t))
+			d, m := compareDigests(a, replicasWanted(t))
 			if err := l.Row(checkRecord(a, d, m)); err != nil {
 				return err
 			}
@@ -78,7 +78,7 @@ func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, t
 	if err != nil || len(a.Digests) <= wanted {
 		return a, err
 	}
-	if differs, missing := judge(a, wanted); differs != nil || missing == nil {
+	if differs, missing := compareDigests(a, wanted); differs != nil || missing == nil {
 		return a, nil
 	}
 	touch()
@@ -126,13 +126,13 @@ func checkRecord(a *kv.CheckAnswer, differs, missing error) output.Record {
 }
 
 // judge says how replicas differ, and which of them were not compared though they should be there.
-func judge(a *kv.CheckAnswer, wanted int) (differs, missing error) {
+func compareDigests(a *kv.CheckAnswer, wanted int) (differs, missing error) {
 	var first *kv.ReplicaDigest
-	var compared, silent []string
+	var compared, unresponsive []string
 	for i := range a.Digests {
 		d := &a.Digests[i]
 		if d.Missing {
-			silent = append(silent, fmt.Sprint(d.Node))
+			unresponsive = append(unresponsive, fmt.Sprint(d.Node))
 			continue
 		}
 		compared = append(compared, fmt.Sprint(d.Node))
@@ -146,8 +146,8 @@ func judge(a *kv.CheckAnswer, wanted int) (differs, missing error) {
 	}
 	only := fmt.Sprintf("only the replicas on %s were compared", nodesNamed(compared))
 	switch {
-	case len(silent) > 0:
-		missing = kv.Errorf(kv.Unavailable, "partition %d: %s did not answer, and was not compared: %s", a.Partition, nodesNamed(silent), only)
+	case len(unresponsive) > 0:
+		missing = kv.Errorf(kv.Unavailable, "partition %d: %s did not answer, and was not compared: %s", a.Partition, nodesNamed(unresponsive), only)
 	case len(compared) < wanted:
 		missing = kv.Errorf(kv.Unavailable, "partition %d has %s, and %d are wanted: %s", a.Partition, plural(int64(len(compared)), "replica"), wanted, only)
 	case differs == nil && !a.Equal:

@@ -76,7 +76,7 @@ func TestKeyspaces(t *testing.T) {
 func TestDropAsksAPerson(t *testing.T) {
 	for answer, code := range map[string]int{"default\n": exitOK, "defualt\n": exitUsage, "": exitUsage} {
 		a := newTestApp(answer)
-		a.inTTY, a.ttErr = true, true
+		a.inTTY, a.errTTY = true, true
 		if _, talk, got := a.run("keyspace", "drop", "default"); got != code || !strings.Contains(talk, "will be lost") {
 			t.Errorf("the answer %q: exit code %d, want %d: %s", answer, got, code, talk)
 		}
@@ -128,15 +128,15 @@ func TestCluster(t *testing.T) {
 	if got := a.must(t, "partitions", "-o", "table"); !strings.Contains(got, "CLOSED AGE") || !strings.Contains(got, "200ms       1=0s 2=200ms 3=\n") {
 		t.Errorf("partitions as a table:\n%s", got)
 	}
-	for _, silent := range []string{"status", "node-status"} {
+	for _, unresponsive := range []string{"status", "node-status"} {
 		a.fake.FailWith(func(op string, _ []byte) error {
-			if op == silent {
+			if op == unresponsive {
 				return kv.Errorf(kv.Unavailable, "it does not answer")
 			}
 			return nil
 		})
 		if got := a.must(t, "partitions"); !strings.Contains(got, `"closed_age_ms":null,"closed":[{"node":1,"age_ms":null}`) {
-			t.Errorf("partitions when %s fails: %s", silent, got)
+			t.Errorf("partitions when %s fails: %s", unresponsive, got)
 		}
 	}
 	a.fake.FailWith(nil)

@@ -51,7 +51,7 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
 			keys = append(keys, keysOf(s.Scan(ctx, r))...)
 		}
-		return c.spell(keys, partial)
+		return c.formatCandidates(keys, partial)
 	})
 }
 
@@ -93,7 +93,7 @@ func keysOf(pairs iter.Seq2[store.Pair, error]) (keys [][]byte) {
 
 // spell writes keys as they continue what is typed, all in one notation: an editor puts in what they have in common. A shell would take
 // quotes away, so there only keys are offered that need none.
-func (c *invocation) spell(keys [][]byte, partial string) (words []string) {
+func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []string) {
 	needsQuotes := func(key []byte) bool { return literal.Format(key) != string(key) }
 	quoted := c.app.mode != modeOnce && (strings.HasPrefix(partial, `"`) || partial != "" && slices.ContainsFunc(keys, needsQuotes))
 	for _, key := range keys {

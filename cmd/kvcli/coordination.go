@@ -233,10 +233,10 @@ func (c *invocation) followMembers(ctx context.Context, group string) error {
 }
 
 // hold takes something, says so, and keeps it until the command is interrupted. patience is for how long it is waited for.
-func (c *invocation) hold(ctx context.Context, what string, patience func(context.Context) (context.Context, context.CancelFunc),
+func (c *invocation) hold(ctx context.Context, what string, waitLimit func(context.Context) (context.Context, context.CancelFunc),
 	take func(context.Context, store.Store) (store.Held, error), record func(store.Held) output.Record,
 ) error {
-	h, err := c.take(ctx, patience, take)
+	h, err := c.take(ctx, waitLimit, take)
 	if err != nil {
 		return err
 	}
@@ -247,12 +247,12 @@ func (c *invocation) hold(ctx context.Context, what string, patience func(contex
 	case <-h.Lost:
 		return lostError(what)
 	case <-ctx.Done():
-		return c.letGo(ctx, h)
+		return c.releaseHeld(ctx, h)
 	}
 }
 
 // take connects, which may take --timeout, and then takes something.
-func (c *invocation) take(ctx context.Context, patience func(context.Context) (context.Context, context.CancelFunc),
+func (c *invocation) take(ctx context.Context, waitLimit func(context.Context) (context.Context, context.CancelFunc),
 	take func(context.Context, store.Store) (store.Held, error),
 ) (store.Held, error) {
 	connecting, cancel := c.within(ctx)
@@ -262,14 +262,14 @@ func (c *invocation) take(ctx context.Context, patience func(context.Context) (c
 	if err != nil {
 		return store.Held{}, err
 	}
-	waiting, cancel := patience(ctx)
+	waiting, cancel := waitLimit(ctx)
 	defer cancel()
 	h, err := take(waiting, s)
 	return h, cause(waiting, err)
 }
 
 // letGo gives something back, though the command was interrupted, unless it is lost: then the cluster may be out of reach.
-func (c *invocation) letGo(ctx context.Context, h store.Held) error {
+func (c *invocation) releaseHeld(ctx context.Context, h store.Held) error {
 	select {
 	case <-h.Lost:
 		return nil

@@ -86,11 +86,11 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		}
 	}
 	w := &dutyWait{duty: duty, node: n, once: f.noWait || f.undo}
-	goesOn := fmt.Sprintf("node %d stays %v until kvcli %s %d --undo", id, duty, cmd.Name(), id)
+	exitNotice := fmt.Sprintf("node %d stays %v until kvcli %s %d --undo", id, duty, cmd.Name(), id)
 	if duty == kv.DutyRemoved {
-		goesOn = fmt.Sprintf("node %d is removed, and its replicas are made anew as soon as they can be", id)
+		exitNotice = fmt.Sprintf("node %d is removed, and its replicas are made anew as soon as they can be", id)
 	}
-	if err := c.await(cmd, goesOn, w.look); err != nil {
+	if err := c.await(cmd, exitNotice, w.poll); err != nil {
 		return err
 	}
 	return c.one(output.Record{
@@ -110,7 +110,7 @@ type dutyWait struct {
 	once bool
 }
 
-func (w *dutyWait) look(ctx context.Context, s store.Store) (progress, error) {
+func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 	before, id := w.node, w.node.Info.ID
 	n, err := findNode(ctx, s, fmt.Sprint(id))
 	if kv.KindOf(err) == kv.NotFound { // removed, and forgotten since

@@ -31,7 +31,7 @@ func newOperators(c *invocation) *cobra.Command {
 					}
 				}
 				if len(all) == 0 && c.format == output.Table {
-					c.say("nothing moves or splits now; kvcli events shows what did")
+					c.printNotice("nothing moves or splits now; kvcli events shows what did")
 				}
 				return c.listed(l)
 			})
@@ -94,7 +94,7 @@ func (c *invocation) printEvents(cmd *cobra.Command, l *output.List, q *kv.Event
 		}
 		for _, e := range all {
 			if q.After != 0 && e.Seq > q.After+1 {
-				c.say(fmt.Sprintf("events %d to %d are not kept any more", q.After+1, e.Seq-1))
+				c.printNotice(fmt.Sprintf("events %d to %d are not kept any more", q.After+1, e.Seq-1))
 			}
 			if err := l.Row(eventRecord(e)); err != nil {
 				return err
@@ -116,7 +116,7 @@ func (c *invocation) followEvents(cmd *cobra.Command, l *output.List, after uint
 		case err != nil && !transient(err):
 			return err
 		case err != nil && answered:
-			c.say("waiting for the cluster: " + kv.AsError(err).Message)
+			c.printNotice("waiting for the cluster: " + kv.AsError(err).Message)
 		}
 		answered = err == nil
 	}

@@ -61,10 +61,10 @@ func explain(err error) string {
 			return ' '
 		}
 		return r
-	}, string(output.Harmless([]byte(sentence(err)))))
+	}, string(output.Harmless([]byte(errorText(err)))))
 }
 
-func sentence(err error) string {
+func errorText(err error) string {
 	var e *kv.Error
 	if !errors.As(err, &e) {
 		return err.Error()

@@ -320,7 +320,7 @@ that up, kvcli status says so, and force-drop ends the wait.`,
 // confirm has a person type the name, or the number, of what is about to be lost. Elsewhere than on a
 // terminal --yes is needed.
 func (c *invocation) confirm(what, label, name, done string) error {
-	if !c.app.inTTY || !c.app.ttErr || c.app.mode == modeScript {
+	if !c.app.inTTY || !c.app.errTTY || c.app.mode == modeScript {
 		return usage("%s would be lost: add --yes if that is meant", what)
 	}
 	question := fmt.Sprintf("%s will be lost; type its %s to go on: ", output.Harmless([]byte(what)), label)

@@ -111,7 +111,7 @@ func (e *fakeEditor) Close() error         { e.closed = true; return nil }
 func TestPrompt(t *testing.T) {
 	ed := &fakeEditor{lines: []string{"put k \"a b\"", " put secret v", "get k -o raw", "get none", "^C", "use other", "", "# comment", "get \"open", "put k -", "keyspace drop default", "wrong", "exit", "put never v"}}
 	a := newTestApp("")
-	a.inTTY, a.outTTY, a.ttErr = true, true, true
+	a.inTTY, a.outTTY, a.errTTY = true, true, true
 	a.edit = func(c lineCompleter) (editor, error) { ed.complete = c; return ed, nil }
 	out, talk, code := a.run()
 	if code != 0 || !ed.closed {

@@ -55,7 +55,7 @@ func newLock(c *invocation) *cobra.Command {
 				return usage("--kill-after %v: it must be 0 or more", killAfter)
 			}
 			args = c.texts(args)
-			patience := func(ctx context.Context) (context.Context, context.CancelFunc) {
+			waitLimit := func(ctx context.Context) (context.Context, context.CancelFunc) {
 				if wait == 0 {
 					return context.WithCancel(ctx)
 				}
@@ -64,7 +64,7 @@ func newLock(c *invocation) *cobra.Command {
 			take := func(ctx context.Context, s store.Store) (store.Held, error) { return s.Lock(ctx, args[0], ttl) }
 			what := "the lock " + args[0]
 			if len(args) == 1 {
-				return c.hold(cmd.Context(), what, patience, take, func(h store.Held) output.Record {
+				return c.hold(cmd.Context(), what, waitLimit, take, func(h store.Held) output.Record {
 					return output.Record{{Name: "name", Value: args[0]}, {Name: "token", Value: h.Token}}
 				})
 			}
@@ -72,7 +72,7 @@ func newLock(c *invocation) *cobra.Command {
 			if err != nil {
 				return usage("%v", err)
 			}
-			h, err := c.take(cmd.Context(), patience, take)
+			h, err := c.take(cmd.Context(), waitLimit, take)
 			if err != nil {
 				return err
 			}
@@ -133,15 +133,15 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 		}
 		return lostError(what)
 	case err == nil:
-		err = programEnd(j.Args[0], r.Status)
+		err = programExitError(j.Args[0], r.Status)
 	case errors.As(err, new(*os.PathError)):
 		err = usage("%v", err)
 	}
-	return cmp.Or(err, c.letGo(ctx, h))
+	return cmp.Or(err, c.releaseHeld(ctx, h))
 }
 
 // programEnd is the end of a program as an error of this one: its exit code, or 128 and the signal that has ended it, as shells have it.
-func programEnd(name string, status syscall.WaitStatus) error {
+func programExitError(name string, status syscall.WaitStatus) error {
 	code := status.ExitStatus()
 	if status.Signaled() {
 		code = 128 + int(status.Signal())

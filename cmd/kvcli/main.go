@@ -25,7 +25,7 @@ func main() {
 	a := &app{
 		streams: streams{
 			in: os.Stdin, out: os.Stdout, err: os.Stderr,
-			inTTY: isTerminal(os.Stdin), outTTY: isTerminal(os.Stdout), ttErr: isTerminal(os.Stderr),
+			inTTY: isTerminal(os.Stdin), outTTY: isTerminal(os.Stdout), errTTY: isTerminal(os.Stderr),
 		},
 		args:     os.Args,
 		defaults: defaultsOf(os.Getenv),

@@ -41,7 +41,7 @@ func newMoveReplica(c *invocation) *cobra.Command {
 			if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return m.check(ctx, s, from, to) }); err != nil {
 				return err
 			}
-			if err := c.await(cmd, "the move may go on: kvcli operators shows it", m.look); err != nil {
+			if err := c.await(cmd, "the move may go on: kvcli operators shows it", m.poll); err != nil {
 				return err
 			}
 			return c.one(output.Record{{Name: "partition", Value: uint64(p)}, {Name: "from", Value: uint64(m.from)}, {Name: "to", Value: uint64(m.to)}}, "partition")
@@ -113,7 +113,7 @@ func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Rol
 }
 
 // look asks for the move again until it is done: the leader that has taken it on may be gone.
-func (m *replicaMove) look(ctx context.Context, s store.Store) (progress, error) {
+func (m *replicaMove) poll(ctx context.Context, s store.Store) (progress, error) {
 	var refused error
 	if !m.answered {
 		step, cancel := context.WithTimeout(ctx, m.step)

@@ -65,7 +65,7 @@ func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, s store
 	defer cancel()
 	switch t, err = c.topology(soon, cmd, s.Placement); {
 	case err == nil:
-		return t, askClosed(ctx, s), nil, nil
+		return t, fetchClosedAges(ctx, s), nil, nil
 	case t == nil || !t.Stale:
 		return nil, nil, nil, err
 	}
@@ -110,7 +110,7 @@ type closedAges map[replicaOn]time.Duration
 const closedTimeout = 2 * time.Second
 
 // askClosed asks all nodes that live. Who does not answer is left out: that is no error here.
-func askClosed(ctx context.Context, s store.Store) closedAges {
+func fetchClosedAges(ctx context.Context, s store.Store) closedAges {
 	ctx, cancel := context.WithTimeout(ctx, closedTimeout)
 	defer cancel()
 	st, err := s.Status(ctx)

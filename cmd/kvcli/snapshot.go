@@ -48,7 +48,7 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 	if err != nil {
 		return cause(opening, err)
 	}
-	if err := c.sayLeftOut(file); err != nil {
+	if err := c.reportNotImported(file); err != nil {
 		return err
 	}
 	h.End = c.endImport(revisions, retryFor)
@@ -87,7 +87,7 @@ func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 }
 
 // sayLeftOut names what the file has beside keys and leases.
-func (c *invocation) sayLeftOut(file *etcdfile.File) error {
+func (c *invocation) reportNotImported(file *etcdfile.File) error {
 	o, err := file.Others()
 	if err != nil {
 		return err

@@ -120,7 +120,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
 	read := func() items { return s.read(in, encoding, prefix) }
 	if s.jsonl == "" { // of lines of JSON, those before a bad one have always been written
-		if err := rehearse(cmd.Context(), in, read); err != nil {
+		if err := validateInput(cmd.Context(), in, read); err != nil {
 			closer()
 			return nil, nil, err
 		}
@@ -156,7 +156,7 @@ func (c *invocation) openInput(name string) (in io.Reader, closer func(), err er
 }
 
 // rehearse reads all of what can be read twice, so that a file which is refused changes nothing.
-func rehearse(ctx context.Context, in io.Reader, read func() items) error {
+func validateInput(ctx context.Context, in io.Reader, read func() items) error {
 	f, ok := in.(*os.File)
 	if !ok {
 		return nil

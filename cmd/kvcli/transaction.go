@@ -41,10 +41,10 @@ func newBegin(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := c.inLines(); err != nil {
+			if err := c.requirePromptOrScript(); err != nil {
 				return err
 			}
-			if err := c.giveUp(cmd.Context()); err != nil {
+			if err := c.discardFailed(cmd.Context()); err != nil {
 				return err
 			}
 			if b != (store.Bound{}) {
@@ -84,7 +84,7 @@ func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 }
 
 // inLines refuses what needs a line before or after it.
-func (c *invocation) inLines() error {
+func (c *invocation) requirePromptOrScript() error {
 	if c.app.mode == modeOnce {
 		return usage("a transaction lives in a prompt or a script: start kvcli alone, or kvcli < FILE")
 	}
@@ -93,7 +93,7 @@ func (c *invocation) inLines() error {
 
 // giveUp makes room for another transaction: one whose commit was refused is rolled back, since there is
 // nothing left to do for it but retry.
-func (c *invocation) giveUp(ctx context.Context) error {
+func (c *invocation) discardFailed(ctx context.Context) error {
 	s := c.app.session
 	switch {
 	case s == nil:
@@ -135,7 +135,7 @@ func (c *invocation) event(r output.Record) error {
 // inTransaction is a command that ends or repeats the open transaction.
 func (c *invocation) inTransaction(run func(cmd *cobra.Command, s *session.Session) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
-		if err := c.inLines(); err != nil {
+		if err := c.requirePromptOrScript(); err != nil {
 			return err
 		}
 		s := c.app.session

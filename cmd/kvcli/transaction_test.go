@@ -178,7 +178,7 @@ func TestTransactionAtThePrompt(t *testing.T) {
 	a := newTestApp("")
 	a.must(t, "put", "a", "1")
 	a.must(t, "keyspace", "create", "other")
-	a.inTTY, a.outTTY, a.ttErr = true, true, true
+	a.inTTY, a.outTTY, a.errTTY = true, true, true
 	a.edit = func(lineCompleter) (editor, error) { return ed, nil }
 	interfere := once("commit", a.overwrite(t, "a", "2"))
 	a.fake.FailWith(func(op string, _ []byte) error { return interfere(op) })
@@ -235,7 +235,7 @@ func TestPromptOfThePage(t *testing.T) {
 	}
 	a := newTestApp("")
 	a.must(t, "put", "alice", "100")
-	a.inTTY, a.outTTY, a.ttErr = true, true, true
+	a.inTTY, a.outTTY, a.errTTY = true, true, true
 	a.edit = func(lineCompleter) (editor, error) { return ed, nil }
 	if _, talk, code := a.run(); code != 0 || strings.Join(ed.prompts, "|") != strings.Join(want, "|") {
 		t.Errorf("exit code %d, the prompts were %q, the page has %q; said %s", code, ed.prompts, want, talk)

@@ -82,13 +82,13 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 	}
 	l := c.list().Like(like)
 	var missing error
-	silent := 0
-	for _, x := range c.askLeaders(cmd.Context(), s, t) {
+	unresponsive := 0
+	for _, x := range c.queryLeaders(cmd.Context(), s, t) {
 		if kv.KindOf(x.err) == kv.Denied { // the partition did answer
 			return errors.Join(l.Close(), x.err)
 		}
 		if x.err != nil {
-			silent++
+			unresponsive++
 			missing = x.err
 			continue
 		}
@@ -97,18 +97,18 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 				return err
 			}
 		}
-		c.tellMore(x.answer)
+		c.reportTruncated(x.answer)
 	}
 	if err := c.listed(l); err != nil || missing == nil {
 		return err
 	}
 	e := *kv.AsError(missing)
-	e.Message = fmt.Sprintf("%s did not answer: %s", plural(int64(silent), "partition"), e.Message)
+	e.Message = fmt.Sprintf("%s did not answer: %s", plural(int64(unresponsive), "partition"), e.Message)
 	return &e
 }
 
 // tellMore says on standard error what was left out.
-func (c *invocation) tellMore(a *kv.TransactionsAnswer) {
+func (c *invocation) reportTruncated(a *kv.TransactionsAnswer) {
 	locks := 0
 	for i := range a.Transactions {
 		locks += a.Transactions[i].MoreLocks
@@ -119,7 +119,7 @@ func (c *invocation) tellMore(a *kv.TransactionsAnswer) {
 }
 
 // leadersAskedMax is how many are asked at a time.
-const leadersAskedMax = 16
+const leaderQueriesMax = 16
 
 type leaderAnswer struct {
 	answer *kv.TransactionsAnswer
@@ -127,7 +127,7 @@ type leaderAnswer struct {
 }
 
 // askLeaders asks all partitions of a map; the answers are in its order. Each may take --timeout.
-func (c *invocation) askLeaders(ctx context.Context, s store.Store, t *kv.Topology) []leaderAnswer {
+func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topology) []leaderAnswer {
 	alone := map[kv.KeyspaceID]bool{} // keyspaces that no other takes part in
 	for _, k := range t.Keyspaces {
 		alone[k.ID] = k.Scheme == kv.SchemeRevisioned
@@ -139,7 +139,7 @@ func (c *invocation) askLeaders(ctx context.Context, s store.Store, t *kv.Topolo
 		}
 	}
 	all := make([]leaderAnswer, len(asked))
-	room := make(chan struct{}, leadersAskedMax)
+	room := make(chan struct{}, leaderQueriesMax)
 	var running sync.WaitGroup
 	for i, p := range asked {
 		room <- struct{}{}

@@ -106,7 +106,7 @@ func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error 
 			return err
 		}
 		for _, n := range behind {
-			c.say(fmt.Sprintf("node %d has not confirmed the change: if it runs, it goes by the old grants until it reaches the cluster", n))
+			c.printNotice(fmt.Sprintf("node %d has not confirmed the change: if it runs, it goes by the old grants until it reaches the cluster", n))
 		}
 		if change.Action == kv.UserDrop {
 			return c.one(output.Record{{Name: "name", Value: change.Name}, {Name: "dropped", Value: true}}, "name")
