@@ -51,7 +51,7 @@ func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Ch
 	}
 	for _, b := range backups {
 		if strays, _ := b.strays(); len(strays) > 0 { // without a list the files can still be read
-			r.notef("no part of the backup in %s, and ignored: %s", b.dir, some(strays))
+			r.notef("no part of the backup in %s, and ignored: %s", b.dir, joinLimited(strays))
 		}
 	}
 	return c, c.check(ctx, r)
@@ -110,7 +110,7 @@ func (m *manifest) findBase(bases []string) (*manifest, error) {
 			return b, nil
 		}
 	}
-	return nil, kv.Errorf(kv.NotFound, "%s is an increment whose base is missing (%s): say with --base DIR where it is", m.dir, some(whyNot))
+	return nil, kv.Errorf(kv.NotFound, "%s is an increment whose base is missing (%s): say with --base DIR where it is", m.dir, joinLimited(whyNot))
 }
 
 func (c *Chain) check(ctx context.Context, r *run) error {
@@ -143,11 +143,11 @@ func (c *Chain) check(ctx context.Context, r *run) error {
 		return err
 	}
 	slices.Sort(faults)
-	return kv.Errorf(kv.Corruption, "%s; nothing was written: use another copy, or restore the sound keyspaces with --keyspace", some(faults))
+	return kv.Errorf(kv.Corruption, "%s; nothing was written: use another copy, or restore the sound keyspaces with --keyspace", joinLimited(faults))
 }
 
 // some is a list that stays readable.
-func some(items []string) string {
+func joinLimited(items []string) string {
 	const most = 20
 	if len(items) > most {
 		items = append(items[:most:most], fmt.Sprintf("and %d more", len(items)-most))

@@ -66,7 +66,7 @@ func (all lifetimes) add(e *kv.Expiry, clock *kv.ClusterTime) {
 }
 
 func (all lifetimes) record(row *kv.Row) record {
-	x := record{KeyValue: kv.KeyValue{Key: bare(row.Key), Value: row.Value}, deleted: row.Version == 0}
+	x := record{KeyValue: kv.KeyValue{Key: stripKeyspace(row.Key), Value: row.Value}, deleted: row.Version == 0}
 	if l, ok := all[string(row.Key)]; ok && l.version == row.Version { // else it was written again
 		x.expires, x.Lease = l.expires, l.lease
 	}
@@ -74,7 +74,7 @@ func (all lifetimes) record(row *kv.Row) record {
 }
 
 // living are the records whose time is not over, and whose leases the cluster has.
-func (r *restorer) living(ctx context.Context, records []record) (left []record, err error) {
+func (r *restorer) dropExpired(ctx context.Context, records []record) (left []record, err error) {
 	now, alive := r.router.Present().UnixMillis(), map[kv.LeaseID]bool{0: true}
 	for i := range records {
 		x := &records[i]
@@ -102,7 +102,7 @@ func (r *restorer) entries(to kv.KeyspaceID, records []record) (writes []kv.Writ
 		if x.expires != 0 {
 			ttl = time.Duration(min(max(x.expires-e.AsOf.UnixMillis(), 1), kv.TTLMax.Milliseconds())) * time.Millisecond
 		}
-		if x.mortal() {
+		if x.canExpire() {
 			e.Add(kv.MakeKey(to, x.Key), x.Lease, ttl)
 		}
 	}

@@ -41,13 +41,13 @@ type record struct {
 // The flags of a record. Durable.
 const (
 	recordDeleted   = 1
-	recordMortal    = 2 // when it expires and its lease follow
+	recordExpiry    = 2 // when it expires and its lease follow
 	recordRevisions = 4 // ModRevision, CreateRevision and Version follow
 )
 
 func (x *record) size() int64 { return int64(len(x.Key) + len(x.Value)) }
 
-func (x *record) mortal() bool { return x.expires != 0 || x.Lease != 0 }
+func (x *record) canExpire() bool { return x.expires != 0 || x.Lease != 0 }
 
 func (x *record) append(b []byte) []byte {
 	flags := len(b)
@@ -55,8 +55,8 @@ func (x *record) append(b []byte) []byte {
 	if x.deleted {
 		b[flags] |= recordDeleted
 	}
-	if x.mortal() {
-		b[flags] |= recordMortal
+	if x.canExpire() {
+		b[flags] |= recordExpiry
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.expires)), uint64(x.Lease))
 	}
 	if x.ModRevision != 0 {
@@ -69,11 +69,11 @@ func (x *record) append(b []byte) []byte {
 
 func decodeRecord(r *codec.Reader) (x record) {
 	flags := r.Byte()
-	if flags&^(recordDeleted|recordMortal|recordRevisions) != 0 {
+	if flags&^(recordDeleted|recordExpiry|recordRevisions) != 0 {
 		r.Fail("unknown flags")
 	}
 	x.Key, x.Value, x.deleted = r.Bytes(), r.Bytes(), flags&recordDeleted != 0
-	if flags&recordMortal != 0 {
+	if flags&recordExpiry != 0 {
 		x.expires, x.Lease = int64(r.Uvarint()), kv.LeaseID(r.Uvarint())
 	}
 	if flags&recordRevisions != 0 {

@@ -75,7 +75,7 @@ func TestBoundsAreThinned(t *testing.T) {
 		for i := range bounds {
 			bounds[i] = make([]byte, c.bytes)
 		}
-		if got := len(thinned(bounds)); got != c.want {
+		if got := len(thinBounds(bounds)); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
 	}

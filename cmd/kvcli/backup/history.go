@@ -89,7 +89,7 @@ type historyQuery struct {
 // readHistory returns the revision that it has reached.
 func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*record) error) (kv.Revision, error) {
 	each := func(x record) error {
-		x.Key = bare(x.Key)
+		x.Key = stripKeyspace(x.Key)
 		c.advance(1, x.size())
 		return take(&x)
 	}

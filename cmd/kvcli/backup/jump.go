@@ -91,7 +91,7 @@ func (c cluster) jumpTarget(ctx context.Context, name string, newest kv.Revision
 		}
 		// The newest keyspace is usually the restore's journal, so other keyspaces need not be available.
 		slices.SortFunc(topology.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(b.ID, a.ID) })
-		now, err := c.drawIn(ctx, topology.Keyspaces, topology.Heard)
+		now, err := c.newTimestampIn(ctx, topology.Keyspaces, topology.Heard)
 		if err != nil {
 			return 0, err
 		}

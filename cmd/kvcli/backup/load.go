@@ -49,7 +49,7 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 			return err
 		}
 	}
-	return p.differs(bare(kv.AsError(err).Key), "comes and goes")
+	return p.differs(stripKeyspace(kv.AsError(err).Key), "comes and goes")
 }
 
 func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record) error {
@@ -81,18 +81,18 @@ func (t *target) differs(key kv.Key, how string) error {
 
 // compare reads a piece from the backup and from the cluster. Keys that the cluster lacks, and that have not expired, go to lacks in
 // batches. Any other difference is an error.
-func (r *restorer) compare(ctx context.Context, p piece, lacks func([]record) error) (err error) {
+func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record) error) (err error) {
 	stored := func(yield func(record, error) bool) {
 		for row, err := range r.rows(ctx, kv.Scan{Span: fullSpan(p.ID, p.span)}) {
 			if err == nil {
-				row.Key = bare(row.Key)
+				row.Key = stripKeyspace(row.Key)
 			}
 			if !yield(record{KeyValue: kv.KeyValue{Key: row.Key, Value: row.Value}}, err) {
 				return
 			}
 		}
 	}
-	b := batch{restorer: r, lacks: lacks}
+	b := batch{restorer: r, onMissing: onMissing}
 	unread := join(p.from.merged(p.span), stored, func(want, got *record) bool {
 		switch {
 		case got == nil && want.deleted:
@@ -114,7 +114,7 @@ func (r *restorer) compare(ctx context.Context, p piece, lacks func([]record) er
 // batch is the records that were compared last.
 type batch struct {
 	*restorer
-	lacks                        func([]record) error
+	onMissing                    func([]record) error
 	absent                       []record
 	bytes, foundKeys, foundBytes int64
 }
@@ -134,10 +134,10 @@ func (b *batch) add(ctx context.Context, x *record, found bool) error {
 
 func (b *batch) flush(ctx context.Context) error {
 	b.advance(b.foundKeys, b.foundBytes)
-	absent, err := b.living(ctx, b.absent)
-	*b = batch{restorer: b.restorer, lacks: b.lacks, absent: b.absent[:0]}
+	absent, err := b.dropExpired(ctx, b.absent)
+	*b = batch{restorer: b.restorer, onMissing: b.onMissing, absent: b.absent[:0]}
 	if err != nil || len(absent) == 0 {
 		return err
 	}
-	return b.lacks(absent)
+	return b.onMissing(absent)
 }

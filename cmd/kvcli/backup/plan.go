@@ -35,7 +35,7 @@ func (t *taker) resume(dir string) (*manifest, error) {
 // plan decides what is copied, and as of when.
 func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 	m := &manifest{ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace, WithoutExpiry: t.WithoutExpiry, dir: dir}
-	now, exact, err := t.moment(ctx)
+	now, exact, err := t.chooseTimestamp(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (t *taker) describe(d kv.Keyspace) *keyspace {
 	}
 	for i := range t.topology.Partitions {
 		if p := t.topology.Partitions[i].Descriptor; p.Keyspace == d.ID {
-			k.Bounds = append(k.Bounds, bare(p.Span.Start))
+			k.Bounds = append(k.Bounds, stripKeyspace(p.Span.Start))
 		}
 	}
 	k.Bounds = k.Bounds[min(1, len(k.Bounds)):]
@@ -120,17 +120,17 @@ func (t *taker) link(m *manifest) error {
 }
 
 // momentTries is how often a timestamp is drawn until all revisioned keyspaces have stood still meanwhile.
-const momentTries = 5
+const timestampTries = 5
 
 // moment draws a timestamp, and says at which revisions keyspaces were then.
-func (t *taker) moment(ctx context.Context) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {
+func (t *taker) chooseTimestamp(ctx context.Context) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {
 	revisioned := slices.DeleteFunc(t.chosen(), func(k kv.Keyspace) bool { return k.Scheme != kv.SchemeRevisioned || t.At != 0 })
-	if now, err = t.draw(ctx); err != nil { // nobody is paused while a connection is made, or a leader found
+	if now, err = t.newTimestamp(ctx); err != nil { // nobody is paused while a connection is made, or a leader found
 		return 0, nil, err
 	}
-	for try := 0; try < momentTries && len(exact) < len(revisioned) && err == nil; try++ {
+	for try := 0; try < timestampTries && len(exact) < len(revisioned) && err == nil; try++ {
 		before := t.revisions(ctx, revisioned, kv.StateQuery{Pause: true})
-		now, err = t.draw(ctx)
+		now, err = t.newTimestamp(ctx)
 		exact = t.revisions(ctx, revisioned, kv.StateQuery{Resume: true})
 		for id, r := range exact {
 			if r != before[id] {
@@ -157,12 +157,12 @@ func (t *taker) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQuer
 	return found
 }
 
-func (t *taker) draw(ctx context.Context) (kv.Timestamp, error) {
-	return t.drawIn(ctx, append(t.chosen(), t.topology.Keyspaces...), t.topology.Heard)
+func (t *taker) newTimestamp(ctx context.Context) (kv.Timestamp, error) {
+	return t.newTimestampIn(ctx, append(t.chosen(), t.topology.Keyspaces...), t.topology.Heard)
 }
 
 // drawIn is a new timestamp. Where no keyspace has timestamps, the newest one that the core has given will do.
-func (c cluster) drawIn(ctx context.Context, keyspaces []kv.Keyspace, heard kv.Timestamp) (kv.Timestamp, error) {
+func (c cluster) newTimestampIn(ctx context.Context, keyspaces []kv.Keyspace, heard kv.Timestamp) (kv.Timestamp, error) {
 	for _, k := range keyspaces {
 		if k.Scheme == kv.SchemeRevisioned {
 			continue

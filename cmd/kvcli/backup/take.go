@@ -74,7 +74,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		}
 	}
 	if err = t.copyAll(ctx, m); err == nil {
-		err = t.checkMoment(m)
+		err = t.checkTimestamp(m)
 	}
 	if err != nil {
 		if k := kv.KindOf(err); k == kv.TooOld || k == kv.Invalid {
@@ -87,7 +87,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 
 // checkMoment refuses a moment long before all data. Nodes answer for it until they have collected something, and a wrong year would
 // make an empty backup that looks sound.
-func (t *taker) checkMoment(m *manifest) error {
+func (t *taker) checkTimestamp(m *manifest) error {
 	old := t.topology.Heard.UnixMillis()-m.Timestamp.UnixMillis() > kv.RetentionMin.Milliseconds()
 	if t.At != 0 && old && m.Base == nil && m.summary().Keys == 0 {
 		return kv.Errorf(kv.TooOld, "there were no keys at %v: name a newer moment, within the retention", t.At)

@@ -43,7 +43,7 @@ func (r *restorer) readJournal(ctx context.Context, t *kv.Topology, name string)
 		if err != nil {
 			return err
 		}
-		if id, err := strconv.ParseUint(string(bare(row.Key)), 10, 32); err == nil {
+		if id, err := strconv.ParseUint(string(stripKeyspace(row.Key)), 10, 32); err == nil {
 			r.journal.states[kv.KeyspaceID(id)] = string(row.Value)
 		}
 	}
@@ -88,7 +88,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		}
 	}
 	if len(obstacles) > 0 {
-		return kv.Errorf(kv.Exists, "%s; nothing was written: drop what is in the way, or restore under another name with --keyspace K --as NAME", some(obstacles))
+		return kv.Errorf(kv.Exists, "%s; nothing was written: drop what is in the way, or restore under another name with --keyspace K --as NAME", joinLimited(obstacles))
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 
 // prepare makes the keyspaces, and claims them.
 func (r *restorer) prepare(ctx context.Context) error {
-	err := parallel(ctx, r.Workers, r.targets, r.shape)
+	err := parallel(ctx, r.Workers, r.targets, r.applyDefinition)
 	if err != nil {
 		return err
 	}
@@ -143,11 +143,11 @@ func (r *restorer) prepare(ctx context.Context) error {
 }
 
 // shape gives a keyspace the definition and the bounds that it has in the backup.
-func (r *restorer) shape(ctx context.Context, t *target) (err error) {
+func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 	k := t.from.top()
 	q := &kv.CreateKeyspace{Name: t.Name, Scheme: k.Scheme, Partitions: max(k.Buckets, 1), Retention: k.Retention}
 	if k.Scheme == kv.SchemeRange {
-		q.SplitAt = thinned(k.Bounds)
+		q.SplitAt = thinBounds(k.Bounds)
 	}
 	if t.ID == 0 {
 		if t.Keyspace, err = r.ensure(ctx, q); err != nil {
@@ -174,7 +174,7 @@ func (r *restorer) shape(ctx context.Context, t *target) (err error) {
 }
 
 // thinned is as many bounds, evenly chosen, as a new keyspace can have. Its partitions split further as they fill.
-func thinned(bounds [][]byte) [][]byte {
+func thinBounds(bounds [][]byte) [][]byte {
 	for step := 1; ; step++ {
 		var kept [][]byte
 		size := 0

@@ -171,7 +171,7 @@ func (w *world) state(name string, at kv.Revision) (text string) {
 	w.t.Helper()
 	k := w.keyspace(name)
 	for _, x := range w.revised(k, kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: k.Span().Start, End: k.Span().End}, Revision: at}}).Result.Rows {
-		text += fmt.Sprintf("%s=%.10s@%d,%d,%d,%d ", bare(x.Key), x.Value, x.CreateRevision, x.ModRevision, x.Version, x.Lease)
+		text += fmt.Sprintf("%s=%.10s@%d,%d,%d,%d ", stripKeyspace(x.Key), x.Value, x.CreateRevision, x.ModRevision, x.Version, x.Lease)
 	}
 	return text
 }

@@ -30,7 +30,7 @@ func (c *checker) Transform(dst, src []byte, atEOF bool) (int, int, error) {
 		if len(src) < headBytes && !atEOF && !bytes.Contains(src, []byte("}\n")) { // a line of JSON waits for no other
 			return 0, 0, transform.ErrShortSrc
 		}
-		if why := noText(src[:min(len(src), headBytes)]); why != "" {
+		if why := describeNonText(src[:min(len(src), headBytes)]); why != "" {
 			return 0, 0, kv.Errorf(kv.Invalid, "line 1, offset 0: %s", why)
 		}
 	}
@@ -42,7 +42,7 @@ func (c *checker) Transform(dst, src []byte, atEOF bool) (int, int, error) {
 	}
 	c.pass(src[:n])
 	if err == encoding.ErrInvalidUTF8 {
-		err = c.refusal(src, n)
+		err = c.invalidTextError(src, n)
 	}
 	return n, n, err
 }
@@ -59,18 +59,18 @@ func (c *checker) pass(text []byte) {
 	}
 }
 
-func (c *checker) refusal(text []byte, at int) error {
+func (c *checker) invalidTextError(text []byte, at int) error {
 	if !c.encoding.isUTF8() {
 		return kv.Errorf(kv.Invalid, "line %d: what stands at offset %d of the line is no character of %s: the file is damaged, or has another encoding",
 			c.lines+1, c.offset, c.encoding.name)
 	}
-	name := likely(text[max(0, at-c.offset):])
+	name := guessEncoding(text[max(0, at-c.offset):])
 	return kv.Errorf(kv.Invalid, "line %d: the byte 0x%02x at offset %d of the line is no UTF-8; the encoding is likely %s: if so, give --encoding %s",
 		c.lines+1, text[at], c.offset, name, strings.Fields(name)[0])
 }
 
 // noText says what a file is that begins so, if it is no text in UTF-8 though its first bytes may pass for some.
-func noText(head []byte) string {
+func describeNonText(head []byte) string {
 	switch {
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")), bytes.HasPrefix(head, []byte("\xd0\xcf\x11\xe0")):
 		return "this is a workbook or an archive, and no text: save the sheet as CSV"
@@ -92,7 +92,7 @@ func noText(head []byte) string {
 }
 
 // likely is the encoding in which a text looks most like writing. Its first word is a name for Named.
-func likely(text []byte) string {
+func guessEncoding(text []byte) string {
 	high, inRuns := 0, 0
 	for i, b := range text {
 		if b >= utf8.RuneSelf {

@@ -66,7 +66,7 @@ func (p *Prompt) line(ctx context.Context, line string) error {
 		p.Terminal.Remember(line)
 	}
 	if err != nil {
-		p.say(err)
+		p.printError(err)
 		return nil
 	}
 	if len(words) == 0 {
@@ -75,13 +75,13 @@ func (p *Prompt) line(ctx context.Context, line string) error {
 	ctx, cancel := p.Interruptible(ctx)
 	defer cancel()
 	began := time.Now()
-	note, err := p.Execute(ctx, meanings(words))
+	note, err := p.Execute(ctx, requoteAll(words))
 	if errors.Is(err, ErrExit) {
 		return ErrExit
 	}
 	elapsed := time.Since(began)
 	if err != nil {
-		p.say(err)
+		p.printError(err)
 	}
 	if note != "" {
 		note += ", "
@@ -90,7 +90,7 @@ func (p *Prompt) line(ctx context.Context, line string) error {
 	return nil
 }
 
-func (p *Prompt) say(err error) {
+func (p *Prompt) printError(err error) {
 	if s := p.Explain(err); s != "" {
 		fmt.Fprintln(p.Talk, s)
 	}
@@ -113,7 +113,7 @@ func texts(words []literal.Word) []string {
 }
 
 // meanings is texts for what a person has typed.
-func meanings(words []literal.Word) []string {
+func requoteAll(words []literal.Word) []string {
 	out := texts(words)
 	for i := range out {
 		out[i] = literal.Requote(out[i])
@@ -139,7 +139,7 @@ func Complete(line string, pos int, candidates func(words []string, partial stri
 			words = words[:n-1]
 		}
 	}
-	list = continuing(candidates(meanings(words), partial), partial)
+	list = continuing(candidates(requoteAll(words), partial), partial)
 	if len(list) == 1 && !strings.HasPrefix(tail, " ") {
 		list[0] += " "
 	}

@@ -56,7 +56,7 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 			}
 			continue
 		}
-		s.say(n, err)
+		s.printError(n, err)
 		if first == nil {
 			first = err
 		}
@@ -69,13 +69,13 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 	}
 }
 
-func (s *Script) say(line int, err error) {
+func (s *Script) printError(line int, err error) {
 	if sentence := s.Explain(err); sentence != "" {
-		s.tell(line, sentence)
+		s.printLine(line, sentence)
 	}
 }
 
-func (s *Script) tell(line int, sentence string) {
+func (s *Script) printLine(line int, sentence string) {
 	fmt.Fprintf(s.Talk, "%s %d: %s\n", strings.TrimSpace(s.Name+" line"), line, sentence)
 }
 
@@ -87,7 +87,7 @@ func (s *Script) warn(line int, last bool) {
 	if last {
 		sentence += " (further such lines are not reported)"
 	}
-	s.tell(line, sentence)
+	s.printLine(line, sentence)
 }
 
 // hasSingleQuotes reports whether the prompt would remove single quotes from a line.
