@@ -31,7 +31,7 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 
 // admitPlain never asks for a token, and never looks at one.
 func (c *Console) admitPlain(w http.ResponseWriter, r *http.Request) bool {
-	if !c.takesPlain() {
+	if !c.allowsPlaintext() {
 		http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect)
 		return false
 	}
@@ -39,4 +39,6 @@ func (c *Console) admitPlain(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // takesPlain reports whether the node lets anybody do anything over a plain connection.
-func (c *Console) takesPlain() bool { return c.node.Guard().CheckAdmin(certs.Peer{}, "", "") == nil }
+func (c *Console) allowsPlaintext() bool {
+	return c.node.Guard().CheckAdmin(certs.Peer{}, "", "") == nil
+}

@@ -32,7 +32,7 @@ type fakeNode struct {
 	others     []kv.NodeInfo
 	partitions int
 	stuck      bool // its event loop
-	questions  atomic.Int64
+	requests   atomic.Int64
 }
 
 func (*fakeNode) Info() kv.NodeInfo              { return kv.NodeInfo{ID: 1} }
@@ -57,12 +57,12 @@ func (*fakeNode) CoreState(context.Context, int) (*kv.AdminResponse, error) {
 }
 
 func (n *fakeNode) Samples(heat.Resolution, int) ([]heat.Sample, int64) {
-	n.questions.Add(1)
+	n.requests.Add(1)
 	return nil, 0
 }
 
 func (n *fakeNode) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	n.questions.Add(1)
+	n.requests.Add(1)
 	if n.stuck {
 		<-ctx.Done()
 		return nil, kv.Errorf(kv.Timeout, "stuck")
@@ -150,7 +150,7 @@ func TestViewersShareTheWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNode{partitions: 3}
 		c := consoleOf(n)
-		questions := func(viewers int) int64 {
+		requests := func(viewers int) int64 {
 			var group sync.WaitGroup
 			for i := range viewers {
 				group.Go(func() { request(c, http.MethodGet, fmt.Sprint("http://localhost/console/overview.json?filter=", i)) })
@@ -158,9 +158,9 @@ func TestViewersShareTheWork(t *testing.T) {
 			}
 			group.Wait()
 			time.Sleep(time.Hour)
-			return n.questions.Swap(0)
+			return n.requests.Swap(0)
 		}
-		if one, many, none := questions(1), questions(50), questions(0); one == 0 || many != one || none != 0 {
+		if one, many, none := requests(1), requests(50), requests(0); one == 0 || many != one || none != 0 {
 			t.Errorf("%d questions for one viewer, %d for many, %d for none", one, many, none)
 		}
 	})

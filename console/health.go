@@ -32,14 +32,14 @@ const (
 )
 
 func (s *survey) health(partitions []partitionRow) health {
-	h := health{Level: levelWarning, Details: s.complaints()}
-	findings, unled := s.findings(partitions)
+	h := health{Level: levelWarning, Details: s.problemDetails()}
+	findings, leaderless := s.findings(partitions)
 	switch {
 	case s.self.ID == 0:
 		h.Sentence = sentence("Waiting", append([]string{"this node is starting, or waits for the others of its cluster"}, findings...))
 	case s.status == nil:
 		h.Level, h.Sentence = levelBad, sentence("Unavailable", append([]string{"no leader of the core answers"}, findings...))
-	case unled > 0:
+	case leaderless > 0:
 		h.Level, h.Sentence = levelBad, sentence("Partly unavailable", findings)
 	case len(findings) > 0:
 		h.Sentence = sentence("Degraded", findings)
@@ -65,16 +65,16 @@ func (s *survey) health(partitions []partitionRow) health {
 }
 
 // findings are the clauses of the sentence: which nodes do not answer, and how many partitions suffer.
-func (s *survey) findings(partitions []partitionRow) (clauses []string, unled int) {
-	var silent []string
+func (s *survey) findings(partitions []partitionRow) (clauses []string, leaderless int) {
+	var unresponsive []string
 	for _, m := range s.members {
 		if m.activity == nil {
-			silent = append(silent, nodeName(m.NodeInfo))
+			unresponsive = append(unresponsive, nodeName(m.NodeInfo))
 		}
 	}
 	for i := range partitions {
 		if partitions[i].Leader == 0 {
-			unled++
+			leaderless++
 		}
 	}
 	add := func(n int, one, many string) {
@@ -84,21 +84,21 @@ func (s *survey) findings(partitions []partitionRow) (clauses []string, unled in
 			clauses = append(clauses, fmt.Sprint(n, " ", many))
 		}
 	}
-	add(len(silent), strings.Join(silent, "")+" does not answer", fmt.Sprintf("of %d nodes do not answer", len(s.members)))
-	add(unled, "1 partition has no leader", "partitions have no leader")
+	add(len(unresponsive), strings.Join(unresponsive, "")+" does not answer", fmt.Sprintf("of %d nodes do not answer", len(s.members)))
+	add(leaderless, "1 partition has no leader", "partitions have no leader")
 	if s.status != nil {
 		add(s.status.Partitions.UnderReplicated, "1 partition lacks a replica", "partitions lack a replica")
 	}
-	return clauses, unled
+	return clauses, leaderless
 }
 
 // complaints are all that the nodes and the core's leader find wrong.
-func (s *survey) complaints() []string {
+func (s *survey) problemDetails() []string {
 	var all []string
 	for _, m := range s.members {
 		name := nodeName(m.NodeInfo)
 		if m.activity == nil {
-			all = append(all, name+": "+m.silence)
+			all = append(all, name+": "+m.failure)
 		}
 		if trouble := m.activity.GetTrouble(); trouble != "" && m.ID != 0 {
 			all = append(all, name+": "+trouble)

@@ -78,7 +78,7 @@ func (s *sampleSet) draw(v heatView) *heatMap {
 // drawRow sums up some keys; before is the last one of the row above.
 func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
 	first, last := keys[0], keys[len(keys)-1]
-	row := heatRow{First: s.print(first, first.key), Last: s.print(last, last.key), Hot: first.hot && !first.points[0].cut}
+	row := heatRow{First: s.print(first, first.key), Last: s.print(last, last.key), Hot: first.hot && !first.points[0].truncated}
 	row.Label = s.print(first, label(before, first.key, last.key))
 	for _, k := range keys {
 		for _, p := range k.points {
@@ -90,7 +90,7 @@ func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
 
 // print prints the beginning of a key, and marks it if the key goes on.
 func (s *sampleSet) print(k sampledKey, beginning []byte) string {
-	if k.points[0].cut || !bytes.Equal(beginning, k.key) {
+	if k.points[0].truncated || !bytes.Equal(beginning, k.key) {
 		return s.keys.format(beginning) + "…"
 	}
 	return s.keys.format(beginning)

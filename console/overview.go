@@ -58,7 +58,7 @@ func (c *Console) describe(s *survey) *snapshot {
 	o := overview{
 		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions), Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
 		Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Events: s.eventRows(),
-		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.takesPlain(),
+		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.allowsPlaintext(),
 	}
 	if id := s.topology.ClusterID; id != 0 {
 		o.Cluster = fmt.Sprintf("%016x", id)

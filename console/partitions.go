@@ -44,7 +44,7 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 				row.Requests, row.Trouble, row.Skew, row.SkewKey = d.Requests, d.Trouble, d.Skew.String(), keys.key(d.SkewKey)
 			}
 		}
-		row.judge(up)
+		row.applyLiveness(up)
 		rows[i] = row
 	}
 	return rows
@@ -70,7 +70,7 @@ func newPartitionRow(d *kv.Descriptor, keys keyPrinter) partitionRow {
 }
 
 // judge says what follows from which nodes are up. A leader without a majority may not have noticed yet that it is none.
-func (p *partitionRow) judge(up map[kv.NodeID]bool) {
+func (p *partitionRow) applyLiveness(up map[kv.NodeID]bool) {
 	n := 0
 	for _, voter := range p.Voters {
 		if up[voter] {

@@ -37,12 +37,12 @@ type point struct {
 	perSecond float32 // requests that it stands for
 	column    uint8
 	write     bool
-	cut       bool // the key may be longer
+	truncated bool // the key may be longer
 }
 
 func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
 	return c.samples[r].get(samplesFresh[r], func(*sampleSet) *sampleSet {
-		ctx, cancel := askContext()
+		ctx, cancel := surveyContext()
 		defer cancel()
 		now, nodes := time.Now().UnixNano(), c.nodes()
 		q := &consolepb.SamplesRequest{Resolution: uint32(r), KeysMax: uint32(max(clusterKeysMax/len(nodes), 1))}
@@ -88,7 +88,7 @@ func (s *sampleSet) add(m *consolepb.SamplesResponse, askedUnixNanos int64) {
 		p := point{perSecond: float32(sample.GetPerSecond() / float64(len(sample.GetKeys()))), column: uint8(column), write: sample.GetWrite()}
 		for _, key := range sample.GetKeys() {
 			if k := s.keys.keyspace(kv.Key(key).Keyspace()); k.ID != 0 {
-				p.key, p.cut = k.UserKey(key), len(key) >= heat.KeyBytesMax
+				p.key, p.truncated = k.UserKey(key), len(key) >= heat.KeyBytesMax
 				s.points[k.ID] = append(s.points[k.ID], p)
 			}
 		}

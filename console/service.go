@@ -17,12 +17,12 @@ const (
 	listedMax = 100 // rows of a list: partitions, slow requests, transactions, events
 	locksMax  = 5   // listed of one transaction
 	// activityTimeout leaves time to send what there is before the caller gives up.
-	activityTimeout = askTimeout * 7 / 10
+	activityTimeout = surveyTimeout * 7 / 10
 	// activityFresh lets the consoles of many nodes share one answer.
 	activityFresh = time.Second
 	// partitionsAtOnce is how many partitions are asked for their transactions at a time: one turn of an event loop answers them all.
-	partitionsAtOnce = 32
-	roleLeader       = "leader" // in a kv.ReplicaStatus
+	partitionQueriesMax = 32
+	roleLeader          = "leader" // in a kv.ReplicaStatus
 )
 
 // service tells what this node knows by itself.
@@ -55,7 +55,7 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	slow := s.node.SlowRequests()
 	status.Slow = slow[max(len(slow)-listedMax, 0):]
 	m.Status = wire.NodeStatusMessage(status)
-	addTransactions(m, s.askTransactions(ctx, status.Replicas))
+	addTransactions(m, s.queryTransactions(ctx, status.Replicas))
 	return m
 }
 
@@ -75,13 +75,13 @@ func (s *service) rates() (reads, writes float64) {
 }
 
 // askTransactions has an answer for each partition that can have transactions, nil where none came.
-func (s *service) askTransactions(ctx context.Context, leaders []kv.ReplicaStatus) []*kv.TransactionsAnswer {
+func (s *service) queryTransactions(ctx context.Context, leaders []kv.ReplicaStatus) []*kv.TransactionsAnswer {
 	leaders = slices.DeleteFunc(slices.Clone(leaders), func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition })
 	answers := make([]*kv.TransactionsAnswer, len(leaders))
 	var group sync.WaitGroup
-	for first := range min(partitionsAtOnce, len(leaders)) {
+	for first := range min(partitionQueriesMax, len(leaders)) {
 		group.Go(func() {
-			for i := first; i < len(leaders) && ctx.Err() == nil; i += partitionsAtOnce {
+			for i := first; i < len(leaders) && ctx.Err() == nil; i += partitionQueriesMax {
 				if a, err := s.node.Inspect(ctx, &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: leaders[i].Partition}}); err == nil {
 					answers[i] = a.Transactions
 				}

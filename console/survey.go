@@ -18,9 +18,9 @@ import (
 
 const (
 	// askTimeout is how long all questions of a survey may take together.
-	askTimeout = time.Second
+	surveyTimeout = time.Second
 	// leaderPatience is how long the core's leader has before its replicas are asked too.
-	leaderPatience = askTimeout * 6 / 10
+	leaderTimeout = surveyTimeout * 6 / 10
 )
 
 // survey is what the cluster has said at one time.
@@ -37,26 +37,26 @@ type survey struct {
 type member struct {
 	kv.NodeInfo
 	activity *consolepb.ActivityResponse // nil: it did not answer
-	silence  string                      // why not
+	failure  string                      // why not
 	older    bool                        // its release has no console: activity has only a status
 }
 
 // askContext is that of one round of questions. It belongs to no viewer, since all share the answers. The mark lets the calls
 // in when clients have all connections of a node.
-func askContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(wire.PassOn(context.Background()), askTimeout)
+func surveyContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(wire.PassOn(context.Background()), surveyTimeout)
 }
 
 // survey asks the core and all nodes at once.
 func (c *Console) survey() *survey {
-	ctx, cancel := askContext()
+	ctx, cancel := surveyContext()
 	defer cancel()
 	s := &survey{at: time.Now(), self: c.node.Info()}
 	known := c.nodes()
 	var group sync.WaitGroup
-	group.Go(func() { s.members = each(known, func(n kv.NodeInfo) member { return c.askMember(ctx, n) }) })
+	group.Go(func() { s.members = each(known, func(n kv.NodeInfo) member { return c.queryMember(ctx, n) }) })
 	var joined []member // of whom this node has not heard yet
-	if a := c.askCore(ctx, known); a != nil {
+	if a := c.queryCore(ctx, known); a != nil {
 		s.status, s.topology = a.Status, a.Topology
 		if a.Events != nil {
 			s.events = a.Events.Events
@@ -64,7 +64,7 @@ func (c *Console) survey() *survey {
 		unknown := slices.DeleteFunc(slices.Clone(a.Topology.Nodes), func(n kv.NodeInfo) bool {
 			return a.Status == nil || n.Replaced || slices.ContainsFunc(known, func(k kv.NodeInfo) bool { return same(k, n) })
 		})
-		joined = each(unknown, func(n kv.NodeInfo) member { return c.askMember(ctx, n) })
+		joined = each(unknown, func(n kv.NodeInfo) member { return c.queryMember(ctx, n) })
 	}
 	group.Wait()
 	s.members = append(s.members, joined...)
@@ -97,28 +97,28 @@ func each[Q, A any](all []Q, ask func(Q) A) []A {
 	return answers
 }
 
-func (c *Console) askMember(ctx context.Context, n kv.NodeInfo) member {
+func (c *Console) queryMember(ctx context.Context, n kv.NodeInfo) member {
 	m := member{NodeInfo: n}
-	a, err := c.askActivity(ctx, n)
+	a, err := c.queryActivity(ctx, n)
 	if m.older = status.Code(err) == codes.Unimplemented; m.older {
-		a, err = c.askOlder(ctx, n)
+		a, err = c.queryOlderNode(ctx, n)
 	}
 	switch id := kv.NodeID(a.GetStatus().GetInfo().GetId()); {
 	case status.Code(err) == codes.DeadlineExceeded:
-		m.silence = "no answer within a second"
+		m.failure = "no answer within a second"
 	case status.Code(err) == codes.Unavailable && !wire.Answered(err):
-		m.silence = "no connection"
+		m.failure = "no connection"
 	case err != nil:
-		m.silence = wire.FromStatus(err).Message
+		m.failure = wire.FromStatus(err).Message
 	case id != n.ID && id != 0 && n.ID != 0:
-		m.silence = "another node has its address"
+		m.failure = "another node has its address"
 	default:
 		m.activity = a
 	}
 	return m
 }
 
-func (c *Console) askActivity(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
+func (c *Console) queryActivity(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
 	if same(n, c.node.Info()) {
 		return c.service.Activity(ctx, nil)
 	}
@@ -130,15 +130,15 @@ func (c *Console) askActivity(ctx context.Context, n kv.NodeInfo) (*consolepb.Ac
 }
 
 // askOlder asks a node without the service Console what every release can tell.
-func (c *Console) askOlder(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
-	a, err := c.askAdmin(ctx, n, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
+func (c *Console) queryOlderNode(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
+	a, err := c.queryAdmin(ctx, n, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
 		return nil, err
 	}
 	return &consolepb.ActivityResponse{Status: wire.NodeStatusMessage(a.Node), Replicas: int64(len(a.Node.Replicas))}, nil
 }
 
-func (c *Console) askAdmin(ctx context.Context, n kv.NodeInfo, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+func (c *Console) queryAdmin(ctx context.Context, n kv.NodeInfo, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	conn, err := c.peers.conn(n.Address)
 	if err != nil {
 		return nil, err
@@ -147,28 +147,28 @@ func (c *Console) askAdmin(ctx context.Context, n kv.NodeInfo, q *kv.AdminReques
 }
 
 // askCore returns the map and the events, with a status if they come from the core's leader; nil if nobody tells them.
-func (c *Console) askCore(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
+func (c *Console) queryCore(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	fromLeader := make(chan *kv.AdminResponse, 1)
-	go func() { fromLeader <- c.askLeader(ctx, known) }()
+	go func() { fromLeader <- c.queryLeader(ctx, known) }()
 	select {
 	case a := <-fromLeader:
 		if a != nil {
 			return a
 		}
-		return c.askReplicas(ctx, known)
-	case <-time.After(leaderPatience):
-		fromReplica := c.askReplicas(ctx, known)
+		return c.queryReplicas(ctx, known)
+	case <-time.After(leaderTimeout):
+		fromReplica := c.queryReplicas(ctx, known)
 		return cmp.Or(<-fromLeader, fromReplica)
 	}
 }
 
-func (c *Console) askLeader(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
-	questions := []*kv.AdminRequest{{Status: &kv.StatusQuery{}}, {Topology: &kv.TopologyQuery{Detail: true}}, {Events: &kv.EventsQuery{Limit: listedMax}}}
-	answers := each(questions, func(q *kv.AdminRequest) kv.AdminResponse {
+func (c *Console) queryLeader(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
+	requests := []*kv.AdminRequest{{Status: &kv.StatusQuery{}}, {Topology: &kv.TopologyQuery{Detail: true}}, {Events: &kv.EventsQuery{Limit: listedMax}}}
+	answers := each(requests, func(q *kv.AdminRequest) kv.AdminResponse {
 		a, err := c.node.Inspect(ctx, q)
 		if kv.KindOf(err) == kv.NotLeader {
 			if i := slices.IndexFunc(known, func(n kv.NodeInfo) bool { return n.ID == kv.AsError(err).Leader }); i >= 0 {
-				a, err = c.askAdmin(ctx, known[i], q)
+				a, err = c.queryAdmin(ctx, known[i], q)
 			}
 		}
 		if err != nil {
@@ -185,12 +185,12 @@ func (c *Console) askLeader(ctx context.Context, known []kv.NodeInfo) *kv.AdminR
 
 // askReplicas returns the map and the events from a replica of the core, with the sizes that this
 // node last knew. The node's own map is only the fallback: outside the core it can be seconds older.
-func (c *Console) askReplicas(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
+func (c *Console) queryReplicas(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	var own *kv.AdminResponse
 	var err error
 	var group sync.WaitGroup
 	group.Go(func() { own, err = c.node.Inspect(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}}) })
-	a := c.askCoreState(ctx, known)
+	a := c.queryCoreState(ctx, known)
 	group.Wait()
 	if err != nil || !own.Topology.Stale {
 		return a
@@ -211,7 +211,7 @@ func (c *Console) askReplicas(ctx context.Context, known []kv.NodeInfo) *kv.Admi
 }
 
 // askCoreState asks this node's replica of the core, and without one those of other nodes.
-func (c *Console) askCoreState(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
+func (c *Console) queryCoreState(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	if a, err := c.node.CoreState(ctx, listedMax); err == nil {
 		return a
 	}
