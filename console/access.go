@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// admit reports whether a request may see the console, and answers it if not.
+// admit reports whether a request may access the console. If not, it writes the response.
 func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 	if r.TLS == nil {
 		return c.admitPlain(w, r)
@@ -19,8 +19,8 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 		return true
 	case err.Kind == kv.Unavailable:
 		http.Error(w, err.Message+"\nThe client certificate of the user admin works meanwhile.", http.StatusServiceUnavailable)
-	default: // also for a user who is no admin: after 403 a browser would never ask for another
-		if token != "" { // every browser asks without one first
+	default: // 401 even for a non-admin, as browsers do not prompt again after 403
+		if token != "" { // browsers always try without credentials first
 			_ = c.node.Guard().Refused(err)
 		}
 		w.Header().Set("WWW-Authenticate", `Basic realm="kvd console", charset="UTF-8"`)
@@ -29,7 +29,7 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-// admitPlain never asks for a token, and never looks at one.
+// admitPlain handles a request without TLS. It never prompts for or reads a token.
 func (c *Console) admitPlain(w http.ResponseWriter, r *http.Request) bool {
 	if !c.allowsPlaintext() {
 		http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect)
@@ -38,7 +38,7 @@ func (c *Console) admitPlain(w http.ResponseWriter, r *http.Request) bool {
 	return hostname.Admit(w, r, c.options.Names)
 }
 
-// takesPlain reports whether the node lets anybody do anything over a plain connection.
+// allowsPlaintext reports whether the node grants full access over unencrypted connections.
 func (c *Console) allowsPlaintext() bool {
 	return c.node.Guard().CheckAdmin(certs.Peer{}, "", "") == nil
 }

@@ -21,7 +21,7 @@ type slowRow struct {
 	Error     string             `json:"error"`
 }
 
-// slowRows are the newest of all nodes, the newest first.
+// slowRows returns the most recent slow requests of all nodes, newest first.
 func (s *survey) slowRows(keys keyPrinter) []slowRow {
 	var rows []slowRow
 	for _, m := range s.members {
@@ -47,11 +47,11 @@ func (s *survey) slowRows(keys keyPrinter) []slowRow {
 
 type transactionList struct {
 	Rows     []transactionRow `json:"rows"`
-	More     int64            `json:"more"`     // rows that are left out
-	Unlisted int64            `json:"unlisted"` // partitions that did not tell theirs, on nodes that answer
+	More     int64            `json:"more"`     // number of omitted rows
+	Unlisted int64            `json:"unlisted"` // partitions on responsive nodes that did not report
 }
 
-// transactionRow is a transaction as one partition sees it.
+// transactionRow describes a transaction from the point of view of one partition.
 type transactionRow struct {
 	ID        string           `json:"id"`
 	Partition kv.PartitionID   `json:"partition"`
@@ -73,7 +73,7 @@ type lockRow struct {
 	Exclusive bool   `json:"exclusive"`
 }
 
-// transactionList has the oldest of all nodes, the oldest first.
+// transactionList returns the oldest transactions of all nodes, oldest first.
 func (s *survey) transactionList(keys keyPrinter) transactionList {
 	var list transactionList
 	for _, m := range s.members {
@@ -109,11 +109,11 @@ func lockRows(locks []kv.LockStatus, keys keyPrinter) []lockRow {
 type eventRow struct {
 	At        int64          `json:"at"`
 	Kind      string         `json:"kind"`
-	Partition kv.PartitionID `json:"partition"` // 0: it is about none
+	Partition kv.PartitionID `json:"partition"` // 0 if the event concerns no partition
 	Text      string         `json:"text"`
 }
 
-// eventRows have the newest first.
+// eventRows returns the events, newest first.
 func (s *survey) eventRows() []eventRow {
 	var rows []eventRow
 	for _, e := range slices.Backward(s.events) {

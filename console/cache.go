@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// cache shares one result among all who ask while it is made, and for a while after.
+// cache shares one result among concurrent callers, and reuses it for a limited time.
 type cache[T any] struct {
 	mu    sync.Mutex
 	value T
 	made  time.Time
 }
 
-// get makes the value anew if it is older than fresh. The value is read only.
+// get returns the cached value, first recomputing it with renew if it is older than fresh. The
+// caller must not modify the value.
 func (c *cache[T]) get(fresh time.Duration, renew func(old T) T) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,7 +13,8 @@ import (
 	"github.com/kvd-db/kvd/proto/consolepb"
 )
 
-// Node is what the console needs of the node that serves it. host.Host has it, and says what each method does.
+// Node is the console's interface to the node that serves it. host.Host implements and documents
+// it.
 type Node interface {
 	Info() kv.NodeInfo
 	KnownNodes() []kv.NodeInfo
@@ -27,16 +28,17 @@ type Node interface {
 	Quotas() []kv.Quota
 }
 
-// Options are what the console cannot ask its node.
+// Options holds the settings that the console cannot get from its Node.
 type Options struct {
-	Version string // of the program
-	// Names are the host names of this node, with or without a port. Plain HTTP is served under these, localhost and IP addresses.
+	Version string // version of the kvd binary
+	// Names holds this node's host names, with or without a port. Plain HTTP is served only for
+	// these names, localhost and IP addresses.
 	Names []string
-	// FormatKey prints a user's key with printable characters only.
+	// FormatKey formats a user key using only printable characters.
 	FormatKey func([]byte) string
 }
 
-// Console serves the page, and answers the consoles of other nodes.
+// Console serves the web page and responds to the consoles of other nodes.
 type Console struct {
 	node    Node
 	options Options
@@ -48,15 +50,16 @@ type Console struct {
 	samples   [heat.Resolutions]cache[*sampleSet]
 }
 
-// New makes the console of a node, which need not have started. Nothing runs until somebody asks.
+// New returns the console of a node, which need not have started yet. The console does no work
+// until it receives a request.
 func New(n Node, o Options) *Console {
 	c := &Console{node: n, options: o, service: &service{node: n, version: o.Version, started: time.Now()}, peers: &peers{dial: n.DialNode}}
 	c.routes = c.newRoutes()
 	return c
 }
 
-// Register adds the service that other nodes call.
+// Register registers the gRPC service that other nodes' consoles call.
 func (c *Console) Register(r grpc.ServiceRegistrar) { consolepb.RegisterConsoleServer(r, c.service) }
 
-// Close ends the connections to other nodes.
+// Close closes the connections to other nodes.
 func (c *Console) Close() { c.peers.close() }

@@ -1,15 +1,20 @@
-// Package console is the web page on a node's admin port. It only reads, and only while somebody looks.
+// Package console serves the web console on a node's admin port. The console is read-only, and
+// queries the cluster only while someone is viewing it.
 //
-//	browser ─► http.go ─► cache.go ─► survey.go ─► peers.go ─► service.go of each node, and the core's leader
-//	 page/     access.go  one survey  asks all at once,
-//	                      serves all  for a second at most
+//	browser ─► http.go ─► cache.go ─► survey.go ─► peers.go ─► each node's service.go, the core's leader
+//	 page/     access.go  shared by   queries all nodes concurrently,
+//	                      all viewers for at most one second
 //
-// From a survey, overview.go makes what the page shows, with health.go, partitions.go and activity.go. heatmap.go draws the keys that
-// the nodes have sampled (samples.go) in the rows that heatrows.go chooses. keys.go prints keys.
+// overview.go converts a survey into the page's data, using health.go, partitions.go and
+// activity.go. heatmap.go builds the heat map from the keys that the nodes sampled (samples.go),
+// grouped into rows by heatrows.go. keys.go formats keys.
 //
 // Invariants:
-//   - Nothing needs a leader of the core. Without one the map comes from a replica of the core, and each node says what it leads.
-//   - The cluster is called healthy only if the core's leader and all nodes have answered, and none has a complaint.
-//   - What nodes are asked does not grow with the number of viewers.
-//   - The page makes text nodes of all that it is told (page/dom.js), and its content policy forbids parsing strings as markup.
+//   - The console works when the core has no leader. The partition map then comes from a replica of
+//     the core, and each node reports the partitions that it leads.
+//   - The cluster is shown as healthy only if the core's leader and all nodes responded and none
+//     reported a problem.
+//   - The load on the nodes does not grow with the number of viewers.
+//   - The page renders all received data as text nodes (page/dom.js), and its content security
+//     policy forbids parsing strings as markup.
 package console

@@ -8,14 +8,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// health is the verdict on the cluster.
+// health summarizes the health of the cluster.
 type health struct {
 	Level    string   `json:"level"`
 	Sentence string   `json:"sentence"`
 	Details  []string `json:"details"`
-	// These come from the core's leader.
+	// The following fields come from the core's leader.
 	Problems []problemRow `json:"problems"`
-	Survived []string     `json:"survived"` // losses, as in kv.Status.Survival
+	Survived []string     `json:"survived"` // failures that the cluster survives; see kv.Status.Survival
 	Fatal    []string     `json:"fatal"`
 }
 
@@ -24,10 +24,10 @@ type problemRow struct {
 	Count int    `json:"count"`
 }
 
-// The levels of health.
+// These are the health levels.
 const (
 	levelGood    = "good"
-	levelWarning = "warning" // all is served, as far as is known
+	levelWarning = "warning" // degraded, but no data is known to be unavailable
 	levelBad     = "bad"
 )
 
@@ -64,7 +64,8 @@ func (s *survey) health(partitions []partitionRow) health {
 	return h
 }
 
-// findings are the clauses of the sentence: which nodes do not answer, and how many partitions suffer.
+// findings returns the clauses of the health sentence, which name the unresponsive nodes and count
+// the affected partitions. It also returns the number of partitions without a leader.
 func (s *survey) findings(partitions []partitionRow) (clauses []string, leaderless int) {
 	var unresponsive []string
 	for _, m := range s.members {
@@ -92,7 +93,7 @@ func (s *survey) findings(partitions []partitionRow) (clauses []string, leaderle
 	return clauses, leaderless
 }
 
-// complaints are all that the nodes and the core's leader find wrong.
+// problemDetails returns the problems that the nodes and the core's leader report.
 func (s *survey) problemDetails() []string {
 	var all []string
 	for _, m := range s.members {

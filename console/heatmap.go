@@ -10,47 +10,47 @@ import (
 )
 
 const (
-	heatRows         = 40 // that the keyspaces of a map share; hot keys add some
-	heatKeyspacesMax = 8  // on one map
+	heatRows         = 40 // rows shared by all keyspaces; hot keys add more
+	heatKeyspacesMax = 8  // maximum keyspaces on one map
 )
 
-// heatView says which requests a map shows.
+// heatView selects the requests that a heat map shows.
 type heatView struct {
 	reads, writes bool
-	keyspace      string // empty: the busiest ones
+	keyspace      string // empty selects the busiest keyspaces
 }
 
-// heatMap has a column for each interval, and rows for ranges of keys.
+// heatMap has one column per time interval and one row per key range.
 type heatMap struct {
-	Start         int64       `json:"start"`    // of the first column, in Unix milliseconds
+	Start         int64       `json:"start"`    // start of the first column, in Unix milliseconds
 	Interval      float64     `json:"interval"` // milliseconds
 	Keyspaces     []heatBlock `json:"keyspaces"`
-	MoreKeyspaces int         `json:"moreKeyspaces"` // with requests, that are left out
+	MoreKeyspaces int         `json:"moreKeyspaces"` // number of omitted keyspaces with requests
 	Samples       int         `json:"samples"`
-	Missing       []string    `json:"missing"` // nodes whose requests are not in it
+	Missing       []string    `json:"missing"` // nodes whose samples are missing
 }
 
-// heatBlock has its rows in the order of users' keys, in a hash keyspace too.
+// heatBlock holds the rows of one keyspace in user key order, even for a hash keyspace.
 type heatBlock struct {
 	Name string    `json:"name"`
 	Rows []heatRow `json:"rows"`
 }
 
 type heatRow struct {
-	Label string                  `json:"label"` // how its first key begins
-	First string                  `json:"first"` // of its sampled keys, as Last
+	Label string                  `json:"label"` // a prefix of the first key
+	First string                  `json:"first"` // First and Last are sampled keys
 	Last  string                  `json:"last"`
-	Hot   bool                    `json:"hot"`   // it is one hot key
-	Cells [heat.Intervals]float32 `json:"cells"` // requests a second
+	Hot   bool                    `json:"hot"`   // the row is a single hot key
+	Cells [heat.Intervals]float32 `json:"cells"` // requests per second
 }
 
-// heatMap draws each view once.
+// heatMap returns the map for a view, computing it only once.
 func (s *sampleSet) heatMap(v heatView) *heatMap {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.drawn[v]
 	if m == nil {
-		if m = s.draw(v); m.Samples > 0 { // names that no keyspace has take no memory
+		if m = s.draw(v); m.Samples > 0 { // do not cache views of unknown keyspace names
 			s.drawn[v] = m
 		}
 	}
@@ -75,7 +75,7 @@ func (s *sampleSet) draw(v heatView) *heatMap {
 	return m
 }
 
-// drawRow sums up some keys; before is the last one of the row above.
+// drawRow aggregates keys into one row. before is the last key of the previous row.
 func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
 	first, last := keys[0], keys[len(keys)-1]
 	row := heatRow{First: s.print(first, first.key), Last: s.print(last, last.key), Hot: first.hot && !first.points[0].truncated}
@@ -88,7 +88,7 @@ func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
 	return row
 }
 
-// print prints the beginning of a key, and marks it if the key goes on.
+// print formats a prefix of a key, with an ellipsis if the key is longer.
 func (s *sampleSet) print(k sampledKey, beginning []byte) string {
 	if k.points[0].truncated || !bytes.Equal(beginning, k.key) {
 		return s.keys.format(beginning) + "…"

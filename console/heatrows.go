@@ -9,24 +9,25 @@ import (
 	"github.com/kvd-db/kvd/host/heat"
 )
 
-// Rows follow the tree of the keys' prefixes, and not the traffic. Rows with equal numbers of samples would all have the same color,
-// and would move with each new sample.
+// Rows follow the prefix tree of the keys, not the traffic. Rows with equal numbers of samples
+// would all have the same color, and their bounds would move with each new sample.
 
 const (
-	// A key is hot if it has hotShare of its keyspace's requests in some interval, by hotSamplesMin samples at least.
+	// A key is hot if, in some interval, it has at least hotShare of its keyspace's requests and at
+	// least hotSamplesMin samples.
 	hotShare      = 0.1
 	hotSamplesMin = 10
-	hotKeysMax    = 3 // of a keyspace
+	hotKeysMax    = 3 // per keyspace
 )
 
-// sampledKey is a key with all its points.
+// sampledKey is a key with all its samples.
 type sampledKey struct {
 	key    []byte
 	points []point
 	hot    bool
 }
 
-// distinctKeys sorts points, and groups them by key.
+// distinctKeys sorts points, groups them by key, and marks the hot keys.
 func distinctKeys(points []point) []sampledKey {
 	slices.SortFunc(points, func(a, b point) int { return bytes.Compare(a.key, b.key) })
 	var keys []sampledKey
@@ -67,7 +68,7 @@ func byColumn(points []point) (rates [heat.Intervals]float32, counts [heat.Inter
 	return rates, counts
 }
 
-// divide cuts sorted keys into at most n rows, and then gives each hot key a row of its own.
+// divide splits sorted keys into at most n rows, and then gives each hot key its own row.
 func divide(keys []sampledKey, n int) (rows [][]sampledKey) {
 	for _, row := range divideByPrefix(keys, n) {
 		rows = append(rows, runs(row, func(a, b sampledKey) bool { return !a.hot && !b.hot })...)
@@ -75,7 +76,8 @@ func divide(keys []sampledKey, n int) (rows [][]sampledKey) {
 	return rows
 }
 
-// divideByPrefix shares at most n rows out evenly among the branches after the keys' common prefix.
+// divideByPrefix distributes at most n rows evenly among the branches that follow the keys' common
+// prefix.
 func divideByPrefix(keys []sampledKey, n int) (rows [][]sampledKey) {
 	if len(keys) == 1 || n == 1 {
 		return [][]sampledKey{keys}
@@ -95,7 +97,8 @@ func divideByPrefix(keys []sampledKey, n int) (rows [][]sampledKey) {
 	return rows
 }
 
-// evenShare is the most of n rows that each branch can have. One with fewer keys leaves the rest to the others.
+// evenShare returns the largest number of rows per branch that fits in n rows. A branch with fewer
+// keys leaves its unused rows to the other branches.
 func evenShare(branches [][]sampledKey, n int) int {
 	for share := n; ; share-- {
 		used := 0
@@ -108,8 +111,9 @@ func evenShare(branches [][]sampledKey, n int) int {
 	}
 }
 
-// label is as much of a row's first key as tells it from the key before and from its last one, in whole characters. It ends
-// with a word, and changes less from one map to the next than the first key does.
+// label returns the shortest prefix of a row's first key that distinguishes it from the previous
+// key and from the row's last key, extended to a whole character and word. It is more stable
+// between refreshes than the first key.
 func label(before, first, last []byte) []byte {
 	n := min(max(commonPrefix(before, first), commonPrefix(first, last))+1, len(first))
 	for n < len(first) && (!utf8.RuneStart(first[n]) || 'a' <= first[n] && first[n] <= 'z') {
@@ -125,7 +129,7 @@ func commonPrefix(a, b []byte) (n int) {
 	return n
 }
 
-// runs cuts a list between all neighbors that do not belong together.
+// runs splits list between each pair of neighbors for which together returns false.
 func runs[T any](list []T, together func(a, b T) bool) (parts [][]T) {
 	start := 0
 	for i := range list {

@@ -13,13 +13,14 @@ import (
 //go:embed page
 var page embed.FS
 
-// contentPolicy lets the page load its own files and ask its own node. Without trusted types no script can parse a string as markup.
+// contentPolicy lets the page load only its own files and connect only to its own node. It allows
+// no trusted types, so no script can parse a string as markup.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 const filterBytesMax = 1024
 
-// ServeHTTP serves the page at /, and what it needs below /console/.
+// ServeHTTP serves the page at / and its resources under /console/.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", contentPolicy)
@@ -76,5 +77,5 @@ func (c *Console) serveHeat(w http.ResponseWriter, r *http.Request) {
 
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // it fails if the viewer has gone
+	_ = json.NewEncoder(w).Encode(v) // fails only if the viewer disconnected
 }

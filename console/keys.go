@@ -6,10 +6,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// printedKeyBytesMax is how much of a user's key is shown.
+// printedKeyBytesMax is the maximum number of bytes shown of a user key.
 const printedKeyBytesMax = 128
 
-// keyPrinter turns full keys into what users know: the name of a keyspace, and their own key.
+// keyPrinter converts full keys into keyspace names and user keys.
 type keyPrinter struct {
 	keyspaces map[kv.KeyspaceID]kv.Keyspace
 	format    func([]byte) string
@@ -23,7 +23,8 @@ func newKeyPrinter(keyspaces []kv.Keyspace, format func([]byte) string) keyPrint
 	return p
 }
 
-// keyspace goes by its number if it was dropped, or if there is no map.
+// keyspace returns the keyspace with the given ID. If it was dropped or the topology is unknown,
+// the ID serves as its name.
 func (p keyPrinter) keyspace(id kv.KeyspaceID) kv.Keyspace {
 	if k, ok := p.keyspaces[id]; ok || id == 0 {
 		return k
@@ -31,7 +32,8 @@ func (p keyPrinter) keyspace(id kv.KeyspaceID) kv.Keyspace {
 	return kv.Keyspace{ID: id, Name: fmt.Sprintf("#%d", id)}
 }
 
-// key prints the user's part of a full key. That of the bound of a keyspace or a bucket is empty.
+// key formats the user part of a full key. The result is empty for the bound of a keyspace or
+// bucket.
 func (p keyPrinter) key(full kv.Key) string {
 	return p.userKey(p.keyspace(full.Keyspace()).UserKey(full))
 }

@@ -9,23 +9,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// snapshotFresh is a little less than the page waits between two questions.
+// snapshotFresh is how long a snapshot is reused. It is slightly shorter than the page's refresh
+// interval.
 const snapshotFresh = 1900 * time.Millisecond
 
-// snapshot is a survey as all viewers get it.
+// snapshot holds a survey and the data derived from it, shared by all viewers.
 type snapshot struct {
 	survey     *survey
 	keys       keyPrinter
-	partitions []partitionRow // all, in key order
-	overview   overview       // without partitions: each viewer chooses among them
+	partitions []partitionRow // all partitions, in key order
+	overview   overview       // omits partitions, which each viewer filters
 }
 
-// overview is all that the page shows but for the heat map. Times and durations are in milliseconds.
+// overview holds all the page's data except the heat map. Times and durations are in milliseconds.
 type overview struct {
-	Node         kv.NodeID       `json:"node"` // that serves the page; 0: it has no cluster yet
+	Node         kv.NodeID       `json:"node"` // the serving node; 0 if it has no cluster yet
 	Cluster      string          `json:"cluster"`
-	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0: none has answered, so the load of partitions is not known
-	StaleAge     float64         `json:"staleAge"`   // then: the age of the map and its sizes; 0: neither is known
+	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0 if none responded; partition load is then unknown
+	StaleAge     float64         `json:"staleAge"`   // without a leader, the age of the map and sizes; 0 if unknown
 	Health       health          `json:"health"`
 	Nodes        []nodeRow       `json:"nodes"`
 	Keyspaces    []keyspaceRow   `json:"keyspaces"`
@@ -33,8 +34,8 @@ type overview struct {
 	Slow         []slowRow       `json:"slow"`
 	Transactions transactionList `json:"transactions"`
 	Events       []eventRow      `json:"events"`
-	Users        []userRow       `json:"users"`     // nil: not known
-	Unchecked    bool            `json:"unchecked"` // the node takes plain connections, to which grants do not apply
+	Users        []userRow       `json:"users"`     // nil if unknown
+	Unchecked    bool            `json:"unchecked"` // the node accepts unencrypted connections, which bypass grants
 }
 
 func (c *Console) snapshot() *snapshot {
@@ -79,17 +80,17 @@ type nodeRow struct {
 	Locality string    `json:"locality"`
 	State    string    `json:"state"`
 	Answers  bool      `json:"answers"`
-	Older    bool      `json:"older"` // it tells neither its version nor its requests
+	Older    bool      `json:"older"` // its release reports neither version nor requests
 	Core     bool      `json:"core"`
 	Version  string    `json:"version"`
 	Uptime   float64   `json:"uptime"`
 	Leaders  int       `json:"leaders"`
 	Replicas int64     `json:"replicas"`
-	Reads    float64   `json:"reads"` // a second, as Writes
+	Reads    float64   `json:"reads"` // per second, like Writes
 	Writes   float64   `json:"writes"`
-	CPU      int       `json:"cpu"` // thousandths
+	CPU      int       `json:"cpu"` // in thousandths
 	DiskFree int64     `json:"diskFree"`
-	DiskSize int64     `json:"diskSize"` // 0: not known
+	DiskSize int64     `json:"diskSize"` // 0 if unknown
 }
 
 func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
@@ -114,7 +115,8 @@ func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
 	return rows
 }
 
-// state is a word or two for a node, by its own answer and by the report of the core's leader, which may be empty.
+// state returns a short label for a node's state, based on its own response and on the report r
+// from the core's leader, which may be empty.
 func (m *member) state(r kv.NodeReport) string {
 	switch {
 	case m.activity == nil && r.Liveness != kv.NodeDead:
@@ -139,9 +141,9 @@ type keyspaceRow struct {
 	Partitions int    `json:"partitions"`
 	Keys       int64  `json:"keys"`
 	Bytes      int64  `json:"bytes"`
-	Requests   int    `json:"requests"`  // a second
-	Quota      int64  `json:"quota"`     // bytes; 0: none
-	QuotaUsed  int64  `json:"quotaUsed"` // the bytes that count against it
+	Requests   int    `json:"requests"`  // per second
+	Quota      int64  `json:"quota"`     // bytes; 0 means no quota
+	QuotaUsed  int64  `json:"quotaUsed"` // bytes counted against the quota
 }
 
 func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []keyspaceRow {
@@ -169,7 +171,7 @@ func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []ke
 type userRow struct {
 	Name   string     `json:"name"`
 	Grants []grantRow `json:"grants"`
-	Tokens int        `json:"tokens"` // only how many
+	Tokens int        `json:"tokens"` // number of tokens
 }
 
 type grantRow struct {

@@ -13,16 +13,16 @@ import (
 
 type partitionRow struct {
 	ID       kv.PartitionID `json:"id"`
-	Keyspace string         `json:"keyspace"` // empty: the core
-	Bucket   string         `json:"bucket"`   // of a hash keyspace
-	Start    string         `json:"start"`    // empty, as End: no bound
+	Keyspace string         `json:"keyspace"` // empty for the core
+	Bucket   string         `json:"bucket"`   // set in a hash keyspace
+	Start    string         `json:"start"`    // an empty Start or End is unbounded
 	End      string         `json:"end"`
-	Leader   kv.NodeID      `json:"leader"` // 0: none
+	Leader   kv.NodeID      `json:"leader"` // 0 if there is no leader
 	Voters   []kv.NodeID    `json:"voters"`
 	Learners []kv.NodeID    `json:"learners"`
 	Keys     int64          `json:"keys"`
 	Bytes    int64          `json:"bytes"`
-	Requests int            `json:"requests"` // a second
+	Requests int            `json:"requests"` // per second
 	Trouble  string         `json:"trouble"`
 	Skew     string         `json:"skew"`
 	SkewKey  string         `json:"skewKey"`
@@ -37,7 +37,7 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 		row := newPartitionRow(p.Descriptor, keys)
 		row.Leader, row.Keys, row.Bytes = claimed[row.ID], p.Keys, p.Bytes
 		if s.status != nil {
-			if up[p.Leader] { // it may be cut off from this node only
+			if up[p.Leader] { // the leader may be unreachable only from this node
 				row.Leader = cmp.Or(row.Leader, p.Leader)
 			}
 			if d := p.Detail; d != nil {
@@ -54,7 +54,7 @@ func newPartitionRow(d *kv.Descriptor, keys keyPrinter) partitionRow {
 	k := keys.keyspace(d.Keyspace)
 	row := partitionRow{ID: d.Partition, Keyspace: k.Name, Start: keys.key(d.Span.Start), End: keys.key(d.Span.End), keyspaceID: k.ID}
 	if k.Scheme == kv.SchemeHash {
-		var prefix [kv.KeyspacePrefixBytes + kv.BucketBytes]byte // the first bucket may begin where the keyspace does
+		var prefix [kv.KeyspacePrefixBytes + kv.BucketBytes]byte // the first bucket's start key may omit the bucket
 		copy(prefix[:], d.Span.Start)
 		row.Bucket = fmt.Sprint(binary.BigEndian.Uint16(prefix[kv.KeyspacePrefixBytes:]))
 	}
@@ -69,7 +69,8 @@ func newPartitionRow(d *kv.Descriptor, keys keyPrinter) partitionRow {
 	return row
 }
 
-// judge says what follows from which nodes are up. A leader without a majority may not have noticed yet that it is none.
+// applyLiveness updates Leader and Trouble according to which nodes are up. It clears a leader that
+// has no majority, because that leader may not have stepped down yet.
 func (p *partitionRow) applyLiveness(up map[kv.NodeID]bool) {
 	n := 0
 	for _, voter := range p.Voters {
@@ -87,7 +88,7 @@ func (p *partitionRow) applyLiveness(up map[kv.NodeID]bool) {
 	}
 }
 
-// claimedLeaders are who leads by its own account, in the highest term.
+// claimedLeaders returns, for each partition, the node that claims leadership in the highest term.
 func (s *survey) claimedLeaders() map[kv.PartitionID]kv.NodeID {
 	leaders, terms := map[kv.PartitionID]kv.NodeID{}, map[kv.PartitionID]uint64{}
 	for _, m := range s.members {
@@ -100,7 +101,7 @@ func (s *survey) claimedLeaders() map[kv.PartitionID]kv.NodeID {
 	return leaders
 }
 
-// nodesUp are those that have answered, and those that the core's leader hears.
+// nodesUp returns the nodes that responded or that the core's leader considers live.
 func (s *survey) nodesUp() map[kv.NodeID]bool {
 	up := map[kv.NodeID]bool{}
 	for _, m := range s.members {
@@ -114,14 +115,14 @@ func (s *survey) nodesUp() map[kv.NodeID]bool {
 	return up
 }
 
-// partitionList is the partitions that one viewer has asked for.
+// partitionList holds the partitions that one viewer requested.
 type partitionList struct {
 	Rows     []*partitionRow `json:"rows"`
 	Matching int             `json:"matching"`
 	Total    int             `json:"total"`
 }
 
-// partitionOrders are the orders by name. What is equal in one stays in key order.
+// partitionOrders maps the name of each sort order to its comparison. Ties stay in key order.
 var partitionOrders = map[string]func(a, b *partitionRow) int{
 	"busiest": func(a, b *partitionRow) int {
 		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(b.Requests, a.Requests))
@@ -130,7 +131,8 @@ var partitionOrders = map[string]func(a, b *partitionRow) int{
 	"keys":    func(_, _ *partitionRow) int { return 0 },
 }
 
-// urgency keeps a partition in trouble, which has few requests for that reason, from being the last of thousands.
+// urgency ranks partitions with problems first. They receive few requests, so sorting by load alone
+// would list them last.
 func (p *partitionRow) urgency() int {
 	switch {
 	case p.Leader == 0:
@@ -141,7 +143,8 @@ func (p *partitionRow) urgency() int {
 	return 0
 }
 
-// choosePartitions lists the first of those that match every word of a filter.
+// choosePartitions returns the first listedMax partitions, in the given order, that match every
+// word of filter.
 func choosePartitions(all []partitionRow, filter string, order func(a, b *partitionRow) int) partitionList {
 	words := strings.Fields(filter)
 	var rows []*partitionRow

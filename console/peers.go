@@ -9,10 +9,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// peerIdleMax is how long a connection outlasts its last use.
+// peerIdleMax is how long an unused connection stays open.
 const peerIdleMax = time.Minute
 
-// peers are the connections to other nodes.
+// peers holds the connections to other nodes.
 type peers struct {
 	dial func(address string) (*grpc.ClientConn, error)
 
@@ -48,7 +48,7 @@ func (p *peers) conn(address string) (*grpc.ClientConn, error) {
 }
 
 func (p *peers) drop(address string, conn *grpc.ClientConn) {
-	_ = conn.Close() // it fails only if it is closed already
+	_ = conn.Close() // fails only if already closed
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if known := p.byAddress[address]; known != nil && known.conn == conn {
@@ -61,7 +61,7 @@ func (p *peers) close() {
 	defer p.mu.Unlock()
 	for _, known := range p.byAddress {
 		known.idle.Stop()
-		_ = known.conn.Close() // as in drop
+		_ = known.conn.Close() // fails only if already closed
 	}
 	p.byAddress, p.closed = nil, true
 }

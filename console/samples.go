@@ -13,19 +13,21 @@ import (
 	"github.com/kvd-db/kvd/proto/consolepb"
 )
 
-// clusterKeysMax is how many keys all nodes together send for the reads, or the writes, of one interval.
+// clusterKeysMax limits the sampled keys that all nodes together send per interval, separately for
+// reads and writes.
 const clusterKeysMax = 2 * heat.KeysMax
 
-// samplesFresh is how long the samples of each resolution serve all viewers.
+// samplesFresh is how long the samples of each resolution are reused for all viewers.
 var samplesFresh = [heat.Resolutions]time.Duration{heat.Fine: 4 * time.Second, heat.Coarse: 15 * time.Second}
 
-// sampleSet is the samples of all nodes at one time, and the maps that were drawn from them.
+// sampleSet holds the samples collected from all nodes at one time, and the heat maps computed from
+// them.
 type sampleSet struct {
 	resolution heat.Resolution
-	newest     int64 // number of the interval in the last column
+	newest     int64 // interval number of the last column
 	keys       keyPrinter
 	points     map[kv.KeyspaceID][]point
-	missing    []string // nodes that have sent none
+	missing    []string // nodes that sent no samples
 
 	mu    sync.Mutex
 	drawn map[heatView]*heatMap
@@ -33,11 +35,11 @@ type sampleSet struct {
 
 // point is one sampled request.
 type point struct {
-	key       []byte  // the user's
-	perSecond float32 // requests that it stands for
+	key       []byte  // the user key
+	perSecond float32 // request rate that this sample represents
 	column    uint8
 	write     bool
-	truncated bool // the key may be longer
+	truncated bool // the key may have been truncated
 }
 
 func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
@@ -47,7 +49,7 @@ func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
 		now, nodes := time.Now().UnixNano(), c.nodes()
 		q := &consolepb.SamplesRequest{Resolution: uint32(r), KeysMax: uint32(max(clusterKeysMax/len(nodes), 1))}
 		answers := each(nodes, func(n kv.NodeInfo) *consolepb.SamplesResponse {
-			m, _ := c.askSamples(ctx, n, q) // the overview says what is wrong with a node
+			m, _ := c.askSamples(ctx, n, q) // the overview reports unresponsive nodes
 			return m
 		})
 		s := newSampleSet(r, now, c.snapshot().keys)
@@ -76,7 +78,8 @@ func newSampleSet(r heat.Resolution, unixNanos int64, keys keyPrinter) *sampleSe
 	return &sampleSet{resolution: r, newest: r.Number(unixNanos), keys: keys, points: map[kv.KeyspaceID][]point{}, drawn: map[heatView]*heatMap{}}
 }
 
-// add takes the answer of a node that was asked at a time. Its clock may differ by any amount.
+// add adds the samples of a node that was queried at askedUnixNanos, correcting for any offset of
+// that node's clock.
 func (s *sampleSet) add(m *consolepb.SamplesResponse, askedUnixNanos int64) {
 	interval := s.resolution.Interval()
 	ahead := int64(time.Duration(m.GetNowUnixNanos()-askedUnixNanos).Round(interval) / interval)
@@ -95,14 +98,14 @@ func (s *sampleSet) add(m *consolepb.SamplesResponse, askedUnixNanos int64) {
 	}
 }
 
-// traffic is the points of one keyspace that a view shows.
+// traffic holds the points of one keyspace that a view shows.
 type traffic struct {
 	keyspace kv.Keyspace
 	points   []point
-	sum      float64 // of their rates
+	sum      float64 // sum of the points' rates
 }
 
-// choose has the busiest keyspace first.
+// choose returns the traffic that v selects, busiest keyspace first.
 func (s *sampleSet) choose(v heatView) []traffic {
 	var all []traffic
 	for _, id := range slices.Sorted(maps.Keys(s.points)) {

@@ -14,18 +14,19 @@ import (
 )
 
 const (
-	listedMax = 100 // rows of a list: partitions, slow requests, transactions, events
-	locksMax  = 5   // listed of one transaction
-	// activityTimeout leaves time to send what there is before the caller gives up.
+	listedMax = 100 // maximum rows of partitions, slow requests, transactions or events
+	locksMax  = 5   // maximum locks listed per transaction
+	// activityTimeout leaves time to send a partial response before the caller times out.
 	activityTimeout = surveyTimeout * 7 / 10
-	// activityFresh lets the consoles of many nodes share one answer.
+	// activityFresh is how long a response is reused for the consoles of other nodes.
 	activityFresh = time.Second
-	// partitionsAtOnce is how many partitions are asked for their transactions at a time: one turn of an event loop answers them all.
+	// partitionQueriesMax is the number of partitions queried concurrently for their transactions.
+	// One event-loop iteration serves all of them.
 	partitionQueriesMax = 32
-	roleLeader          = "leader" // in a kv.ReplicaStatus
+	roleLeader          = "leader" // value of kv.ReplicaStatus.Role
 )
 
-// service tells what this node knows by itself.
+// service reports this node's local state to the consoles of all nodes.
 type service struct {
 	consolepb.UnimplementedConsoleServer
 	node     Node
@@ -59,7 +60,7 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	return m
 }
 
-// rates are the requests a second in the last interval that is over.
+// rates returns the requests per second in the last completed interval.
 func (s *service) rates() (reads, writes float64) {
 	samples, now := s.node.Samples(heat.Fine, 0)
 	for _, sample := range samples {
@@ -74,7 +75,8 @@ func (s *service) rates() (reads, writes float64) {
 	return reads, writes
 }
 
-// askTransactions has an answer for each partition that can have transactions, nil where none came.
+// queryTransactions returns one response for each partition in leaders except the core. An entry is
+// nil if the partition did not respond.
 func (s *service) queryTransactions(ctx context.Context, leaders []kv.ReplicaStatus) []*kv.TransactionsAnswer {
 	leaders = slices.DeleteFunc(slices.Clone(leaders), func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition })
 	answers := make([]*kv.TransactionsAnswer, len(leaders))
@@ -92,7 +94,8 @@ func (s *service) queryTransactions(ctx context.Context, leaders []kv.ReplicaSta
 	return answers
 }
 
-// addTransactions lists those that have been here longest, each with the locks that most requests wait for.
+// addTransactions adds the oldest transactions to m, each with the locks that have the most
+// waiters.
 func addTransactions(m *consolepb.ActivityResponse, answers []*kv.TransactionsAnswer) {
 	var singles []kv.TransactionsAnswer
 	for _, a := range answers {
@@ -119,7 +122,7 @@ func addTransactions(m *consolepb.ActivityResponse, answers []*kv.TransactionsAn
 	}
 }
 
-// head is the first n of a list, and how many more it has.
+// head returns the first n elements of list and the number of remaining elements.
 func head[T any](list []T, n int) (first []T, more int) {
 	n = min(n, len(list))
 	return list[:n], len(list) - n

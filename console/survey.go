@@ -17,37 +17,41 @@ import (
 )
 
 const (
-	// askTimeout is how long all questions of a survey may take together.
+	// surveyTimeout limits the total time of all requests of a survey.
 	surveyTimeout = time.Second
-	// leaderPatience is how long the core's leader has before its replicas are asked too.
+	// leaderTimeout is how long to wait for the core's leader before also querying the core's
+	// replicas.
 	leaderTimeout = surveyTimeout * 6 / 10
 )
 
-// survey is what the cluster has said at one time.
+// survey holds the results of querying the whole cluster once.
 type survey struct {
-	at       time.Time
-	self     kv.NodeInfo
-	members  []member     // by id
-	status   *kv.Status   // nil: no leader of the core has answered
-	topology *kv.Topology // nil: nobody has told it. Without a status it has no leaders, and its sizes are stale or missing
+	at      time.Time
+	self    kv.NodeInfo
+	members []member   // sorted by ID
+	status  *kv.Status // nil if no leader of the core responded
+	// topology is nil if no node returned it. If status is nil, it has no leaders, and its sizes
+	// are stale or missing.
+	topology *kv.Topology
 	events   []kv.Event
 }
 
-// member is a node, and its answer.
+// member is a node and its response.
 type member struct {
 	kv.NodeInfo
-	activity *consolepb.ActivityResponse // nil: it did not answer
-	failure  string                      // why not
-	older    bool                        // its release has no console: activity has only a status
+	activity *consolepb.ActivityResponse // nil if the node did not respond
+	failure  string                      // why the node did not respond
+	older    bool                        // its release has no console; activity has only a status
 }
 
-// askContext is that of one round of questions. It belongs to no viewer, since all share the answers. The mark lets the calls
-// in when clients have all connections of a node.
+// surveyContext returns the context for one round of requests. It is independent of any viewer,
+// because all viewers share the responses. The PassOn marker gets the calls admitted even when
+// clients occupy all of a node's connections.
 func surveyContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(wire.PassOn(context.Background()), surveyTimeout)
 }
 
-// survey asks the core and all nodes at once.
+// survey queries the core and all nodes concurrently.
 func (c *Console) survey() *survey {
 	ctx, cancel := surveyContext()
 	defer cancel()
@@ -55,7 +59,7 @@ func (c *Console) survey() *survey {
 	known := c.nodes()
 	var group sync.WaitGroup
 	group.Go(func() { s.members = each(known, func(n kv.NodeInfo) member { return c.queryMember(ctx, n) }) })
-	var joined []member // of whom this node has not heard yet
+	var joined []member // nodes that this node does not know yet
 	if a := c.queryCore(ctx, known); a != nil {
 		s.status, s.topology = a.Status, a.Topology
 		if a.Events != nil {
@@ -72,13 +76,14 @@ func (c *Console) survey() *survey {
 	return s
 }
 
-// nodes are those that should answer, this one among them.
+// nodes returns the nodes that are expected to respond, including this node.
 func (c *Console) nodes() []kv.NodeInfo {
 	self := c.node.Info()
 	return append(slices.DeleteFunc(c.node.KnownNodes(), func(n kv.NodeInfo) bool { return n.Replaced || same(n, self) }), self)
 }
 
-// same reports whether two entries mean one node. Before a cluster is formed its nodes have no ids.
+// same reports whether a and b are the same node. Nodes have no IDs before the cluster is formed,
+// so it then compares addresses.
 func same(a, b kv.NodeInfo) bool {
 	if a.ID == 0 || b.ID == 0 {
 		return a.Address == b.Address
@@ -86,7 +91,7 @@ func same(a, b kv.NodeInfo) bool {
 	return a.ID == b.ID
 }
 
-// each asks all at once, and returns the answers in the same order.
+// each calls ask concurrently for all elements and returns the results in the same order.
 func each[Q, A any](all []Q, ask func(Q) A) []A {
 	answers := make([]A, len(all))
 	var group sync.WaitGroup
@@ -129,7 +134,8 @@ func (c *Console) queryActivity(ctx context.Context, n kv.NodeInfo) (*consolepb.
 	return consolepb.NewConsoleClient(conn).Activity(ctx, &consolepb.ActivityRequest{})
 }
 
-// askOlder asks a node without the service Console what every release can tell.
+// queryOlderNode queries a node that lacks the Console service, using a request that every release
+// supports.
 func (c *Console) queryOlderNode(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
 	a, err := c.queryAdmin(ctx, n, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
@@ -146,7 +152,8 @@ func (c *Console) queryAdmin(ctx context.Context, n kv.NodeInfo, q *kv.AdminRequ
 	return wire.CallAdmin(ctx, kvpb.NewAdminClient(conn), q)
 }
 
-// askCore returns the map and the events, with a status if they come from the core's leader; nil if nobody tells them.
+// queryCore returns the topology and the events, plus the status if the core's leader responded. It
+// returns nil if no node provides them.
 func (c *Console) queryCore(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	fromLeader := make(chan *kv.AdminResponse, 1)
 	go func() { fromLeader <- c.queryLeader(ctx, known) }()
@@ -177,14 +184,15 @@ func (c *Console) queryLeader(ctx context.Context, known []kv.NodeInfo) *kv.Admi
 		return *a
 	})
 	a := &kv.AdminResponse{Status: answers[0].Status, Topology: answers[1].Topology, Events: answers[2].Events}
-	if a.Status == nil || a.Topology == nil { // events may be missing: the first release has none
+	if a.Status == nil || a.Topology == nil { // events are optional, as the first release has none
 		return nil
 	}
 	return a
 }
 
-// askReplicas returns the map and the events from a replica of the core, with the sizes that this
-// node last knew. The node's own map is only the fallback: outside the core it can be seconds older.
+// queryReplicas returns the topology and the events from a replica of the core, with the sizes that
+// this node last knew. This node's own topology is only a fallback, because outside the core it can
+// be seconds older.
 func (c *Console) queryReplicas(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	var own *kv.AdminResponse
 	var err error
@@ -210,7 +218,7 @@ func (c *Console) queryReplicas(ctx context.Context, known []kv.NodeInfo) *kv.Ad
 	return a
 }
 
-// askCoreState asks this node's replica of the core, and without one those of other nodes.
+// queryCoreState reads this node's replica of the core, or other nodes' replicas if that fails.
 func (c *Console) queryCoreState(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	if a, err := c.node.CoreState(ctx, listedMax); err == nil {
 		return a

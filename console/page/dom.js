@@ -1,8 +1,9 @@
-// Makes elements, and brings those on the page up to date. Strings only ever become text.
+// Creates and updates DOM elements. Strings always become text nodes, never markup.
 
 export const find = (selector) => document.querySelector(selector);
 
-// el("td.number", ...children) makes an element with classes. Lists are flattened; null, false and "" are left out.
+// el("td.number", ...children) creates an element with classes. It flattens arrays and
+// omits null, false and "".
 export function el(name, ...children) {
   const [tag, ...classes] = name.split(".");
   const element = document.createElement(tag);
@@ -19,17 +20,20 @@ export function withAttributes(element, attributes) {
   return element;
 }
 
-// harmless writes out the characters that cannot be seen or that reorder text, as kvcli does. Keys come quoted already.
+// harmless escapes control characters and characters that reorder text, as kvcli does. Keys arrive
+// already quoted.
 function harmless(text) {
   return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (c) => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 }
 
-// update gives an element new content. It touches only what differs, so focus and scroll position stay.
+// update replaces an element's content. It changes only the nodes that differ, which preserves
+// focus and scroll position.
 export function update(element, ...children) {
   patchChildren(element, el("div", children));
 }
 
-// updateUnlessSelected leaves an element alone while text in it is selected, so that it can be copied.
+// updateUnlessSelected skips the update while text in the element is selected, so that the user
+// can copy it.
 export function updateUnlessSelected(element, ...children) {
   const selection = getSelection();
   const held = !selection.isCollapsed && selection.containsNode(element, true);

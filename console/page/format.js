@@ -1,4 +1,4 @@
-// Numbers and times for people.
+// Formats numbers and times for display.
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const twoDigits = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
@@ -12,7 +12,7 @@ export const percent = (share) => (share > 0 && share < 0.005 ? "<1" : whole.for
 export const counted = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const clock = (unixMillis) => timeOfDay.format(unixMillis);
 
-// time names the day too, unless that is today.
+// time formats a time of day, and includes the date unless it is today.
 export function time(unixMillis) {
   const today = new Date(unixMillis).toDateString() === new Date().toDateString();
   return today ? clock(unixMillis) : `${day.format(unixMillis)} ${clock(unixMillis)}`;

@@ -1,22 +1,22 @@
-// Draws the heat map (heatmap.go), and tells of the cell that the pointer or the arrow keys are on.
+// Draws the heat map (heatmap.go) and describes the cell selected by the pointer or arrow keys.
 
 import { el, find, update, updateUnlessSelected } from "./dom.js";
 import { clock, counted, duration, estimate, percent, sum } from "./format.js";
 import { badge, key, muted, note, range } from "./widgets.js";
 
-const levels = 8; // colors in heat.css
-const ticks = 5; // on the axis of time
+const levels = 8; // number of colors in heat.css
+const ticks = 5; // number of labels on the time axis
 const area = find("#map");
 
 let map = null;
-let rows = []; // of all keyspaces
+let rows = []; // the rows of all keyspaces
 let cursor = null; // {row, column}
 
 export function showHeat(newMap) {
   const blocks = newMap.keyspaces ?? [];
   const all = blocks.flatMap((block) => block.rows.map((row) => ({ ...row, keyspace: block.name })));
   const cells = all.flatMap((row) => row.cells).filter((rate) => rate > 0);
-  // An even load stays in the cool half of the scale: only what stands out is drawn hot.
+  // Keep a uniform load in the cool half of the scale, so that only outliers look hot.
   const scale = { total: sum(cells), top: Math.max(...cells, (6 * sum(cells)) / cells.length) };
   const empty = el("p.empty", "No such requests in this time. ", key("kvcli bench run --workload ycsb-a"), " makes some.");
   updateUnlessSelected(area, all.length ? [blocks.map((block) => drawBlock(block, scale)), timeAxis(newMap, all[0].cells.length)] : empty);
@@ -29,7 +29,7 @@ export function showHeat(newMap) {
   showCursor();
 }
 
-// The scale is that of the square root, so that little load can be told apart beside a hot key.
+// A square-root scale keeps low rates distinguishable next to a hot key.
 const levelOf = (rate, scale) => Math.ceil(levels * Math.sqrt(rate / scale.top));
 const rateOf = (level, scale) => scale.top * (level / levels) ** 2;
 

@@ -1,4 +1,4 @@
-// Asks the node again and again while the page can be seen, and says so when what it shows is old.
+// Polls the node while the page is visible, and shows a notice when the data is out of date.
 
 import { el, find, update, updateUnlessSelected, withAttributes } from "./dom.js";
 import { duration, time } from "./format.js";
@@ -9,13 +9,13 @@ const refreshMillis = 2000;
 const timeoutMillis = 5000;
 
 let paused = false;
-const unfolded = new Set(); // ids of sections
+const unfolded = new Set(); // IDs of the expanded sections
 
-// Feed keeps one of the node's answers up to date. Its form has the parameters.
+// Feed polls one of the node's JSON endpoints, taking the query parameters from a form.
 class Feed {
   data = null;
   receivedAt = 0;
-  failure = ""; // of the last request
+  failure = ""; // error of the last request
   #requests = 0;
   #timer;
 
@@ -25,7 +25,7 @@ class Feed {
     form.addEventListener("submit", (event) => event.preventDefault());
   }
 
-  // stop also lets the answer that is on its way be ignored.
+  // stop cancels the next poll and discards the response to any request in flight.
   stop() {
     clearTimeout(this.#timer);
     this.#requests++;
@@ -49,7 +49,7 @@ class Feed {
 
 async function ask(path) {
   try {
-    // Not relative to the page's address: fetch refuses one with a user in it.
+    // Build the URL from the origin, because fetch rejects a URL that contains credentials.
     const response = await fetch(new URL(path, location.origin + location.pathname), { signal: AbortSignal.timeout(timeoutMillis) });
     if (response.ok) return { data: await response.json() };
     return { failure: `The node refuses: ${(await response.text()).split("\n")[0].replace(/\.$/, "")}.` };

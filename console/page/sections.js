@@ -1,4 +1,5 @@
-// The content of each section but for the heat map: a function of the overview (overview.go), named as the section's id.
+// Renders every section except the heat map. Each exported function is named after its section's ID
+// and takes the overview (overview.go).
 
 import { el } from "./dom.js";
 import { bytes, counted, duration, number, percent, sum, time } from "./format.js";
@@ -8,7 +9,7 @@ const unknown = "–";
 const detailsFolded = 4;
 const nearlyFull = 0.9;
 
-// The load of partitions is known to the core's leader only. Without a leader, sizes are stale.
+// Only the core's leader knows the load of partitions. Without a leader, sizes are stale.
 const fromLeader = (overview, cell) => (overview.coreLeader ? cell : () => unknown);
 const lastKnown = (overview, cell) => (overview.coreLeader || overview.staleAge ? cell : () => unknown);
 const tellsActivity = (node) => node.answers && !node.older;
@@ -111,7 +112,7 @@ export function partitions(overview, unfolded) {
   ];
 }
 
-// spent names the two largest parts of a request's time, if they are a tenth of it or more.
+// spent lists the two largest components of a request's time that are at least a tenth of it.
 function spent(request) {
   const parts = Object.entries(request.spent).filter(([, millis]) => millis >= request.elapsed / 10);
   return parts.sort((a, b) => b[1] - a[1]).slice(0, 2).map(([name, millis], i) => [i > 0 && ", ", muted(name, " "), duration(millis)]);

@@ -1,4 +1,4 @@
-// The parts that sections are made of.
+// Reusable building blocks for the sections.
 
 import { el, withAttributes } from "./dom.js";
 import { number } from "./format.js";
@@ -11,15 +11,15 @@ export const note = (...text) => el("p.note", text);
 export const badge = (level, text) => text && el(`span.badge.${level}`, text);
 export const range = (start, end) => [key(start) || muted("start"), muted(" to "), key(end) || muted("end")];
 
-// meter is a small bar beside a figure that says the same.
+// meter returns a small bar that visualizes the number next to it.
 export function meter(share, level = "plain") {
   const fill = el(`span.${level}`);
   fill.style.width = `${Math.round(100 * Math.min(share || 0, 1))}%`;
   return el("span.meter", fill);
 }
 
-// table lists rows, at first only a few of them. A column is [title, cell of a row, class]. total counts the rows that the node has
-// left out, too.
+// table renders rows, showing only the first few unless it is unfolded. Each column is
+// [title, function from row to cell, class]. total includes the rows that the node omitted.
 export function table({ rows, columns, empty, unfolded, total = rows?.length }) {
   if (!rows?.length) return el("p.empty", empty);
   const shown = unfolded ? rows : rows.slice(0, rowsFolded);
