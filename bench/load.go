@@ -40,8 +40,8 @@ func load(ctx context.Context, t Target, runID uint64, order ycsb.Order, o Optio
 	})
 }
 
-// checkLoaded looks for the last record if this run has loaded none: what was never there must not count as lost. Other errors are
-// for the run to count.
+// checkLoaded looks for the last record if this run has loaded none: what was never there must not
+// count as lost. Other errors are for the run to count.
 func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) error {
 	if !r.options.SkipLoad || describe(r.target).StaleReads {
 		return nil

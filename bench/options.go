@@ -26,7 +26,8 @@ type Options struct {
 	SkipLoad   bool          // the records are there already
 	Ordered    bool          // ycsb: keys in the order of the records, so that the end of a scan is known
 	Mix        *ycsb.Mix     // of WorkloadCustom
-	// Operations ends the measured part after so many; then the defaults are no warm-up, and an hour at most. 0: Duration alone does.
+	// Operations ends the measured part after so many; then the defaults are no warm-up, and an
+	// hour at most. 0: Duration alone does.
 	Operations int
 	Bank       BankOptions
 	Tx         TxOptions

@@ -21,8 +21,9 @@ const workloadFileBytesMax = 1 << 20
 // WorkloadCustom is the name of a workload whose mix is the caller's.
 const WorkloadCustom = "custom"
 
-// ReadWorkload reads the properties of YCSB's core workload, with YCSB's defaults for what shapes the load. unused are the names of those
-// that change nothing here. A record is one value, as long as all its fields together.
+// ReadWorkload reads the properties of YCSB's core workload, with YCSB's defaults for what shapes
+// the load. unused are the names of those that change nothing here. A record is one value, as long
+// as all its fields together.
 func ReadWorkload(r io.Reader) (o Options, unused []string, err error) {
 	p, err := readProperties(r)
 	if err != nil {

@@ -19,23 +19,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// streams are where data and talk go, and which of them a person looks at.
+// streams holds the standard streams and records which of them are terminals.
 type streams struct {
 	in                    io.Reader
 	out, err              io.Writer
 	inTTY, outTTY, errTTY bool
 }
 
-// mode is how commands come in.
+// mode specifies the source of the commands.
 type mode uint8
 
 const (
-	modeOnce   mode = iota // one command, from the arguments
-	modeScript             // lines of standard input
-	modePrompt             // lines that a person types
+	modeOnce   mode = iota // a single command from the arguments
+	modeScript             // lines read from standard input
+	modePrompt             // lines typed interactively
 )
 
-// globals are the flags of every command.
+// globals holds the flags that every command accepts.
 type globals struct {
 	target   string
 	certs    string
@@ -47,27 +47,28 @@ type globals struct {
 	literal  bool
 }
 
-// app is one run of kvcli.
+// app holds the state of one kvcli process.
 type app struct {
 	streams
-	args     []string // how it was started
+	args     []string // the process's command line
 	mode     mode
-	defaults globals // for each line: the flags that kvcli itself was started with
-	// connect opens a cluster.
+	defaults globals // kvcli's own flags, which every line inherits
+	// connect opens a connection to a cluster.
 	connect func(ctx context.Context, target string, o store.Options) (store.Store, error)
-	// edit opens the line editor of the prompt; complete is its completion.
+	// edit opens the prompt's line editor, which calls complete for tab completion.
 	edit func(complete lineCompleter) (editor, error)
-	// interruptible gives a context that Ctrl-C ends.
+	// interruptible returns a context that Ctrl-C cancels.
 	interruptible func(context.Context) (context.Context, context.CancelFunc)
 	connection    connection
-	line          editor           // of the prompt, while there is one
-	session       *session.Session // the open transaction, on the connection; nil: none
-	scripts       int              // that run within each other
-	usualTarget   string           // what kvcli asks without --target
-	traced        bool             // the next connection lets requests be traced
+	line          editor           // set only while the prompt runs
+	session       *session.Session // the open transaction, or nil
+	scripts       int              // nesting depth of running scripts
+	usualTarget   string           // the target used without --target
+	traced        bool             // enables tracing on the next connection
 }
 
-// connection is the cluster in use; lines share it as long as they name the same target and user.
+// connection is the current connection to a cluster. Lines share it as long as they specify the
+// same target and user.
 type connection struct {
 	target string
 	certs  string
@@ -75,7 +76,8 @@ type connection struct {
 	store  store.Store
 }
 
-// open is the store of a target's keyspace.
+// open returns the store for the target and keyspace in g, reconnecting if the target or the
+// credentials changed.
 func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if g.target == "" {
 		return nil, usage("no cluster is named: give --target HOST:PORT,... or set KVD_TARGET")
@@ -114,32 +116,33 @@ func (a *app) logger(g *globals) *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
-// close ends the connection.
+// close closes the connection, if there is one.
 func (a *app) close() {
 	if a.connection.store != nil {
-		_ = a.connection.store.Close() // what cannot be closed is gone already
+		_ = a.connection.store.Close() // a failure leaves nothing to clean up
 		a.connection = connection{}
 	}
 }
 
-// invocation is one command as it runs: its flags, and what it has to say at the end.
+// invocation holds the state of one running command.
 type invocation struct {
 	app        *app
 	globals    globals
 	format     output.Format
-	started    bool   // flags and arguments were fine
-	note       string // "3 rows", for the prompt
-	completing bool   // a word is to be completed, and no command run
+	started    bool   // the flags and arguments passed validation
+	note       string // summary for the prompt, such as "3 rows"
+	completing bool   // the call completes a word and runs no command
 }
 
-// execute runs one command. All its errors have been made ready for explain.
+// execute runs one command and returns its summary for the prompt. The error is ready to be passed
+// to explain.
 func (a *app) execute(ctx context.Context, args []string) (note string, err error) {
 	c := &invocation{app: a, globals: a.defaults}
 	err = c.run(ctx, args)
 	return c.note, err
 }
 
-// run is execute for a call that is given.
+// run builds the command tree and runs the command in args.
 func (c *invocation) run(ctx context.Context, args []string) error {
 	c.completing = slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
 	root := newRoot(c)
@@ -151,7 +154,7 @@ func (c *invocation) run(ctx context.Context, args []string) error {
 	return c.finish(ctx, ran, err)
 }
 
-// finish gives an error its kind and the name of its command.
+// finish assigns a kind to a command's error and adds usage information to usage errors.
 func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) error {
 	var reported *reportedError
 	if err == nil || errors.Is(err, shell.ErrExit) || errors.As(err, &reported) {
@@ -161,7 +164,7 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	switch known := errors.As(err, &e); {
 	case !known && !c.started:
 		return usage("%v; kvcli --help lists the commands", err)
-	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // kvcli itself: whoever tells it says its name
+	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // the caller adds the "kvcli:" prefix
 		return usage("%s; usage: %s", e.Message, ran.UseLine())
 	case known && e.Kind == kv.Invalid && !c.started:
 		return usage("%s: %s; usage: %s", ran.Name(), e.Message, ran.UseLine())
@@ -173,12 +176,12 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	return err
 }
 
-// store opens the cluster for a command; the connection is part of its time.
+// store returns the command's store. The time to connect counts against the deadline of ctx.
 func (c *invocation) store(ctx context.Context) (store.Store, error) {
 	return c.app.open(ctx, &c.globals)
 }
 
-// data is where a command reads and writes: in the open transaction, if there is one.
+// data returns the open transaction if there is one, and otherwise the store.
 func (c *invocation) data(ctx context.Context) (store.Data, error) {
 	s, err := c.store(ctx)
 	if err != nil || c.app.session == nil {
@@ -187,7 +190,7 @@ func (c *invocation) data(ctx context.Context) (store.Data, error) {
 	return c.app.session.In(c.globals.keyspace), nil
 }
 
-// within is the context of a command that asks once: it ends with --timeout.
+// within returns a context that expires after --timeout, for a command that sends one request.
 func (c *invocation) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, c.globals.timeout, c.timeoutError())
 }
@@ -196,8 +199,8 @@ func (c *invocation) timeoutError() error {
 	return kv.Errorf(kv.Timeout, "there was no answer for %v", c.globals.timeout)
 }
 
-// idle is the context of a command that goes on as long as it gets anywhere: it ends when
-// touch has not been called for --timeout.
+// idle returns a context for a command that may run for as long as it makes progress. The context
+// is canceled when touch has not been called for --timeout.
 func (c *invocation) idle(ctx context.Context) (idle context.Context, touch func(), cancel context.CancelFunc) {
 	idle, end := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(c.globals.timeout, func() { end(c.timeoutError()) })
@@ -205,7 +208,8 @@ func (c *invocation) idle(ctx context.Context) (idle context.Context, touch func
 	return idle, touch, func() { timer.Stop(); end(nil) }
 }
 
-// cause replaces an error that only says that a context has ended by what ended it.
+// cause returns the timeout error that ended ctx if err only reports that ctx ended. Otherwise it
+// returns err.
 func cause(ctx context.Context, err error) error {
 	if k := kv.KindOf(err); err == nil || k != kv.Canceled && k != kv.Timeout && k != kv.Internal || ctx.Err() == nil {
 		return err
@@ -216,7 +220,7 @@ func cause(ctx context.Context, err error) error {
 	return err
 }
 
-// one prints a single result. raw names the field that is all of it in the format raw.
+// one prints a single result. In the raw format, it prints only the field named raw.
 func (c *invocation) one(r output.Record, raw string) error {
 	if c.format == output.Raw && raw != "" {
 		for _, f := range r {
@@ -229,10 +233,10 @@ func (c *invocation) one(r output.Record, raw string) error {
 	return output.One(c.app.out, c.printed(), r)
 }
 
-// list begins a list of results.
+// list starts printing a list of results.
 func (c *invocation) list() *output.List { return output.NewList(c.app.out, c.printed()) }
 
-// printed is the format as standard output can bear it.
+// printed returns the output format, adjusted to be safe if standard output is a terminal.
 func (c *invocation) printed() output.Format {
 	if c.app.outTTY {
 		return c.format.OnTerminal()
@@ -240,7 +244,7 @@ func (c *invocation) printed() output.Format {
 	return c.format
 }
 
-// listed ends a list.
+// listed closes a list and records its row count for the prompt.
 func (c *invocation) listed(l *output.List) error {
 	c.note = plural(int64(l.Rows()), "row")
 	return l.Close()
@@ -253,8 +257,8 @@ func plural(n int64, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// document prints a result that is a document of its own: text for people, unless a format
-// for programs was asked for by name.
+// document prints a result that is not a record. It writes v as JSON if json or jsonl was requested
+// explicitly, and otherwise calls text.
 func (c *invocation) document(v any, text func(io.Writer) error) error {
 	switch c.globals.format {
 	case string(output.JSON), string(output.JSONLines):

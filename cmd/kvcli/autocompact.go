@@ -43,7 +43,8 @@ func setAutoCompaction(ctx context.Context, s store.Store, keyspace string, keep
 	return c.SetAutoCompaction(ctx, keyspace, keep)
 }
 
-// autoCompactionsByKeyspace has none for users who are no admins, nor for clusters of the first release.
+// autoCompactionsByKeyspace returns each keyspace's automatic compaction setting. It returns nil if
+// the user is not an admin or the cluster runs the first release.
 func autoCompactionsByKeyspace(ctx context.Context, s store.Store) (map[kv.KeyspaceID]kv.AutoCompaction, error) {
 	c, ok := s.(store.Compactor)
 	if !ok {

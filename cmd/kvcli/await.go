@@ -14,19 +14,21 @@ import (
 
 const (
 	pollEvery = 250 * time.Millisecond
-	// stallDefault is how long a wait may get nowhere unless --timeout says: longer than the core pauses after a failed step.
+	// stallDefault is how long a wait may go without progress if --timeout is not set. It exceeds
+	// the core's backoff after a failed step.
 	stallDefault = 30 * time.Second
 )
 
-// progress is one look at what the cluster does for a command.
+// progress is the result of polling a long-running cluster operation once.
 type progress struct {
 	done   bool
-	moving bool   // it gets somewhere
-	text   string // what is left
+	moving bool   // the operation is making progress
+	text   string // description of the remaining work
 }
 
-// await looks until something is done, however long that takes while it gets somewhere. What is left goes to standard error when it
-// changes. goesOn tells what holds if the wait ends early.
+// await calls poll until the operation is done, with no time limit as long as it makes progress. It
+// prints the remaining work to standard error when that changes. exitNotice tells the user what
+// state the cluster is left in if the wait ends early.
 func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(context.Context, store.Store) (progress, error)) error {
 	waitLimit := max(stallDefault, c.globals.timeout)
 	if cmd.Flags().Changed("timeout") {
@@ -61,13 +63,15 @@ func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(cont
 	}
 }
 
-// transient reports whether an error may go away by itself, as while the core elects a leader.
+// transient reports whether an error may clear without intervention, for example after the core
+// elects a leader.
 func transient(err error) bool {
 	k := kv.KindOf(err)
 	return k == kv.Unavailable || k == kv.Timeout || k == kv.NotLeader || k == kv.Ambiguous
 }
 
-// say writes a line of talk, which may quote the cluster.
+// printNotice writes a line to standard error. It escapes control characters, because the text may
+// come from the cluster.
 func (c *invocation) printNotice(text string) {
 	fmt.Fprintf(c.app.err, "%s\n", output.Harmless([]byte(text)))
 }

@@ -94,15 +94,17 @@ a read or watch that starts at a skipped revision fails as compacted. Fencing to
 const revisionsUsage = "where a revisioned keyspace continues: jump (far ahead, keeping its history), " +
 	"exact (at its last revision), or compact (far ahead, without its history)"
 
-// backupCommand is what backup and restore share.
+// backupCommand holds the state common to backup and restore.
 type backupCommand struct {
 	*invocation
 	options backup.Options
-	only    string // the keyspace that this very command names: the one in use narrows no backup
-	shown   time.Time
+	// only is the keyspace given by --keyspace on this command. A keyspace selected earlier in a
+	// prompt or script does not restrict a backup.
+	only  string
+	shown time.Time
 }
 
-// backupWorkersMax bounds memory and open files.
+// backupWorkersMax limits memory use and the number of open files.
 const backupWorkersMax = 256
 
 func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
@@ -116,7 +118,7 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 		began := time.Now()
 		s, err := run(cmd.Context(), dir)
 		b.progressMeter("").clear()
-		if k := kv.KindOf(err); k == kv.Corruption || k == kv.TooOld { // they name their own remedy, which is not that of a read
+		if k := kv.KindOf(err); k == kv.Corruption || k == kv.TooOld { // drop the kind, as its standard remedy applies to reads
 			return errors.New(kv.AsError(err).Message)
 		} else if err != nil {
 			return err
@@ -135,7 +137,7 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 }
 
 func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
-	for _, name := range []string{"at", "since", "keyspace", "as"} { // as from a variable that is not set
+	for _, name := range []string{"at", "since", "keyspace", "as"} { // probably an unset shell variable
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 			return usage("--%s is empty: give it a value, or leave it out", name)
 		}
@@ -161,7 +163,8 @@ func (b *backupCommand) warn(text string) {
 	fmt.Fprintln(b.app.err, explain(errors.New(text)))
 }
 
-// endImport returns the step that applies a choice of revisions to the last page of an import.
+// endImport returns a function that applies the --revisions mode to the last page of an import. It
+// returns nil if the revisions stay exact.
 func (c *invocation) endImport(mode backup.Revisions, retryFor time.Duration) func(context.Context, *kv.Import) error {
 	if mode == backup.RevisionsExact {
 		return nil

@@ -20,7 +20,7 @@ func newBench(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// benchFlags are the options of a run and where its result goes.
+// benchFlags holds the options of a benchmark run and the destinations of its result.
 type benchFlags struct {
 	options  bench.Options
 	mix      mixFlags
@@ -128,7 +128,7 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	return errors.Join(c.benchResult(res, flags), err, verdict(res), denied(res))
 }
 
-// benchResult prints a result and writes its files.
+// benchResult prints a result and writes the requested JSON and HTML files.
 func (c *invocation) benchResult(res *bench.Result, flags *benchFlags) error {
 	c.note = plural(res.Total.Ops, "operation")
 	if flags.jsonFile != "" {
@@ -144,7 +144,7 @@ func (c *invocation) benchResult(res *bench.Result, flags *benchFlags) error {
 	return c.document(res, res.WriteText)
 }
 
-// verdict makes an INVALID run fail.
+// verdict returns an error if the run is INVALID.
 func verdict(res *bench.Result) error {
 	if res.Verdict != bench.VerdictInvalid {
 		return nil
@@ -156,7 +156,7 @@ func verdict(res *bench.Result) error {
 	return kv.Errorf(kv.Corruption, "the run is INVALID: %s", why)
 }
 
-// denied makes a run fail in which the user was not allowed to do some of the operations.
+// denied returns an error if the user lacked permission for some of the run's operations.
 func denied(res *bench.Result) error {
 	for _, e := range res.Errors {
 		if e.Kind == kv.Denied.String() {
@@ -166,7 +166,8 @@ func denied(res *bench.Result) error {
 	return nil
 }
 
-// benchDials are the flags that only some workloads have a use for.
+// workloadFlags maps each workload-specific flag to a function that reports whether a workload uses
+// it.
 var workloadFlags = map[string]func(workload string) bool{
 	"accounts":    func(w string) bool { return w == "bank" },
 	"audit-stale": func(w string) bool { return w == "bank" },
@@ -178,8 +179,9 @@ var workloadFlags = map[string]func(workload string) bool{
 	"tx-hot":      func(w string) bool { return w == "tx" },
 }
 
-// checkDials refuses a zero that would be taken for the default, and says which flags have no use. It
-// is for options that are valid else: of a workload that does not exist no flag has a use.
+// checkWorkloadFlags rejects an explicit zero that would be mistaken for the default, and warns
+// about flags that the workload ignores. Call it after validating the options, because an unknown
+// workload would trigger a warning for every flag.
 func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err error) {
 	f.Visit(func(x *pflag.Flag) {
 		if used := workloadFlags[x.Name]; used != nil && !used(workload) {

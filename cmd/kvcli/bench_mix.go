@@ -15,7 +15,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// mixFlags make a workload of one's own, out of a named one or a file.
+// mixFlags holds the flags that derive a custom workload from a named workload or a workload file.
 type mixFlags struct{ file, shares, distribution, scanLength string }
 
 func (m *mixFlags) add(f *pflag.FlagSet) {
@@ -25,7 +25,7 @@ func (m *mixFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&m.scanLength, "scan-length", "", "records of a scan: `N`, or MIN-MAX (default: as the workload has it)")
 }
 
-// apply changes the options as the flags say.
+// apply updates o according to the flags.
 func (m *mixFlags) apply(c *invocation, f *pflag.FlagSet, o *bench.Options) error {
 	if m.file != "" {
 		if err := m.read(c, f, o); err != nil {
@@ -88,7 +88,8 @@ func (m *mixFlags) read(c *invocation, f *pflag.FlagSet, o *bench.Options) error
 	return nil
 }
 
-// unlessGiven takes what a file says, if it says anything and none of the flags was given.
+// setUnlessFlagged sets option to a value from a workload file, unless the value is zero or one of
+// the flags was set explicitly.
 func setUnlessFlagged[T comparable](f *pflag.FlagSet, option *T, value T, flags ...string) {
 	if !slices.ContainsFunc(flags, f.Changed) {
 		*option = cmp.Or(value, *option)

@@ -13,15 +13,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// benchTarget drives a store for package bench.
+// benchTarget adapts a store to the interfaces of package bench.
 type benchTarget struct {
 	store       store.Store
 	description bench.Description
 	keyspace    kv.Keyspace
-	starts      []kv.Key // of the partitions, as they were when the target was made
+	starts      []kv.Key // start keys of the partitions when the target was created
 }
 
-// newBenchTarget also asks what the cluster looks like, for the result.
+// newBenchTarget returns a target for a keyspace. It fetches the topology to describe the cluster
+// in the result.
 func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string) (*benchTarget, error) {
 	if keyspace == "" {
 		keyspace = "default"
@@ -114,7 +115,7 @@ func (b *benchTarget) View(ctx context.Context, keys [][]byte, staleBy time.Dura
 	return uint64(at), recordsOf(found), err
 }
 
-// benchTx is an attempt of a transaction.
+// benchTx adapts one transaction attempt to bench.Tx.
 type benchTx struct{ attempt store.Attempt }
 
 func (t benchTx) GetMany(ctx context.Context, keys ...[]byte) ([]bench.Record, error) {

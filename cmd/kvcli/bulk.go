@@ -74,7 +74,7 @@ func runVerify(ctx context.Context, s store.Store, all items, o transfer.Options
 
 type transferFunc func(context.Context, store.Store, items, transfer.Options) (transfer.Summary, error)
 
-// transfer runs an import or a verification. The summary is printed also when it fails.
+// transfer runs an import or a verification. It prints the summary even if the run fails.
 func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb string, run transferFunc) error {
 	all, closer, err := source.open(c, cmd)
 	if err != nil {
@@ -91,7 +91,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	meter := c.progressMeter(verb)
 	sum, err := run(cmd.Context(), s, all, transfer.Options{
 		Workers: source.workers, RetryFor: source.retryFor, OpTimeout: c.globals.timeout, Progress: meter.show,
-		Repeats: source.dir == "", // a tree has each path once
+		Repeats: source.dir == "", // paths in a directory tree are unique
 		Skipped: func(key []byte, why string) {
 			meter.clear()
 			fmt.Fprintf(c.app.err, "skipped %s: %s\n", literal.Format(key), why)
@@ -109,7 +109,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	return err
 }
 
-// tellReplaced warns that an import has left fewer keys than it had rows.
+// reportReplaced warns if an import produced fewer keys than rows because keys were repeated.
 func (c *invocation) reportReplaced(s transfer.Summary) {
 	r := s.Replaced
 	if r.Rows > 0 {
@@ -141,9 +141,9 @@ func summaryRecord(s transfer.Summary, verb string) output.Record {
 	return append(r, output.Field{Name: "longest_write_gap", Value: s.LongestGap}, output.Field{Name: "replaced", Value: s.Replaced.Rows})
 }
 
-// progressMeter is one line on a terminal that is written over again and again.
+// progressMeter shows progress by repeatedly overwriting one terminal line.
 type progressMeter struct {
-	w    io.Writer // nil: not a terminal, nothing is shown
+	w    io.Writer // nil if standard error is not a terminal
 	verb string
 }
 
@@ -211,7 +211,8 @@ func newExport(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// export moves pairs out; the summary goes where the data does not.
+// export writes pairs to standard output, or to files under dir if dir is set. It prints a summary
+// only in the second case, so that the summary never mixes with the data.
 func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, touch func()) error {
 	touched := func(yield func(store.Lasting, error) bool) {
 		for p, err := range pairs {

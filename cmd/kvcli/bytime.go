@@ -8,12 +8,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// timeCheckMax bounds the wait for the core's leader: a stale read must work without one. It allows
-// for a few round trips to another continent.
+// timeCheckMax limits the wait for the core's leader, because a stale read must work when the core
+// has no leader. It allows for a few intercontinental round trips.
 const timeCheckMax = 2 * time.Second
 
-// warnOfTime warns if a read by time may miss writes that were acknowledged before that time. at is
-// the text that named the state, and ago its distance from now; a version needs no clock.
+// warnOfTime warns if a read at a wall-clock time may miss writes that were acknowledged before
+// that time. The time is either the argument at or the duration ago before now. If at is a version,
+// no clock is involved and there is no warning.
 func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duration) {
 	from, err := time.Parse(time.RFC3339Nano, at)
 	to := from
@@ -29,18 +30,18 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 	if checker, ok := s.(store.TimeChecker); ok {
 		err = checker.CheckTime(ctx, from, to)
 	} else if ctx.Err() == nil {
-		return // the read reports why there is no connection
+		return // the read will report the connection error
 	}
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
 		c.printNotice("warning: this read by time may miss writes: the core's leader did not confirm cluster time in time")
-	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read reports other errors
+	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read will report other errors
 		c.printNotice("warning: this read by time may miss writes: " + kv.AsError(err).Message)
 	}
 }
 
-// warn is warnOfTime for the flags of a read.
+// warn calls warnOfTime for the time that the flags select.
 func (b *boundFlags) warn(ctx context.Context, c *invocation) {
 	c.warnOfTime(ctx, b.at, max(b.staleBy, b.maxStale))
 }

@@ -37,14 +37,15 @@ answer or it has not been made yet, is no difference, but exit code 5.`,
 	}
 }
 
-// check asks for the map again until it has nothing new: a partition that splits before its turn gives keys to a new one.
+// check compares the replicas of all partitions. It refetches the topology until no new partition
+// appears, because a partition that splits before it is checked moves keys to a new partition.
 func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Store, touch func()) error {
 	t, err := c.topology(ctx, cmd, s.Topology)
 	if err != nil {
 		return err
 	}
 	l := c.list()
-	seen := map[kv.PartitionID]bool{kv.SystemPartition: true} // the cluster's core keeps no versions that could be compared
+	seen := map[kv.PartitionID]bool{kv.SystemPartition: true} // the core has no versions to compare
 	var differs, missing error
 	for {
 		due := slices.DeleteFunc(t.Partitions, func(p kv.PartitionInfo) bool { return seen[p.Descriptor.Partition] })
@@ -71,7 +72,8 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 	}
 }
 
-// compare compares the replicas of a partition, twice if one was moving: that which has left does not answer.
+// compare compares the replicas of a partition. It tries a second time if a replica was being
+// moved, because a removed replica does not respond.
 func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, touch func()) (*kv.CheckAnswer, error) {
 	touch()
 	a, err := s.Check(ctx, p)
@@ -85,9 +87,10 @@ func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, t
 	return s.Check(ctx, p)
 }
 
-// replicasWanted is how many replicas a partition shall have: three, if there are so many nodes.
+// replicasWanted returns the expected number of replicas per partition, which is three if the
+// cluster has enough nodes.
 func replicasWanted(t *kv.Topology) int {
-	const replicas = 3 // what every cluster is made with
+	const replicas = 3 // the replication factor of every cluster
 	nodes := 0
 	for _, n := range t.Nodes {
 		if !n.Replaced {
@@ -97,7 +100,8 @@ func replicasWanted(t *kv.Topology) int {
 	return placement.Voters(replicas, nodes)
 }
 
-// checkRecord is a comparison with its verdict. Equal is unknown if all that were compared are equal, but not all were.
+// checkRecord returns the output row for one partition. The field equal is empty if the compared
+// replicas match but some replica was not compared.
 func checkRecord(a *kv.CheckAnswer, differs, missing error) output.Record {
 	replicas := make([]output.Record, len(a.Digests))
 	keys, versions, compared := int64(0), int64(0), 0
@@ -125,7 +129,8 @@ func checkRecord(a *kv.CheckAnswer, differs, missing error) output.Record {
 	}
 }
 
-// judge says how replicas differ, and which of them were not compared though they should be there.
+// compareDigests returns one error if the replicas differ, and another if an expected replica was
+// not compared.
 func compareDigests(a *kv.CheckAnswer, wanted int) (differs, missing error) {
 	var first *kv.ReplicaDigest
 	var compared, unresponsive []string
@@ -156,7 +161,7 @@ func compareDigests(a *kv.CheckAnswer, wanted int) (differs, missing error) {
 	return differs, missing
 }
 
-// nodesNamed is "node 1", "nodes 1, 3" or "no node".
+// nodesNamed formats node IDs as "node 1", "nodes 1, 3" or "no node".
 func nodesNamed(ids []string) string {
 	switch len(ids) {
 	case 0:

@@ -39,7 +39,8 @@ func newStatus(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// clusterStatus is what the core's leader reports. If there is none, lost says so, and the status is what the nodes know.
+// clusterStatus returns the status that the core's leader reports. If the core has no leader, it
+// returns the stale status known to the nodes, and lost holds the error.
 func clusterStatus(ctx context.Context, s store.Store) (st *kv.Status, lost, err error) {
 	ctx, cancel := withCoreTimeout(ctx)
 	defer cancel()
@@ -57,7 +58,7 @@ func statusRecord(st *kv.Status) output.Record {
 	p := st.Partitions
 	survived, fatal := st.Survival()
 	return append(output.Record{
-		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // text: it may not fit a number of JSON
+		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // a string, as it may overflow a JSON number
 		{Name: "healthy", Value: len(st.Unhealthy) == 0 && !st.Stale},
 		{Name: "nodes", Value: output.Record{
 			{Name: "live", Value: count[kv.NodeLive]},
@@ -72,11 +73,11 @@ func statusRecord(st *kv.Status) output.Record {
 			{Name: "unknown", Value: p.Unknown},
 		}},
 		{Name: "core_leader", Value: uint64(st.CoreLeader)},
-		{Name: "held", Value: heldText(st.Held)},            // the oldest that open snapshots keep from being collected
-		{Name: "held_until", Value: heldText(st.HeldUntil)}, // if nobody renews it
+		{Name: "held", Value: heldText(st.Held)},            // oldest timestamp under a GC hold
+		{Name: "held_until", Value: heldText(st.HeldUntil)}, // expiry of that hold unless it is renewed
 		{Name: "unhealthy", Value: st.Unhealthy},
-		{Name: "version", Value: versionOfCluster(st)}, // of the cluster
-		{Name: "upgrade", Value: st.Upgrade},           // what the next version waits for
+		{Name: "version", Value: versionOfCluster(st)}, // the cluster version
+		{Name: "upgrade", Value: st.Upgrade},           // what blocks the next version
 		{Name: "advice", Value: adviceOn(st)},
 		{Name: "survives_loss_of", Value: survived},
 		{Name: "stops_on_loss_of", Value: fatal},
@@ -85,7 +86,7 @@ func statusRecord(st *kv.Status) output.Record {
 
 const adviceRecover = "only if most replicas of a partition are lost for good: see kvd recover --help"
 
-// adviceOn names the commands that help with what a status shows.
+// adviceOn returns suggested commands for the problems in a status.
 func adviceOn(st *kv.Status) (all []string) {
 	if st.CoreLeader == 0 {
 		return []string{adviceRecover}
@@ -113,7 +114,8 @@ func adviceOn(st *kv.Status) (all []string) {
 	return all
 }
 
-// versionOfCluster is nothing if no node remembers it during an outage. Leaders that do not know versions speak the oldest.
+// versionOfCluster returns the cluster version, or nil if no node remembers it during an outage. A
+// leader that predates cluster versions counts as the oldest version.
 func versionOfCluster(st *kv.Status) any {
 	if st.CoreLeader == 0 && st.Version == 0 {
 		return nil
@@ -121,7 +123,7 @@ func versionOfCluster(st *kv.Status) any {
 	return uint64(max(st.Version, kv.VersionOldest))
 }
 
-// heldText is a timestamp as data, nothing for none.
+// heldText returns t as an output value, or nil if t is zero.
 func heldText(t kv.Timestamp) any {
 	if t == 0 {
 		return nil
@@ -152,7 +154,7 @@ func newNodes(c *invocation) *cobra.Command {
 	}
 }
 
-// lastHeard is a time as data, nothing where it is unknown.
+// lastHeard returns d as an output value, or nil if d is negative, which means unknown.
 func lastHeard(d time.Duration) *time.Duration {
 	if d < 0 {
 		return nil
@@ -184,7 +186,8 @@ func nodeRecord(n kv.NodeReport) output.Record {
 	}
 }
 
-// topology is the map of one keyspace if --keyspace was given, else of all of them.
+// topology calls ask for the topology of the keyspace given by --keyspace, or of all keyspaces if
+// the flag is not set.
 func (c *invocation) topology(ctx context.Context, cmd *cobra.Command, ask func(context.Context, string) (*kv.Topology, error)) (*kv.Topology, error) {
 	name := ""
 	if cmd.Flags().Changed("keyspace") {
@@ -209,8 +212,8 @@ func replicaRecords(d *kv.Descriptor) []output.Record {
 	return out
 }
 
-// bounds are a partition's bounds as its keyspace's users know them. Where one is the
-// keyspace's own end it is empty; the parts of a hash keyspace are numbered.
+// bounds returns a partition's keyspace name and its bounds as user keys. A bound at either end of
+// the keyspace is empty. In a hash keyspace, start is a bucket number.
 func bounds(t *kv.Topology, d *kv.Descriptor) (name string, start, end any) {
 	for _, k := range t.Keyspaces {
 		if k.ID != d.Keyspace {
@@ -234,7 +237,7 @@ func bounds(t *kv.Topology, d *kv.Descriptor) (name string, start, end any) {
 	return "(system)", output.Bytes(d.Span.Start), output.Bytes(d.Span.End)
 }
 
-// bucketOf names the part of a hash keyspace that begins at a full key.
+// bucketOf returns the label of the hash bucket that contains the full key start.
 func bucketOf(start kv.Key) string {
 	if len(start) < kv.KeyspacePrefixBytes+kv.BucketBytes {
 		return "bucket 0"

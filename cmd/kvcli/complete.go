@@ -17,13 +17,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Completion of keys must not be felt.
+// These limits keep key completion fast enough to feel instant.
 const (
 	completionKeysMax = 50
 	completionTimeMax = 300 * time.Millisecond
 )
 
-// firstOnly completes the first argument, and leaves the others to the shell.
+// firstOnly applies complete to the first argument and leaves the other arguments to the shell.
 func firstOnly(complete cobra.CompletionFunc) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -33,12 +33,13 @@ func firstOnly(complete cobra.CompletionFunc) cobra.CompletionFunc {
 	}
 }
 
-// completeKey is completeKeys for a command whose first argument alone is a key.
+// completeKey completes keys for a command that takes a key only as its first argument.
 func (c *invocation) completeKey(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
 	return firstOnly(c.completeKeys)(cmd, args, partial)
 }
 
-// completeKeys offers keys that begin with what is typed. It serves the shell's completion and the prompt's alike.
+// completeKeys returns the keys that begin with the typed text. Both shell completion and the
+// prompt use it.
 func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
 	prefix, err := literal.ParsePrefix(literal.Requote(partial))
 	if err != nil || strings.HasPrefix(partial, "@") {
@@ -47,7 +48,7 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) []string {
 		r := store.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
 		keys := keysOf(s.Scan(ctx, r))
-		if len(keys) == completionKeysMax { // with the last one, what these have in common is what all have
+		if len(keys) == completionKeysMax { // add the last key to get the true common prefix
 			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
 			keys = append(keys, keysOf(s.Scan(ctx, r))...)
 		}
@@ -70,7 +71,8 @@ func (c *invocation) completeKeyspace(cmd *cobra.Command, _ []string, partial st
 	})
 }
 
-// completeFrom asks the cluster for candidates. If it does not answer soon, there are none.
+// completeFrom fetches completion candidates from the cluster. It returns none if the cluster does
+// not respond within completionTimeMax.
 func (c *invocation) completeFrom(cmd *cobra.Command, ask func(context.Context, store.Store) []string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeMax)
 	defer cancel()
@@ -91,8 +93,9 @@ func keysOf(pairs iter.Seq2[store.Pair, error]) (keys [][]byte) {
 	return keys
 }
 
-// spell writes keys as they continue what is typed, all in one notation: an editor puts in what they have in common. A shell would take
-// quotes away, so there only keys are offered that need none.
+// formatCandidates formats keys as continuations of the typed text. It uses one notation for all
+// keys, because the line editor inserts their common prefix. For shell completion it omits keys
+// that need quotes, because the shell would strip them.
 func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []string) {
 	needsQuotes := func(key []byte) bool { return literal.Format(key) != string(key) }
 	quoted := c.app.mode != modeOnce && (strings.HasPrefix(partial, `"`) || partial != "" && slices.ContainsFunc(keys, needsQuotes))
@@ -113,10 +116,10 @@ func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []st
 	return words
 }
 
-// candidates completes a word of the prompt with cobra's own completion, which knows
-// commands, flags and their values.
+// candidates completes a word at the prompt by using cobra's completion of commands, flags and flag
+// values.
 func (a *app) candidates(ctx context.Context, words []string, partial string) []string {
-	quiet := *a // the connection is shared; what the command would print is not shown
+	quiet := *a // share the connection but capture the output
 	var out bytes.Buffer
 	quiet.streams.out, quiet.streams.err = &out, &bytes.Buffer{}
 	args := append(append([]string{cobra.ShellCompNoDescRequestCmd}, words...), partial)
@@ -138,7 +141,8 @@ func (a *app) candidates(ctx context.Context, words []string, partial string) []
 	return list
 }
 
-// isDirective reports whether a line is the last one of cobra's answer, a colon and a number.
+// isDirective reports whether line is the last line of cobra's completion output, which is a colon
+// and a number.
 func isDirective(line string) bool {
 	rest, ok := strings.CutPrefix(line, ":")
 	if !ok {

@@ -25,7 +25,7 @@ revisioned keyspace has for itself.`,
 	return cmd
 }
 
-// leaseText is a lease's id as parseLease takes it.
+// leaseText formats a lease ID in the form that parseLease accepts.
 func leaseText(id client.LeaseID) string { return strconv.FormatUint(uint64(id), 16) }
 
 func parseLease(s string) (client.LeaseID, error) {
@@ -123,7 +123,7 @@ func newLeaseList(c *invocation) *cobra.Command {
 
 const ttlUsage = "how long it lasts after this process has last reached the cluster; 2s at least"
 
-// ttlDefault is long enough for the election of a leader, and for a busy machine.
+// ttlDefault is long enough to outlast a leader election or a pause on a busy machine.
 const ttlDefault = 10 * time.Second
 
 func newElect(c *invocation) *cobra.Command {
@@ -204,7 +204,7 @@ func memberRecord(m *store.Member) output.Record {
 	return output.Record{{Name: "name", Value: m.Name}, {Name: "data", Value: output.Bytes(m.Data)}, {Name: "epoch", Value: m.Epoch}}
 }
 
-// followMembers prints one record for each state of the group, until it is interrupted.
+// followMembers prints one record each time the group's membership changes, until ctx is canceled.
 func (c *invocation) followMembers(ctx context.Context, group string) error {
 	connecting, cancel := c.within(ctx)
 	s, err := c.store(connecting)
@@ -232,7 +232,8 @@ func (c *invocation) followMembers(ctx context.Context, group string) error {
 	return l.Close()
 }
 
-// hold takes something, says so, and keeps it until the command is interrupted. patience is for how long it is waited for.
+// hold acquires a lease, lock or leadership with take, prints its record, and holds it until the
+// command is interrupted. waitLimit limits the wait to acquire it, and what names it in errors.
 func (c *invocation) hold(ctx context.Context, what string, waitLimit func(context.Context) (context.Context, context.CancelFunc),
 	take func(context.Context, store.Store) (store.Held, error), record func(store.Held) output.Record,
 ) error {
@@ -251,7 +252,7 @@ func (c *invocation) hold(ctx context.Context, what string, waitLimit func(conte
 	}
 }
 
-// take connects, which may take --timeout, and then takes something.
+// take connects within --timeout and then calls take under the context from waitLimit.
 func (c *invocation) take(ctx context.Context, waitLimit func(context.Context) (context.Context, context.CancelFunc),
 	take func(context.Context, store.Store) (store.Held, error),
 ) (store.Held, error) {
@@ -268,7 +269,8 @@ func (c *invocation) take(ctx context.Context, waitLimit func(context.Context) (
 	return h, cause(waiting, err)
 }
 
-// letGo gives something back, though the command was interrupted, unless it is lost: then the cluster may be out of reach.
+// releaseHeld releases h even if ctx is canceled. It does nothing if h is already lost, because the
+// cluster may then be unreachable.
 func (c *invocation) releaseHeld(ctx context.Context, h store.Held) error {
 	select {
 	case <-h.Lost:

@@ -15,17 +15,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// withStore runs the part of a command that asks the cluster once.
+// withStore calls do with the store and a context that expires after --timeout.
 func (c *invocation) withStore(cmd *cobra.Command, do func(ctx context.Context, s store.Store) error) error {
 	return within(c, cmd, c.store, do)
 }
 
-// withData is withStore for a command that takes part in an open transaction.
+// withData is like withStore, but uses the open transaction if there is one.
 func (c *invocation) withData(cmd *cobra.Command, do func(ctx context.Context, d store.Data) error) error {
 	return within(c, cmd, c.data, do)
 }
 
-// within opens what a command asks, and asks it, in the time that one answer may take.
+// within calls open and then do, both within a single --timeout.
 func within[T any](c *invocation, cmd *cobra.Command, open func(context.Context) (T, error), do func(context.Context, T) error) error {
 	ctx, cancel := c.within(cmd.Context())
 	defer cancel()
@@ -36,8 +36,8 @@ func within[T any](c *invocation, cmd *cobra.Command, open func(context.Context)
 	return cause(ctx, err)
 }
 
-// written prints a write. One that waits for the commit of its transaction has no version yet, and
-// nothing to print in the format raw.
+// written prints the result of a write. A write that is buffered in a transaction has no version
+// yet, so it prints nothing in the raw format.
 func (c *invocation) written(key []byte, d store.Commit) error {
 	if d.Version == store.Buffered && c.format == output.Raw {
 		return nil
@@ -52,7 +52,8 @@ func writtenRecord(key []byte, d store.Commit) output.Record {
 	return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "version", Value: d.Version}, {Name: "id", Value: d.ID.String()}}
 }
 
-// versionOf is a version as it is printed; what a transaction has written itself has none yet.
+// versionOf returns a version as an output value. A transaction's own uncommitted writes are shown
+// as "buffered".
 func versionOf(t kv.Timestamp) any {
 	if t == store.Buffered {
 		return "buffered"
@@ -94,7 +95,7 @@ func newPut(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// boundFlags are the flags that say how old a read may be.
+// boundFlags holds the flags that select the timestamp or staleness of a read.
 type boundFlags struct {
 	at                string
 	staleBy, maxStale time.Duration
@@ -129,7 +130,7 @@ func (b *boundFlags) bound() (store.Bound, error) {
 	return bound, nil
 }
 
-// parseTimestamp reads a version as it is printed, or a time.
+// parseTimestamp parses a version in the form that kvcli prints, or an RFC 3339 time.
 func parseTimestamp(s string) (kv.Timestamp, error) {
 	digits := s
 	for i, r := range s {
@@ -223,7 +224,7 @@ integer: the key is not read, so that transactions which only add to it do not c
 				if err != nil {
 					return err
 				}
-				if done.Version == store.Buffered { // the sum is not known
+				if done.Version == store.Buffered { // the sum is unknown until the commit
 					return c.written(words[0], done)
 				}
 				return c.one(output.Record{{Name: "key", Value: output.Bytes(words[0])}, {Name: "value", Value: sum}, {Name: "version", Value: done.Version}, {Name: "id", Value: done.ID.String()}}, "value")
@@ -258,7 +259,8 @@ committed by then never will be.`,
 	}
 }
 
-// stillUnknown makes an outcome that is not to be had now out of a cluster that does not answer.
+// stillUnknown converts an error from an unreachable cluster into an Ambiguous error, because the
+// outcome remains unknown.
 func stillUnknown(err error) error {
 	switch kv.KindOf(err) {
 	case kv.Unavailable, kv.Timeout, kv.NotLeader, kv.WrongPartition:
@@ -267,7 +269,8 @@ func stillUnknown(err error) error {
 	return err
 }
 
-// outcome asks by a token, or by the id alone, which does in the process whose write it was.
+// outcome looks up an outcome by token or by transaction ID. An ID works only in the process that
+// made the write.
 func outcome(ctx context.Context, s store.Store, name string) (kv.Outcome, error) {
 	id, err := kv.ParseTxID(name)
 	if err != nil {

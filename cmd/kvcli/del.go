@@ -20,13 +20,13 @@ With --prefix, --from, --to or --all it removes those that are in that range whe
 how many they were. Up to 10,000 keys, or 16 MiB of keys, go in one transaction. More go in several, in their
 order: a del that is interrupted can be run again.`
 
-// What one transaction removes of a range.
+// These constants limit the keys that one transaction of a range deletion removes.
 const (
 	delKeysMax  = 10_000
 	delBytesMax = 16 << 20
 )
 
-// delFlags name a range to remove.
+// delFlags holds the flags that select a range to delete.
 type delFlags struct {
 	rangeFlags
 	prefix      string
@@ -100,7 +100,7 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	if err != nil {
 		return err
 	}
-	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all { // as from a variable that is not set
+	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all { // probably an unset shell variable
 		return usage("this range has all keys of the keyspace: if they are meant, give --all")
 	}
 	r.KeysOnly = true
@@ -127,7 +127,8 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	return c.deleted(n, flags.dryRun)
 }
 
-// batches are the keys of a scan, so many at a time as one transaction removes; with single, all of them or an error.
+// batches groups the keys of a scan into batches that fit in one transaction. If single is set, it
+// yields an error when the keys need more than one batch.
 func batches(pairs iter.Seq2[store.Pair, error], single bool) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		var keys [][]byte

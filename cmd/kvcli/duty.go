@@ -29,7 +29,7 @@ NODE is a number or an address of kvcli nodes. The command waits, and says what 
 If nothing moves for 30s, or for --timeout, it ends with exit code 124. The cluster goes on then,
 as it does after Ctrl-C; the same command waits again.`
 
-// dutyFlags are those of drain and decommission.
+// dutyFlags holds the flags of drain and decommission.
 type dutyFlags struct{ undo, noWait, lost, yes bool }
 
 func newDrain(c *invocation) *cobra.Command {
@@ -47,7 +47,7 @@ func newDecommission(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// addDuty makes a command give a node a duty.
+// addDuty sets up cmd to assign a duty, such as drained or leaving, to a node.
 func (c *invocation) addDuty(cmd *cobra.Command, duty kv.Duty, f *dutyFlags) {
 	cmd.Args, cmd.ValidArgsFunction = exactly("NODE"), firstOnly(c.completeNode)
 	cmd.Flags().BoolVar(&f.undo, "undo", false, "make the node active again")
@@ -75,7 +75,7 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		return err
 	}
 	id := n.Info.ID
-	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving { // else it is only waited for again
+	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving { // otherwise only resume waiting
 		if f.lost && !f.yes {
 			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address), "number", fmt.Sprint(id), "removed"); err != nil {
 				return err
@@ -103,17 +103,17 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 	}, "duty")
 }
 
-// dutyWait follows a node that was given a duty.
+// dutyWait tracks a node's progress after its duty was changed.
 type dutyWait struct {
 	duty kv.Duty
-	node kv.NodeReport // at the last look
+	node kv.NodeReport // as of the last poll
 	once bool
 }
 
 func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 	before, id := w.node, w.node.Info.ID
 	n, err := findNode(ctx, s, fmt.Sprint(id))
-	if kv.KindOf(err) == kv.NotFound { // removed, and forgotten since
+	if kv.KindOf(err) == kv.NotFound { // the core has already forgotten the removed node
 		n, err = kv.NodeReport{Info: before.Info, Duty: kv.DutyRemoved}, nil
 	}
 	if err != nil {
@@ -135,13 +135,14 @@ func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 	if w.duty == kv.DutyDrained {
 		return p, nil
 	}
-	// A copy may take hours, and repairs of other partitions go first.
+	// Any replica move counts as progress, because a snapshot transfer can take hours and repairs
+	// of other partitions have priority.
 	operators, err := s.Operators(ctx)
 	p.moving = p.moving || slices.ContainsFunc(operators, func(o kv.OperatorStatus) bool { return strings.HasSuffix(o.Kind, "-replica") })
 	return p, err
 }
 
-// findNode is the node of a number or an address.
+// findNode returns the node with the given ID or address.
 func findNode(ctx context.Context, s store.Store, name string) (kv.NodeReport, error) {
 	id, err := strconv.ParseUint(name, 10, 64)
 	if err != nil && !strings.Contains(name, ":") {

@@ -85,7 +85,7 @@ func newEvents(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// printEvents prints the answer to a query, and moves the query past it.
+// printEvents prints the events that match q and advances q past them.
 func (c *invocation) printEvents(cmd *cobra.Command, l *output.List, q *kv.EventsQuery) error {
 	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 		all, err := s.Events(ctx, *q)

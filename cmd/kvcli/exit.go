@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The exit codes. Scripts rely on them.
+// Scripts depend on these exit codes, so they must not change.
 const (
 	exitOK          = 0
 	exitError       = 1
@@ -26,7 +26,7 @@ const (
 	exitInterrupted = 130
 )
 
-// exitCodes has a code for every kind of error.
+// exitCodes maps every error kind to an exit code.
 var exitCodes = map[kv.Kind]int{
 	kv.Internal: exitError, kv.Invalid: exitUsage, kv.NotFound: exitNotFound, kv.Exists: exitConflict, kv.Limit: exitError,
 	kv.NotLeader: exitUnavailable, kv.WrongPartition: exitUnavailable, kv.StaleTerm: exitUnavailable,
@@ -36,7 +36,7 @@ var exitCodes = map[kv.Kind]int{
 	kv.DiskFull: exitError, kv.Closed: exitError, kv.TooNew: exitError, kv.NoLease: exitNotFound,
 }
 
-// exitCode is the exit code for an error; nil is exitOK.
+// exitCode returns the exit code for err, or exitOK if err is nil.
 func exitCode(err error) int {
 	if err == nil {
 		return exitOK
@@ -54,7 +54,7 @@ func exitCode(err error) int {
 	return exitError
 }
 
-// explain is the sentence for an error, on one line: what happened, and what can be done.
+// explain formats err as a single line that gives the cause and the remedy.
 func explain(err error) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' {
@@ -86,7 +86,8 @@ func errorText(err error) string {
 	return text
 }
 
-// targetError was met at a cluster that --target named: a command that is advised has to ask the same.
+// targetError wraps an error from a cluster selected with --target, so that commands suggested in
+// the message can include the same --target.
 type targetError struct {
 	cause  error
 	target string
@@ -94,7 +95,7 @@ type targetError struct {
 
 func (e *targetError) Error() string { return e.cause.Error() }
 
-// Unwrap gives the cause.
+// Unwrap returns the underlying error.
 func (e *targetError) Unwrap() error { return e.cause }
 
 var (
@@ -102,7 +103,7 @@ var (
 	shellWord = regexp.MustCompile(`^[\w.,:/-]+$`)
 )
 
-// forShell is a text as one word of a shell.
+// forShell quotes s, if necessary, so that a shell reads it as one word.
 func forShell(s string) string {
 	if shellWord.MatchString(s) {
 		return s
@@ -110,8 +111,8 @@ func forShell(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// userKey is the key that an error of package store is about. Other errors carry keys as
-// the cluster stores them, which would only confuse.
+// userKey returns the key of an error from package store, and nil for other errors. Those errors
+// carry keys in the cluster's internal encoding, which would confuse users.
 func userKey(e *kv.Error) []byte {
 	switch e.Kind {
 	case kv.NotFound, kv.Expectation, kv.Ambiguous:
@@ -120,7 +121,7 @@ func userKey(e *kv.Error) []byte {
 	return nil
 }
 
-// remedy is what can be done about an error whose message does not say it.
+// remedy returns advice to append to an error whose own message has none, or "".
 func remedy(err error, e *kv.Error) string {
 	var refused *refusedError
 	errors.As(err, &refused)
@@ -155,5 +156,5 @@ func remedy(err error, e *kv.Error) string {
 	return ""
 }
 
-// usage makes the error for a command that was called wrongly.
+// usage returns a usage error, which results in exit code 2.
 func usage(format string, args ...any) error { return kv.Errorf(kv.Invalid, format, args...) }

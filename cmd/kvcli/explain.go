@@ -47,11 +47,12 @@ func newExplain(c *invocation) *cobra.Command {
 			return c.explain(cmd.Context(), args)
 		},
 	}
-	cmd.Flags().SetInterspersed(false) // what follows the command is its own
+	cmd.Flags().SetInterspersed(false) // later flags belong to the inner command
 	return cmd
 }
 
-// explain runs a command with its data thrown away. The format is the one that the command asks for.
+// explain runs a command, discards its output, and prints its requests in the output format that
+// the command selected.
 func (c *invocation) explain(ctx context.Context, args []string) error {
 	trace := &store.Trace{}
 	inner := &invocation{app: c.app, globals: c.globals}
@@ -69,7 +70,7 @@ func (c *invocation) explain(ctx context.Context, args []string) error {
 	return failed
 }
 
-// requests prints what was sent.
+// requests prints one row for each traced request and each of its participants.
 func (c *invocation) requests(ctx context.Context, inner *invocation, all []store.Request) error {
 	l := c.list().Like(requestRecord(&store.Request{}, 0, 0, nil))
 	var nodes map[string]kv.NodeID
@@ -98,7 +99,7 @@ func (c *invocation) requests(ctx context.Context, inner *invocation, all []stor
 	return c.listed(l)
 }
 
-// nodes asks for the numbers of nodes, by address. Without the map there are none, and that is no error.
+// nodes returns the node IDs by address. It returns an empty map if the topology is unavailable.
 func (c *invocation) nodes(ctx context.Context, inner *invocation) map[string]kv.NodeID {
 	nodes := map[string]kv.NodeID{}
 	ctx, cancel := inner.within(ctx)
@@ -117,7 +118,7 @@ func (c *invocation) nodes(ctx context.Context, inner *invocation) map[string]kv
 	return nodes
 }
 
-// known is a number, or nothing for 0.
+// known returns n as an output value, or nil if n is 0.
 func known[N ~uint64](n N) any {
 	if n == 0 {
 		return nil
@@ -125,7 +126,7 @@ func known[N ~uint64](n N) any {
 	return uint64(n)
 }
 
-// taken is a time that a node has reported, or nothing if it has not answered.
+// taken returns the duration d that a node reported for r, or nil if the node reported no timings.
 func taken(r *store.Request, d time.Duration) *time.Duration {
 	if !r.Told() {
 		return nil
@@ -133,7 +134,8 @@ func taken(r *store.Request, d time.Duration) *time.Duration {
 	return &d
 }
 
-// staged is how long a part of a commit in parallel took to become durable, or nothing if it was none.
+// staged returns how long a part of a parallel commit took to become durable, or nil if r is not
+// such a part.
 func staged(r *store.Request) *time.Duration {
 	if r.Staged == 0 {
 		return nil

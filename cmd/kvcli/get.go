@@ -65,7 +65,8 @@ func (c *invocation) writeValue(file string, value []byte) error {
 	return err
 }
 
-// getSeveral prints the keys that are there as scan does, and then names those that are not.
+// getSeveral prints the keys that exist in the same form as scan, and returns an error that lists
+// the missing keys.
 func (c *invocation) getSeveral(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) error {
 	found, err := c.view(ctx, s, keys, b)
 	if err != nil {
@@ -86,7 +87,8 @@ func (c *invocation) getSeveral(ctx context.Context, s store.Store, keys [][]byt
 	return kv.Errorf(kv.NotFound, "%s not found: %s", plural(int64(len(missing)), "key"), strings.Join(missing, " "))
 }
 
-// view reads keys in the open transaction, or else in a snapshot. One that is missing has the version 0.
+// view reads keys in the open transaction, or from a snapshot if there is none. A missing key has
+// version 0.
 func (c *invocation) view(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) ([]store.Pair, error) {
 	if c.app.session == nil {
 		_, found, err := s.View(ctx, keys, b)
@@ -106,7 +108,7 @@ func pairRecord(p store.Pair) output.Record {
 	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: "version", Value: versionOf(p.Version)}}
 }
 
-// printPair prints what get found: on a terminal as a row of a table, like scan.
+// printPair prints the result of a get. In the table format it prints a row, as scan does.
 func (c *invocation) printPair(p store.Pair) error {
 	if c.format != output.Table {
 		return c.one(pairRecord(p), "value")

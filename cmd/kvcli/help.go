@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// examples are those of each command, by its path. A line that does not begin with kvcli is for a prompt or script.
+// examples maps each command path to the examples in its help. A line that does not begin with
+// kvcli is meant for a prompt or script.
 var examples = map[string][]string{
 	"":                {"kvcli put greeting hello", "kvcli --target db1:7411,db2:7411 status", "kvcli help formats"},
 	"put":             {"kvcli put temperature -5", "kvcli put logo @logo.png", "kvcli put session/7 alice --ttl 30m", `kvcli put --literal -- "$key" "$value"`},
@@ -80,7 +81,7 @@ var examples = map[string][]string{
 	"completion powershell": {"kvcli completion powershell > kvcli.ps1"},
 }
 
-// examplesOf are a command's own, or else those of the commands below it.
+// examplesOf returns the examples of cmd, or the examples of its subcommands if it has none.
 func examplesOf(cmd *cobra.Command) []string {
 	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
 	all, own := examples[path]
@@ -95,7 +96,8 @@ func examplesOf(cmd *cobra.Command) []string {
 //go:embed formats.txt
 var formatsHelp string
 
-// addHelp adds the topics, and has examples looked up when help is asked for: the tree is built anew for each line.
+// addHelp adds the help topics. It looks up examples only when help is requested, because the
+// command tree is rebuilt for each line.
 func addHelp(root *cobra.Command) {
 	root.AddCommand(&cobra.Command{Use: "formats", Short: "How keys, values, output and files are written", Long: formatsHelp})
 	help := root.HelpFunc()

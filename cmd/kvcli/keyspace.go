@@ -21,7 +21,7 @@ func newKeyspace(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// needSubcommand is what a command does that only groups others.
+// needSubcommand returns the usage error for a command that only groups subcommands.
 func needSubcommand(cmd *cobra.Command, _ []string) error {
 	names := ""
 	for _, sub := range cmd.Commands() {
@@ -74,7 +74,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// defaultRetention is the word for what the nodes are configured with.
+// defaultRetention is the --retention value that selects the nodes' configured retention.
 const defaultRetention = "default"
 
 func addRetention(f *pflag.FlagSet, keep *string) {
@@ -95,7 +95,7 @@ func parseRetention(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// untilCompacted is the retention of a revisioned keyspace.
+// untilCompacted is printed as the retention of a revisioned keyspace.
 const untilCompacted = "compaction"
 
 func retentionOf(scheme kv.Scheme, d time.Duration) string {
@@ -105,13 +105,13 @@ func retentionOf(scheme kv.Scheme, d time.Duration) string {
 	return retentionText(d)
 }
 
-// retentionText is what parseRetention takes.
+// retentionText formats a retention in the form that parseRetention accepts.
 func retentionText(d time.Duration) string {
 	if d == 0 {
 		return defaultRetention
 	}
 	s := d.String()
-	for _, none := range []string{"m0s", "h0m"} { // as people write it
+	for _, none := range []string{"m0s", "h0m"} { // shorten 1h0m0s to 1h
 		if rest, ok := strings.CutSuffix(s, none[1:]); ok && strings.HasSuffix(s, none) {
 			s = rest
 		}
@@ -182,7 +182,7 @@ func parseQuota(s string) (int64, error) {
 	return n, nil
 }
 
-// quotaFields are empty for a keyspace without a quota.
+// quotaFields returns the quota and used fields, which are empty for a keyspace without a quota.
 func quotaFields(q kv.Quota) output.Record {
 	if q.BytesMax == 0 {
 		return output.Record{{Name: "quota"}, {Name: "used"}}
@@ -190,7 +190,8 @@ func quotaFields(q kv.Quota) output.Record {
 	return output.Record{{Name: "quota", Value: q.BytesMax}, {Name: "used", Value: q.Bytes}}
 }
 
-// quotasByKeyspace has none for users who are no admins, nor for clusters of the first release.
+// quotasByKeyspace returns each keyspace's quota. It returns nil if the user is not an admin or the
+// cluster runs the first release.
 func quotasByKeyspace(ctx context.Context, s store.Store) (map[kv.KeyspaceID]kv.Quota, error) {
 	all, err := s.Quotas(ctx)
 	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
@@ -203,7 +204,7 @@ func quotasByKeyspace(ctx context.Context, s store.Store) (map[kv.KeyspaceID]kv.
 	return quotas, err
 }
 
-// hashPartitionsDefault is for a hash keyspace whose creator does not care.
+// hashPartitionsDefault is the number of buckets in a hash keyspace created without --partitions.
 const hashPartitionsDefault = 16
 
 func (c *invocation) setScheme(q *kv.CreateKeyspace, scheme string, splitAt []string) error {
@@ -317,8 +318,8 @@ that up, kvcli status says so, and force-drop ends the wait.`,
 	return cmd
 }
 
-// confirm has a person type the name, or the number, of what is about to be lost. Elsewhere than on a
-// terminal --yes is needed.
+// confirm asks the user to type the name or ID of the object that is about to be destroyed. Without
+// a terminal, it returns an error that asks for --yes.
 func (c *invocation) confirm(what, label, name, done string) error {
 	if !c.app.inTTY || !c.app.errTTY || c.app.mode == modeScript {
 		return usage("%s would be lost: add --yes if that is meant", what)

@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// withDrops is withStore for the commands of this file.
+// withDrops is like withStore, for commands that need store.Drops.
 func (c *invocation) withDrops(cmd *cobra.Command, do func(context.Context, store.Drops) error) error {
 	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 		d, ok := s.(store.Drops)

@@ -18,10 +18,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lineCompleter is shell.Complete with its candidates.
+// lineCompleter completes the word at pos. It is shell.Complete bound to a source of candidates.
 type lineCompleter func(line string, pos int) (head string, list []string, tail string)
 
-// editor is the terminal of the prompt.
+// editor is the line editor that the prompt reads from.
 type editor interface {
 	shell.Terminal
 	Close() error
@@ -31,7 +31,7 @@ func addKeepGoing(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("keep-going", false, "script: go on after an error, in a transaction too; the exit code is that of the first")
 }
 
-// scriptsMax is how many scripts may run within each other.
+// scriptsMax is the maximum nesting depth of scripts.
 const scriptsMax = 16
 
 func newSource(c *invocation) *cobra.Command {
@@ -59,7 +59,8 @@ transaction, and one that it leaves open goes on. Its use and exit hold for the 
 	return cmd
 }
 
-// script runs lines. Their error has been reported when it returns; the exit code is still to be made of it.
+// script runs the commands in in, one per line. It prints errors itself, so the caller uses the
+// returned error only for the exit code.
 func (a *app) script(ctx context.Context, in io.Reader, name string, keepGoing bool) (left error) {
 	outer := a.mode
 	a.mode, a.scripts = modeScript, a.scripts+1
@@ -82,7 +83,7 @@ func (a *app) script(ctx context.Context, in io.Reader, name string, keepGoing b
 	return left
 }
 
-// unreported is the sentence for an error; "" if it has been written already.
+// unreported returns the message for err, or "" if it was already printed.
 func unreported(err error) string {
 	if errors.As(err, new(*reportedError)) {
 		return ""
@@ -90,20 +91,20 @@ func unreported(err error) string {
 	return explain(err)
 }
 
-// reportedError is an error whose sentence has been written already.
+// reportedError wraps an error whose message was already printed.
 type reportedError struct{ cause error }
 
 func (e *reportedError) Error() string { return e.cause.Error() }
 
-// Unwrap gives the error that was reported.
+// Unwrap returns the underlying error.
 func (e *reportedError) Unwrap() error { return e.cause }
 
 func (a *app) prompt(ctx context.Context) error {
 	a.mode = modePrompt
 	ctx = context.WithoutCancel(ctx)
-	_, release := a.interruptible(ctx) // between two commands Ctrl-C does nothing
+	_, release := a.interruptible(ctx) // ignore Ctrl-C between commands
 	defer release()
-	signal.Reset(syscall.SIGTERM) // it ends the process, also while a line is typed
+	signal.Reset(syscall.SIGTERM) // let SIGTERM end the process even during input
 	ed, err := a.edit(func(line string, pos int) (string, []string, string) {
 		return shell.Complete(line, pos, func(words []string, partial string) []string { return a.candidates(ctx, words, partial) })
 	})
@@ -123,11 +124,11 @@ func (a *app) prompt(ctx context.Context) error {
 		Explain: unreported,
 	}
 	err = p.Run(ctx)
-	_ = a.abandon() // it has been reported, and a person has seen it
+	_ = a.abandon() // the user has already seen the error
 	return err
 }
 
-// promptText is what stands before the cursor: the keyspace and the open transaction, if any.
+// promptText returns the prompt, which shows the current keyspace and open transaction, if any.
 func (a *app) promptText() string {
 	text := "kvd"
 	if a.defaults.keyspace != "" {
@@ -139,7 +140,7 @@ func (a *app) promptText() string {
 	return text + "> "
 }
 
-// ask has a person answer a question: with the line editor where there is one.
+// ask prints a question and reads the user's reply, using the line editor if one is open.
 func (a *app) ask(question string) (string, error) {
 	if a.line != nil {
 		answer, err := a.line.ReadLine(question)

@@ -19,10 +19,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// tokenVariable is where a program that runs under a lock finds its fencing token.
+// tokenVariable is the environment variable that passes the fencing token to a program run under a
+// lock.
 const tokenVariable = "KVD_LOCK_TOKEN"
 
-// killAfterDefault is the time from SIGTERM to SIGKILL when a job is ended.
+// killAfterDefault is the default delay between SIGTERM and SIGKILL when terminating a job.
 const killAfterDefault = 3 * time.Second
 
 const lockLong = `lock waits for the lock NAME, runs CMD, and gives the lock back. Signals are passed on, and the exit
@@ -87,7 +88,8 @@ func newLock(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// programError is a program that has failed. It has said why itself.
+// programError reports that a child program failed. The program is assumed to have printed its own
+// error.
 type programError struct {
 	name string
 	code int
@@ -97,7 +99,7 @@ func (e *programError) Error() string {
 	return fmt.Sprintf("%s ended with exit code %d", e.name, e.code)
 }
 
-// newJob prepares a program with kvcli's streams and environment, and one more variable.
+// newJob returns a job that inherits kvcli's streams and environment, plus one more variable.
 func (c *invocation) newJob(path string, args []string, variable string) *job.Job {
 	return &job.Job{
 		Path: path, Args: args, Env: append(os.Environ(), variable), KillAfter: killAfterDefault,
@@ -114,7 +116,8 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	j.Signals, j.End = signals, h.Lost
 	if h.Deadline != nil {
-		// A twentieth of the TTL is left for SIGKILL to take effect, and a fifth for cleaning up.
+		// Reserve a twentieth of the TTL for SIGKILL to take effect, and up to a fifth for the job
+		// to clean up.
 		j.Deadline = func() time.Time { return h.Deadline().Add(-h.TTL / 20) }
 		j.Notice = min(j.KillAfter, h.TTL/5)
 	}
@@ -126,7 +129,7 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 	signal.Stop(signals)
 	switch {
 	case r.Ended:
-		if h.Deadline != nil { // the cluster may be out of reach: do not wait past the expiry
+		if h.Deadline != nil { // the cluster may be unreachable, so wait only until expiry
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(time.Until(h.Deadline()), c.globals.timeout))
 			defer cancel()
 			_ = h.Release(ctx)
@@ -140,7 +143,8 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 	return cmp.Or(err, c.releaseHeld(ctx, h))
 }
 
-// programEnd is the end of a program as an error of this one: its exit code, or 128 and the signal that has ended it, as shells have it.
+// programExitError converts a program's wait status into an error with the same exit code, or nil
+// for success. As in shells, death by a signal becomes 128 plus the signal number.
 func programExitError(name string, status syscall.WaitStatus) error {
 	code := status.ExitStatus()
 	if status.Signaled() {

@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// login is the flags that give a token. Of --token and --token-file the later one counts, and either instead of the environment.
+// login holds the flags for token authentication. If both --token and --token-file are given, the
+// later flag wins. Either flag overrides the environment.
 type login struct {
 	user, token, file string
 }
@@ -18,7 +19,7 @@ type login struct {
 func (l *login) addFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringVar(&l.user, "user", l.user, "`NAME` of the user whose token is given; it may be left out (or KVD_USER)")
-	// These are functions, since the help would show the value of a plain flag.
+	// These are function flags, because the help would print the token as a string flag's default.
 	f.Func("token", "`TOKEN` of a user, instead of a certificate; others see it in the list of processes (or KVD_TOKEN)", func(token string) error {
 		l.token, l.file = token, ""
 		return notEmpty(token)
@@ -29,7 +30,8 @@ func (l *login) addFlags(root *cobra.Command) {
 	})
 }
 
-// notEmpty keeps a script with an unset variable from going on as the user of its certificate.
+// notEmpty rejects an empty value, so that a script with an unset variable does not silently run as
+// the user of its certificate.
 func notEmpty(value string) error {
 	if value == "" {
 		return errors.New("it is empty")
@@ -37,7 +39,7 @@ func notEmpty(value string) error {
 	return nil
 }
 
-// secret is the token; "" if none is given.
+// secret returns the token, or "" if none was given.
 func (l login) secret() (string, error) {
 	switch {
 	case l.file != "":
@@ -48,9 +50,10 @@ func (l login) secret() (string, error) {
 	return l.token, nil
 }
 
-// readToken does not name the file in its errors: the token may have been given in its place.
+// readToken reads a token from a file. Its errors omit the path, because the user may have passed
+// the token itself by mistake.
 func readToken(path string) (string, error) {
-	const bytesMax = 4 << 10 // more than any token has
+	const bytesMax = 4 << 10 // larger than any token
 	var text []byte
 	f, err := os.Open(path)
 	if err == nil {
@@ -67,7 +70,7 @@ func readToken(path string) (string, error) {
 	return token, nil
 }
 
-// withoutToken is arguments as they may be shown.
+// withoutToken returns a copy of args with the value of --token redacted.
 func withoutToken(args []string) []string {
 	shown := slices.Clone(args)
 	for i, a := range args {

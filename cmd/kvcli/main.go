@@ -18,7 +18,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// timeoutDefault is how long one answer may take.
+// timeoutDefault is the default time to wait for one response.
 const timeoutDefault = 10 * time.Second
 
 func main() {
@@ -41,8 +41,9 @@ func main() {
 	os.Exit(a.main())
 }
 
-// defaultsOf are the flags as the environment sets them. It is asked for names, and not listed: Kubernetes makes variables that
-// begin with KVD_ for a Service named kvd.
+// defaultsOf returns the flag defaults from the environment. It looks up specific variables instead
+// of scanning for the prefix KVD_, because Kubernetes sets variables with that prefix for a Service
+// named kvd.
 func defaultsOf(getenv func(string) string) globals {
 	return globals{
 		target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault,
@@ -52,8 +53,8 @@ func defaultsOf(getenv func(string) string) globals {
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
-// main runs one command from the arguments and returns the exit code. The first signal
-// cancels the command; the second one ends the process as usual. A prompt has its own way.
+// main runs the command in the arguments and returns the exit code. The first signal cancels the
+// command, and a second signal terminates the process. The prompt handles signals separately.
 func (a *app) main() int {
 	ctx, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer release()
@@ -62,7 +63,7 @@ func (a *app) main() int {
 	return a.report(ctx, a.args[1:])
 }
 
-// report runs a command and prints its error.
+// report runs a command, prints its error if any, and returns the exit code.
 func (a *app) report(ctx context.Context, args []string) int {
 	_, err := a.execute(ctx, args)
 	var reported *reportedError

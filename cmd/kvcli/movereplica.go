@@ -60,15 +60,16 @@ func parsePartition(s string) (kv.PartitionID, error) {
 	return kv.PartitionID(p), nil
 }
 
-// replicaMove is one move that was asked for by hand.
+// replicaMove tracks one manually requested replica move.
 type replicaMove struct {
 	partition kv.PartitionID
 	from, to  kv.NodeID
-	step      time.Duration // how long one request waits for the end
-	answered  bool          // it is done, though the map may not show that yet
+	step      time.Duration // how long each request waits for completion
+	answered  bool          // the move is done, but the topology may lag
 }
 
-// check finds the nodes, and refuses a move that cannot end, or would leave a replica too few.
+// check resolves the nodes, and rejects a move that cannot finish or would leave the partition
+// short of a replica.
 func (m *replicaMove) check(ctx context.Context, s store.Store, fromName, toName string) error {
 	from, err := findNode(ctx, s, fromName)
 	if err != nil {
@@ -97,7 +98,8 @@ func (m *replicaMove) check(ctx context.Context, s store.Store, fromName, toName
 	return nil
 }
 
-// roles are those of the replicas on the two nodes; 0: there is none.
+// roles returns the roles of the partition's replicas on the source and target nodes. A zero role
+// means that the node has no replica.
 func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Role, err error) {
 	t, err := s.Topology(ctx, "")
 	if err != nil {
@@ -112,7 +114,8 @@ func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Rol
 	return source.Role, target.Role, nil
 }
 
-// look asks for the move again until it is done: the leader that has taken it on may be gone.
+// poll reports the move's progress. It resends the request until the move is done, because the
+// leader that accepted it may have failed.
 func (m *replicaMove) poll(ctx context.Context, s store.Store) (progress, error) {
 	var refused error
 	if !m.answered {

@@ -58,8 +58,8 @@ func newPartitions(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// partitions is the map, and how far behind replicas are. If the cluster's core has no leader, lost says so, and the rest
-// is what the nodes know.
+// partitions returns the topology and the lag of each replica. If the core has no leader, it
+// returns the stale information known to the nodes, and lost holds the error.
 func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, s store.Store) (t *kv.Topology, ages closedAges, lost, err error) {
 	soon, cancel := withCoreTimeout(ctx)
 	defer cancel()
@@ -97,19 +97,20 @@ func partitionRecord(t *kv.Topology, p *kv.PartitionInfo, ages closedAges) outpu
 	}
 }
 
-// replicaOn is a replica by its node.
+// replicaOn identifies a replica by partition and node.
 type replicaOn struct {
 	partition kv.PartitionID
 	node      kv.NodeID
 }
 
-// closedAges is how old what is closed is, by replica, as far as nodes have reported.
+// closedAges maps each replica that a node reported to the age of its closed timestamp.
 type closedAges map[replicaOn]time.Duration
 
-// closedTimeout is how long a node may take to say what is closed there.
+// closedTimeout limits the wait for nodes to report their closed timestamps.
 const closedTimeout = 2 * time.Second
 
-// askClosed asks all nodes that live. Who does not answer is left out: that is no error here.
+// fetchClosedAges queries all live nodes for their closed timestamps. It skips nodes that do not
+// respond.
 func fetchClosedAges(ctx context.Context, s store.Store) closedAges {
 	ctx, cancel := context.WithTimeout(ctx, closedTimeout)
 	defer cancel()
@@ -132,8 +133,8 @@ func fetchClosedAges(ctx context.Context, s store.Store) closedAges {
 	return agesOf(answers)
 }
 
-// agesOf counts from the newest timestamp that any of the nodes knows: a node that lags behind may not have learned
-// a new one for long.
+// agesOf computes the age of each closed timestamp relative to the newest timestamp that any node
+// knows, because a lagging node's own newest timestamp may be old.
 func agesOf(answers []*kv.NodeStatus) closedAges {
 	newest := kv.Timestamp(0)
 	for _, a := range answers {
@@ -155,7 +156,8 @@ func agesOf(answers []*kv.NodeStatus) closedAges {
 	return ages
 }
 
-// of is the largest age of a partition's replicas, nil if none is known, and that of each.
+// of returns the largest age among a partition's replicas (nil if none is known) and the age of
+// each replica.
 func (c closedAges) of(d *kv.Descriptor) (oldest *time.Duration, each []output.Record) {
 	for _, r := range d.Replicas {
 		var age *time.Duration

@@ -10,10 +10,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// topDefault is how many partitions --big and --hot list.
+// topDefault is the default number of partitions that --big and --hot list.
 const topDefault = 20
 
-// partitionView says which partitions are listed, and what a table shows of them.
+// partitionView selects the partitions to list and the columns of the table.
 type partitionView struct {
 	big, hot, unhealthy, why bool
 	limit                    int
@@ -39,7 +39,7 @@ func (v *partitionView) check(f *pflag.FlagSet) error {
 	return nil
 }
 
-// choose filters and sorts in place.
+// choose filters, sorts and truncates all in place.
 func (v *partitionView) choose(all []kv.PartitionInfo) ([]kv.PartitionInfo, error) {
 	if (v.hot || v.unhealthy) && slices.ContainsFunc(all, func(p kv.PartitionInfo) bool { return p.Detail == nil }) {
 		return nil, kv.Errorf(kv.TooNew, "a node runs a kvd that tells neither load nor troubles of partitions: upgrade all nodes first; kvcli status says what is wrong")
@@ -59,7 +59,8 @@ func (v *partitionView) choose(all []kv.PartitionInfo) ([]kv.PartitionInfo, erro
 	return all, nil
 }
 
-// row has all fields for programs. A terminal is too narrow for that: a table has those that were asked about.
+// row returns the fields to print for one partition. A table has only the columns that the flags
+// select, so that it fits a terminal. Other formats have all fields.
 func (v *partitionView) row(f output.Format, plain, detail output.Record) output.Record {
 	var asked []string
 	if v.big {
@@ -85,7 +86,7 @@ func (v *partitionView) row(f output.Format, plain, detail output.Record) output
 	return slices.DeleteFunc(all, func(f output.Field) bool { return !slices.Contains(asked, f.Name) })
 }
 
-// detailRecord has empty fields where the cluster tells no detail.
+// detailRecord returns a partition's load and placement fields, which are empty if d is nil.
 func detailRecord(t *kv.Topology, d *kv.PartitionDetail) output.Record {
 	var requests, written, skew, key, trouble, reason any
 	if d != nil {

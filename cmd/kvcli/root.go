@@ -27,13 +27,13 @@ What is printed can be typed back. A script that passes on what it was given wri
 Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict or failed expectation,
 5 unavailable, 6 outcome unknown, 7 not allowed, 124 timeout, 130 interrupted.`
 
-// Groups of commands.
+// These are the IDs of the command groups that affect behavior as well as help.
 const (
-	dataGroup = "data" // their arguments are keys and values
-	bulkGroup = "bulk" // they read and write on their own account
+	dataGroup = "data" // commands whose arguments are keys and values
+	bulkGroup = "bulk" // commands that cannot run in a transaction
 )
 
-// newRoot builds the tree of commands around a call.
+// newRoot builds the command tree for one invocation.
 func newRoot(c *invocation) *cobra.Command {
 	root := &cobra.Command{
 		Use:               "kvcli",
@@ -81,7 +81,7 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 	}
 }
 
-// addLines makes kvcli without a command read lines.
+// addLines makes the root command start a prompt or run a script when no subcommand is given.
 func addLines(root *cobra.Command, c *invocation) {
 	keepGoing := addKeepGoing(root)
 	version := root.Flags().Bool("version", false, "print the version of kvcli")
@@ -98,7 +98,7 @@ func addLines(root *cobra.Command, c *invocation) {
 	}
 }
 
-// start checks the flags of every command.
+// start validates the global flags before any command runs.
 func (c *invocation) start(cmd *cobra.Command) error {
 	if s := c.app.session; s != nil && (cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
 		return usage("it takes no part in a transaction: commit or rollback (%s) first", s.Name())
@@ -121,11 +121,10 @@ func (c *invocation) start(cmd *cobra.Command) error {
 	return nil
 }
 
-// exactly is the check of a command that takes these arguments.
+// exactly returns a validator that requires exactly the named arguments.
 func exactly(names ...string) cobra.PositionalArgs { return between(len(names), names...) }
 
-// between is the check of a command that takes these arguments, the first least of them
-// in any case.
+// between returns a validator that accepts the named arguments and requires at least least of them.
 func between(least int, names ...string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) >= least && len(args) <= len(names) {
@@ -138,18 +137,18 @@ func between(least int, names ...string) cobra.PositionalArgs {
 	}
 }
 
-// atLeastOne is the check of a command that takes an argument as often as it is given.
+// atLeastOne returns a validator that requires one or more of the named argument.
 func atLeastOne(name string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error { return exactly(name)(cmd, args[:min(len(args), 1)]) }
 }
 
-// mustComplete gives a flag its values. The flag exists: a failure is a typing error here.
+// mustComplete registers fixed completion values for a flag. It panics if the flag does not exist.
 func (c *invocation) mustComplete(cmd *cobra.Command, flag string, values []string) {
 	c.mustCompleteBy(cmd, flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func (c *invocation) mustCompleteBy(cmd *cobra.Command, flag string, complete cobra.CompletionFunc) {
-	if !c.completing { // cobra keeps them for ever, and a script builds a tree for each line
+	if !c.completing { // cobra never frees these, and a script builds a tree per line
 		return
 	}
 	if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// rangeFlags are the arguments and flags that name a range of keys.
+// rangeFlags holds the flags that select a key range and the timestamp to read it at.
 type rangeFlags struct {
 	from, to string
 	bound    boundFlags
@@ -28,7 +28,7 @@ func (r *rangeFlags) addEnds(f *pflag.FlagSet) {
 	f.StringVar(&r.to, "to", "", "first `KEY` that is not included any more")
 }
 
-// read makes a range of a PREFIX, which may be absent, and the flags.
+// read returns the intersection of the optional PREFIX argument and the range given by the flags.
 func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out store.Range, err error) {
 	if out.Bound, err = r.bound.bound(); err != nil {
 		return out, err
@@ -63,7 +63,7 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 		}
 	}
 	if out.End != nil && bytes.Compare(out.Start, out.End) > 0 {
-		out.Start = out.End // nothing lies in it; an empty range, not one turned round
+		out.Start = out.End // return an empty range, not an inverted one
 	}
 	return out, nil
 }
@@ -103,7 +103,7 @@ func newScan(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// scan prints rows as they come. What was found before an error is printed.
+// scan prints rows as they arrive, so rows received before an error are still printed.
 func (c *invocation) scan(ctx context.Context, d store.Data, r store.Range, touch func()) error {
 	l := c.list().Like(c.rowOf(store.Pair{}, r.KeysOnly))
 	var failed error
@@ -123,7 +123,7 @@ func (c *invocation) scan(ctx context.Context, d store.Data, r store.Range, touc
 	return failed
 }
 
-// rowOf is a row of a scan. The format raw leaves out the version: key, tab, value.
+// rowOf returns the output row for one pair of a scan. The raw format omits the version.
 func (c *invocation) rowOf(p store.Pair, keysOnly bool) output.Record {
 	rec := pairRecord(p)
 	switch {

@@ -20,7 +20,7 @@ The key is the request's first one, cut off if it is long. Where the time went i
   participants  the slowest other partition of a transaction; they work at the same time as this one
   other         the node's queues, the wait for a leader, and all the time of a request whose caller gave up`
 
-// slowAt is a slow request and who answered it.
+// slowAt is a slow request and the node that served it.
 type slowAt struct {
 	kv.SlowRequest
 	node kv.NodeID

@@ -17,8 +17,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// importSnapshot makes a revisioned keyspace of a file of etcd's store. The file is read twice: what cannot be taken is found before anything is
-// written.
+// importSnapshot creates a revisioned keyspace from an etcd snapshot file. It reads the file twice,
+// so that unsupported content is found before anything is written.
 func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration) (err error) {
 	for _, other := range append([]string{"from-dir", "jsonl", "json", "csv", "encoding", "prefix", "workers", "verify", "strict"}, csvFlags...) {
 		if cmd.Flags().Changed(other) {
@@ -65,8 +65,8 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 	return err
 }
 
-// emptyKeyspace makes a revisioned keyspace if there is none. What an import has left that did not come to its end is dropped; one that is in use
-// is refused.
+// emptyKeyspace ensures that an empty revisioned keyspace with the given name exists. It drops and
+// recreates a keyspace left by an unfinished import, and rejects a keyspace that is in use.
 func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 	a, err := s.History(ctx)
 	switch {
@@ -80,13 +80,14 @@ func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 		return err
 	}
 	err = s.CreateKeyspace(ctx, kv.CreateKeyspace{Name: name, Scheme: kv.SchemeRevisioned, Partitions: 1})
-	if kv.KindOf(err) == kv.Exists { // a node that serves it to etcd's clients was quicker
+	if kv.KindOf(err) == kv.Exists { // a node with an etcd port created it first
 		return nil
 	}
 	return err
 }
 
-// sayLeftOut names what the file has beside keys and leases.
+// reportNotImported prints how many members, users, roles and alarms the file contains. Only keys
+// and leases are imported.
 func (c *invocation) reportNotImported(file *etcdfile.File) error {
 	o, err := file.Others()
 	if err != nil {

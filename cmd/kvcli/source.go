@@ -16,10 +16,10 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/transfer"
 )
 
-// items are keys on their way into the store.
+// items is a sequence of keys and values to import or verify.
 type items = iter.Seq2[transfer.Item, error]
 
-// sourceFlags say where keys come from, and how many at a time.
+// sourceFlags holds the flags that select the input of import and verify, and their concurrency.
 type sourceFlags struct {
 	dir, jsonl, json, csv       string
 	prefix, encoding, separator string
@@ -30,7 +30,7 @@ type sourceFlags struct {
 	strict                      bool
 }
 
-// csvFlags are those that only --csv has a use for.
+// csvFlags lists the flags that apply only to --csv.
 var csvFlags = []string{"separator", "key-column", "value-column", "header", "no-header", "skip-lines", "cells"}
 
 var dialects = []string{transfer.DialectPlain, transfer.DialectConsul, transfer.DialectEtcd}
@@ -62,7 +62,7 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	c.mustComplete(cmd, "cells", []string{transfer.CellsText, transfer.CellsWords})
 }
 
-// check refuses flags that do not fit together.
+// check rejects invalid flag values and combinations.
 func (s *sourceFlags) check(f *pflag.FlagSet) error {
 	var known bool
 	s.table.Separator, known = separators[s.separator]
@@ -94,7 +94,7 @@ func (s *sourceFlags) check(f *pflag.FlagSet) error {
 	return nil
 }
 
-// open is the items of the source; closer ends it.
+// open returns the items of the source and a function that closes the source.
 func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer func(), err error) {
 	if err := s.check(cmd.Flags()); err != nil {
 		return nil, nil, err
@@ -119,7 +119,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	}
 	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
 	read := func() items { return s.read(in, encoding, prefix) }
-	if s.jsonl == "" { // of lines of JSON, those before a bad one have always been written
+	if s.jsonl == "" { // for compatibility, --jsonl writes the lines before a bad one
 		if err := validateInput(cmd.Context(), in, read); err != nil {
 			closer()
 			return nil, nil, err
@@ -140,7 +140,7 @@ func (s *sourceFlags) read(in io.Reader, e charset.Encoding, prefix []byte) item
 	return s.objects.Lines(e.Read(in), prefix)
 }
 
-// openInput opens a file, or for - standard input.
+// openInput opens the named file, or standard input if name is "-".
 func (c *invocation) openInput(name string) (in io.Reader, closer func(), err error) {
 	if name == "-" {
 		if c.app.mode != modeOnce {
@@ -152,10 +152,11 @@ func (c *invocation) openInput(name string) (in io.Reader, closer func(), err er
 	if err != nil {
 		return nil, nil, usage("%v", err)
 	}
-	return f, func() { _ = f.Close() }, nil // it was only read
+	return f, func() { _ = f.Close() }, nil // the file was only read
 }
 
-// rehearse reads all of what can be read twice, so that a file which is refused changes nothing.
+// validateInput parses all of in and rewinds it, so that an invalid file is rejected before
+// anything is written. It does nothing unless in is a regular file.
 func validateInput(ctx context.Context, in io.Reader, read func() items) error {
 	f, ok := in.(*os.File)
 	if !ok {

@@ -29,7 +29,7 @@ func newSplit(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, key := range keys { // all of them first: a split cannot be undone
+			for _, key := range keys { // validate all keys first, as a split cannot be undone
 				if len(key) == 0 || len(key) > kv.KeyBytesMax {
 					return usage("a key has 1 to %d bytes, not %d: nothing was split", kv.KeyBytesMax, len(key))
 				}
@@ -52,7 +52,8 @@ func newSplit(c *invocation) *cobra.Command {
 	}
 }
 
-// splitRecord names the partition that begins at a key, and the one before it.
+// splitRecord returns the output row that identifies the partition that begins at key and the
+// partition before it.
 func splitRecord(key []byte, sides []kv.PartitionInfo) output.Record {
 	var before, partition, leader any
 	for _, p := range sides {

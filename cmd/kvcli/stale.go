@@ -7,11 +7,11 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 )
 
-// coreTimeout bounds a request that has a stale answer to fall back on. It leaves a core whose
-// majority is reachable four seconds for an election.
+// coreTimeout limits a request that can fall back on a stale response. It allows four seconds for
+// an election in a core whose majority is reachable.
 const coreTimeout = 6 * time.Second
 
-// withCoreTimeout applies coreTimeout, unless a --timeout above the default asks to wait longer.
+// withCoreTimeout applies coreTimeout to ctx, unless the user raised --timeout above its default.
 func withCoreTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) > timeoutDefault {
 		return ctx, func() {}
@@ -19,7 +19,7 @@ func withCoreTimeout(ctx context.Context) (context.Context, context.CancelFunc) 
 	return context.WithTimeout(ctx, coreTimeout)
 }
 
-// staleFields say whether an answer is stale, and its age if that is known.
+// staleFields returns the fields that show whether a response is stale, and its age if known.
 func staleFields(stale bool, age time.Duration) output.Record {
 	known := &age
 	if !stale || age == 0 {
@@ -28,7 +28,8 @@ func staleFields(stale bool, age time.Duration) output.Record {
 	return output.Record{{Name: "stale", Value: stale}, {Name: "stale_age", Value: known}}
 }
 
-// markStale adds staleFields to a row of a list. A table only has room for them when they matter.
+// markStale appends staleFields to a row. To save space, a table gets them only if the row is
+// stale.
 func (c *invocation) markStale(row output.Record, stale bool, age time.Duration) output.Record {
 	if !stale && c.format == output.Table {
 		return row

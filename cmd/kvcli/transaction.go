@@ -63,7 +63,7 @@ func completeBegin(_ *cobra.Command, args []string, _ string) ([]string, cobra.S
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
-// parseBegin reads "", "ro" or "ro at TIME".
+// parseBegin parses the arguments of begin: none, "ro", or "ro at TIME".
 func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 	switch {
 	case len(args) == 0:
@@ -83,7 +83,8 @@ func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 	return true, b, err
 }
 
-// inLines refuses what needs a line before or after it.
+// requirePromptOrScript returns an error if kvcli runs a single command, because a transaction
+// spans several lines.
 func (c *invocation) requirePromptOrScript() error {
 	if c.app.mode == modeOnce {
 		return usage("a transaction lives in a prompt or a script: start kvcli alone, or kvcli < FILE")
@@ -91,8 +92,8 @@ func (c *invocation) requirePromptOrScript() error {
 	return nil
 }
 
-// giveUp makes room for another transaction: one whose commit was refused is rolled back, since there is
-// nothing left to do for it but retry.
+// discardFailed rolls back the open transaction if its commit was rejected, so that a new one can
+// begin. It returns an error if a transaction is open and has not failed.
 func (c *invocation) discardFailed(ctx context.Context) error {
 	s := c.app.session
 	switch {
@@ -106,7 +107,8 @@ func (c *invocation) discardFailed(ctx context.Context) error {
 	return s.Rollback(ctx)
 }
 
-// begin opens a transaction on the connection, in its own keyspace: other ones are named later.
+// begin opens a transaction in the connection's default keyspace. Later commands can select other
+// keyspaces.
 func (c *invocation) begin(ctx context.Context, readOnly bool, b store.Bound) (err error) {
 	var s *session.Session
 	if readOnly {
@@ -124,7 +126,8 @@ func (c *invocation) begin(ctx context.Context, readOnly bool, b store.Bound) (e
 	return c.event(output.Record{{Name: "id", Value: s.ID().String()}, {Name: "read_only", Value: false}})
 }
 
-// event prints what has happened; the format raw is for data alone.
+// event prints a transaction event. It prints nothing in the raw format, which is reserved for
+// data.
 func (c *invocation) event(r output.Record) error {
 	if c.format == output.Raw {
 		return nil
@@ -132,7 +135,8 @@ func (c *invocation) event(r output.Record) error {
 	return c.one(r, "")
 }
 
-// inTransaction is a command that ends or repeats the open transaction.
+// inTransaction wraps a command that needs an open transaction, and forgets the transaction if the
+// command ends it.
 func (c *invocation) inTransaction(run func(cmd *cobra.Command, s *session.Session) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		if err := c.requirePromptOrScript(); err != nil {
@@ -172,15 +176,15 @@ was written; retry or rollback. Exit code 6: the answer was lost; the error name
 	}
 }
 
-// refusedError is the error of a commit that did not happen.
+// refusedError wraps the error of a commit that definitely did not take effect.
 type refusedError struct {
 	cause error
-	open  bool // the transaction is still there, in front of a person
+	open  bool // the transaction is still open at the prompt
 }
 
 func (e *refusedError) Error() string { return e.cause.Error() }
 
-// Unwrap gives the error of the commit.
+// Unwrap returns the commit's error.
 func (e *refusedError) Unwrap() error { return e.cause }
 
 func committed(s *session.Session, done store.Commit) output.Record {
@@ -235,8 +239,9 @@ what was read before. The transaction counts as failed then, and rollback ends i
 	}
 }
 
-// abandon rolls back a transaction that is open when the lines end, and says so. The error, which is
-// reported already, is that of a script.
+// abandon rolls back a transaction that is still open at the end of the input. Unless the
+// transaction is read-only or has failed, abandon prints an error and returns it for use as a
+// script's exit code.
 func (a *app) abandon() error {
 	s := a.session
 	if s == nil {
@@ -244,9 +249,9 @@ func (a *app) abandon() error {
 	}
 	a.session = nil
 	failed := s.Failed()
-	_ = s.Rollback(context.Background()) // nothing was sent: what cannot be rolled back is gone already
+	_ = s.Rollback(context.Background()) // no writes were sent, so a failure is harmless
 	if failed || s.ReadOnly() {
-		return nil // nothing is lost by that
+		return nil // the rollback loses no work
 	}
 	err := fmt.Errorf("the transaction (%s) was still open: it was rolled back", s.Name())
 	fmt.Fprintln(a.err, "kvcli: "+err.Error())

@@ -67,8 +67,8 @@ which is the empty key if it goes on to the end of the keyspace. The id is that 
 	}
 }
 
-// eachTransaction calls row for what the leaders of all partitions know. One that does not answer is
-// an error in the end; what the others say is printed.
+// eachTransaction calls row for each transaction known to any partition's leader. If some leaders
+// do not respond, it prints the other results and then returns an error.
 func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row func(*output.List, *kv.Topology, *kv.TransactionsAnswer, *kv.TransactionStatus) error) error {
 	ctx, cancel := c.within(cmd.Context())
 	defer cancel()
@@ -84,7 +84,7 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 	var missing error
 	unresponsive := 0
 	for _, x := range c.queryLeaders(cmd.Context(), s, t) {
-		if kv.KindOf(x.err) == kv.Denied { // the partition did answer
+		if kv.KindOf(x.err) == kv.Denied { // the leader responded with a denial
 			return errors.Join(l.Close(), x.err)
 		}
 		if x.err != nil {
@@ -107,7 +107,7 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 	return &e
 }
 
-// tellMore says on standard error what was left out.
+// reportTruncated prints to standard error how many transactions and locks a response omitted.
 func (c *invocation) reportTruncated(a *kv.TransactionsAnswer) {
 	locks := 0
 	for i := range a.Transactions {
@@ -118,7 +118,7 @@ func (c *invocation) reportTruncated(a *kv.TransactionsAnswer) {
 	}
 }
 
-// leadersAskedMax is how many are asked at a time.
+// leaderQueriesMax is the maximum number of leaders queried concurrently.
 const leaderQueriesMax = 16
 
 type leaderAnswer struct {
@@ -126,9 +126,10 @@ type leaderAnswer struct {
 	err    error
 }
 
-// askLeaders asks all partitions of a map; the answers are in its order. Each may take --timeout.
+// queryLeaders queries the partitions in t for their transactions and returns the responses in the
+// same order. Each query has its own --timeout.
 func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topology) []leaderAnswer {
-	alone := map[kv.KeyspaceID]bool{} // keyspaces that no other takes part in
+	alone := map[kv.KeyspaceID]bool{} // keyspaces without cross-partition transactions
 	for _, k := range t.Keyspaces {
 		alone[k.ID] = k.Scheme == kv.SchemeRevisioned
 	}
@@ -155,8 +156,8 @@ func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topo
 	return all
 }
 
-// userSpan is a lock as its keyspace's users know it. end is nil for a key; a range to the end of the
-// keyspace has one that is empty.
+// userSpan converts a span of full keys into a keyspace name and user keys. end is nil for a single
+// key, and empty but not nil for a range that extends to the end of the keyspace.
 func userSpan(t *kv.Topology, s kv.Span) (keyspace string, start, end []byte) {
 	for _, k := range t.Keyspaces {
 		if k.ID != s.Start.Keyspace() {
@@ -170,10 +171,10 @@ func userSpan(t *kv.Topology, s kv.Span) (keyspace string, start, end []byte) {
 		}
 		return k.Name, start, end
 	}
-	return "", s.Start, s.End // dropped meanwhile
+	return "", s.Start, s.End // the keyspace has been dropped
 }
 
-// touches reports whether a key, or a range, has anything that begins with the prefix.
+// touches reports whether a key or range includes any key that begins with prefix.
 func touches(start, end, prefix []byte) bool {
 	if end == nil {
 		return bytes.HasPrefix(start, prefix)

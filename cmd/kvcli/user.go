@@ -75,7 +75,7 @@ func newUserRevoke(c *invocation) *cobra.Command {
 
 var verbs = map[string]kv.Verb{"read": kv.VerbRead, "write": kv.VerbWrite, "admin": kv.VerbAdmin}
 
-// changeGrant takes NAME VERB [KEYSPACE [PREFIX]].
+// changeGrant grants or revokes a permission. args holds NAME VERB [KEYSPACE [PREFIX]].
 func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args []string) (err error) {
 	change := kv.UserChange{Action: action, Name: c.text(args[0]), Verb: verbs[args[1]]}
 	switch {
@@ -92,7 +92,7 @@ func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args 
 		if change.Prefix, err = c.parseInline(args[3]); err != nil {
 			return err
 		}
-		if len(change.Prefix) == 0 { // as from a variable that is not set
+		if len(change.Prefix) == 0 { // probably an unset shell variable
 			return usage("the PREFIX is empty: leave it out if the whole keyspace is meant")
 		}
 	}
@@ -115,7 +115,7 @@ func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error 
 	})
 }
 
-// userRecord has each grant in the words that revoke takes.
+// userRecord returns the output row for a user, with each grant in the syntax that revoke accepts.
 func userRecord(u store.User) output.Record {
 	grants := []string{}
 	for _, g := range u.Grants {
@@ -142,7 +142,7 @@ func newUserToken(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if c.globals.format == "" { // so that $(...) and > FILE get the token alone
+				if c.globals.format == "" { // print the bare token, for $(...) and > FILE
 					_, err = fmt.Fprintln(c.app.out, token)
 					return err
 				}
@@ -175,13 +175,13 @@ func newUserList(c *invocation) *cobra.Command {
 	}
 }
 
-// completeGrant completes NAME VERB KEYSPACE.
+// completeGrant completes the arguments NAME, VERB and KEYSPACE.
 func (c *invocation) completeGrant(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
 	other := func(word string) bool { return !strings.HasPrefix(word, partial) }
 	switch len(args) {
 	case 0:
 		return c.completeFrom(cmd, func(ctx context.Context, s store.Store) (names []string) {
-			all, _ := s.Users(ctx) // without an answer nothing is offered
+			all, _ := s.Users(ctx) // offer nothing on error
 			for _, u := range all {
 				names = append(names, u.Name)
 			}

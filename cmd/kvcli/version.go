@@ -10,11 +10,12 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 )
 
-// version is set by the linker in a release (-X main.version=...); without it, the module's
-// version stands in.
+// version is set by the linker in release builds (-X main.version=...). If it is empty, the module
+// version is used.
 var version string
 
-// commit is set by builds that leave out Go's own stamp: the hash, and "+changes" if the tree had some.
+// commit is set by builds that omit Go's VCS stamp. It holds the commit hash, followed by
+// "+changes" if the tree was modified.
 var commit string
 
 func newVersion(c *invocation) *cobra.Command {
@@ -26,7 +27,8 @@ func newVersion(c *invocation) *cobra.Command {
 	}
 }
 
-// programVersion is the version given to the linker, else that of the module: go install knows it, go build may not.
+// programVersion returns the version set by the linker, or else the module version, which go
+// install records and go build may not.
 func programVersion(linked string, info *debug.BuildInfo) string {
 	const none = "devel"
 	switch {

@@ -24,7 +24,7 @@ With -- CMD ARGS it runs a command for each transaction instead. The command get
 lines as JSON on its standard input, and the place in $KVD_RESUME. If it fails, the watch
 ends, and says where to go on.`
 
-// watchFlags are the flags of watch.
+// watchFlags holds the flags of the watch command.
 type watchFlags struct {
 	from                    string
 	initial, prev, resolved bool
@@ -87,7 +87,7 @@ func newWatch(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// options is where the watch begins.
+// options converts the flags into watch options, including the starting point.
 func (w *watchFlags) options() (store.WatchOptions, error) {
 	o := store.WatchOptions{Initial: w.initial, Prev: w.prev}
 	if w.limit < 0 {
@@ -105,7 +105,7 @@ func (w *watchFlags) options() (store.WatchOptions, error) {
 	return o, err
 }
 
-// watch prints events, or runs a command for each transaction.
+// watch prints events, or runs the command in run once per transaction.
 func (c *invocation) watch(ctx context.Context, events func(func(store.Event, error) bool), w *watchFlags, run []string) (err error) {
 	l := c.list().Like(watchRecord(&store.Event{}, w.prev))
 	input := &bytes.Buffer{}
@@ -152,7 +152,7 @@ func (c *invocation) watch(ctx context.Context, events func(func(store.Event, er
 	return err
 }
 
-// watchRecord is one line.
+// watchRecord returns the output row for one event.
 func watchRecord(e *store.Event, prev bool) output.Record {
 	var key, value, before, id, resume any
 	if e.Kind != client.Resolved {
@@ -177,7 +177,7 @@ func watchRecord(e *store.Event, prev bool) output.Record {
 	return append(r, output.Field{Name: "id", Value: id}, output.Field{Name: "resume", Value: resume})
 }
 
-// runWatched runs the command for one transaction.
+// runWatched runs the user's command with one transaction's events as its input.
 func (c *invocation) runWatched(ctx context.Context, run []string, input *bytes.Buffer, resume string) error {
 	cmd := exec.CommandContext(ctx, run[0], run[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input.Bytes()), c.app.out, c.app.err

@@ -14,8 +14,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// parse reads keys and values. Standard input is free only for one command: a script is it, and
-// at a prompt it is the person.
+// parse parses keys and values. The word "-" reads standard input only for a single command,
+// because a script or prompt uses standard input for its commands.
 func (c *invocation) parse(words ...string) ([][]byte, error) {
 	src := &literal.Source{}
 	if c.app.mode == modeOnce {
@@ -31,10 +31,10 @@ func (c *invocation) parse(words ...string) ([][]byte, error) {
 	return out, nil
 }
 
-// parseInline reads a word for which @ and - mean nothing.
+// parseInline parses a word without giving @ and - a special meaning.
 func (c *invocation) parseInline(word string) ([]byte, error) { return c.parseBy(literal.Parse, word) }
 
-// parseBy reads a word in a notation, or with --literal in none.
+// parseBy parses a word with parse, or uses it unchanged if --literal is set.
 func (c *invocation) parseBy(parse func(string) ([]byte, error), word string) ([]byte, error) {
 	if c.globals.literal {
 		return []byte(c.text(word)), nil
@@ -43,13 +43,14 @@ func (c *invocation) parseBy(parse func(string) ([]byte, error), word string) ([
 	switch {
 	case kv.KindOf(err) != kv.Invalid:
 		return b, err
-	case c.app.mode == modeOnce: // a shell would take quotes away
-		return nil, usage("%s; if the text itself is meant, add --literal", kv.AsError(err).Message)
+	case c.app.mode == modeOnce:
+		return nil, usage("%s; if the text itself is meant, add --literal", kv.AsError(err).Message) // do not suggest quotes, which a shell would strip
 	}
 	return nil, usage("%s; if the text itself is meant, write %s", kv.AsError(err).Message, literal.Quote([]byte(word)))
 }
 
-// text is a word as a shell would hand it over, for the name of a file and the like: in a prompt or script it still has its quotes.
+// text returns a word, such as a file name, as a shell would pass it. Words from a prompt or script
+// still have their quotes, which text removes.
 func (c *invocation) text(word string) string {
 	if c.app.mode != modeOnce && strings.HasPrefix(word, `"`) {
 		if b, err := literal.Parse(word); err == nil {
@@ -59,7 +60,7 @@ func (c *invocation) text(word string) string {
 	return word
 }
 
-// texts is text for the words of another program's command line.
+// texts applies text to each word of another program's command line.
 func (c *invocation) texts(words []string) []string {
 	out := make([]string, len(words))
 	for i, w := range words {
@@ -70,13 +71,14 @@ func (c *invocation) texts(words []string) []string {
 
 var negative = regexp.MustCompile(`^-\.?[0-9]`)
 
-// runsOthers are the commands whose arguments hold another command.
+// runsOthers lists the commands whose arguments contain another command.
 var runsOthers = []string{"explain", "watch", "lock"}
 
-// reorderNegatives lets "put KEY -5" and "begin ro at -5s" be written: what begins like a negative number looks like a flag, so it is
-// moved behind "--", with all arguments that follow it.
+// reorderNegatives allows commands such as "put KEY -5" and "begin ro at -5s". An argument that
+// begins like a negative number would be parsed as a flag, so it is moved after "--" together with
+// the positional arguments that follow it.
 func reorderNegatives(root *cobra.Command, args []string) []string {
-	front := []string{} // never nil, which cobra takes for os.Args
+	front := []string{} // not nil, or cobra would use os.Args
 	cmd, _, err := root.Find(args)
 	if err != nil || slices.Contains(runsOthers, cmd.Name()) || !slices.ContainsFunc(args, negative.MatchString) {
 		return append(front, args...)
@@ -90,7 +92,7 @@ func reorderNegatives(root *cobra.Command, args []string) []string {
 			back = append(back, a)
 		case !takesValue(cmd, a):
 			front = append(front, a)
-		case i+1 == len(args): // its value is missing, and "--" must not become it
+		case i+1 == len(args): // the value is missing; do not let "--" become it
 			return append(front, a)
 		default:
 			front, i = append(front, a, args[i+1]), i+1
@@ -110,7 +112,7 @@ func takesValue(cmd *cobra.Command, word string) bool {
 	return f != nil && f.NoOptDefVal == ""
 }
 
-// flagError is the error for flags that cannot be read.
+// flagError converts a flag parsing error into a usage error.
 func flagError(cmd *cobra.Command, err error) error {
 	if errors.As(err, new(*pflag.NotExistError)) || errors.As(err, new(*pflag.InvalidSyntaxError)) {
 		if cmd.GroupID == dataGroup && !slices.Contains(runsOthers, cmd.Name()) {

@@ -14,27 +14,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Chain is a backup and those that it builds on, all found to be sound.
+// Chain is a backup together with the backups that it builds on, all of which have been verified.
 type Chain struct {
 	newest  *manifest
 	stacks  []stack
-	Summary Summary // of the files that a restore reads
+	Summary Summary // totals of the files that a restore reads
 }
 
-// stack is a keyspace in a chain: a whole copy, then the increments.
+// stack holds the layers of one keyspace in a chain: a full copy followed by its increments.
 type stack []layer
 
 func (s stack) top() layer { return s[len(s)-1] }
 
-// Open reads all that a restore of one keyspace needs ("": of all), and names every file that is not as it was written. bases are
-// directories of earlier backups that have moved.
+// Open reads and verifies all files needed to restore the keyspace only, or all keyspaces if only
+// is empty. Its error lists the damaged files. bases holds the new directories of earlier backups
+// that have been moved.
 func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Chain, error) {
 	m, err := openManifest(dir)
 	if err != nil {
 		return nil, err
 	}
 	c, r := &Chain{newest: m}, newRun(o)
-	backups := []*manifest{m} // as far as they are needed
+	backups := []*manifest{m} // extended with bases on demand
 	var names []string
 	for _, k := range m.Keyspaces {
 		if names = append(names, k.Name); only != "" && k.Name != only {
@@ -50,7 +51,7 @@ func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Ch
 		return nil, kv.Errorf(kv.NotFound, "the backup in %s has no keyspace %q: it has %q", dir, only, names)
 	}
 	for _, b := range backups {
-		if strays, _ := b.strays(); len(strays) > 0 { // without a list the files can still be read
+		if strays, _ := b.strays(); len(strays) > 0 { // the files may be readable even if listing fails
 			r.notef("no part of the backup in %s, and ignored: %s", b.dir, joinLimited(strays))
 		}
 	}
@@ -146,7 +147,7 @@ func (c *Chain) check(ctx context.Context, r *run) error {
 	return kv.Errorf(kv.Corruption, "%s; nothing was written: use another copy, or restore the sound keyspaces with --keyspace", joinLimited(faults))
 }
 
-// some is a list that stays readable.
+// joinLimited joins items for an error message, listing at most 20 of them.
 func joinLimited(items []string) string {
 	const most = 20
 	if len(items) > most {
@@ -155,7 +156,7 @@ func joinLimited(items []string) string {
 	return strings.Join(items, "; ")
 }
 
-// in reads the records of a span; that of a revisioned keyspace must have no bounds.
+// in returns the layer's records in the span s. For a revisioned keyspace, s must be unbounded.
 func (l layer) in(s kv.Span) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		for i := range l.Files {
@@ -176,7 +177,7 @@ func (l layer) in(s kv.Span) iter.Seq2[record, error] {
 	}
 }
 
-// merged is the newest record of each key of a span, in order. Deletions are among them.
+// merged returns the newest record of each key in span, in key order, including deletions.
 func (s stack) merged(span kv.Span) iter.Seq2[record, error] {
 	if len(s) == 1 {
 		return s[0].in(span)
@@ -194,7 +195,8 @@ func (s stack) merged(span kv.Span) iter.Seq2[record, error] {
 	}
 }
 
-// join goes over two sorted sequences at once, until each returns false. It gets nil for the one that lacks a key.
+// join merges two sorted sequences, calling the function each once per key until it returns false.
+// The argument is nil for a sequence that lacks the key.
 func join(left, right iter.Seq2[record, error], each func(l, r *record) bool) error {
 	next, stop := iter.Pull2(right)
 	defer stop()

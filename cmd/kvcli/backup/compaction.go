@@ -8,7 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// autoCompaction is off for users who are no admins, and for clusters of the first release.
+// autoCompaction returns a keyspace's automatic compaction setting. It returns off if the user is
+// not an admin or the cluster runs the first release.
 func (c cluster) autoCompaction(ctx context.Context, id kv.KeyspaceID) (off kv.AutoCompaction, _ error) {
 	a, err := c.admin(ctx, &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: math.MaxUint64}})
 	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
@@ -28,8 +29,9 @@ func (c cluster) holdCompaction(ctx context.Context, k kv.Keyspace) (release fun
 	return hold.Compaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = c.router.Revised(ctx, k, q) })
 }
 
-// restoreCompaction gives a keyspace the automatic compaction of the backup, unless it has its own.
-// A cluster that is too old for that still gets the data.
+// restoreCompaction applies the backup's automatic compaction setting to a keyspace that has none.
+// If the cluster rejects it, for example because it is too old, the restore continues with a
+// warning.
 func (r *restorer) restoreCompaction(ctx context.Context, t *target) error {
 	h := t.from.top().History
 	if h == nil || h.Keep.Off() {

@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lockDirectory makes a directory and keeps other backups out of it, until the file is closed or the process ends.
+// lockDirectory creates a directory and locks it against other backups until the returned file is
+// closed or the process exits.
 func lockDirectory(dir string) (*os.File, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -20,7 +21,7 @@ func lockDirectory(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Other errors come from file systems that have no locks: a backup must be possible there.
+	// Ignore other errors, so that backups work on file systems without locks.
 	if errors.Is(syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 		_ = d.Close()
 		return nil, kv.Errorf(kv.Exists, "another backup is being written into %s: wait for its end", dir)
@@ -28,7 +29,8 @@ func lockDirectory(dir string) (*os.File, error) {
 	return d, nil
 }
 
-// checkEmpty refuses a directory with anything that is somebody's.
+// checkEmpty returns an error if dir contains anything other than lost+found and a partially
+// written plan.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -48,7 +50,7 @@ func createPartial(path string) (*os.File, error) {
 	return os.OpenFile(path+partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 }
 
-// publish makes a file of createPartial durable, and then gives it its name.
+// publish syncs and closes a file from createPartial, and then renames it to path.
 func publish(f *os.File, path string) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
@@ -56,10 +58,10 @@ func publish(f *os.File, path string) error {
 	return os.Rename(f.Name(), path)
 }
 
-// ownName matches what a backup may leave behind.
+// ownName matches the names of files that an unfinished backup may leave behind.
 var ownName = regexp.MustCompile(`^(plan\.json|[0-9a-f]{8}-\d{6,}-\d{6,}\.kvb)(\.tmp)?$`)
 
-// strays are the names in the directory that are no part of the backup.
+// strays returns the directory entries that are not part of the backup.
 func (m *manifest) strays() (names []string, err error) {
 	known := map[string]bool{manifestName: true, "lost+found": true}
 	for _, k := range m.Keyspaces {
@@ -76,7 +78,8 @@ func (m *manifest) strays() (names []string, err error) {
 	return names, err
 }
 
-// checkSizes is what an increment can afford to find out about its base.
+// checkSizes checks that every file of the backup exists with the recorded size. An incremental
+// backup uses it as a cheap check of its base.
 func (m *manifest) checkSizes() error {
 	for _, k := range m.Keyspaces {
 		for i := range k.Files {
@@ -89,9 +92,9 @@ func (m *manifest) checkSizes() error {
 	return nil
 }
 
-// complete writes the manifest, and removes the plan and what earlier runs have left.
+// complete writes the manifest, and removes the plan and any leftovers of earlier runs.
 func (m *manifest) complete(dir *os.File) error {
-	if err := dir.Sync(); err != nil { // the names of the files first
+	if err := dir.Sync(); err != nil { // make the data files' names durable first
 		return err
 	}
 	if err := errors.Join(m.write(manifestName), dir.Sync()); err != nil {
@@ -106,7 +109,8 @@ func (m *manifest) complete(dir *os.File) error {
 	return err
 }
 
-// realPath is absolute and without links, so that ".." leads where it seems to.
+// realPath returns the absolute path of dir with symbolic links resolved, so that ".." can be
+// resolved lexically.
 func realPath(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

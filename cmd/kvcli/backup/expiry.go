@@ -8,10 +8,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The index of keys that expire names versions, which a restore cannot keep. So it is not copied: each record says when its key
-// goes, and a restore writes new entries.
+// The expiry index refers to versions, which a restore cannot preserve, so a backup does not copy
+// it. Instead, each record stores its key's expiry time, and a restore writes new index entries.
 
-// lifetimes is the index by full key: it is not in the order of keys itself.
+// lifetimes holds the expiry index in memory by full key, because the stored index is not in key
+// order.
 type lifetimes map[string]lifetime
 
 type lifetime struct {
@@ -48,7 +49,8 @@ func (t *taker) readLifetimes(ctx context.Context, m *manifest) (lifetimes, erro
 	return all, nil
 }
 
-// add keeps what is said of the newest version of a key, which may have an entry of each kind.
+// add records an index entry unless a newer version of its key is known. One version may have both
+// a TTL entry and a lease entry.
 func (all lifetimes) add(e *kv.Expiry, clock *kv.ClusterTime) {
 	l := all[string(e.Key)]
 	if e.Version < l.version {
@@ -67,13 +69,14 @@ func (all lifetimes) add(e *kv.Expiry, clock *kv.ClusterTime) {
 
 func (all lifetimes) record(row *kv.Row) record {
 	x := record{KeyValue: kv.KeyValue{Key: stripKeyspace(row.Key), Value: row.Value}, deleted: row.Version == 0}
-	if l, ok := all[string(row.Key)]; ok && l.version == row.Version { // else it was written again
+	if l, ok := all[string(row.Key)]; ok && l.version == row.Version { // otherwise the key has been overwritten
 		x.expires, x.Lease = l.expires, l.lease
 	}
 	return x
 }
 
-// living are the records whose time is not over, and whose leases the cluster has.
+// dropExpired returns the records that have not expired and whose leases, if any, exist in the
+// cluster.
 func (r *restorer) dropExpired(ctx context.Context, records []record) (left []record, err error) {
 	now, alive := r.router.Present().UnixMillis(), map[kv.LeaseID]bool{0: true}
 	for i := range records {
@@ -92,7 +95,7 @@ func (r *restorer) dropExpired(ctx context.Context, records []record) (left []re
 	return left, nil
 }
 
-// entries are the writes to the index that belong into the commit of some records.
+// entries returns the expiry index writes that must be committed together with records.
 func (r *restorer) entries(to kv.KeyspaceID, records []record) (writes []kv.Write, err error) {
 	e := session.Expiring{ID: r.router.NewID(), AsOf: r.router.Present()}
 	e.Shard = e.ID[0] % kv.ExpiryShards

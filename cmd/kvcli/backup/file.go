@@ -15,33 +15,34 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// A file is a row of blocks: [length 4][checksum 4][kind][body]. A checksum covers kinds and bodies of all blocks up to its own, so
-// none can be left out or moved. Durable.
+// A backup file is a sequence of blocks: [length 4][checksum 4][kind][body]. Each checksum covers
+// the kinds and bodies of all blocks so far, which detects missing and reordered blocks. These
+// values are part of the stored format.
 const (
-	blockHead    = 'H' // the magic, the id of the backup, the name of the file, its first key
+	blockHead    = 'H' // magic, backup ID, file name and first key
 	blockRecords = 'R'
 	blockEnd     = 'E' // the key at which the next file begins
 
 	magic            = "kvd backup"
 	frameBytes       = 8
-	blockBytes       = 256 << 10 // from which on a block is full
+	blockBytes       = 256 << 10 // size at which a block is flushed
 	blockBytesMax    = blockBytes + kv.ValueBytesMax + 2*kv.KeyBytesMax
 	fileBytesDefault = 64 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// record is a key, or in a revisioned keyspace a change of one.
+// record is a key and its value or, in a revisioned keyspace, one change to a key.
 type record struct {
 	kv.KeyValue
 	deleted bool
-	expires int64 // milliseconds since the Unix epoch; 0: never
+	expires int64 // Unix time in milliseconds; 0 means never
 }
 
-// The flags of a record. Durable.
+// These record flags are part of the stored format.
 const (
 	recordDeleted   = 1
-	recordExpiry    = 2 // when it expires and its lease follow
+	recordExpiry    = 2 // the expiry time and lease ID follow
 	recordRevisions = 4 // ModRevision, CreateRevision and Version follow
 )
 
@@ -82,7 +83,7 @@ func decodeRecord(r *codec.Reader) (x record) {
 	return x
 }
 
-// layer is a keyspace in one backup.
+// layer is the data of one keyspace in one backup.
 type layer struct {
 	*keyspace
 	backup *manifest
@@ -95,14 +96,14 @@ func (l layer) head(f *file) []byte {
 	return kv.AppendBytes(kv.AppendString(b, l.fileName(f)), f.Start)
 }
 
-// writer writes the files of one range.
+// writer writes the files of one key range.
 type writer struct {
 	layer
-	limit int64  // bytes from which on a file is full
-	done  []file // whole ones
-	file  file   // the one that is written
+	limit int64  // size in bytes at which a new file starts
+	done  []file // completed files
+	file  file   // the file being written
 	out   *os.File
-	block []byte // begins with room for the frame
+	block []byte // starts with space for the frame header
 }
 
 func (w *writer) open() (err error) {
@@ -116,7 +117,7 @@ func (w *writer) open() (err error) {
 	return w.flush(blockRecords)
 }
 
-// flush writes the block, and begins one of a kind.
+// flush writes the current block and starts a new block of the kind next.
 func (w *writer) flush(next byte) error {
 	w.file.CRC = crc32.Update(w.file.CRC, castagnoli, w.block[frameBytes:])
 	binary.BigEndian.PutUint32(w.block, uint32(len(w.block)-frameBytes))
@@ -147,7 +148,7 @@ func (w *writer) add(x *record) error {
 	return w.flush(blockRecords)
 }
 
-// finish ends the file before a key.
+// finish completes the current file with the exclusive end key end.
 func (w *writer) finish(end []byte) error {
 	if err := w.open(); err != nil {
 		return err
@@ -166,13 +167,13 @@ func (w *writer) finish(end []byte) error {
 	return nil
 }
 
-// next goes on behind a whole file.
+// next records a completed file and advances to the file after it.
 func (w *writer) next(whole file) {
 	w.done = append(w.done, whole)
 	w.out, w.file = nil, file{Range: whole.Range, Part: whole.Part + 1, Start: whole.End}
 }
 
-// abandon removes a file that was not finished. If that fails, the next run does it.
+// abandon removes the unfinished file, if any. If that fails, the next run removes it.
 func (w *writer) abandon() {
 	if w.out != nil {
 		_ = w.out.Close()
@@ -180,7 +181,8 @@ func (w *writer) abandon() {
 	}
 }
 
-// records reads a file of the manifest. An error is the last element. Records stay valid.
+// records returns the records of a file listed in the manifest. An error ends the sequence. The
+// caller may retain the records.
 func (l layer) records(f *file) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		more := true
@@ -197,7 +199,8 @@ func (l layer) records(f *file) iter.Seq2[record, error] {
 	}
 }
 
-// read reads a file of which name and start are known, and says the rest.
+// read passes the records of a file to each. It needs only the name and start key from f, and
+// returns the file's full description.
 func (l layer) read(f *file, each func(record) bool) (file, error) {
 	in, err := os.Open(l.path(f))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -206,7 +209,7 @@ func (l layer) read(f *file, each func(record) bool) (file, error) {
 	if err != nil {
 		return file{}, err
 	}
-	defer func() { _ = in.Close() }() // nothing was written
+	defer func() { _ = in.Close() }() // the file was only read
 	r := reader{in: in, path: l.path(f), file: file{Range: f.Range, Part: f.Part, Start: f.Start}}
 	err = r.all(l.head(f), each)
 	return r.file, err
@@ -216,7 +219,7 @@ func (l layer) read(f *file, each func(record) bool) (file, error) {
 type reader struct {
 	in   io.Reader
 	path string
-	file file // as far as it was read
+	file file // describes the part read so far
 }
 
 func (r *reader) all(head []byte, each func(record) bool) error {
@@ -248,7 +251,7 @@ func (r *reader) all(head []byte, each func(record) bool) error {
 	return nil
 }
 
-// block is the kind and the body of the next block, in memory of its own.
+// block reads and verifies the next block, and returns its kind and body in a new buffer.
 func (r *reader) block() ([]byte, error) {
 	var frame [frameBytes]byte
 	if err := r.fill(frame[:]); err != nil {

@@ -8,9 +8,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A revisioned keyspace is saved with its history: the keys as of its last compaction, and every change from there on.
+// A revisioned keyspace is saved with its history, which consists of the keys as of its last
+// compaction and every later change.
 
-// planHistory is nil for a keyspace that is left out. exact is its revision at the backup's timestamp; 0: not known.
+// planHistory returns the plan for a revisioned keyspace, or nil if the keyspace must be skipped.
+// exact is its revision at the backup's timestamp, or 0 if that is unknown.
 func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revision) (*history, error) {
 	a, err := t.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil {
@@ -36,7 +38,8 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 	return h, nil
 }
 
-// copyHistory begins again whenever a compaction has overtaken it.
+// copyHistory copies a keyspace's history. It starts over whenever a compaction removes revisions
+// that it still needs.
 func (t *taker) copyHistory(ctx context.Context, x *task) error {
 	h, k := x.History, x.definition()
 	for tried := kv.RevisionBelowAll; ; tried = h.Compacted {
@@ -45,9 +48,9 @@ func (t *taker) copyHistory(ctx context.Context, x *task) error {
 			return err
 		}
 		if h.Compacted = a.Compacted; h.Compacted > kv.Revision(x.After)+1 {
-			x.After = 0 // changes since the base are gone: the keyspace is saved whole
+			x.After = 0 // changes since the base were compacted; save everything
 		}
-		if k.Own() && h.Compacted > h.Revision { // it compacts itself, and newer leases do no harm
+		if k.Own() && h.Compacted > h.Revision { // it compacts itself, and newer leases are harmless
 			h.Revision, h.Exact = a.Revision, false
 		}
 		if h.Compacted > h.Revision || h.Compacted == tried {
@@ -79,14 +82,15 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 	return w.finish(nil)
 }
 
-// historyQuery asks for the changes after a revision; without one, for all that is not compacted.
+// historyQuery selects the changes after the revision after, or the whole uncompacted history if
+// after is 0.
 type historyQuery struct {
 	keyspace               kv.Keyspace
 	after, compacted, upTo kv.Revision
 	before                 kv.Timestamp // as in kv.Changes
 }
 
-// readHistory returns the revision that it has reached.
+// readHistory passes the selected records to take and returns the last revision that it reached.
 func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*record) error) (kv.Revision, error) {
 	each := func(x record) error {
 		x.Key = stripKeyspace(x.Key)
@@ -115,7 +119,8 @@ func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*rec
 	return q.after, nil
 }
 
-// readCompacted reads the keys as of the compaction that were last changed before it.
+// readCompacted reads the keys that existed at the compaction revision and were last modified
+// before it.
 func (c cluster) readCompacted(ctx context.Context, q historyQuery, keys kv.Keys, each func(record) error) error {
 	for q.compacted > 1 && keys.Key != nil {
 		a, err := c.revised(ctx, q.keyspace, &kv.Revised{Range: &kv.Range{Keys: keys, Revision: q.compacted, Uncounted: true, Bytes: pageBytes}})

@@ -12,10 +12,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// endedLeaseTTL is that of a lease which keys had at the backup's moment, and which had ended when the leases were listed.
+// endedLeaseTTL is the TTL for a lease that had keys at the backup's timestamp but ended before the
+// backup listed the leases.
 const endedLeaseTTL = time.Minute
 
-// historyState says whether a revisioned keyspace is being imported, or else has anything in it.
+// historyState reports whether a revisioned keyspace is being imported and, if not, whether it has
+// any history or leases.
 func (r *restorer) historyState(ctx context.Context, t *target) (importing, used bool, err error) {
 	a, err := r.revised(ctx, t.Keyspace, &kv.Revised{State: &kv.StateQuery{}})
 	if err != nil || a.State.Importing {
@@ -28,7 +30,7 @@ func (r *restorer) historyState(ctx context.Context, t *target) (importing, used
 	return false, err == nil && len(a.Leases) > 0, err
 }
 
-// eachChange goes over the history in a stack.
+// eachChange calls each for every record of the stack, oldest layer first.
 func (s stack) eachChange(each func(*record) error) error {
 	for _, l := range s {
 		for x, err := range l.in(kv.Span{}) {
@@ -43,17 +45,18 @@ func (s stack) eachChange(each func(*record) error) error {
 	return nil
 }
 
-// importer sends a history in pages. Every run makes the same ones, and a page may come twice.
+// importer sends a history in pages. Every run produces the same pages, and sending a page twice is
+// safe.
 type importer struct {
 	*restorer
 	to          *target
 	page        kv.Import
-	keys, bytes int64 // of the page
+	keys, bytes int64 // size of the current page
 	leased      map[string]kv.LeaseID
 }
 
 func (r *restorer) importHistory(ctx context.Context, t *target) error {
-	if _, used, err := r.historyState(ctx, t); err != nil || used { // whether by an earlier run, the verification tells
+	if _, used, err := r.historyState(ctx, t); err != nil || used { // verification shows whether an earlier run wrote it
 		return err
 	}
 	m := &importer{restorer: r, to: t, page: kv.Import{ID: t.from.top().backup.ID, First: true}, leased: map[string]kv.LeaseID{}}
@@ -68,7 +71,7 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 	if err := r.endImport(ctx, t.Name, &m.page, r.revisionsOf(t)); err != nil {
 		return err
 	}
-	if err := m.send(ctx); kv.KindOf(err) != kv.Exists { // which answers a second copy of the last page
+	if err := m.send(ctx); kv.KindOf(err) != kv.Exists { // Exists means that the last page was a duplicate
 		return err
 	}
 	return nil
@@ -76,7 +79,7 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 
 func (m *importer) add(ctx context.Context, x *record) error {
 	x.Key = kv.MakeKey(m.to.ID, x.Key)
-	// A revision is parted only if no page can take it.
+	// Split a revision across pages only if it does not fit in one page.
 	full := (m.keys >= batchKeys || m.bytes >= pageBytes) && m.page.Changes[m.keys-1].ModRevision != x.ModRevision
 	if full || m.keys == kv.CommitKeysMax || m.bytes+x.size() > kv.CommitBytesMax {
 		if err := m.send(ctx); err != nil {
@@ -123,7 +126,8 @@ func (m *importer) send(ctx context.Context) error {
 	return nil
 }
 
-// verifyHistory reads a keyspace as a backup would, and compares digests.
+// verifyHistory reads a restored keyspace as a backup would, and compares its digest with the
+// backup's digest.
 func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	a, err := r.state(ctx, t.Keyspace)
 	if err != nil {
@@ -139,7 +143,8 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	// An empty history also equals the start of one that a client has written, which has not jumped.
+	// An empty history also matches the start of a history that a client wrote. Such a history can
+	// be recognized because its revision has not jumped.
 	jumped := a.Compacted > q.upTo || a.State.Gaps.Skip(q.upTo+1) > q.upTo+1
 	if reached < q.upTo || got.sum != want || !jumped && r.revisionsOf(t) != RevisionsExact {
 		return kv.Errorf(kv.Exists, "keyspace %q has another history than the backup: somebody else writes there; stop them, drop the keyspace, and restore again", t.Name)
@@ -147,10 +152,11 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	return r.record(ctx, t, stateVerified)
 }
 
-// digest sums up what readHistory finds of a stack's history after a compaction.
+// digest returns the digest that readHistory would produce for the stack's history after a
+// compaction at the given revision.
 func (s stack) digest(compacted kv.Revision) (uint64, error) {
 	var d digest
-	shares := map[string]uint64{} // of the records that a later change of their key may remove
+	shares := map[string]uint64{} // hashes of records that a later change may supersede
 	err := s.eachChange(func(x *record) error {
 		if compacted == s[0].History.Compacted || x.ModRevision > compacted {
 			return d.add(x)
@@ -168,7 +174,7 @@ func (s stack) digest(compacted kv.Revision) (uint64, error) {
 	return d.sum, err
 }
 
-// digest is that of a set of records.
+// digest is an order-independent hash of a set of records.
 type digest struct {
 	sum     uint64
 	scratch []byte

@@ -11,17 +11,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Revisions says where a revisioned keyspace continues after its history has been written. It
-// implements the Value of a command-line flag.
+// Revisions selects the revision at which a revisioned keyspace continues after a restore or
+// import. It implements pflag.Value.
 type Revisions uint8
 
-// The choices. Clients of the source may have seen revisions that the copy lacks.
+// The modes differ in how they treat revisions that clients of the source may have seen but that
+// the copy lacks.
 const (
-	// RevisionsJump skips those revisions, and refuses reads and watches that start among them.
+	// RevisionsJump skips those revisions, and rejects reads and watches that start at one of them.
 	RevisionsJump Revisions = iota
-	// RevisionsExact continues at the copy's last revision, and so uses them again.
+	// RevisionsExact continues at the copy's last revision, and therefore reuses those revisions.
 	RevisionsExact
-	// RevisionsCompact jumps and discards the history, so that every client has to read again.
+	// RevisionsCompact skips those revisions and discards the history, which forces every client to
+	// reread its data.
 	RevisionsCompact
 )
 
@@ -30,10 +32,10 @@ var revisionsNames = []string{"jump", "exact", "compact"}
 // String returns the name that Set accepts.
 func (r Revisions) String() string { return revisionsNames[r] }
 
-// Type names the kind of value in a command's help.
+// Type returns the placeholder shown in a command's help.
 func (r Revisions) Type() string { return "MODE" }
 
-// Set parses a name.
+// Set parses the name of a mode.
 func (r *Revisions) Set(name string) error {
 	i := slices.Index(revisionsNames, name)
 	if i < 0 {
@@ -43,13 +45,13 @@ func (r *Revisions) Set(name string) error {
 	return nil
 }
 
-// EndImport changes the last page of an import into the named keyspace as o.Revisions says.
+// EndImport applies o.Revisions to the last page of an import into the named keyspace.
 func EndImport(ctx context.Context, to *router.Router, name string, last *kv.Import, o Options) error {
 	return cluster{newRun(o), to}.endImport(ctx, name, last, o.Revisions)
 }
 
-// endImport adds the jump to the last page, so that both are one log entry and no write can come
-// between them (rule R29).
+// endImport adds the revision jump to the last page of an import, so that both form one log entry
+// and no write can come between them (rule R29).
 func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mode Revisions) error {
 	if mode != RevisionsExact {
 		to, err := c.jumpTarget(ctx, name, last.Newest)
@@ -78,10 +80,12 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 }
 
 // clockWaitMax is how long a restore waits for the cluster's clock to pass a revision. It exceeds
-// the default clock margin of kvd recover, by which a recent jump may lead the clock.
+// the default clock margin of kvd recover, which is how far a recent jump may be ahead of the
+// clock.
 const clockWaitMax = 15 * time.Second
 
-// jumpTarget is kv.JumpTarget at a new timestamp.
+// jumpTarget returns the revision to jump to, which kv.JumpTarget derives from a new timestamp. If
+// newest is slightly ahead of the cluster's clock, it waits for the clock to catch up.
 func (c cluster) jumpTarget(ctx context.Context, name string, newest kv.Revision) (kv.Revision, error) {
 	const poll = 100 * time.Millisecond
 	for left := clockWaitMax; ; left -= poll {
@@ -89,7 +93,8 @@ func (c cluster) jumpTarget(ctx context.Context, name string, newest kv.Revision
 		if err != nil {
 			return 0, err
 		}
-		// The newest keyspace is usually the restore's journal, so other keyspaces need not be available.
+		// Try the newest keyspace first. It is usually the restore's journal, so other keyspaces
+		// need not be available.
 		slices.SortFunc(topology.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(b.ID, a.ID) })
 		now, err := c.newTimestampIn(ctx, topology.Keyspaces, topology.Heard)
 		if err != nil {
@@ -125,11 +130,12 @@ func (r *restorer) revisionsOf(t *target) Revisions {
 	return r.Revisions
 }
 
-// advanceTokens makes later fencing tokens exceed all that the backup's cluster gave (rule R32).
-// Tokens are revisions of kv.KeyspaceLeases, and any restored keyspace may hold a fence.
+// advanceTokens makes future fencing tokens greater than every token that the backed-up cluster
+// issued (rule R32). Tokens are revisions of kv.KeyspaceLeases, and any restored keyspace may
+// contain a fence.
 func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if slices.ContainsFunc(r.targets, func(t *target) bool { return t.Name == kv.KeyspaceLeases }) {
-		return nil // its import jumps
+		return nil // importing that keyspace advances the tokens
 	}
 	version, err := r.version(ctx)
 	if err != nil {
@@ -157,7 +163,8 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if _, err = r.revised(ctx, leases, jump); kv.KindOf(err) != kv.Limit {
 		return err
 	}
-	// It has too many gaps. Nobody needs its history: clients that lose their place read again.
+	// The keyspace has too many gaps, so compact it. Its history is not needed, because clients
+	// that cannot resume reread the current state.
 	a, err := r.state(ctx, leases)
 	if err == nil {
 		_, err = r.revised(ctx, leases, &kv.Revised{Compact: &kv.Compact{Revision: a.Revision}})
@@ -168,7 +175,8 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	return err
 }
 
-// gaps are those of a restored history. A later backup omits the gaps that its cluster had compacted.
+// gaps returns the revision gaps of a restored history. It combines all layers, because a later
+// backup omits the gaps that its cluster had compacted.
 func (s stack) gaps() (all kv.RevisionGaps) {
 	after := s[0].History.Compacted
 	for _, l := range s {

@@ -11,17 +11,18 @@ import (
 )
 
 const (
-	batchKeys = 2000 // of one commit at most
-	loadTries = 3    // in a row that meet a key which was not there before, and write nothing
+	batchKeys = 2000 // maximum keys per commit
+	// loadTries limits consecutive attempts that write nothing because a key appeared concurrently.
+	loadTries = 3
 )
 
-// piece is a span of a target that one worker loads.
+// piece is the span of a target that one worker loads.
 type piece struct {
 	*target
 	span kv.Span
 }
 
-// pieces cuts a target where partitions begin, and files of the whole copy.
+// pieces divides a target at the saved partition bounds and at the file bounds of the full backup.
 func (t *target) pieces() (all []piece) {
 	bounds := slices.Clone(t.from.top().Bounds)
 	for _, f := range t.from[0].Files[1:] {
@@ -34,8 +35,9 @@ func (t *target) pieces() (all []piece) {
 	return all
 }
 
-// load writes what a piece lacks. A key may turn up meanwhile, from a commit whose answer was lost or from a run that was killed:
-// then the rest is compared again.
+// load writes the keys of a piece that are missing in the cluster. A key may appear concurrently,
+// from a commit whose response was lost or from a killed run. In that case load compares the rest
+// of the piece again.
 func (r *restorer) load(ctx context.Context, p piece) (err error) {
 	for try := 0; try < loadTries; try++ {
 		err = r.compare(ctx, p, func(absent []record) error {
@@ -79,8 +81,8 @@ func (t *target) differs(key kv.Key, how string) error {
 		literal.Format(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
 }
 
-// compare reads a piece from the backup and from the cluster. Keys that the cluster lacks, and that have not expired, go to lacks in
-// batches. Any other difference is an error.
+// compare reads a piece from both the backup and the cluster. It passes unexpired keys that are
+// missing in the cluster to onMissing, in batches. Any other difference is an error.
 func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record) error) (err error) {
 	stored := func(yield func(record, error) bool) {
 		for row, err := range r.rows(ctx, kv.Scan{Span: fullSpan(p.ID, p.span)}) {
@@ -111,7 +113,7 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 	return b.flush(ctx)
 }
 
-// batch is the records that were compared last.
+// batch accumulates the records compared since the last flush.
 type batch struct {
 	*restorer
 	onMissing                    func([]record) error

@@ -16,27 +16,28 @@ import (
 const (
 	format       = 1
 	manifestName = "manifest.json"
-	planName     = "plan.json" // the manifest of a backup that is not complete: it names only the files of histories
-	partial      = ".tmp"      // ends the name of a file while it is written
+	// planName is the manifest of an incomplete backup. It lists only the files of histories.
+	planName = "plan.json"
+	partial  = ".tmp" // suffix of a file that is being written
 )
 
-// manifest describes a backup. Durable.
+// manifest describes a backup. It is part of the stored format.
 type manifest struct {
 	ID            uint64       `json:"id,string"`
 	Cluster       uint64       `json:"cluster,string"`
 	Timestamp     kv.Timestamp `json:"timestamp,string"`
 	Base          *base        `json:"base,omitempty"`
-	Only          string       `json:"only,omitempty"` // the one keyspace that was asked for
+	Only          string       `json:"only,omitempty"` // the keyspace selected with --keyspace
 	WithoutExpiry bool         `json:"without_expiry,omitempty"`
 	Keyspaces     []*keyspace  `json:"keyspaces"`
 
 	dir string
 }
 
-// base is the backup that an increment builds on.
+// base identifies the backup that an incremental backup builds on.
 type base struct {
 	ID    uint64   `json:"id,string"`
-	Paths []string `json:"paths"` // where it was: from the increment, and from the root
+	Paths []string `json:"paths"` // its relative and absolute path
 }
 
 type keyspace struct {
@@ -45,17 +46,18 @@ type keyspace struct {
 	Scheme    kv.Scheme     `json:"scheme"`
 	Buckets   int           `json:"buckets,omitempty"`
 	Retention time.Duration `json:"retention_ns"`
-	Bounds    [][]byte      `json:"bounds,omitempty"` // where its partitions began, but for the first
-	// After is the timestamp or the revision of the base, if the files have only what has changed since.
+	Bounds    [][]byte      `json:"bounds,omitempty"` // partition start keys, except the first
+	// After is the base's timestamp or revision if the files hold only the changes since then.
 	After   uint64   `json:"after,string,omitempty"`
-	History *history `json:"history,omitempty"` // of a revisioned one
-	Files   []file   `json:"files"`             // in the order of keys, or of revisions
+	History *history `json:"history,omitempty"` // revisioned keyspaces only
+	Files   []file   `json:"files"`             // in key or revision order
 }
 
 type history struct {
 	Revision  kv.Revision `json:"revision"`
 	Compacted kv.Revision `json:"compacted"`
-	// Exact: the keyspace was at Revision when the timestamp was drawn. If not, a plan's Revision is an upper bound.
+	// Exact reports whether the keyspace was at Revision when the backup's timestamp was allocated.
+	// If not, Revision in a plan is an upper bound.
 	Exact  bool                         `json:"exact"`
 	Leases map[kv.LeaseID]time.Duration `json:"leases_ns,omitempty"`
 	Gaps   kv.RevisionGaps              `json:"gaps,omitempty"`
@@ -82,7 +84,7 @@ func (k *keyspace) definition() kv.Keyspace {
 	return kv.Keyspace{ID: k.ID, Name: k.Name, Scheme: k.Scheme, Partitions: k.Buckets, Retention: k.Retention}
 }
 
-// between is the spans into which bounds cut all keys.
+// between returns the spans into which bounds divide all keys.
 func between(bounds [][]byte) []kv.Span {
 	spans := make([]kv.Span, len(bounds)+1)
 	for i, b := range bounds {
@@ -91,7 +93,8 @@ func between(bounds [][]byte) []kv.Span {
 	return spans
 }
 
-// find goes by the id: a keyspace that was dropped and made again is another one. m may be nil.
+// find returns the keyspace with the given ID, or nil. It matches by ID because a dropped and
+// recreated keyspace is a different keyspace. m may be nil.
 func (m *manifest) find(id kv.KeyspaceID) *keyspace {
 	for i := 0; m != nil && i < len(m.Keyspaces); i++ {
 		if m.Keyspaces[i].ID == id {
@@ -117,10 +120,10 @@ func (s *Summary) add(k *keyspace) {
 	}
 }
 
-// envelope is the file around a manifest.
+// envelope wraps a manifest in its file, adding a format version and a checksum.
 type envelope struct {
 	Format int             `json:"kvd_backup"`
-	CRC    uint32          `json:"crc32c"` // of Backup as it stands in the file
+	CRC    uint32          `json:"crc32c"` // over the exact bytes of Backup
 	Backup json.RawMessage `json:"backup"`
 }
 
@@ -192,7 +195,7 @@ func (k *keyspace) valid() bool {
 		}
 		last = b
 	}
-	for i := range k.Files { // they leave no gap
+	for i := range k.Files { // the files must be contiguous
 		if !bytes.Equal(k.Files[i].Start, end) {
 			return false
 		}

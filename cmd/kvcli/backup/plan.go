@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// resume reads the plan of an earlier run; nil: there was none.
+// resume returns the plan of an unfinished backup in dir, or nil if there is none.
 func (t *taker) resume(dir string) (*manifest, error) {
 	if exists(dir, manifestName) {
 		return nil, kv.Errorf(kv.Exists, "%s has a complete backup already: name a new directory; with --since it gets only what has changed", dir)
@@ -32,7 +32,7 @@ func (t *taker) resume(dir string) (*manifest, error) {
 	return m, nil
 }
 
-// plan decides what is copied, and as of when.
+// plan chooses the keyspaces to copy and the timestamp to copy them at.
 func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 	m := &manifest{ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace, WithoutExpiry: t.WithoutExpiry, dir: dir}
 	now, exact, err := t.chooseTimestamp(ctx)
@@ -47,7 +47,7 @@ func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 	if err := t.link(m); err != nil {
 		return nil, err
 	}
-	if t.topology, err = t.cluster.topology(ctx, ""); err != nil { // again: all that was made before the timestamp
+	if t.topology, err = t.cluster.topology(ctx, ""); err != nil { // refetch to see all keyspaces created before the timestamp
 		return nil, err
 	}
 	for _, d := range t.chosen() {
@@ -68,7 +68,8 @@ func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 	return m, nil
 }
 
-// chosen are the keyspaces that are copied. What the index of keys that expire says goes with these keys.
+// chosen returns the keyspaces to copy. It omits restore journals, and the expiry index, whose
+// contents are saved with the keys that they refer to.
 func (t *taker) chosen() []kv.Keyspace {
 	return slices.DeleteFunc(slices.Clone(t.topology.Keyspaces), func(k kv.Keyspace) bool {
 		return k.Name == kv.KeyspaceExpiry || journalName.MatchString(k.Name) || t.Keyspace != "" && k.Name != t.Keyspace
@@ -94,7 +95,7 @@ func (t *taker) describe(d kv.Keyspace) *keyspace {
 	return k
 }
 
-// link has an increment name its base.
+// link validates the base of an incremental backup and records it in m.
 func (t *taker) link(m *manifest) error {
 	switch {
 	case t.base == nil:
@@ -119,13 +120,14 @@ func (t *taker) link(m *manifest) error {
 	return err
 }
 
-// momentTries is how often a timestamp is drawn until all revisioned keyspaces have stood still meanwhile.
+// timestampTries limits the attempts to allocate a timestamp while no revisioned keyspace changes.
 const timestampTries = 5
 
-// moment draws a timestamp, and says at which revisions keyspaces were then.
+// chooseTimestamp allocates the backup's timestamp. It briefly pauses the revisioned keyspaces, and
+// returns the revision at that timestamp of each keyspace that did not change.
 func (t *taker) chooseTimestamp(ctx context.Context) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {
 	revisioned := slices.DeleteFunc(t.chosen(), func(k kv.Keyspace) bool { return k.Scheme != kv.SchemeRevisioned || t.At != 0 })
-	if now, err = t.newTimestamp(ctx); err != nil { // nobody is paused while a connection is made, or a leader found
+	if now, err = t.newTimestamp(ctx); err != nil { // connect and find the leader before pausing writers
 		return 0, nil, err
 	}
 	for try := 0; try < timestampTries && len(exact) < len(revisioned) && err == nil; try++ {
@@ -141,7 +143,8 @@ func (t *taker) chooseTimestamp(ctx context.Context) (now kv.Timestamp, exact ma
 	return now, exact, err
 }
 
-// revisions asks all keyspaces at once. Those that do not answer within a pause are left out.
+// revisions queries the keyspaces concurrently for their revisions. It omits keyspaces that do not
+// respond within kv.PauseMax.
 func (t *taker) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQuery) map[kv.KeyspaceID]kv.Revision {
 	ctx, cancel := context.WithTimeout(ctx, kv.PauseMax)
 	defer cancel()
@@ -161,7 +164,8 @@ func (t *taker) newTimestamp(ctx context.Context) (kv.Timestamp, error) {
 	return t.newTimestampIn(ctx, append(t.chosen(), t.topology.Keyspaces...), t.topology.Heard)
 }
 
-// drawIn is a new timestamp. Where no keyspace has timestamps, the newest one that the core has given will do.
+// newTimestampIn allocates a timestamp by reading from one of the keyspaces. If none of them uses
+// timestamps, it returns heard, the core's newest timestamp.
 func (c cluster) newTimestampIn(ctx context.Context, keyspaces []kv.Keyspace, heard kv.Timestamp) (kv.Timestamp, error) {
 	for _, k := range keyspaces {
 		if k.Scheme == kv.SchemeRevisioned {

@@ -8,17 +8,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// restorer is one run of a restore.
+// restorer holds the state of one restore run.
 type restorer struct {
 	cluster
 	journal journal
 	targets []*target
-	leases  kv.Keyspace                 // ID 0: the cluster has none
-	index   func() (kv.Keyspace, error) // of keys that expire: made when the first one comes
+	leases  kv.Keyspace                 // zero if the cluster has no lease keyspace
+	index   func() (kv.Keyspace, error) // returns the expiry index, creating it on first use
 }
 
-// Restore writes the keyspaces into a cluster and reads them back, or goes on with a restore that did not come to its end. If the
-// chain was opened for one keyspace, as may be another name for it.
+// Restore writes the keyspaces into a cluster and reads them back, or resumes an unfinished
+// restore. If the chain was opened for a single keyspace, the argument as can give it a new name.
 func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Options) (Summary, error) {
 	r := &restorer{cluster: cluster{newRun(o), to}}
 	r.index = sync.OnceValues(func() (kv.Keyspace, error) {
@@ -32,7 +32,7 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	}
 	if err := r.fill(ctx, c); err != nil {
 		r.notef("the restore is not complete: the same command goes on with it; to give it up, drop its keyspaces and %s", r.journal.Name)
-		if kv.KindOf(err) == kv.Unavailable { // which would say that nothing was done
+		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)
 		}
 		return Summary{}, err
@@ -40,13 +40,14 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	s := c.Summary
 	s.Keyspaces, s.Keys, s.Bytes = len(r.targets), r.progress.Keys, r.progress.Bytes
 	_, err := r.admin(ctx, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: r.journal.Name}})
-	if kv.KindOf(err) == kv.NotFound { // the answer was lost
+	if kv.KindOf(err) == kv.NotFound { // an earlier attempt dropped it
 		err = nil
 	}
 	return s, err
 }
 
-// fill loads and verifies. Histories come first: they bring the leases that other keys have.
+// fill loads and verifies all targets. It restores histories first, because they contain the leases
+// that other keys refer to.
 func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	if err := r.advanceTokens(ctx, c.newest); err != nil {
 		return err
@@ -57,7 +58,7 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	for _, t := range r.targets {
 		if t.Scheme != kv.SchemeRevisioned {
 			pieces = append(pieces, t.pieces()...)
-		} else if r.journal.states[t.ID] != stateVerified { // else it may be in use, and compacted
+		} else if r.journal.states[t.ID] != stateVerified { // a verified one may be in use and compacted
 			histories = append(histories, t)
 		}
 	}

@@ -11,39 +11,42 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// WorkersDefault is how many ranges are worked on at once.
+// WorkersDefault is the default number of key ranges processed concurrently.
 const WorkersDefault = 8
 
-// Options are those of all operations. The zero value is fine.
+// Options configures a backup, check or restore. The zero value is valid.
 type Options struct {
-	Workers  int           // 0: WorkersDefault
-	Timeout  time.Duration // of one request; 0: kv.RequestTimeoutDefault
-	RetryFor time.Duration // how long a step is tried again while the cluster does not answer
-	// Progress hears of every page, Note of what the user should know. They are called one at a time, and may be nil.
+	Workers  int           // 0 means WorkersDefault
+	Timeout  time.Duration // per request; 0 means kv.RequestTimeoutDefault
+	RetryFor time.Duration // how long to retry while the cluster does not respond
+	// Progress is called after every page, and Note is called with messages for the user. They are
+	// never called concurrently, and either may be nil.
 	Progress func(Progress)
 	Note     func(string)
-	// Revisions applies to a restore. It does not apply to kv.KeyspaceLeases: fencing tokens never repeat.
+	// Revisions applies only to a restore. It is ignored for kv.KeyspaceLeases, because fencing
+	// tokens must never repeat.
 	Revisions Revisions
 
-	fileBytes int64 // tests: in place of fileBytesDefault
+	fileBytes int64 // overrides fileBytesDefault in tests
 }
 
-// Progress is how far a phase has come.
+// Progress describes how far a phase has advanced.
 type Progress struct {
 	Phase       string // "saved", "checked", "restored" or "verified"
 	Keys, Bytes int64
-	Total       int64 // bytes, about; 0: not known
+	Total       int64 // estimated bytes; 0 if unknown
 	Elapsed     time.Duration
 }
 
-// Summary is what was saved, checked or restored. Each change of a revisioned keyspace counts as a key.
+// Summary holds the totals of a backup, check or restore. Each change in a revisioned keyspace
+// counts as a key.
 type Summary struct {
 	Timestamp        kv.Timestamp
 	Keyspaces, Files int
 	Keys, Bytes      int64
 }
 
-// run is what the workers of an operation share.
+// run holds the state that the workers of an operation share.
 type run struct {
 	Options
 	mu       sync.Mutex
@@ -57,7 +60,7 @@ func newRun(o Options) *run {
 	return &run{Options: o}
 }
 
-// phase begins one, while no worker runs.
+// phase starts a new progress phase. No worker may be running.
 func (r *run) phase(name string, total int64) {
 	r.progress, r.began = Progress{Phase: name, Total: total}, time.Now()
 }
@@ -81,7 +84,7 @@ func (r *run) notef(format string, args ...any) {
 	}
 }
 
-// parallel works on items, so many at once. The first error ends it.
+// parallel calls work for each item, using up to workers goroutines. It stops at the first error.
 func parallel[T any](ctx context.Context, workers int, items []T, work func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

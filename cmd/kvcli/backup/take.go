@@ -12,33 +12,34 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What says what a backup holds.
+// What selects the contents of a backup.
 type What struct {
-	At            kv.Timestamp // 0: now
-	Since         string       // the directory of an earlier backup; "": a full one
-	Keyspace      string       // "": all
+	At            kv.Timestamp // 0 means now
+	Since         string       // directory of the base backup; empty for a full backup
+	Keyspace      string       // empty means all
 	WithoutExpiry bool
 }
 
-// taker is one run of a backup.
+// taker holds the state of one backup run.
 type taker struct {
 	cluster
 	What
-	base      *manifest // nil: a full backup
+	base      *manifest // nil for a full backup
 	topology  *kv.Topology
 	lifetimes lifetimes
 }
 
-// task is one range of a keyspace, which one worker copies.
+// task is the key range of a keyspace that one worker copies.
 type task struct {
 	layer
 	number  int
 	span    kv.Span
 	files   []file
-	dropped bool // the keyspace is gone
+	dropped bool // the keyspace was dropped during the backup
 }
 
-// Take writes a backup into a directory that is new or empty, or goes on with one that was begun there.
+// Take writes a backup to a new or empty directory, or resumes an unfinished backup in that
+// directory.
 func Take(ctx context.Context, r *router.Router, dir string, what What, o Options) (_ Summary, err error) {
 	t := &taker{cluster: cluster{newRun(o), r}, What: what}
 	if what.Since != "" {
@@ -57,7 +58,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	if err != nil {
 		return Summary{}, err
 	}
-	defer func() { _ = locked.Close() }() // it was synced
+	defer func() { _ = locked.Close() }() // already synced
 	m, err := t.resume(dir)
 	if m == nil && err == nil {
 		if m, err = t.plan(ctx, dir); err == nil {
@@ -85,8 +86,9 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	return m.summary(), m.complete(locked)
 }
 
-// checkMoment refuses a moment long before all data. Nodes answer for it until they have collected something, and a wrong year would
-// make an empty backup that looks sound.
+// checkTimestamp rejects an empty backup at a timestamp long in the past. Nodes serve such reads
+// until they first collect garbage, so a mistyped year would otherwise produce an empty backup that
+// looks valid.
 func (t *taker) checkTimestamp(m *manifest) error {
 	old := t.topology.Heard.UnixMillis()-m.Timestamp.UnixMillis() > kv.RetentionMin.Milliseconds()
 	if t.At != 0 && old && m.Base == nil && m.summary().Keys == 0 {
@@ -95,9 +97,10 @@ func (t *taker) checkTimestamp(m *manifest) error {
 	return nil
 }
 
-// discard removes a backup that can never be completed, so that the next run begins anew. The plan comes last by its name.
+// discard removes a backup that can never be completed, so that the next run starts over. The plan
+// is removed last because its name sorts last.
 func discard(dir string) {
-	entries, _ := os.ReadDir(dir) // what stays is named by the next run
+	entries, _ := os.ReadDir(dir) // the next run reports any leftovers
 	for _, e := range entries {
 		if ownName.MatchString(e.Name()) {
 			_ = os.Remove(filepath.Join(dir, e.Name()))
@@ -123,7 +126,9 @@ func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
 		}
 	}
 	t.phase("saved", t.estimate(m))
-	if len(histories) > 0 { // first, and noted in the plan: nothing holds a compaction back
+	// Copy histories first and record them in the plan, because a GC hold does not prevent their
+	// compaction.
+	if len(histories) > 0 {
 		if err := t.work(ctx, m, histories); err != nil {
 			return err
 		}
@@ -134,12 +139,12 @@ func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
 	return t.work(ctx, m, ranges)
 }
 
-// saved reports whether an earlier run has left sound files of all of a history.
+// saved reports whether an earlier run saved this history completely and its files are intact.
 func (l layer) saved() bool {
 	return len(l.Files) > 0 && stack{l}.eachChange(func(*record) error { return nil }) == nil
 }
 
-// work does tasks, and enters their files into the manifest.
+// work runs tasks and adds their files to the manifest.
 func (t *taker) work(ctx context.Context, m *manifest, tasks []*task) error {
 	if err := parallel(ctx, t.Workers, tasks, t.copy); err != nil {
 		return err
@@ -181,7 +186,7 @@ func (t *taker) copy(ctx context.Context, x *task) (err error) {
 func (t *taker) copyRange(ctx context.Context, x *task) error {
 	w := &writer{layer: x.layer, limit: t.fileBytes, file: file{Range: x.number, Start: x.span.Start}}
 	defer func() { x.files = w.done; w.abandon() }()
-	for { // what an earlier run has left counts as far as it is sound
+	for { // reuse the intact files of an earlier run
 		f, err := x.read(&w.file, func(record) bool { return ctx.Err() == nil })
 		if err != nil || ctx.Err() != nil {
 			break
@@ -209,7 +214,7 @@ func (t *taker) copyRange(ctx context.Context, x *task) error {
 	return w.finish(x.span.End)
 }
 
-// explain adds the remedy to the refusal of a scan.
+// explain adds a remedy to the error of a rejected scan.
 func (x *task) explain(e *kv.Error) error {
 	switch {
 	case e.Kind == kv.TooOld && e.Oldest > x.backup.Timestamp:

@@ -12,20 +12,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// target is a keyspace that is restored.
+// target is a keyspace that is being restored.
 type target struct {
-	kv.Keyspace // in the cluster; only the name until it is made
+	kv.Keyspace // only Name is set until the keyspace is created
 	from        stack
 }
 
-// journal is a keyspace that exists while a restore is not complete. It says which keyspaces were empty when that began: what they
-// hold is the restore's own. It lies in the cluster, so the backup may be read-only, and any machine can go on.
+// journal is a keyspace that exists while a restore is incomplete. It records which keyspaces were
+// empty when the restore began, and therefore contain only restored data. Because it is stored in
+// the cluster, the backup can be read-only and any machine can resume the restore.
 type journal struct {
 	kv.Keyspace
-	states map[kv.KeyspaceID]string // as earlier runs have left them
+	states map[kv.KeyspaceID]string // as recorded by earlier runs
 }
 
-// The values of a journal. Its keys are ids of keyspaces, in decimal.
+// These are the values in a journal. Its keys are keyspace IDs in decimal.
 const (
 	stateClaimed  = "claimed"
 	stateVerified = "verified"
@@ -54,7 +55,8 @@ func (r *restorer) record(ctx context.Context, t *target, state string) error {
 	return r.commit(ctx, []kv.Write{{Kind: kv.WritePut, Key: r.journal.FullKey(fmt.Append(nil, uint32(t.ID))), Value: []byte(state)}})
 }
 
-// choose finds the targets, and refuses all if one is in the way. It writes nothing.
+// choose determines the target keyspaces, and fails if any of them cannot be restored into. It
+// writes nothing.
 func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	topology, err := r.topology(ctx, "")
 	if err != nil {
@@ -64,7 +66,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	for _, s := range c.stacks {
 		what += fmt.Sprintln(s.top().Name)
 	}
-	if r.Revisions != RevisionsJump { // a run with another choice must not take over what this one has imported
+	if r.Revisions != RevisionsJump { // a run in another mode must not resume this one
 		what += r.Revisions.String()
 	}
 	if err := r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
@@ -93,7 +95,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	return nil
 }
 
-// obstacle is why a keyspace cannot be restored into; "": it can.
+// obstacle returns the reason why a keyspace cannot be restored into, or "" if it can.
 func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 	switch k := t.from.top(); {
 	case t.ID == 0 || r.journal.states[t.ID] != "":
@@ -115,7 +117,7 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 	return "", nil
 }
 
-// prepare makes the keyspaces, and claims them.
+// prepare creates the target keyspaces and claims them in the journal.
 func (r *restorer) prepare(ctx context.Context) error {
 	err := parallel(ctx, r.Workers, r.targets, r.applyDefinition)
 	if err != nil {
@@ -131,7 +133,7 @@ func (r *restorer) prepare(ctx context.Context) error {
 		if r.journal.states[t.ID] != "" {
 			return nil
 		}
-		why, err := r.obstacle(ctx, t) // somebody else may have made it meanwhile
+		why, err := r.obstacle(ctx, t) // another client may have created it in the meantime
 		if err == nil && why != "" {
 			err = kv.Errorf(kv.Exists, "keyspace %q %s: stop whoever uses it, drop it, and restore again", t.Name, why)
 		}
@@ -142,7 +144,8 @@ func (r *restorer) prepare(ctx context.Context) error {
 	})
 }
 
-// shape gives a keyspace the definition and the bounds that it has in the backup.
+// applyDefinition creates or adjusts a keyspace to match the settings and partition bounds in the
+// backup.
 func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 	k := t.from.top()
 	q := &kv.CreateKeyspace{Name: t.Name, Scheme: k.Scheme, Partitions: max(k.Buckets, 1), Retention: k.Retention}
@@ -164,7 +167,7 @@ func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 			break
 		}
 	}
-	if t.Retention == 0 && k.Retention != 0 { // one that was chosen for this keyspace stays
+	if t.Retention == 0 && k.Retention != 0 { // keep an explicitly set retention
 		_, err = r.admin(ctx, &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: t.Name, Retention: k.Retention}})
 	}
 	if err != nil {
@@ -173,7 +176,8 @@ func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 	return r.restoreCompaction(ctx, t)
 }
 
-// thinned is as many bounds, evenly chosen, as a new keyspace can have. Its partitions split further as they fill.
+// thinBounds returns an evenly spaced subset of bounds that is within the limits for a new
+// keyspace. The partitions split further as they fill.
 func thinBounds(bounds [][]byte) [][]byte {
 	for step := 1; ; step++ {
 		var kept [][]byte
@@ -188,5 +192,5 @@ func thinBounds(bounds [][]byte) [][]byte {
 	}
 }
 
-// splitAtBytesMax is what the core takes of split keys for one new keyspace.
+// splitAtBytesMax is the core's limit on the total size of a new keyspace's split keys.
 const splitAtBytesMax = 1 << 20

@@ -1,7 +1,8 @@
-// Package charset reads text of any encoding as UTF-8.
+// Package charset converts text in many encodings to UTF-8.
 //
-// A byte order mark says which encoding it is, else the caller does, else it is UTF-8. The package guesses only to word
-// a refusal: no byte is ever read as another character than it stands for, and none is replaced.
+// The encoding comes from a byte order mark, or else from the caller, and defaults to UTF-8. The
+// package guesses an encoding only to suggest it in an error. It never decodes by guessing and
+// never substitutes replacement characters.
 package charset
 
 import (
@@ -20,17 +21,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// BufferBytes is how far the readers of this package can look ahead.
+// BufferBytes is how far the readers of this package can peek ahead.
 const BufferBytes = 64 << 10
 
-// Encoding is a way to write text. The zero value is UTF-8.
+// Encoding is a text encoding. The zero value is UTF-8.
 type Encoding struct {
 	name  string
-	order binary.ByteOrder  // of UTF-16
-	table encoding.Encoding // of all others; it puts U+FFFD for what is no character
+	order binary.ByteOrder  // set for UTF-16
+	table encoding.Encoding // set for other encodings; decodes invalid input as U+FFFD
 }
 
-// marked are the encodings that have a byte order mark. That of UTF-32LE begins with that of UTF-16LE, so it comes first.
+// marked lists the encodings that have a byte order mark. UTF-32LE precedes UTF-16LE because its
+// mark begins with the UTF-16LE mark.
 var marked = []struct {
 	mark string
 	Encoding
@@ -42,19 +44,19 @@ var marked = []struct {
 	{"\xfe\xff", Encoding{name: "utf-16be", order: binary.BigEndian}},
 }
 
-// aliases are names in common use that the registries lack, or have for something else.
+// aliases maps common encoding names that the registries lack or define differently.
 var aliases = map[string]string{
 	"utf8": "utf-8", "utf16": "utf-16le", "utf-16": "utf-16le", "utf16le": "utf-16le", "utf16be": "utf-16be",
 	"latin-1": "latin1", "macroman": "macintosh", "mac-roman": "macintosh",
 	"cp874": "windows-874", "cp932": "shift_jis", "cp949": "euc-kr", "cp950": "big5",
 }
 
-// Common are the names that most people need; Named knows many more.
+// Common returns the names of the most common encodings. Named accepts many more.
 func Common() []string {
 	return []string{"utf-8", "utf-16le", "utf-16be", "latin-1", "windows-1250", "windows-1251", "windows-1252", "cp850", "macintosh", "shift_jis", "gbk", "big5", "euc-kr"}
 }
 
-// Named finds an encoding by the name that IANA or browsers have for it; "" is UTF-8.
+// Named returns the encoding with the given IANA or HTML name. An empty name selects UTF-8.
 func Named(given string) (Encoding, error) {
 	name := strings.ToLower(given)
 	if name == "" {
@@ -78,13 +80,15 @@ func Named(given string) (Encoding, error) {
 	return Encoding{name: name, table: table}, nil
 }
 
-// Read gives the text as UTF-8, without its mark. Where that is no text, the reader fails with a kv.Error that names the place.
+// Read returns a reader of the text as UTF-8, without its byte order mark. On invalid input, the
+// reader fails with a kv.Error that gives the position.
 func (e Encoding) Read(r io.Reader) *bufio.Reader {
 	text, found := e.decode(r)
 	return bufio.NewReaderSize(transform.NewReader(text, &checker{encoding: found}), BufferBytes)
 }
 
-// Bytes is Read for input that may have any bytes, as a script may, unless it has a mark.
+// Bytes is like Read, but passes arbitrary bytes through unless the input has a UTF-16 or UTF-32
+// byte order mark. It is meant for input such as scripts.
 func Bytes(r io.Reader) io.Reader {
 	text, found := Encoding{}.decode(r)
 	if found.isUTF8() {
@@ -97,7 +101,7 @@ func (e Encoding) isUTF8() bool { return e.order == nil && e.table == nil }
 
 func (e Encoding) decode(r io.Reader) (io.Reader, Encoding) {
 	in := bufio.NewReaderSize(r, BufferBytes)
-	head, _ := in.Peek(4) // an error comes again
+	head, _ := in.Peek(4) // the next read repeats any error
 	for _, m := range marked {
 		if bytes.HasPrefix(head, []byte(m.mark)) {
 			_, _ = in.Discard(len(m.mark))

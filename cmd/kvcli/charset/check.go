@@ -12,22 +12,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// checker passes decoded text on, up to the first thing in it that is no character.
+// checker passes decoded text through and fails at the first invalid character.
 type checker struct {
 	transform.NopResetter
-	encoding Encoding // from which the text was decoded
-	lines    int      // that have ended
-	offset   int      // bytes of UTF-8 since then
+	encoding Encoding // the source encoding
+	lines    int      // number of completed lines
+	offset   int      // UTF-8 bytes in the current line
 	afterCR  bool
 }
 
-// headBytes are enough to tell text from what only looks like it.
+// headBytes is how many leading bytes are inspected to detect files that are not UTF-8 text.
 const headBytes = 64
 
 // Transform implements transform.Transformer.
 func (c *checker) Transform(dst, src []byte, atEOF bool) (int, int, error) {
 	if c.lines == 0 && c.offset == 0 && c.encoding.name == "" {
-		if len(src) < headBytes && !atEOF && !bytes.Contains(src, []byte("}\n")) { // a line of JSON waits for no other
+		if len(src) < headBytes && !atEOF && !bytes.Contains(src, []byte("}\n")) { // do not delay a complete JSON line
 			return 0, 0, transform.ErrShortSrc
 		}
 		if why := describeNonText(src[:min(len(src), headBytes)]); why != "" {
@@ -69,7 +69,8 @@ func (c *checker) invalidTextError(text []byte, at int) error {
 		c.lines+1, text[at], c.offset, name, strings.Fields(name)[0])
 }
 
-// noText says what a file is that begins so, if it is no text in UTF-8 though its first bytes may pass for some.
+// describeNonText returns an explanation if head starts a file that is not UTF-8 text, even though
+// these bytes may be valid UTF-8. Otherwise it returns "".
 func describeNonText(head []byte) string {
 	switch {
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")), bytes.HasPrefix(head, []byte("\xd0\xcf\x11\xe0")):
@@ -77,7 +78,7 @@ func describeNonText(head []byte) string {
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
 		return "this is compressed with gzip: unpack it first"
 	}
-	var zeros [2]int // at even and at odd offsets
+	var zeros [2]int // counts at even and odd offsets
 	for i, b := range head {
 		if b == 0 {
 			zeros[i%2]++
@@ -91,7 +92,8 @@ func describeNonText(head []byte) string {
 	return ""
 }
 
-// likely is the encoding in which a text looks most like writing. Its first word is a name for Named.
+// guessEncoding returns the most plausible encoding of text. The first word of the result is a name
+// that Named accepts.
 func guessEncoding(text []byte) string {
 	high, inRuns := 0, 0
 	for i, b := range text {
@@ -103,11 +105,11 @@ func guessEncoding(text []byte) string {
 		}
 	}
 	const western = "windows-1252 (Latin-1)"
-	if inRuns*8 < high { // accents stand between plain letters, other scripts make whole words
+	if inRuns*8 < high { // accented letters are isolated; other scripts form runs
 		return western
 	}
 	russian := &unicode.RangeTable{R16: []unicode.Range16{{Lo: 'А', Hi: 'я', Stride: 1}}}
-	kana := &unicode.RangeTable{R16: []unicode.Range16{{Lo: 0x3000, Hi: 0x30ff, Stride: 1}}} // without the narrow forms, as which most bytes pass
+	kana := &unicode.RangeTable{R16: []unicode.Range16{{Lo: 0x3000, Hi: 0x30ff, Stride: 1}}} // excludes half-width kana, which match most bytes
 	for _, c := range []struct {
 		name    string
 		scripts []*unicode.RangeTable
@@ -124,13 +126,14 @@ func guessEncoding(text []byte) string {
 	return western
 }
 
-// mostlyIn reports whether nine of ten characters beyond ASCII belong to the scripts.
+// mostlyIn reports whether at least 90% of the non-ASCII characters belong to scripts when text is
+// decoded with the named encoding.
 func mostlyIn(text []byte, name string, scripts []*unicode.RangeTable) bool {
 	e, err := Named(name)
 	if err != nil {
 		return false
 	}
-	decoded, _ := e.table.NewDecoder().Bytes(text) // it replaces, and does not fail
+	decoded, _ := e.table.NewDecoder().Bytes(text) // the decoder substitutes instead of failing
 	all, in := 0, 0
 	for _, r := range string(decoded) {
 		if r >= utf8.RuneSelf {

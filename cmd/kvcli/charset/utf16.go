@@ -8,12 +8,12 @@ import (
 	"unicode/utf8"
 )
 
-// utf16Reader turns UTF-16 into UTF-8. What is none becomes bytes that are no UTF-8, for the checker to find. A library's
-// decoder would put U+FFFD there, which the text may have itself.
+// utf16Reader converts UTF-16 to UTF-8. It converts invalid input to invalid UTF-8, which checker
+// then detects. A library decoder would substitute U+FFFD, which valid text may also contain.
 type utf16Reader struct {
 	in    *bufio.Reader
 	order binary.ByteOrder
-	text  []byte // decoded and not yet read
+	text  []byte // decoded but not yet read
 }
 
 // Read implements io.Reader.
@@ -29,13 +29,13 @@ func (u *utf16Reader) Read(to []byte) (int, error) {
 	return n, nil
 }
 
-// decode waits for one character, and takes all that is there with it.
+// decode blocks for one character and then also decodes the input that is already buffered.
 func (u *utf16Reader) decode() error {
 	var b [2]byte
 	for first := true; first || u.in.Buffered() >= 2*len(b); first = false {
 		switch _, err := io.ReadFull(u.in, b[:]); {
 		case err == io.ErrUnexpectedEOF:
-			u.text = append(u.text, 0xff) // half a unit
+			u.text = append(u.text, 0xff) // truncated code unit
 			return nil
 		case err != nil:
 			return err

@@ -1,22 +1,22 @@
-// Package literal is the notation for keys and values on a command line: one parser, one
-// printer and one lexer, which belong together and are fuzzed together.
+// Package literal implements the command-line notation for keys and values. Its parser, printer and
+// lexer must agree with each other and are fuzzed together.
 //
-//	bare          user:17/name      letters, digits and punctuation, taken as they are
-//	quoted        "a b\n\xff"       \n \r \t \" \\ \xNN; every byte can be written
+//	bare          user:17/name      letters, digits and punctuation, used unchanged
+//	quoted        "a b\n\xff"       \n \r \t \" \\ \xNN; can express any byte
 //	hexadecimal   0x00ff            an even number of digits
 //	base64        b64:AP8=          standard alphabet, padding optional
-//	file          @path             the bytes of a file
+//	file          @path             the contents of a file
 //	stream        -                 all of standard input, once
 //
 //	bytes ──Format──► word ──Parse──► the same bytes
-//	line  ──Split───► words, each with its quotes still on
+//	line  ──Split───► words, with their quotes intact
 //
 // Invariants:
-//   - Parse(Format(b)) is b for all b, and Split(Format(b)) is that one word.
-//   - Format writes neither @ nor -, so what is printed never reads a file when typed back.
-//   - Format writes printable characters only: no control character reaches a terminal.
+//   - For all b, Parse(Format(b)) returns b, and Split(Format(b)) returns a single word.
+//   - Format never produces the @ or - notation, so reusing its output never reads a file.
+//   - Format produces only printable characters, so no control character reaches a terminal.
 //
-// Split keeps the quotes on because the operating system's shell takes words apart before
-// kvcli sees them: in a prompt, in a script and in a shell the same Parse meets the same
-// words. The package never talks to a terminal or to a cluster.
+// Split keeps the quotes so that Parse receives the same words from a prompt, from a script, and
+// from the operating system's shell, which splits words before kvcli sees them. The package does
+// not access a terminal or a cluster.
 package literal

@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// ReadLine reads to the next newline or the end; io.EOF only if nothing is left. A line of more than most bytes
-// is the error tooLong.
+// ReadLine reads through the next newline or to the end of the input. It returns io.EOF only if no
+// bytes remain, and tooLong if the line exceeds most bytes.
 func ReadLine(in *bufio.Reader, most int, tooLong error) ([]byte, error) {
 	var whole []byte
 	for {

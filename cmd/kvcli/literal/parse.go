@@ -11,15 +11,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Source is where the notations @file and - get their bytes.
+// Source parses words, including the notations @file and -, which read their bytes from elsewhere.
 type Source struct {
-	// Stdin is what - reads; nil where standard input is taken, as in a script.
+	// Stdin is the input for the word -. It is nil if standard input is in use, as in a script.
 	Stdin io.Reader
-	// BytesMax bounds what is read from a file or from Stdin; 0 is kv.ValueBytesMax.
+	// BytesMax limits the bytes read from a file or from Stdin. 0 means kv.ValueBytesMax.
 	BytesMax int64
 }
 
-// Parse reads one word. An error is of kind Invalid.
+// Parse parses one word. Its errors have the kind Invalid, or Limit for an oversized file.
 func (s *Source) Parse(word string) ([]byte, error) {
 	switch {
 	case word == "-":
@@ -35,7 +35,7 @@ func (s *Source) readStdin() ([]byte, error) {
 		return nil, kv.Errorf(kv.Invalid, `- stands for standard input, which is not free here: write the bytes, or @file`)
 	}
 	in := s.Stdin
-	s.Stdin = nil // a stream can be read once: a second - in one command must not see emptiness
+	s.Stdin = nil // make a second - fail instead of reading nothing
 	b, err := readBounded(in, s.bytesMax())
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "standard input: %v", err)
@@ -74,8 +74,8 @@ func readBounded(r io.Reader, bytesMax int64) ([]byte, error) {
 	return b, err
 }
 
-// Parse reads one word in a notation that carries its bytes in itself; @ and - are taken
-// for the start of such a word only by Source.Parse.
+// Parse parses one word in a self-contained notation. Unlike Source.Parse, it gives @ and - no
+// special meaning.
 func Parse(word string) ([]byte, error) {
 	switch {
 	case strings.HasPrefix(word, `"`):
@@ -100,8 +100,8 @@ func Parse(word string) ([]byte, error) {
 	return []byte(word), nil
 }
 
-// ParsePrefix reads a word that is still being typed: a quote may be open, an escape or
-// a pair of digits may be half written (the half is dropped).
+// ParsePrefix parses a word that is still being typed. It allows an open quote, and drops an
+// incomplete escape or digit group at the end.
 func ParsePrefix(word string) ([]byte, error) {
 	switch {
 	case strings.HasPrefix(word, `"`):
@@ -119,10 +119,11 @@ func ParsePrefix(word string) ([]byte, error) {
 	return Parse(word)
 }
 
-// errHalfEscape is an escape that the end of the word cuts off.
+// errHalfEscape reports an escape that is cut off by the end of the word.
 var errHalfEscape = kv.Errorf(kv.Invalid, `the text ends in the middle of an escape: \n \r \t \" \\ and \xNN exist`)
 
-// unquote reads a word that begins with a quote. With an error it returns what came before.
+// unquote parses a word that begins with a quote. On error, it also returns the bytes parsed so
+// far.
 func unquote(word string) (b []byte, closed bool, err error) {
 	b = make([]byte, 0, len(word))
 	for i := 1; i < len(word); {
@@ -145,7 +146,7 @@ func unquote(word string) (b []byte, closed bool, err error) {
 	return b, false, nil
 }
 
-// unescape reads one escape at the start of s: its byte, and its length in s.
+// unescape parses the escape at the start of s and returns its byte and its length in s.
 func unescape(s string) (c byte, n int, err error) {
 	if len(s) < 2 {
 		return 0, 0, errHalfEscape

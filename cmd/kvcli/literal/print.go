@@ -7,27 +7,27 @@ import (
 	"unicode/utf8"
 )
 
-// bareExtra are the characters beside letters and digits that a bare word is printed with.
-// A comma is not among them: it separates the members of a list. Parse takes many more.
+// bareExtra holds the characters other than letters and digits that are printed without quotes. It
+// excludes the comma, which separates list elements. Parse accepts many more in a bare word.
 const bareExtra = "_-./:+=@%~"
 
-// Format prints b so that it can be typed back: bare if nothing in it is special, in hexadecimal
-// if most of it cannot be seen, else in quotes.
+// Format returns a word that parses back to b. The word is bare if b has no special characters,
+// hexadecimal if b is mostly unprintable, and quoted otherwise.
 func Format(b []byte) string { return string(Append(nil, b)) }
 
-// Append appends what Format prints to dst.
+// Append appends Format(b) to dst.
 func Append(dst, b []byte) []byte {
 	if isBare(b) {
 		return append(dst, b...)
 	}
-	// An escape takes four characters for a byte: from here on, most bytes need one.
+	// An escape takes four characters per byte, so above this length most bytes are escaped.
 	if quotedBytes(b) > len(b)*5/2+2 {
 		return hex.AppendEncode(append(dst, "0x"...), b)
 	}
 	return appendQuoted(dst, b)
 }
 
-// Quote prints b in quotes, even where a bare word would do.
+// Quote returns b as a quoted word, even if it needs no quotes.
 func Quote(b []byte) string { return string(appendQuoted(nil, b)) }
 
 func isBare(b []byte) bool {
@@ -47,8 +47,8 @@ func isBare(b []byte) bool {
 	return true
 }
 
-// hasSpecialStart reports whether a word that begins so means something else than itself,
-// to Parse, to Split or to the parser of flags.
+// hasSpecialStart reports whether the start of w has a special meaning to Parse, Split or the flag
+// parser.
 func hasSpecialStart(w string) bool {
 	switch w[0] {
 	case '"', '@', '-', '#':
@@ -67,7 +67,7 @@ func appendQuoted(dst, b []byte) []byte {
 	return append(dst, '"')
 }
 
-// appendEscaped writes one character as it stands in quotes; raw are its bytes.
+// appendEscaped appends the character r, whose bytes are raw, in its quoted form.
 func appendEscaped(dst []byte, r rune, raw []byte) []byte {
 	switch r {
 	case '\n':
@@ -91,13 +91,13 @@ func appendEscaped(dst []byte, r rune, raw []byte) []byte {
 	return dst
 }
 
-// isPlain reports whether a character of n bytes may be printed as it is. A RuneError of
-// one byte is a byte that is not UTF-8.
+// isPlain reports whether a character of n bytes can be printed unescaped. A one-byte RuneError is
+// invalid UTF-8.
 func isPlain(r rune, n int) bool {
 	return unicode.IsPrint(r) && (r != utf8.RuneError || n != 1)
 }
 
-// quotedBytes is the length of what appendQuoted would write.
+// quotedBytes returns the number of bytes that appendQuoted would append.
 func quotedBytes(b []byte) int {
 	total := 2
 	var scratch [4 * utf8.UTFMax]byte

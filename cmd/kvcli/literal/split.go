@@ -7,23 +7,25 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Word is one word of a line, quotes and escapes as they were typed.
+// Word is one word of a line, with its quotes and escapes intact.
 type Word struct {
 	Text  string
-	Start int // offset in bytes in the line
+	Start int // byte offset in the line
 }
 
-// Split takes a line apart at white space that is not in quotes. A word that begins with
-// # starts a comment, which ends the line. A quote that is still open is an error of kind
-// Invalid; the words are returned nevertheless, the open one last.
+// Split splits a line at unquoted white space. A word that begins with # starts a comment that runs
+// to the end of the line. For an unclosed quote, Split returns an error of kind Invalid along with
+// the words, including the unclosed one.
 func Split(line string) ([]Word, error) { return split(line, false) }
 
-// SplitTyped is Split for a prompt, where a word, or the value in --flag=VALUE, may also stand in single quotes. See Requote.
+// SplitTyped is like Split, but follows the prompt's syntax, which also allows single quotes around
+// a word or around the value in --flag=VALUE. See Requote.
 func SplitTyped(line string) ([]Word, error) { return split(line, true) }
 
 var singleQuoted = regexp.MustCompile(`^(--[a-z-]+=)?'([^']*)('?)`)
 
-// Requote turns a word in single quotes, between which nothing is special, into the word for Parse that means the same.
+// Requote converts a single-quoted word, in which no character is special, into an equivalent word
+// for Parse.
 func Requote(word string) string {
 	m := singleQuoted.FindStringSubmatch(word)
 	switch {
@@ -62,13 +64,13 @@ func split(line string, typed bool) ([]Word, error) {
 	return words, nil
 }
 
-// wordEnd is where the word at start ends, and whether a quote is open there.
+// wordEnd returns the end of the word that begins at start, and whether it has an unclosed quote.
 func wordEnd(line string, start int) (end int, open bool) {
 	i := start
 	for i < len(line) {
 		switch c := line[i]; {
 		case open && c == '\\':
-			i++ // whatever follows is not the closing quote
+			i++ // skip the escaped character
 		case c == '"':
 			open = !open
 		case !open && isSpace(c):
@@ -79,8 +81,7 @@ func wordEnd(line string, start int) (end int, open bool) {
 	return len(line), open
 }
 
-// SplitList takes a list apart at commas that are not in quotes. An empty list has no
-// members.
+// SplitList splits a list at unquoted commas. It returns nil for an empty list.
 func SplitList(list string) []string {
 	if list == "" {
 		return nil

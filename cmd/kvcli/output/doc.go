@@ -1,21 +1,23 @@
-// Package output prints what commands have found, in the formats of kvcli.
+// Package output prints the results of commands in kvcli's output formats.
 //
-//	Record = fields in order ──► table   for people: columns, or one line a field
-//	                             json    one value: an object, or an array of them
-//	                             jsonl   one object a line
-//	                             csv     a header, then rows
-//	                             sheet   the same for spreadsheets: bytes as package sheet has them
-//	                             raw     values only, tabs between, bytes as they are
+//	Record = ordered fields ──► table   for people: columns, or one line per field
+//	                            json    a single object, or an array of objects
+//	                            jsonl   one object per line
+//	                            csv     a header, then rows
+//	                            sheet   CSV for spreadsheets, escaped by package sheet
+//	                            raw     tab-separated values only, with bytes unchanged
 //
-// How values look:
+// Values are printed as follows:
 //
-//	            JSON                                   table and CSV
-//	bytes       "text", or {"b64":"AP8="} if no UTF-8   a literal that can be typed back
-//	timestamp   "469762048000000001" (beyond 2^53)     the number; in tables with its time
-//	duration    a number of ms, field name + "_ms"     1.5s; in CSV like JSON
-//	nested      an object or an array                  name.inner; arrays as a count or list
+//	            JSON                                     table and CSV
+//	bytes       "text", or {"b64":"AP8="} if not UTF-8   a literal that is valid input
+//	timestamp   "469762048000000001" (exceeds 2^53)      the number; tables add its time
+//	duration    milliseconds, field name + "_ms"         1.5s; in CSV as in JSON
+//	nested      an object or an array                    name.inner; arrays as a count or list
 //
-// Invariants: the order of fields is the order in which they were given; names are in
-// snake_case; no control character from a value reaches a terminal. Only raw prints bytes
-// as they are, and not there. The package never writes to standard error and uses no colours.
+// Invariants:
+//   - Fields are printed in the order given, and their names are in snake_case.
+//   - No control character from a value reaches a terminal. Only raw prints bytes unchanged, and
+//     only if the output is not a terminal.
+//   - The package never writes to standard error and uses no color.
 package output

@@ -6,8 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// Harmless writes out what a terminal would obey, but for line feeds and tabs: a character as \u009b, which means the same
-// in JSON, and a byte that is none as \x9b. It returns b itself if there is no such thing.
+// Harmless escapes the characters that a terminal would interpret, except line feeds and tabs. A
+// control character becomes an escape such as \u009b, which is equivalent in JSON, and an invalid
+// UTF-8 byte becomes an escape such as \x9b. It returns b itself if nothing needs escaping.
 func Harmless(b []byte) []byte {
 	var out []byte
 	done := 0

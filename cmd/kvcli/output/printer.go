@@ -11,10 +11,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Format is how results are printed.
+// Format is an output format.
 type Format string
 
-// The formats.
+// These are the output formats.
 const (
 	Table     Format = "table"
 	JSON      Format = "json"
@@ -26,7 +26,7 @@ const (
 	rawShown Format = "raw on a terminal"
 )
 
-// OnTerminal is the format that takes this one's place where a terminal gets what is printed.
+// OnTerminal returns the format to use instead of f when the output is a terminal.
 func (f Format) OnTerminal() Format {
 	if f == Raw {
 		return rawShown
@@ -34,12 +34,12 @@ func (f Format) OnTerminal() Format {
 	return f
 }
 
-// Formats are all of them.
+// Formats returns the names of all formats.
 func Formats() []string {
 	return []string{string(Table), string(JSON), string(JSONLines), string(CSV), string(Sheet), string(Raw)}
 }
 
-// ParseFormat reads the name of a format.
+// ParseFormat returns the format with the given name.
 func ParseFormat(s string) (Format, error) {
 	for _, f := range Formats() {
 		if s == f {
@@ -49,10 +49,10 @@ func ParseFormat(s string) (Format, error) {
 	return "", kv.Errorf(kv.Invalid, "there is no output format %q: they are %s", s, strings.Join(Formats(), " "))
 }
 
-// tableValueMax is the longest literal that a table shows of one value.
+// tableValueMax is the maximum length in bytes of a value in a table.
 const tableValueMax = 1024
 
-// One prints a single thing.
+// One prints a single record.
 func One(w io.Writer, f Format, r Record) error {
 	switch f {
 	case Table:
@@ -96,15 +96,15 @@ func oneTable(w io.Writer, r Record) error {
 	return err
 }
 
-// cell is a value in a table; a long one is cut, in a way that cannot be mistaken for the
-// whole: it does not parse.
+// cell formats a value for a table. It truncates a long value so that the result does not parse and
+// cannot be mistaken for the whole value.
 func cell(value any) string {
 	s := text(value, false)
 	if len(s) <= tableValueMax {
 		return s
 	}
 	cut := tableValueMax
-	for cut > 0 && s[cut]&0xc0 == 0x80 { // not inside of a character
+	for cut > 0 && s[cut]&0xc0 == 0x80 { // do not split a character
 		cut--
 	}
 	if _, ok := value.(Bytes); ok && s[0] != '"' {
@@ -113,7 +113,7 @@ func cell(value any) string {
 	return s[:cut] + "... (cut; -o jsonl shows all)"
 }
 
-// List prints things of one kind, as they come.
+// List prints a stream of records that have the same fields.
 type List struct {
 	w      *bufio.Writer
 	format Format
@@ -123,7 +123,7 @@ type List struct {
 	like   Record
 }
 
-// NewList begins a list. An empty one prints nothing, in JSON an empty array.
+// NewList starts a list. An empty list prints nothing, or an empty array in JSON.
 func NewList(w io.Writer, f Format) *List {
 	l := &List{w: bufio.NewWriter(w), format: f}
 	switch f {
@@ -135,16 +135,16 @@ func NewList(w io.Writer, f Format) *List {
 	return l
 }
 
-// Like says which fields the rows will have: a sheet has its header though none comes.
+// Like declares the fields of the rows, so that a sheet has a header even if it has no rows.
 func (l *List) Like(r Record) *List {
 	l.like = r
 	return l
 }
 
-// Rows is the number of rows so far.
+// Rows returns the number of rows so far.
 func (l *List) Rows() int { return l.rows }
 
-// Row prints one thing. All rows have the same fields.
+// Row prints one record. All rows must have the same fields.
 func (l *List) Row(r Record) error {
 	l.rows++
 	switch l.format {
@@ -171,7 +171,7 @@ func (l *List) jsonRow(r Record) error {
 	if err != nil {
 		return err
 	}
-	_, _ = l.w.WriteString(before) // a bufio.Writer keeps its error
+	_, _ = l.w.WriteString(before) // a bufio.Writer's error is sticky
 	_, err = l.w.Write(Harmless(b))
 	return err
 }
@@ -207,7 +207,7 @@ func (l *List) rawRow(r Record) error {
 	return l.w.WriteByte('\n')
 }
 
-// Flush brings out what has been printed so far.
+// Flush writes any buffered output.
 func (l *List) Flush() error {
 	if l.table != nil {
 		l.table.flush()
@@ -218,7 +218,7 @@ func (l *List) Flush() error {
 	return l.w.Flush()
 }
 
-// Close ends the list.
+// Close ends the list and flushes it.
 func (l *List) Close() error {
 	if l.format == JSON {
 		end := "\n]\n"

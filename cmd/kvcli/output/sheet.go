@@ -6,9 +6,9 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/sheet"
 )
 
-// sheetHeader begins with a byte order mark, without which Excel does not take a file for UTF-8.
+// sheetHeader writes the header row after a byte order mark, which Excel needs to recognize UTF-8.
 func (l *List) sheetHeader(r Record) error {
-	_, _ = l.w.WriteString("\ufeff") // a bufio.Writer keeps its error
+	_, _ = l.w.WriteString("\ufeff") // a bufio.Writer's error is sticky
 	names := make([]string, len(r), len(r)+1)
 	for i, f := range r {
 		names[i], _ = f.plain()
@@ -38,7 +38,8 @@ func (l *List) sheetRow(r Record) error {
 	return l.sheetLine(append(cells, strings.Join(escaped, " ")))
 }
 
-// sheetLine also quotes what other separators would split, as package csv does not: behind one a formula could begin.
+// sheetLine writes one row. Unlike package csv, it also quotes cells that contain semicolons or
+// tabs, because a spreadsheet that splits on them could find a formula there.
 func (l *List) sheetLine(cells []string) error {
 	for i, cell := range cells {
 		if strings.ContainsAny(cell, ",;\t\"\r\n") || cell != strings.TrimSpace(cell) {

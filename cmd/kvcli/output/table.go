@@ -9,18 +9,18 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// tableAhead is how many rows are collected before the first is printed: they give the
-// widths of the columns. Later rows may stand out, but nothing has to wait for them.
+// tableAhead is the number of rows that are buffered to determine the column widths. Later rows are
+// printed immediately, even if they are wider.
 const tableAhead = 256
 
-// columnWidthMax keeps one long value from pushing the columns after it out of sight.
+// columnWidthMax keeps one long value from pushing later columns off the screen.
 const columnWidthMax = 48
 
 // table lays out rows in columns.
 type table struct {
 	w       *bufio.Writer
 	waiting [][]string
-	widths  []int // set once the first rows are out
+	widths  []int // set once the first rows are printed
 }
 
 func (t *table) row(r Record) error {
@@ -42,7 +42,7 @@ func (t *table) row(r Record) error {
 	return nil
 }
 
-// flush prints what is waiting.
+// flush prints the buffered rows.
 func (t *table) flush() error {
 	if t.widths == nil && len(t.waiting) > 0 {
 		t.widths = widthsOf(t.waiting)
@@ -76,7 +76,7 @@ func widthsOf(rows [][]string) []int {
 	return widths
 }
 
-// indented is JSON text over several lines.
+// indented returns the JSON text b with indentation.
 func indented(b []byte) []byte {
 	var out bytes.Buffer
 	if json.Indent(&out, b, "", "  ") != nil {

@@ -16,12 +16,12 @@ import (
 // Bytes is a key or a value.
 type Bytes []byte
 
-// inBase64 is the form in JSON of bytes that are not UTF-8.
+// inBase64 is the JSON form of bytes that are not valid UTF-8.
 type inBase64 struct {
 	B64 []byte `json:"b64"`
 }
 
-// MarshalJSON writes a string, or an object with base64 where the bytes are not UTF-8.
+// MarshalJSON encodes b as a string, or as an object with base64 if b is not valid UTF-8.
 func (b Bytes) MarshalJSON() ([]byte, error) {
 	if utf8.Valid(b) {
 		return marshal(string(b))
@@ -29,7 +29,7 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 	return marshal(inBase64{b})
 }
 
-// UnmarshalJSON reads what MarshalJSON writes.
+// UnmarshalJSON decodes the output of MarshalJSON.
 func (b *Bytes) UnmarshalJSON(text []byte) error {
 	var s string
 	if err := json.Unmarshal(text, &s); err == nil {
@@ -46,17 +46,17 @@ func (b *Bytes) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// Field is one named value: nil, Bytes, string, bool, an integer, a float64, kv.Timestamp,
-// time.Duration, *time.Duration (nil: not known), time.Time, Record, []Record, []string or []Bytes.
+// Field is a named value. Value is nil or a Bytes, string, bool, integer, float64, kv.Timestamp,
+// time.Duration, *time.Duration (nil if unknown), time.Time, Record, []Record, []string or []Bytes.
 type Field struct {
 	Name  string
 	Value any
 }
 
-// Record is one thing that was found.
+// Record is one result, as an ordered list of fields.
 type Record []Field
 
-// MarshalJSON keeps the order of the fields.
+// MarshalJSON encodes r as an object, preserving the order of the fields.
 func (r Record) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
@@ -76,7 +76,7 @@ func (r Record) MarshalJSON() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// marshal is json.Marshal without the escapes that are meant for HTML.
+// marshal is like json.Marshal, but does not escape HTML characters.
 func marshal(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -87,8 +87,8 @@ func marshal(v any) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte{'\n'}), nil
 }
 
-// plain is the name and the value of a field as data: durations are milliseconds, and
-// timestamps are text, because they do not fit into the numbers of JSON.
+// plain returns a field's name and value in machine-readable form. Durations become milliseconds,
+// and timestamps become strings because they overflow JSON numbers.
 func (f Field) plain() (string, any) {
 	switch v := f.Value.(type) {
 	case time.Duration:
@@ -118,7 +118,7 @@ func (f Field) plain() (string, any) {
 	return f.Name, f.Value
 }
 
-// flat is the record without nested ones: their fields get the outer name before them.
+// flat returns the record with nested records flattened into fields named outer.inner.
 func (r Record) flat() Record {
 	out := make(Record, 0, len(r))
 	for _, f := range r {
@@ -133,7 +133,8 @@ func (r Record) flat() Record {
 	return out
 }
 
-// text is a value on one line that is safe to show. data asks for the form for programs.
+// text formats a value as one line that is safe for a terminal. If data is set, it uses the
+// machine-readable form.
 func text(value any, data bool) string {
 	switch v := value.(type) {
 	case nil:
@@ -182,7 +183,7 @@ func text(value any, data bool) string {
 	return fmt.Sprint(value)
 }
 
-// short is a record as one word: 1=voter.
+// short formats a record as one word, such as 1=voter.
 func (r Record) short(data bool) string {
 	parts := make([]string, len(r))
 	for i, f := range r.flat() {
@@ -191,7 +192,7 @@ func (r Record) short(data bool) string {
 	return strings.Join(parts, "=")
 }
 
-// printable replaces what a terminal would obey.
+// printable replaces unprintable characters with spaces.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if strconv.IsPrint(r) {
@@ -201,7 +202,7 @@ func printable(s string) string {
 	}, s)
 }
 
-// roundDuration leaves three or four digits, which is what people read.
+// roundDuration rounds d to three or four significant digits.
 func roundDuration(d time.Duration) time.Duration {
 	unit := time.Nanosecond
 	for d/unit >= 10_000 {

@@ -13,13 +13,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// data is the session in one keyspace.
+// data implements store.Data for a session and one keyspace.
 type data struct {
 	session  *Session
 	keyspace string
 }
 
-// In is the session as the data of a keyspace; "" is the one that it began in.
+// In returns the session's view of a keyspace. An empty name selects the keyspace that the session
+// began in.
 func (s *Session) In(keyspace string) store.Data { return &data{session: s, keyspace: keyspace} }
 
 func (d *data) reader() store.Reader {
@@ -33,7 +34,7 @@ func (d *data) reader() store.Reader {
 	return s.snapshot.In(d.keyspace)
 }
 
-// room is an error unless another command can run.
+// room returns an error if the transaction cannot accept another command.
 func (d *data) room() error {
 	if err := d.session.usable(); err != nil {
 		return err
@@ -44,7 +45,7 @@ func (d *data) room() error {
 	return nil
 }
 
-// readable is an error unless a read can run.
+// readable returns an error if a read with the bound b cannot run in the transaction.
 func (d *data) readable(b store.Bound) error {
 	if b != (store.Bound{}) {
 		return kv.Errorf(kv.Invalid, "a transaction reads one state: leave out --at, --stale-by and --max-stale; begin ro at -5s chooses an older one")
@@ -52,7 +53,7 @@ func (d *data) readable(b store.Bound) error {
 	return d.room()
 }
 
-// note remembers a command. A view is never replayed.
+// note records a command for Retry. It skips read-only transactions, which are never retried.
 func (d *data) note(x step) {
 	if d.session.tx != nil {
 		x.keyspace = d.keyspace
@@ -74,7 +75,8 @@ func (d *data) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, 
 	return p, err
 }
 
-// Scan implements store.Data. One that is broken off counts as one of the rows that it showed.
+// Scan implements store.Data. An interrupted scan is recorded as a scan limited to the rows that it
+// returned.
 func (d *data) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, error] {
 	return func(yield func(store.Pair, error) bool) {
 		if err := d.readable(r.Bound); err != nil {
@@ -114,7 +116,7 @@ func scanAgain(ctx context.Context, tx store.Tx, r store.Range) (shown, error) {
 	return seen.shown(), nil
 }
 
-// name is a command over a range.
+// name describes a command over a range for use in messages.
 func name(command string, r store.Range) string {
 	switch {
 	case len(r.Start) > 0 && bytes.Equal(r.End, kv.PrefixEnd(r.Start)):
@@ -153,7 +155,7 @@ func count(ctx context.Context, from store.Reader, r store.Range) (n int64, err 
 	return n, nil
 }
 
-// write buffers a write and remembers it.
+// write buffers a write and records it for Retry.
 func (d *data) write(name string, do func(tx store.Tx)) (store.Commit, error) {
 	if err := d.writable(); err != nil {
 		return store.Commit{}, err
@@ -194,7 +196,7 @@ func (d *data) PutFor(_ context.Context, key, value []byte, l store.Lifetime) (s
 	return d.write("put "+literal.Format(key), func(tx store.Tx) { tx.PutFor(key, value, l) })
 }
 
-// checkSizes refuses at once what otherwise only the commit would.
+// checkSizes rejects an invalid key or value size immediately, instead of at commit.
 func checkSizes(key, value []byte) error {
 	switch {
 	case len(key) == 0:
@@ -221,8 +223,8 @@ func (d *data) Delete(_ context.Context, keys ...[]byte) (store.Commit, error) {
 	})
 }
 
-// Add implements store.Data. It reads nothing, so that it conflicts with no other addition: the sum
-// is 0, and a value that is no integer is the error of the commit.
+// Add implements store.Data. It does not read the key, so additions do not conflict with each
+// other. The returned sum is always 0, and the commit fails if the value is not an integer.
 func (d *data) Add(_ context.Context, key []byte, delta int64) (int64, store.Commit, error) {
 	if err := checkSizes(key, nil); err != nil {
 		return 0, store.Commit{}, err
@@ -231,8 +233,8 @@ func (d *data) Add(_ context.Context, key []byte, delta int64) (int64, store.Com
 	return 0, done, err
 }
 
-// CompareAndSet implements store.Data: it reads, and writes if that is as expected. So it sees what
-// the transaction has written itself. A refusal shows something too, and counts as a read.
+// CompareAndSet implements store.Data as a read followed by a write, so it sees the transaction's
+// own writes. A failed comparison reveals information, and is therefore recorded as a read.
 func (d *data) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (store.Commit, error) {
 	if err := checkSizes(key, value); err != nil {
 		return store.Commit{}, err
@@ -268,7 +270,7 @@ func (d *data) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, va
 	return d.buffered(), nil
 }
 
-// refusal is why a key is not as expected; nil if it is.
+// refusal returns an Expectation error if the key does not match want, and nil if it does.
 func refusal(key []byte, p store.Pair, found bool, want kv.Expect) error {
 	switch {
 	case want.Kind == kv.ExpectAbsent && !found,

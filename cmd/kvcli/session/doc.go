@@ -1,18 +1,18 @@
-// Package session is the open transaction of a prompt or a script: it runs the commands of
-// people in it, remembers them, and runs them again.
+// Package session holds the open transaction of a prompt or script. It runs the user's commands in
+// the transaction and records them, so that they can be replayed after a conflict.
 //
 //	          commands ─► data ─► store.Tx, store.Snapshot
 //	                       │
-//	                       ▼ step: what was done, and what it showed
-//	open ──Commit: conflict──► failed ──Retry──► the steps on a new attempt ──► open
-//	  │                          │                      └─ one shows something else: failed
+//	                       ▼ step: the command and its result
+//	open ──Commit: conflict──► failed ──Retry──► replay the steps in a new attempt ──► open
+//	  │                          │                      └─ a result differs: failed
 //	  └──Commit, Rollback────────┴──Rollback──► ended
 //
 // Invariants:
-//   - A transaction is committed only if all that its commands showed is still so: either it was never
-//     replayed, or each replayed step showed the same keys and values as the first time.
-//   - A command that failed has left nothing behind but its reads.
-//   - A session that failed takes nothing but Retry and Rollback; one that has ended takes nothing.
+//   - A transaction commits only if every result that the user saw still holds. Either it was never
+//     replayed, or each replayed step returned the same keys and values as the first time.
+//   - A failed command has no effect on the transaction other than its reads.
+//   - A failed session accepts only Retry and Rollback. An ended session accepts nothing.
 //
-// A session belongs to one goroutine. It prints nothing.
+// A session is not safe for concurrent use. It prints nothing.
 package session

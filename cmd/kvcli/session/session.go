@@ -8,20 +8,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// StepsMax is how many commands one transaction may have.
+// StepsMax is the maximum number of commands in one transaction.
 const StepsMax = kv.CommitKeysMax
 
-// Session is one transaction, or one snapshot.
+// Session is an open read-write transaction or read-only snapshot.
 type Session struct {
-	tx       store.Tx       // nil: read-only
-	snapshot store.Snapshot // nil: it reads and writes
+	tx       store.Tx       // nil if read-only
+	snapshot store.Snapshot // nil if read-write
 	steps    []step
-	written  bool // there is something to commit
+	written  bool // there are writes to commit
 	failed   bool
 	ended    bool
 }
 
-// Begin opens a transaction that reads and writes.
+// Begin opens a read-write transaction.
 func Begin(ctx context.Context, s store.Store) (*Session, error) {
 	tx, err := s.Begin(ctx)
 	if err != nil {
@@ -30,7 +30,7 @@ func Begin(ctx context.Context, s store.Store) (*Session, error) {
 	return &Session{tx: tx}, nil
 }
 
-// BeginReadOnly opens a view of one state.
+// BeginReadOnly opens a read-only transaction on the snapshot that b selects.
 func BeginReadOnly(ctx context.Context, s store.Store, b store.Bound) (*Session, error) {
 	snapshot, err := s.Snapshot(ctx, b)
 	if err != nil {
@@ -39,7 +39,7 @@ func BeginReadOnly(ctx context.Context, s store.Store, b store.Bound) (*Session,
 	return &Session{snapshot: snapshot}, nil
 }
 
-// ID names the attempt; it is zero for a view.
+// ID returns the ID of the current attempt, or zero for a read-only transaction.
 func (s *Session) ID() kv.TxID {
 	if s.tx == nil {
 		return kv.TxID{}
@@ -47,7 +47,8 @@ func (s *Session) ID() kv.TxID {
 	return s.tx.ID()
 }
 
-// Timestamp is the one that a view reads; it is 0 for a transaction that writes.
+// Timestamp returns the snapshot timestamp of a read-only transaction, or 0 for a read-write
+// transaction.
 func (s *Session) Timestamp() kv.Timestamp {
 	if s.snapshot == nil {
 		return 0
@@ -55,19 +56,19 @@ func (s *Session) Timestamp() kv.Timestamp {
 	return s.snapshot.Timestamp()
 }
 
-// ReadOnly reports whether writes are refused.
+// ReadOnly reports whether the transaction rejects writes.
 func (s *Session) ReadOnly() bool { return s.tx == nil }
 
 // Ended reports whether there is nothing left to commit or to roll back.
 func (s *Session) Ended() bool { return s.ended }
 
-// Failed reports whether the commit was refused.
+// Failed reports whether the last commit or retry was rejected.
 func (s *Session) Failed() bool { return s.failed }
 
-// idDigitsShown are enough to tell a person's transactions apart.
+// idDigitsShown is enough digits of an ID to distinguish one user's transactions.
 const idDigitsShown = 4
 
-// Name is the transaction in a few characters, for prompts and sentences.
+// Name returns a short label for the transaction, for prompts and messages.
 func (s *Session) Name() string {
 	if s.tx == nil {
 		return "ro " + time.UnixMilli(s.Timestamp().UnixMillis()).UTC().Format("15:04:05.000")
@@ -75,7 +76,8 @@ func (s *Session) Name() string {
 	return "tx " + s.ID().String()[:idDigitsShown] + "…"
 }
 
-// Mark is the transaction's part of a prompt: * is that there are writes to commit, ! that it failed.
+// Mark returns the transaction's part of the prompt. It ends with * if there are writes to commit,
+// or with ! if the transaction failed.
 func (s *Session) Mark() string {
 	mark := "(" + s.Name() + ")"
 	switch {
@@ -87,7 +89,7 @@ func (s *Session) Mark() string {
 	return mark
 }
 
-// usable is an error unless commands can run.
+// usable returns an error if the transaction has ended or failed.
 func (s *Session) usable() error {
 	switch {
 	case s.ended:
@@ -98,9 +100,9 @@ func (s *Session) usable() error {
 	return nil
 }
 
-// Commit ends the transaction. If it is refused, nothing was written, the transaction counts as
-// failed and may be tried again. If the outcome is unknown, it has ended: another attempt could
-// do it twice.
+// Commit commits the transaction. If the commit is rejected, nothing was written, and the
+// transaction is marked as failed and can be retried. If the outcome is unknown, the transaction
+// ends, because another attempt could apply it twice.
 func (s *Session) Commit(ctx context.Context) (store.Commit, error) {
 	if err := s.usable(); err != nil {
 		return store.Commit{}, err
@@ -111,7 +113,7 @@ func (s *Session) Commit(ctx context.Context) (store.Commit, error) {
 	}
 	done, err := s.tx.Commit(ctx)
 	switch kv.KindOf(err) {
-	case 0, kv.Ambiguous, kv.Expired, kv.Internal, kv.Corruption: // what leaves the client without an outcome
+	case 0, kv.Ambiguous, kv.Expired, kv.Internal, kv.Corruption: // committed, or the outcome is unknown
 		s.ended = true
 	default:
 		s.failed = true
@@ -119,7 +121,7 @@ func (s *Session) Commit(ctx context.Context) (store.Commit, error) {
 	return done, err
 }
 
-// Rollback ends the transaction without effect.
+// Rollback ends the transaction and discards its writes.
 func (s *Session) Rollback(ctx context.Context) error {
 	if s.ended {
 		return s.usable()
@@ -129,14 +131,14 @@ func (s *Session) Rollback(ctx context.Context) error {
 	case s.tx == nil:
 		return s.snapshot.Close()
 	case s.failed:
-		return nil // its attempt is over
+		return nil // the attempt has already ended
 	}
 	return s.tx.Rollback(ctx)
 }
 
-// Retry runs all commands again on a new attempt, touch after each of them. If one shows
-// something else than the first time, that is the error, and nothing of the attempt is left: the commands
-// behind it may have been meant for what was shown before.
+// Retry runs all commands again in a new attempt, calling touch after each one. If a command's
+// result differs from its first result, Retry rolls the attempt back and returns an error, because
+// later commands may depend on the earlier result.
 func (s *Session) Retry(ctx context.Context, touch func()) (steps int, err error) {
 	switch {
 	case s.ended:
@@ -151,7 +153,7 @@ func (s *Session) Retry(ctx context.Context, touch func()) (steps int, err error
 	s.tx, s.failed = next, true
 	for i := range s.steps {
 		if err = s.steps[i].again(ctx, next); err != nil {
-			_ = next.Rollback(ctx) // nothing was sent: what cannot be rolled back is gone already
+			_ = next.Rollback(ctx) // no writes were sent, so a failure is harmless
 			return i, err
 		}
 		touch()

@@ -15,20 +15,20 @@ import (
 
 // step is one command of a transaction.
 type step struct {
-	keyspace string // "": the one that the transaction began in
-	name     string // the command, and the key or range that it is about
+	keyspace string // empty for the transaction's initial keyspace
+	name     string // the command and its key or range
 	run      func(ctx context.Context, tx store.Tx) (shown, error)
 	first    shown
 }
 
-// shown is what a command showed: the same for the same keys and values. Versions do not count,
-// since a value that was written again means the same to a person.
+// shown is a comparable summary of a command's result. It covers keys and values but not versions,
+// because a value that was rewritten unchanged is the same to the user.
 type shown struct {
 	text string
-	sum  [sha256.Size]byte // of what text does not say
+	sum  [sha256.Size]byte // hash of the full result
 }
 
-// in is the attempt looking at a keyspace.
+// in returns tx bound to keyspace, or tx itself if keyspace is empty.
 func in(tx store.Tx, keyspace string) store.Tx {
 	if keyspace == "" {
 		return tx
@@ -52,7 +52,8 @@ func (x *step) again(ctx context.Context, tx store.Tx) error {
 	return kv.Errorf(kv.Expectation, "%s %s, so the commands after it were not run: rollback, and begin anew", x.name, change)
 }
 
-// describe is what is shown now, in words that differ from those before.
+// describe returns the text of the new result, or a generic word if it would read the same as the
+// old result.
 func describe(now, before shown) string {
 	if now.text == before.text {
 		return "others"
@@ -60,10 +61,10 @@ func describe(now, before shown) string {
 	return now.text
 }
 
-// valueShownMax is how much of a value a sentence shows.
+// valueShownMax is the size in bytes of the longest value that a message quotes.
 const valueShownMax = 64
 
-// shownValue is the result of reading one key; a missing one is no error of a step.
+// shownValue summarizes the result of reading one key. A missing key is a result, not an error.
 func shownValue(p store.Pair, err error) (shown, error) {
 	if kv.KindOf(err) == kv.NotFound && errors.As(err, new(*kv.Error)) {
 		return shown{text: "nothing"}, nil
@@ -78,7 +79,7 @@ func shownValue(p store.Pair, err error) (shown, error) {
 	return shown{text: text, sum: sha256.Sum256(p.Value)}, nil
 }
 
-// rowsSum adds up what a scan shows.
+// rowsSum accumulates the count and hash of a scan's rows.
 type rowsSum struct {
 	count int
 	bytes bytes.Buffer

@@ -1,13 +1,14 @@
-// Package sheet is CSV as spreadsheets and people write and read it.
+// Package sheet reads and escapes CSV as spreadsheets and people use it.
 //
-//	text ──► rows (quotes, line ends) ──► layout (separator, header, columns) ──► Table.Next: key, value
-//	bytes ──Escape──► a cell that no spreadsheet runs, and a word in EscapedColumn that says how to undo that
+//	text ──► rows (quotes, line ends) ──► layout (separator, header, columns) ──► Table.Next
+//	bytes ──Escape──► a cell that cannot run as a formula, and a marker for EscapedColumn
 //
 // Invariants:
-//   - A cell is its bytes, with its spaces and line ends. Only what EscapedColumn names is changed back, so files of others never are.
-//   - What can be read in two ways is refused, and the error names the flag that decides it.
-//   - What is left out or assumed is told in Table.Notes.
+//   - Cells are read unchanged, including spaces and line ends. Only cells listed in EscapedColumn
+//     are unescaped, so files from other programs are never altered.
+//   - Ambiguous input is rejected with an error that names the flag that resolves it.
+//   - Table.Notes reports everything that was skipped or assumed.
 //
-// Package encoding/csv cannot do the reading: it turns CR LF within a cell into LF, takes no CR for the end of a line, and has
-// no bound on a row.
+// Package encoding/csv is not suitable for reading these files: it converts CR LF within a cell to
+// LF, does not accept CR as a line end, and does not limit the size of a row.
 package sheet

@@ -9,10 +9,11 @@ import (
 	"unicode/utf8"
 )
 
-// EscapedColumn names the cells of a row that are not the bytes themselves, as in "key:base64 value:apostrophe".
+// EscapedColumn is the column that lists a row's escaped cells, as in "key:base64
+// value:apostrophe".
 const EscapedColumn = "kvd_escaped"
 
-// The escapes.
+// These are the escape methods.
 const (
 	apostrophe = "apostrophe"
 	inBase64   = "base64"
@@ -22,7 +23,8 @@ const (
 
 var negativeNumber = regexp.MustCompile(`^-[0-9]+(\.[0-9]+)?$`)
 
-// Escape makes a cell of bytes. how is the word for EscapedColumn; "" if the cell is the bytes.
+// Escape returns the cell for data. how is the marker to put in EscapedColumn, or "" if data needed
+// no escaping.
 func Escape(column, data string) (cell, how string) {
 	if !isText(data) {
 		return base64Prefix + base64.StdEncoding.EncodeToString([]byte(data)), column + ":" + inBase64
@@ -34,20 +36,21 @@ func Escape(column, data string) (cell, how string) {
 	return data, ""
 }
 
-// isText reports whether spreadsheets keep all of it, and terminals obey nothing of it.
+// isText reports whether spreadsheets preserve s and terminals interpret none of its characters.
 func isText(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(strings.ReplaceAll(s, "\r\n", ""), func(r rune) bool {
 		return unicode.IsControl(r) && r != '\n' && r != '\t'
 	})
 }
 
-// unescape undoes what escaped, a cell of EscapedColumn, says of a column.
+// unescape restores the bytes of a cell in the named column. escaped is the row's cell in
+// EscapedColumn.
 func unescape(column, cell, escaped string) ([]byte, error) {
 	for word := range strings.FieldsSeq(escaped) {
 		switch how, ok := strings.CutPrefix(word, column+":"); {
 		case !ok:
 		case how == apostrophe:
-			return []byte(strings.TrimPrefix(cell, "'")), nil // some spreadsheets have taken it away
+			return []byte(strings.TrimPrefix(cell, "'")), nil // some spreadsheets remove the apostrophe
 		case how == inBase64:
 			digits, marked := strings.CutPrefix(cell, base64Prefix)
 			if b, err := base64.StdEncoding.DecodeString(digits); err == nil && marked {

@@ -8,24 +8,26 @@ import (
 	"strings"
 )
 
-// Options say what a file does not. The zero value finds out all that can be known.
+// Options overrides layout detection. The zero value detects everything that is unambiguous.
 type Options struct {
-	Separator        byte   // 0: comma, semicolon or tab
-	Key, Value       string // columns, by name or by number from 1; "": those named key and value, or the only two
-	Header, NoHeader bool   // the first row of the table names the columns; it does not
+	Separator byte // 0 detects comma, semicolon or tab
+	// Key and Value select columns by name or by number, starting at 1. By default, the columns
+	// named key and value are used, or the only two columns.
+	Key, Value       string
+	Header, NoHeader bool // whether the first row does or does not name the columns
 	SkipLines        int
 }
 
-// layout is where a file has its keys and values.
+// layout describes where a file's keys and values are.
 type layout struct {
 	dialect
-	header     row // line 0: there is none
+	header     row // header.line is 0 if there is no header
 	key, value int
-	width      int // no row may have something beyond
+	width      int // cells beyond this width must be empty
 	notes      []string
 }
 
-// names are those that a header must have.
+// names returns the column names that identify the header row.
 func (o Options) names() (all []string) {
 	for _, c := range []string{cmp.Or(o.Key, "key"), cmp.Or(o.Value, "value")} {
 		if _, err := strconv.Atoi(c); err != nil {
@@ -38,7 +40,7 @@ func (o Options) names() (all []string) {
 	return all
 }
 
-// find works out the layout from the beginning of a file.
+// find detects the layout from the beginning of a file.
 func (o Options) find(h head) (layout, error) {
 	separators := []byte{'\t', ',', ';'}
 	if o.Separator != 0 {
@@ -61,7 +63,8 @@ func (o Options) find(h head) (layout, error) {
 	return o.withoutHeader(s)
 }
 
-// findHeader looks for the first row that has the names of the columns; -1: none has.
+// findHeader returns the sample and index of the first row that contains the expected column names.
+// The index is -1 if there is no such row.
 func (o Options) findHeader(samples []sample) (found sample, at int) {
 	at = -1
 	for _, s := range samples {
@@ -75,7 +78,8 @@ func (o Options) findHeader(samples []sample) (found sample, at int) {
 	return found, at
 }
 
-// choose takes the separator that splits most rows, and of several the one that does it evenly. A tab is hardly ever text.
+// choose returns the sample whose separator splits the most rows, preferring equal cell counts.
+// Tabs win a tie, because they rarely occur in text.
 func choose(samples []sample) (sample, error) {
 	rank := func(s sample) int {
 		if s.even() {
@@ -96,7 +100,8 @@ func choose(samples []sample) (sample, error) {
 	return s, nil
 }
 
-// withHeader takes a row for the header. What stands above it is a title if it has single cells, or an empty line below it.
+// withHeader returns the layout whose header is the row at index at. Rows above it are skipped as a
+// title if they have single cells or are followed by an empty line.
 func (o Options) withHeader(s sample, at int) (layout, error) {
 	l := layout{dialect: s.dialect, header: s.rows[at], width: s.rows[at].width}
 	if at > 0 {
@@ -125,7 +130,7 @@ func (o Options) withoutHeader(s sample) (layout, error) {
 	return l, nil
 }
 
-// columns finds those of key and value. first is the first row of the table.
+// columns sets the key and value columns of l. first is the first row of the table.
 func (o Options) columns(l *layout, first row) (err error) {
 	if l.key, err = l.column("key", o.Key, first); err != nil {
 		return err
@@ -146,7 +151,8 @@ func (o Options) columns(l *layout, first row) (err error) {
 	return nil
 }
 
-// column is the one that is given, or else has the usual name; -1: neither.
+// column returns the index of the given column, or else of the column with the name usual. It
+// returns -1 if neither exists.
 func (l *layout) column(usual, given string, first row) (int, error) {
 	if n, err := strconv.Atoi(given); err == nil {
 		if n < 1 || n > len(first.cells) {
@@ -165,7 +171,7 @@ func (l *layout) column(usual, given string, first row) (int, error) {
 	}
 }
 
-// String is the beginning of a row, for a sentence.
+// String formats the first cells of a row for a message.
 func (r row) String() string {
 	const shownMax = 12
 	var shown []string

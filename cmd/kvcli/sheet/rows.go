@@ -9,34 +9,36 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Limits of a row: the longest key and value, all of quotes, with room for other cells; and as many columns as spreadsheets have.
+// RowBytesMax fits the longest key and value with every byte a doubled quote, plus other cells.
+// ColumnsMax is the column limit of spreadsheets.
 const (
 	RowBytesMax = 3 * kv.ValueBytesMax
 	ColumnsMax  = 1 << 14
 )
 
-// dialect is how cells are set apart.
+// dialect describes how cells are separated.
 type dialect struct {
 	separator byte
-	spaced    bool // a space after a separator belongs to it
+	spaced    bool // a space after a separator is part of the separator
 }
 
-// row is one record.
+// row is one CSV record.
 type row struct {
-	line   int // where it begins
+	line   int // line number at which the row starts
 	cells  []string
-	filled int  // cells with more than bare spaces
-	width  int  // up to the last of those
-	quoted bool // its second cell is
+	filled int  // number of non-blank cells
+	width  int  // number of cells up to the last non-blank one
+	quoted bool // the second cell is quoted
 }
 
-// rowReader reads RFC 4180 with any line ends. A quote within a cell that begins with none is a character like others.
+// rowReader reads RFC 4180 rows with any line ends. A quote inside an unquoted cell is an ordinary
+// character.
 type rowReader struct {
 	in *bufio.Reader
 	dialect
-	lines int // that have ended
-	began int // the line of this row
-	bytes int // of this row
+	lines int // number of completed lines
+	began int // first line of the current row
+	bytes int // bytes read of the current row
 	cell  []byte
 }
 
@@ -44,7 +46,7 @@ func refuse(line int, format string, args ...any) error {
 	return kv.Errorf(kv.Invalid, "line %d: %s", line, fmt.Sprintf(format, args...))
 }
 
-// next reads a row; io.EOF: there is none.
+// next reads a row. It returns io.EOF at the end of the input.
 func (r *rowReader) next() (row, error) {
 	r.began, r.bytes = r.lines+1, 0
 	x := row{line: r.began}
@@ -71,7 +73,7 @@ func (r *rowReader) next() (row, error) {
 	return x, nil
 }
 
-// readCell reads one into r.cell; more: the row goes on.
+// readCell reads one cell into r.cell. more reports whether the row has further cells.
 func (r *rowReader) readCell(quoted bool) (filled, more bool, err error) {
 	r.cell = r.cell[:0]
 	if !quoted {
@@ -89,7 +91,7 @@ func (r *rowReader) readCell(quoted bool) (filled, more bool, err error) {
 	return n > 0, more, err
 }
 
-// bare reads to the end of a cell.
+// bare reads unquoted text to the end of the cell.
 func (r *rowReader) bare() (more bool, err error) {
 	for {
 		switch b, err := r.readByte(); {
@@ -111,7 +113,7 @@ func (r *rowReader) bare() (more bool, err error) {
 	}
 }
 
-// quoted reads to a closing quote.
+// quoted reads through the closing quote of a cell.
 func (r *rowReader) quoted() error {
 	for {
 		b, err := r.readByte()
@@ -130,7 +132,7 @@ func (r *rowReader) quoted() error {
 	}
 }
 
-// skipLines passes over lines, whatever is in them, until so many have ended.
+// skipLines discards input, ignoring quotes, until n lines have been read in total.
 func (r *rowReader) skipLines(n int) error {
 	for r.lines < n {
 		b, err := r.in.ReadByte()
@@ -144,7 +146,7 @@ func (r *rowReader) skipLines(n int) error {
 	return nil
 }
 
-// endLine counts the line that b ends, and reports whether it has also read the LF of a CR LF.
+// endLine counts the line that b ends, and reports whether it also consumed the LF of a CR LF.
 func (r *rowReader) endLine(b byte) bool {
 	r.lines++
 	return b == '\r' && r.skip('\n')
@@ -157,9 +159,9 @@ func (r *rowReader) readByte() (byte, error) {
 	return r.in.ReadByte()
 }
 
-// skip reads b if it comes next.
+// skip consumes the next byte if it is b, and reports whether it did.
 func (r *rowReader) skip(b byte) bool {
-	next, _ := r.in.Peek(1) // an error comes again
+	next, _ := r.in.Peek(1) // the next read repeats any error
 	if len(next) == 0 || next[0] != b {
 		return false
 	}

@@ -9,24 +9,25 @@ import (
 	"strings"
 )
 
-// sampleRowsMax is how many rows are looked at to find the layout.
+// sampleRowsMax is the number of rows inspected to detect the layout.
 const sampleRowsMax = 100
 
-// sample is the first rows of a file that are not empty, as one dialect has them.
+// sample holds the first non-empty rows of a file, parsed with one dialect.
 type sample struct {
 	dialect
 	rows []row
-	err  error // that ended them early
+	err  error // the error that ended parsing early
 }
 
 // head is the beginning of a file.
 type head struct {
 	text  []byte
-	lines int  // before it
-	whole bool // the file has no more
+	lines int  // number of lines skipped before text
+	whole bool // text reaches the end of the file
 }
 
-// sample reads with a separator; and with a space after it, if every second column that is not in quotes begins with one.
+// sample parses the head with the given separator. It treats a following space as part of the
+// separator if every unquoted cell in the second column begins with a space.
 func (h head) sample(separator byte) sample {
 	plain, spaced := h.read(dialect{separator: separator}), h.read(dialect{separator: separator, spaced: true})
 	found := false
@@ -50,7 +51,7 @@ func (h head) read(d dialect) sample {
 	r := rowReader{in: bufio.NewReader(bytes.NewReader(h.text)), dialect: d, lines: h.lines}
 	for len(s.rows) < sampleRowsMax {
 		x, err := r.next()
-		if _, end := r.in.Peek(1); !h.whole && end != nil { // this row may be cut off: it counts if there is no other
+		if _, end := r.in.Peek(1); !h.whole && end != nil { // the row may be truncated; use it only if it is the first
 			if len(s.rows) == 0 && len(x.cells) > 0 {
 				s.rows = append(s.rows, cutOff(x, err != nil))
 			}
@@ -69,7 +70,7 @@ func (h head) read(d dialect) sample {
 	return s
 }
 
-// cutOff is a row of which the end is not known, perhaps from the middle of a quoted cell on.
+// cutOff returns a truncated row, adding a placeholder cell if it ends inside quotes.
 func cutOff(x row, inQuotes bool) row {
 	if inQuotes {
 		x.cells = append(x.cells, "...")
@@ -78,12 +79,12 @@ func cutOff(x row, inQuotes bool) row {
 	return x
 }
 
-// first is the index of the first row with several filled cells; 0 if none has.
+// first returns the index of the first row with several filled cells, or 0 if there is none.
 func (s sample) first() int {
 	return max(0, slices.IndexFunc(s.rows, func(r row) bool { return r.filled > 1 }))
 }
 
-// split is how many rows have several cells.
+// split returns the number of rows that have more than one cell.
 func (s sample) split() (n int) {
 	for _, r := range s.rows {
 		if len(r.cells) > 1 {
@@ -93,16 +94,17 @@ func (s sample) split() (n int) {
 	return n
 }
 
-// even reports whether all rows of the table have as many cells, and several.
+// even reports whether all rows of the table have the same number of cells, and more than one.
 func (s sample) even() bool {
 	table := s.rows[s.first():]
 	return s.err == nil && s.split() > 0 && !slices.ContainsFunc(table, func(r row) bool { return len(r.cells) != len(table[0].cells) })
 }
 
-// headings are words that stand above a column more often than in it.
+// headings lists words that are more likely to be column names than data.
 var headings = strings.Fields("key keys value values val id name code sku path email setting parameter property schlüssel wert clé valeur clave valor")
 
-// looksLikeHeader reports whether the first row is unlike the others: a heading, or a word above numbers.
+// looksLikeHeader reports whether the first row contains a common heading, or a word above a column
+// of numbers.
 func (s sample) looksLikeHeader() bool {
 	first, others := s.rows[0], s.rows[1:]
 	if slices.ContainsFunc(first.cells, isNumber) {
@@ -122,10 +124,10 @@ func isNumber(cell string) bool {
 	return err == nil
 }
 
-// columnName is a name as it is compared.
+// columnName normalizes a column name for comparison.
 func columnName(cell string) string { return strings.ToLower(strings.TrimSpace(cell)) }
 
-// column is where a row has a name; -1: nowhere.
+// column returns the index of the cell that matches name, or -1.
 func (r row) column(name string) int {
 	return slices.IndexFunc(r.cells, func(cell string) bool { return columnName(cell) == columnName(name) })
 }

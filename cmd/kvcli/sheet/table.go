@@ -8,27 +8,27 @@ import (
 	"strings"
 )
 
-// Table is the keys and values of a file.
+// Table reads keys and values from a CSV file.
 type Table struct {
 	rows rowReader
 	layout
-	row row // the newest
+	row row // the row read last
 }
 
-// Pair is one row.
+// Pair is the key and value of one row.
 type Pair struct {
 	Line       int
 	Key, Value []byte
-	Header     bool // the row is the header once more, as where files were joined
+	Header     bool // the row repeats the header, as in concatenated files
 }
 
-// separatorLine is how a file tells Excel its separator.
+// separatorLine matches the "sep=" line that declares the separator to Excel.
 var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([[:punct:]\t])"?[\r\n]`)
 
-// Open finds the layout of a text in UTF-8, from as much of it as the reader can look ahead.
+// Open detects the layout of UTF-8 text from the part that fits in the reader's buffer.
 func Open(in *bufio.Reader, o Options) (*Table, error) {
 	t := &Table{rows: rowReader{in: in}}
-	first, _ := in.Peek(len(`"sep=;"`) + 1) // an error comes again
+	first, _ := in.Peek(len(`"sep=;"`) + 1) // the next read repeats any error
 	if m := separatorLine.FindSubmatch(first); m != nil {
 		if o.SkipLines = max(o.SkipLines, 1); o.Separator == 0 {
 			o.Separator = m[1][0]
@@ -50,13 +50,13 @@ func Open(in *bufio.Reader, o Options) (*Table, error) {
 	return t, nil
 }
 
-// Notes say what was assumed of the file, a sentence each.
+// Notes returns one message for each assumption made about the file.
 func (t *Table) Notes() []string { return t.notes }
 
-// Columns are the cells of the header, if there is one.
+// Columns returns the cells of the header, or nil if there is none.
 func (t *Table) Columns() []string { return t.header.cells }
 
-// Next reads a row that is not empty; io.EOF: there is none.
+// Next reads the next non-empty row. It returns io.EOF at the end of the input.
 func (t *Table) Next() (p Pair, err error) {
 	for t.row = (row{}); t.row.filled == 0 || t.row.line <= t.header.line; {
 		if t.row, err = t.rows.next(); err != nil {
@@ -88,7 +88,7 @@ func (t *Table) data(column int) ([]byte, error) {
 	return unescape(columnName(t.header.cells[column]), t.row.cells[column], t.Cell(EscapedColumn))
 }
 
-// Cell is what the newest row has in a column; "" if there is no such column.
+// Cell returns the named column's cell in the row read last, or "" if there is no such column.
 func (t *Table) Cell(name string) string {
 	if at := t.header.column(name); at >= 0 && at < len(t.row.cells) {
 		return t.row.cells[at]

@@ -11,10 +11,10 @@ import (
 type lineReader struct {
 	in     *bufio.Reader
 	rest   string // the unread text before the next LF
-	withLF bool   // that text has ended with LF
+	withLF bool   // that text ended with LF
 }
 
-// next returns a line without its end, or io.EOF.
+// next returns the next line without its terminator, or io.EOF.
 func (r *lineReader) next() (string, error) {
 	if r.rest == "" {
 		text, err := literal.ReadLine(r.in, LineBytesMax, errLongLine)
@@ -29,10 +29,12 @@ func (r *lineReader) next() (string, error) {
 	return line, nil
 }
 
-// lineEnd returns the offset of the CR that ends the first line of r.rest, or else its length.
+// lineEnd returns the offset of the CR that ends the first line of r.rest, or len(r.rest) if there
+// is none.
 //
-// In a script with LF, a CR is data within double quotes, and white space before a space. The
-// latter is what "put $key $value" yields if the keys come from a file with CR LF.
+// In a script with LF line ends, a CR inside double quotes is data, and a CR before a space is
+// white space. The second case arises from "put $key $value" when the keys come from a file with CR
+// LF line ends.
 func (r *lineReader) lineEnd() int {
 	text := r.rest
 	quoted, comment := false, false

@@ -13,32 +13,33 @@ import (
 
 // Terminal is a line editor.
 type Terminal interface {
-	// ReadLine shows the prompt and reads a line; io.EOF is Ctrl-D, ErrInterrupted is Ctrl-C.
+	// ReadLine shows the prompt and reads a line. It returns io.EOF for Ctrl-D and ErrInterrupted
+	// for Ctrl-C.
 	ReadLine(prompt string) (string, error)
 	// Remember adds a line to the history.
 	Remember(line string)
 }
 
-// ErrInterrupted is Ctrl-C while a line is typed.
+// ErrInterrupted reports that the user pressed Ctrl-C while typing a line.
 var ErrInterrupted = errors.New("interrupted")
 
-// ErrExit is what Execute returns for the command that ends the prompt or script.
+// ErrExit is returned by Execute to end the prompt or script.
 var ErrExit = errors.New("exit")
 
-// Prompt is a conversation.
+// Prompt runs commands that a user types interactively.
 type Prompt struct {
 	Terminal Terminal
-	Talk     io.Writer     // errors and timings
-	Text     func() string // what stands before the cursor
-	// Execute runs a command and says what it did, in a few words for the timing line.
+	Talk     io.Writer     // receives errors and timings
+	Text     func() string // returns the prompt text
+	// Execute runs a command and returns a short summary for the timing line.
 	Execute func(ctx context.Context, words []string) (note string, err error)
-	// Explain is the sentence for an error; "" for one that has been reported already.
+	// Explain returns the message for an error, or "" if it was already reported.
 	Explain func(error) string
-	// Interruptible gives a context that Ctrl-C ends.
+	// Interruptible returns a context that Ctrl-C cancels.
 	Interruptible func(context.Context) (context.Context, context.CancelFunc)
 }
 
-// Run talks until the end. It returns nil after exit and Ctrl-D.
+// Run reads and executes commands. It returns nil after exit or Ctrl-D.
 func (p *Prompt) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		line, err := p.Terminal.ReadLine(p.Text())
@@ -53,16 +54,16 @@ func (p *Prompt) Run(ctx context.Context) error {
 			return err
 		}
 		if err := p.line(ctx, line); err != nil {
-			return nil // exit
+			return nil // the exit command
 		}
 	}
 	return ctx.Err()
 }
 
-// line runs one line; its only error is ErrExit.
+// line runs one line. The only error that it returns is ErrExit.
 func (p *Prompt) line(ctx context.Context, line string) error {
 	words, err := literal.SplitTyped(line)
-	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") { // the history is a file
+	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") { // keep tokens out of the history file
 		p.Terminal.Remember(line)
 	}
 	if err != nil {
@@ -96,7 +97,7 @@ func (p *Prompt) printError(err error) {
 	}
 }
 
-// formatElapsed prints a time with three digits that matter to people.
+// formatElapsed formats d in milliseconds or seconds, with two decimals.
 func formatElapsed(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%.2f ms", float64(d)/float64(time.Millisecond))
@@ -112,7 +113,8 @@ func texts(words []literal.Word) []string {
 	return out
 }
 
-// meanings is texts for what a person has typed.
+// requoteAll returns the texts of words typed at the prompt, with single quotes converted by
+// literal.Requote.
 func requoteAll(words []literal.Word) []string {
 	out := texts(words)
 	for i := range out {
@@ -121,10 +123,10 @@ func requoteAll(words []literal.Word) []string {
 	return out
 }
 
-// Complete finds the word at the cursor, which stands before the rune pos, and what it may
-// become: candidates gets the words before it and the part of it that is typed. The result
-// is the line before the word, the candidates, and the line after the cursor. Where there is
-// but one candidate, the word is complete and a space follows. Candidates that would take away something that is typed are left out.
+// Complete completes the word at the cursor, which is before the rune at index pos. It calls
+// candidates with the preceding words and the typed part of the word. It returns the line before
+// the word, the completions, and the line after the cursor. A single completion is followed by a
+// space. Candidates that would remove typed text are omitted.
 func Complete(line string, pos int, candidates func(words []string, partial string) []string) (head string, list []string, tail string) {
 	runes := []rune(line)
 	pos = max(0, min(pos, len(runes)))
@@ -133,7 +135,7 @@ func Complete(line string, pos int, candidates func(words []string, partial stri
 	partial, start := "", len(before)
 	if n := len(words); n > 0 {
 		last := words[n-1]
-		// The cursor is in the last word unless white space stands between.
+		// The cursor is in the last word unless white space separates them.
 		if last.Start+len(last.Text) == len(before) {
 			partial, start = last.Text, last.Start
 			words = words[:n-1]
@@ -146,7 +148,8 @@ func Complete(line string, pos int, candidates func(words []string, partial stri
 	return before[:start], list, tail
 }
 
-// continuing are the candidates that begin with what is typed, perhaps after a quote. Those for --flag=VALUE come without the flag.
+// continuing returns the candidates that begin with partial, optionally after a quote. For
+// --flag=VALUE, it prepends the flag, which the candidates lack.
 func continuing(candidates []string, partial string) (list []string) {
 	flag := ""
 	if strings.HasPrefix(partial, "-") {

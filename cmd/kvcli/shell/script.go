@@ -13,24 +13,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// LineBytesMax is the longest line of a script: a value of the greatest length, each byte
-// written with four characters.
+// LineBytesMax is the maximum length of a script line. It fits the longest key and value with every
+// byte written as a four-character escape.
 const LineBytesMax = 4*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
-// Script is commands from a stream.
+// Script runs commands read from a stream.
 type Script struct {
-	Name string    // of its file, for errors; may be ""
-	Talk io.Writer // errors
+	Name string    // file name for error messages; may be empty
+	Talk io.Writer // receives errors and warnings
 	// Execute runs a command.
 	Execute func(ctx context.Context, words []string) error
-	// Explain is the sentence for an error; "" for one that has been reported already.
+	// Explain returns the message for an error, or "" if it was already reported.
 	Explain func(error) string
-	// KeepGoing: later lines run although an earlier one has failed.
+	// KeepGoing continues with the next line after an error.
 	KeepGoing bool
 }
 
-// Run runs all lines. It returns the first error, after it has been reported on Talk; of a script that ctx has ended
-// that it was interrupted, unless the outcome of a commit is unknown.
+// Run runs the script, prints errors to Talk, and returns the first error. If ctx is canceled, it
+// returns a Canceled error, unless the outcome of a commit is unknown.
 func (s *Script) Run(ctx context.Context, in io.Reader) error {
 	lines := lineReader{in: bufio.NewReaderSize(in, 64<<10)}
 	var first error
@@ -39,8 +39,8 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 		line, err := lines.next()
 		unreadable := err != nil
 		switch {
-		case ctx.Err() != nil: // while it was waited for
-			err = interrupted()
+		case ctx.Err() != nil:
+			err = interrupted() // canceled while waiting for the line
 		case err == io.EOF:
 			return first
 		case err == nil:
@@ -99,7 +99,8 @@ func hasSingleQuotes(line string) bool {
 	return err == nil && slices.ContainsFunc(words, func(w literal.Word) bool { return literal.Requote(w.Text) != w.Text })
 }
 
-// interrupted is the error of a script that was interrupted. What may or may not have been written counts for more.
+// interrupted returns the error of an interrupted script. An error with an unknown write outcome
+// takes precedence over the interruption.
 func interrupted(errs ...error) error {
 	for _, err := range errs {
 		if k := kv.KindOf(err); k == kv.Ambiguous || k == kv.Expired {

@@ -10,20 +10,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Client is a Store over package client.
+// Client implements Store with package client.
 type Client struct{ client *client.Client }
 
-// Options is how a cluster is opened.
+// Options configures the connection to a cluster.
 type Options struct {
 	Log   *slog.Logger
-	Certs string // the folder; "": connections are plain
-	// Token, if set, is shown instead of a certificate; User may be empty.
+	Certs string // certificate directory; empty for unencrypted connections
+	// Token, if set, authenticates the client instead of a certificate. User may be empty.
 	User, Token string
-	// Traced lets a context of WithTrace note requests, which costs each of them a little.
+	// Traced enables WithTrace, at a small cost for every request.
 	Traced bool
 }
 
-// Open connects to a cluster; target is what client.Open takes.
+// Open connects to a cluster. target has the same syntax as in client.Open.
 func Open(ctx context.Context, target string, o Options) (Store, error) {
 	opts := []client.Option{client.WithLogger(o.Log)}
 	if o.Certs != "" {
@@ -48,7 +48,7 @@ func (c *Client) In(keyspace string) Store { return &Client{client: c.client.In(
 // Close implements Store.
 func (c *Client) Close() error { return c.client.Close() }
 
-// translate turns an error of package client into one that Store promises.
+// translate converts an error from package client into the form that Store guarantees.
 func translate(key []byte, err error) error {
 	if err == nil {
 		return nil
@@ -76,7 +76,7 @@ func translate(key []byte, err error) error {
 		if errors.Is(err, client.ErrLeaseLost) {
 			return kv.Errorf(kv.NoLease, "the lease has ended: the cluster could not be reached in time, or somebody has revoked it")
 		}
-		// The context's own errors carry no Kind.
+		// Context errors have no Kind.
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			return kv.Errorf(kv.Timeout, "%v", err)
@@ -87,8 +87,8 @@ func translate(key []byte, err error) error {
 	return e
 }
 
-// fixed is the bound as package client knows it; nil is the newest state. That also keeps
-// a promise of "at most so stale".
+// fixed returns the read option for b, or nil to read the newest state. The newest state also
+// satisfies MaxStale.
 func (b Bound) fixed() client.ReadOption {
 	if b.At == 0 && b.StaleBy == 0 {
 		return nil
@@ -96,7 +96,7 @@ func (b Bound) fixed() client.ReadOption {
 	return client.WithBound(b.snapshot())
 }
 
-// snapshot is fixed for a snapshot.
+// snapshot returns the snapshot bound for b.
 func (b Bound) snapshot() client.FixedBound {
 	switch {
 	case b.At != 0:

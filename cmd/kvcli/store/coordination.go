@@ -12,38 +12,42 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// Member is a process of a group.
+// Member is a process that has joined a group.
 type Member = client.Member
 
-// Lease is what the cluster says of a lease.
+// Lease describes a lease as the cluster reports it.
 type Lease = client.LeaseInfo
 
-// Coordination is leases, groups and locks. They belong to the cluster, and to no keyspace that a Store looks at.
+// Coordination provides leases, groups and locks. They are cluster-wide, and independent of the
+// Store's keyspace.
 type Coordination interface {
-	// GrantLease makes a lease that nobody renews.
+	// GrantLease creates a lease and does not renew it.
 	GrantLease(ctx context.Context, ttl time.Duration) (Lease, error)
-	// KeepAlive renews a lease until it is released, which leaves it to itself.
+	// KeepAlive renews a lease until the result is released. Releasing stops the renewals but does
+	// not revoke the lease.
 	KeepAlive(ctx context.Context, id client.LeaseID) (Held, error)
 	RevokeLease(ctx context.Context, id client.LeaseID) error
 	Leases(ctx context.Context) ([]Lease, error)
-	// Lock waits for the lock of a name.
+	// Lock blocks until it acquires the named lock.
 	Lock(ctx context.Context, name string, ttl time.Duration) (Held, error)
-	// Elect has this process join a group and waits until it leads it. Others see data.
+	// Elect joins a group and blocks until this process is its leader. Other processes can read
+	// data.
 	Elect(ctx context.Context, group string, data []byte, ttl time.Duration) (Held, error)
-	// Leader is who leads a group; nil: nobody does.
+	// Leader returns the leader of a group, or nil if it has none.
 	Leader(ctx context.Context, group string) (*Member, error)
-	// Members yields the members of a group now, and whenever they change.
+	// Members yields the current members of a group, and yields again after each change.
 	Members(ctx context.Context, group string) iter.Seq2[[]Member, error]
 }
 
-// Held is something that this process has as long as it renews a lease.
+// Held is a lease, lock or leadership that this process holds as long as it keeps renewing the
+// lease.
 type Held struct {
-	Token   uint64          // fencing token; 0: none
-	Lost    <-chan struct{} // closed when it has ended
+	Token   uint64          // fencing token, or 0 if there is none
+	Lost    <-chan struct{} // closed when it is no longer held
 	Release func(ctx context.Context) error
-	// Deadline returns the time until which a lock cannot expire. It is nil for anything else.
+	// Deadline returns the earliest time at which a lock can expire. It is nil except for locks.
 	Deadline func() time.Time
-	TTL      time.Duration // of a lock, as the cluster granted it
+	TTL      time.Duration // TTL that the cluster granted for a lock
 }
 
 func held(token uint64, ctx context.Context, release func(context.Context) error) Held {
@@ -88,7 +92,8 @@ func (c *Client) Lock(ctx context.Context, name string, ttl time.Duration) (Held
 	}
 	h := held(l.Token, l.Context(), l.Unlock)
 	h.Deadline, h.TTL = l.Lease().Deadline, l.Lease().TTL()
-	// A job is ended well before the deadline. Frequent renewals let it outlast an election anyway.
+	// A job is terminated well before the deadline. Frequent renewals let it survive a leader
+	// election anyway.
 	l.Lease().RenewEvery(h.TTL / 10)
 	return h, nil
 }
@@ -104,15 +109,16 @@ func (c *Client) Elect(ctx context.Context, group string, data []byte, ttl time.
 	if err != nil {
 		soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), ttl)
 		defer cancel()
-		_ = m.Leave(soon) // else the membership ends by itself
+		_ = m.Leave(soon) // on failure, the membership expires
 		return Held{}, translate(nil, err)
 	}
 	return held(l.Token, l.Context(), m.Leave), nil
 }
 
-// memberName is used once: who joins with a name that is there replaces its member. Host and process alone may be the same in two containers.
+// memberName returns a unique name, because joining with an existing name replaces that member. The
+// host name and process ID alone may be the same in two containers.
 func memberName() string {
-	host, _ := os.Hostname() // the rest will do
+	host, _ := os.Hostname() // the name is unique without it
 	return fmt.Sprintf("%s-%d-%s", host, os.Getpid(), strings.ToLower(rand.Text()[:8]))
 }
 

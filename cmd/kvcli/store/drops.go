@@ -6,11 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Drops deals with drops of keyspaces that wait, and with what forced drops leave. Client implements
-// it; other Stores need not.
+// Drops manages blocked keyspace drops and the writes lost by forced drops. Client implements it,
+// but other Stores need not.
 type Drops interface {
 	ForceDrop(ctx context.Context, name string) error
-	// LostWrites returns the page after a Seq. An empty page is the last.
+	// LostWrites returns the page of writes after the sequence number after. An empty page marks
+	// the end.
 	LostWrites(ctx context.Context, after uint64) ([]kv.LostWrite, error)
 	DismissLostWrites(ctx context.Context, through uint64) error
 }

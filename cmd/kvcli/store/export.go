@@ -10,19 +10,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Lasting is a Pair, and when it expires.
+// Lasting is a Pair with its expiry time.
 type Lasting struct {
 	Pair
-	Expires time.Time // in milliseconds; zero: it stays, or goes with a lease
+	Expires time.Time // millisecond precision; zero if the key has no TTL
 }
 
-// end is when a version of a key expires.
+// end records when a version of a key expires.
 type end struct {
 	version kv.Timestamp
 	at      kv.Timestamp
 }
 
-// Export implements Exporter. Which keys expire is read first, and remembered: the index is not in the order of keys.
+// Export implements Exporter. It first loads the expiry times into memory, because the expiry index
+// is not in key order.
 func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2[Lasting, error] {
 	return func(yield func(Lasting, error) bool) {
 		s, err := c.client.Snapshot(ctx, client.WithSnapshotBound(r.Bound.snapshot()))
@@ -40,7 +41,7 @@ func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2
 		}
 		for p, err := range s.Scan(ctx, client.Range{Start: r.Start, End: r.End}) {
 			x := Lasting{Pair: Pair(p)}
-			if e, ok := ends[string(p.Key)]; ok && e.version == p.Version { // else it was written again
+			if e, ok := ends[string(p.Key)]; ok && e.version == p.Version { // otherwise the key has been overwritten
 				x.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
 			}
 			if !yield(x, translate(nil, err)) {
@@ -50,7 +51,8 @@ func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2
 	}
 }
 
-// entries are those of the index of keys that expire. For a user a node picks those that it may see.
+// entries returns the entries of the expiry index. For an authenticated user, a node returns only
+// the entries that the user may read.
 func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) iter.Seq2[client.Pair, error] {
 	if !c.Router().IsUser() {
 		return s.In(kv.KeyspaceExpiry).Scan(ctx, client.All())
@@ -71,7 +73,7 @@ func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) 
 	}
 }
 
-// ends is when keys of a range expire, by the newest entry about each.
+// ends returns the expiry times of the keys in a range, taken from each key's newest index entry.
 func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive func()) (map[string]end, error) {
 	ends := map[string]end{}
 	var ks *kv.Keyspace
@@ -79,7 +81,7 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 	for p, err := range c.entries(ctx, s, alive) {
 		switch kv.KindOf(err) {
 		case 0:
-		case kv.NotFound: // no key has ever expired
+		case kv.NotFound: // no key has ever had an expiry
 			return nil, nil
 		case kv.TooOld:
 			return nil, kv.Errorf(kv.TooOld, "when keys expired is not known for so long: read a newer state, or add --without-expiry")

@@ -6,11 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Historian takes the history of another store into a revisioned keyspace.
+// Historian imports the history of another store into a revisioned keyspace.
 type Historian interface {
-	// History says where the keyspace stands. Its State is that of a keyspace.
+	// History returns the keyspace's current revision, with State set to the keyspace's state.
 	History(ctx context.Context) (*kv.RevisedAnswer, error)
-	// ImportHistory writes a page, whose keys are those of users. All pages but the last one may be sent again, whatever became of them.
+	// ImportHistory writes one page, whose keys are user keys. Any page except the last may be
+	// resent, whatever its outcome.
 	ImportHistory(ctx context.Context, page *kv.Import) error
 }
 

@@ -6,11 +6,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Placer is seeing why partitions are where they are, and changing that.
+// Placer inspects and changes the placement of partitions.
 type Placer interface {
-	// Placement is Topology with the Detail of each partition, if the cluster tells it.
+	// Placement is like Topology, but includes each partition's Detail if the cluster reports it.
 	Placement(ctx context.Context, keyspace string) (*kv.Topology, error)
-	// Split returns the partitions on both sides of the cut.
+	// Split splits a partition at key and returns the partitions on both sides.
 	Split(ctx context.Context, key []byte) ([]kv.PartitionInfo, error)
 	MoveReplica(ctx context.Context, p kv.PartitionID, from, to kv.NodeID) error
 	SetDuty(ctx context.Context, n kv.NodeID, d kv.Duty) error

@@ -10,9 +10,10 @@ import (
 // User is a user with its grants.
 type User = client.User
 
-// Policy is who may do what, and how large keyspaces may grow.
+// Policy manages users, their permissions, and keyspace quotas.
 type Policy interface {
-	// ChangeUser returns the user as it is afterwards, and the nodes that have not confirmed the change.
+	// ChangeUser applies a change. It returns the updated user and the nodes that have not
+	// confirmed the change.
 	ChangeUser(ctx context.Context, c kv.UserChange) (User, []kv.NodeID, error)
 	NewToken(ctx context.Context, name string) (string, error)
 	Users(ctx context.Context) ([]User, error)
@@ -49,7 +50,7 @@ func (c *Client) Quotas(ctx context.Context) ([]kv.Quota, error) {
 	return all, translate(nil, err)
 }
 
-// Compactor is a Store that knows automatic compaction.
+// Compactor is implemented by Stores that support automatic compaction.
 type Compactor interface {
 	SetAutoCompaction(ctx context.Context, keyspace string, keep kv.AutoCompaction) error
 	AutoCompactions(ctx context.Context) ([]kv.KeyspaceCompaction, error)

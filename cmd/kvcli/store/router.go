@@ -2,5 +2,6 @@ package store
 
 import "github.com/kvd-db/kvd/client/router"
 
-// Router is for backups, which work on all keyspaces and below what a Store offers.
+// Router returns the client's request router. Backups need it because they span all keyspaces and
+// work at a lower level than Store.
 func (c *Client) Router() *router.Router { return c.client.Admin().Router() }

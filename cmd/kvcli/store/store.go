@@ -1,15 +1,15 @@
-// Package store is what kvcli needs of a cluster: one narrow contract, and the adapter that
-// fulfils it with package client.
+// Package store defines the interface through which kvcli accesses a cluster, and implements it
+// with package client.
 //
 //	commands, transfer, bench ──► Store ◄── Client (package client)
 //	                                   ◄── storetest.Fake (tests)
 //
 // Invariants:
-//   - Every error is or wraps a *kv.Error: an exit code is chosen by its Kind.
-//   - A missing key is kv.NotFound, with the key in the error.
-//   - What a Store returns belongs to the caller.
+//   - Every error is or wraps a *kv.Error, whose Kind determines the exit code.
+//   - A missing key is reported as kv.NotFound, with the key in the error.
+//   - The caller owns the values that a Store returns.
 //
-// The package retries nothing and prints nothing.
+// The package does not retry and prints nothing.
 package store
 
 import (
@@ -28,56 +28,56 @@ type Pair struct {
 	Version    kv.Timestamp
 }
 
-// Buffered is the Version of what a transaction has written itself and not committed.
+// Buffered is the Version of a transaction's own uncommitted writes.
 const Buffered = client.Buffered
 
-// Commit is an acknowledged write. In a transaction that is not committed, Version is Buffered.
+// Commit describes an acknowledged write. Inside an uncommitted transaction, Version is Buffered.
 type Commit struct {
 	Version kv.Timestamp
 	ID      kv.TxID
 	Stats   Stats
 }
 
-// Stats is what the commit of a transaction took.
+// Stats describes the size of a committed transaction.
 type Stats struct {
-	Reads, Writes, Partitions int // keys that were read by name, keys written, partitions with any of them
+	Reads, Writes, Partitions int // point reads, written keys, and the partitions involved
 	OnePhase                  bool
 }
 
-// Bound says how old a read may be. The zero value is the newest state.
+// Bound selects the timestamp of a read. The zero value selects the newest state.
 type Bound struct {
-	At       kv.Timestamp  // exactly then
-	StaleBy  time.Duration // so long ago
-	MaxStale time.Duration // at most so long ago, whatever a replica nearby has
+	At       kv.Timestamp  // exactly at this timestamp
+	StaleBy  time.Duration // exactly this long ago
+	MaxStale time.Duration // at most this long ago
 }
 
-// Range is the keys [Start, End) in one order; an empty End is no upper bound.
+// Range selects the keys in [Start, End) and how to scan them. An empty End means no upper bound.
 type Range struct {
 	Start, End []byte
-	Limit      int // 0: no limit
+	Limit      int // 0 means no limit
 	Reverse    bool
 	KeysOnly   bool
 	Bound      Bound
 }
 
-// Lifetime is how long a key stays.
+// Lifetime specifies how long a key lives before it expires.
 type Lifetime struct{ TTL time.Duration }
 
 func (l Lifetime) option() client.WriteOption { return client.WithTTL(l.TTL) }
 
-// Exporter reads all that an import needs.
+// Exporter reads keys with the metadata needed to import them again.
 type Exporter interface {
-	// Export is a Scan that also says when keys expire. Of the range only Start, End and Bound count.
+	// Export is like Scan, but also returns expiry times. It uses only Start, End and Bound of r.
 	Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2[Lasting, error]
 }
 
-// ExportOptions change an export.
+// ExportOptions configures an export.
 type ExportOptions struct {
-	WithoutExpiry bool   // nobody is asked when keys expire
-	Alive         func() // called whenever something was read, though there may be no key yet
+	WithoutExpiry bool   // do not read expiry times
+	Alive         func() // called on progress, even before the first key
 }
 
-// Store is one keyspace of a cluster, and the cluster's administration.
+// Store provides access to one keyspace and to the administration of its cluster.
 type Store interface {
 	Data
 	Exporter
@@ -90,74 +90,76 @@ type Store interface {
 	Policy
 	Coordination
 	Historian
-	// In is the same cluster with another keyspace; it shares connections.
+	// In returns a Store for another keyspace that shares this Store's connections.
 	In(keyspace string) Store
 	Close() error
 }
 
-// Data is reading and writing in a keyspace. All of it is safe for concurrent use.
+// Data reads and writes keys in a keyspace. It is safe for concurrent use.
 type Data interface {
 	Get(ctx context.Context, key []byte, b Bound) (Pair, error)
 	Scan(ctx context.Context, r Range) iter.Seq2[Pair, error]
 	Count(ctx context.Context, r Range) (int64, error)
 	Put(ctx context.Context, key, value []byte) (Commit, error)
 	PutFor(ctx context.Context, key, value []byte, l Lifetime) (Commit, error)
-	// Delete removes all keys or none; there is at least one.
+	// Delete removes the keys atomically. At least one key is required.
 	Delete(ctx context.Context, keys ...[]byte) (Commit, error)
 	CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (Commit, error)
 	Add(ctx context.Context, key []byte, delta int64) (int64, Commit, error)
 }
 
-// Outcomes tells what became of writes whose answer was lost.
+// Outcomes looks up the outcome of writes whose response was lost.
 type Outcomes interface {
-	// Outcome asks how a write of this Store ended whose answer was lost. The answer is final.
+	// Outcome reports whether a write made through this Store committed. A committed or aborted
+	// outcome is final.
 	Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error)
-	// OutcomeOf is Outcome for the Token of an AmbiguousError, whoever's it was.
+	// OutcomeOf is like Outcome, but takes the Token of an AmbiguousError from any process.
 	OutcomeOf(ctx context.Context, token string) (kv.Outcome, error)
 }
 
-// Admin is looking at the cluster and changing it.
+// Admin inspects and administers the cluster.
 type Admin interface {
 	CreateKeyspace(ctx context.Context, q kv.CreateKeyspace) error
 	DropKeyspace(ctx context.Context, name string) error
 	SetKeyspace(ctx context.Context, q kv.SetKeyspace) error
-	// Topology is the map of one keyspace, or of all for the empty name.
+	// Topology returns the partition map of one keyspace, or of all keyspaces if the name is empty.
 	Topology(ctx context.Context, keyspace string) (*kv.Topology, error)
 	Status(ctx context.Context) (*kv.Status, error)
-	// Local is what the nodes know without a leader of the cluster's core.
+	// Local returns the nodes' own view of the cluster. It works when the core has no leader.
 	Local(ctx context.Context) (*Local, error)
-	// Slow is Local with the slow requests of each node.
+	// Slow is like Local, but includes each node's slow requests.
 	Slow(ctx context.Context) (*Local, error)
-	// NodeStatus is what one node knows of itself.
+	// NodeStatus returns a node's report about itself.
 	NodeStatus(ctx context.Context, n kv.NodeID) (*kv.NodeStatus, error)
 	Check(ctx context.Context, p kv.PartitionID) (*kv.CheckAnswer, error)
-	// Transactions is what a partition's leader knows of those over several partitions.
+	// Transactions returns the cross-partition transactions known to a partition's leader.
 	Transactions(ctx context.Context, p kv.PartitionID) (*kv.TransactionsAnswer, error)
-	// MoveLeader hands a partition's leadership over; to = 0: to any other voter.
+	// MoveLeader transfers a partition's leadership to the given node, or to any other voter if
+	// that is 0.
 	MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) error
 }
 
-// Local is what single nodes know of a cluster.
+// Local is the cluster's state as individual nodes report it.
 type Local = client.Local
 
-// NotFound is the error for a key that is not there.
+// NotFound returns the error for a missing key.
 func NotFound(key []byte) error {
 	return &kv.Error{Kind: kv.NotFound, Message: "key not found", Key: key}
 }
 
-// IsMissingKey tells a key that is not there from a keyspace that is not there.
+// IsMissingKey reports whether err means a missing key, as opposed to a missing keyspace.
 func IsMissingKey(err error) bool {
 	var e *kv.Error
 	return errors.As(err, &e) && e.Kind == kv.NotFound && e.Key != nil
 }
 
-// AmbiguousError is a write of which it is not known whether it happened.
+// AmbiguousError reports a write that may or may not have been applied.
 type AmbiguousError struct {
-	Cause *kv.Error // of Kind Ambiguous, with the ID of the write
-	Token string    // for OutcomeOf, in any process
+	Cause *kv.Error // has the Kind Ambiguous and the write's ID
+	Token string    // can be passed to OutcomeOf in any process
 }
 
 func (e *AmbiguousError) Error() string { return e.Cause.Error() }
 
-// Unwrap gives the cause.
+// Unwrap returns the underlying error.
 func (e *AmbiguousError) Unwrap() error { return e.Cause }

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// TimeChecker is a Store that knows whether reads by time are exact.
+// TimeChecker is implemented by Stores that can check whether reads by wall-clock time are
+// accurate.
 type TimeChecker interface {
-	// CheckTime returns an error unless the timestamps of a period were close to the time of day.
+	// CheckTime returns an error unless the timestamps in the period were close to wall-clock time.
 	CheckTime(ctx context.Context, from, to time.Time) error
 }
 

@@ -7,30 +7,31 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// Request is one copy of one request to one node, or one participant of a commit, and what became of it.
+// Request describes one attempt of a request to one node, or one participant of a commit, and its
+// result.
 type Request = client.RPCInfo
 
-// The roles of a Request.
+// These are the roles of a Request.
 const (
 	RoleReader      = client.RoleReader
 	RoleAnchor      = client.RoleAnchor
 	RoleParticipant = client.RoleParticipant
 )
 
-// Trace collects requests, in the order of their ends.
+// Trace collects requests in order of completion.
 type Trace struct {
 	mu   sync.Mutex
 	list []Request
 }
 
-// Add notes a request.
+// Add records a request.
 func (t *Trace) Add(r Request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.list = append(t.list, r)
 }
 
-// Requests is what was noted so far.
+// Requests returns the requests recorded so far.
 func (t *Trace) Requests() []Request {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -39,18 +40,19 @@ func (t *Trace) Requests() []Request {
 
 type traceKey struct{}
 
-// WithTrace is a context whose requests are noted, if the Store was opened with Options.Traced.
+// WithTrace returns a context whose requests are recorded in t, if the Store was opened with
+// Options.Traced.
 func WithTrace(ctx context.Context, t *Trace) context.Context {
 	return context.WithValue(ctx, traceKey{}, t)
 }
 
-// TraceOf is the Trace of a context; nil if it has none.
+// TraceOf returns the Trace of ctx, or nil if it has none.
 func TraceOf(ctx context.Context) *Trace {
 	t, _ := ctx.Value(traceKey{}).(*Trace)
 	return t
 }
 
-// hooks note what is sent under a context of WithTrace.
+// hooks returns client hooks that record the requests sent with a context from WithTrace.
 func hooks() client.Hooks {
 	return client.Hooks{
 		RPC: func(ctx context.Context, i client.RPCInfo) {

@@ -8,26 +8,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Transactions begins what reads and writes many keys at one time.
+// Transactions opens transactions and snapshots.
 type Transactions interface {
-	// Begin makes a transaction. It asks nobody: its first read or its commit does.
+	// Begin creates a transaction. No request is sent until its first read or its commit.
 	Begin(ctx context.Context) (Tx, error)
-	// Snapshot makes a view of one state.
+	// Snapshot returns a read-only view at the timestamp that b selects.
 	Snapshot(ctx context.Context, b Bound) (Snapshot, error)
 }
 
-// Reader reads one state of one keyspace. A Range with a Bound is refused.
+// Reader reads one keyspace at a fixed timestamp. It rejects a Range that has a Bound.
 type Reader interface {
 	Get(ctx context.Context, key []byte) (Pair, error)
 	Scan(ctx context.Context, r Range) iter.Seq2[Pair, error]
 }
 
-// Tx is one attempt of a transaction, looking at one keyspace. Writes are kept until the commit,
-// which fails if anything that was read has changed; what cannot be written is the error of the
-// commit. Commit and Rollback end the attempt for all keyspaces.
+// Tx is one attempt of a transaction, bound to one keyspace. Writes are buffered until the commit,
+// which fails if any data that was read has changed. Invalid writes are also reported by the
+// commit. Commit and Rollback end the attempt in all keyspaces.
 type Tx interface {
 	Reader
-	// In is the same attempt looking at another keyspace.
+	// In returns the same attempt bound to another keyspace.
 	In(keyspace string) Tx
 	ID() kv.TxID
 	Put(key, value []byte)
@@ -36,14 +36,14 @@ type Tx interface {
 	Add(key []byte, delta int64)
 	Commit(ctx context.Context) (Commit, error)
 	Rollback(ctx context.Context) error
-	// Again is the transaction's next attempt. It ends this one without effect, unless it has ended.
+	// Again returns the transaction's next attempt. It rolls this attempt back if it is still open.
 	Again(ctx context.Context) (Tx, error)
 }
 
-// Snapshot is one state of the cluster, looking at one keyspace.
+// Snapshot is a read-only view of the cluster at one timestamp, bound to one keyspace.
 type Snapshot interface {
 	Reader
-	// In is the same state looking at another keyspace.
+	// In returns the same snapshot bound to another keyspace.
 	In(keyspace string) Snapshot
 	Timestamp() kv.Timestamp
 	Close() error

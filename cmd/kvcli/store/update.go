@@ -8,27 +8,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Updater runs whole transactions, for those that put load on a cluster.
+// Updater runs complete transactions, as benchmarks need.
 type Updater interface {
-	// Update runs fn in a transaction and commits it; if another one has overtaken it, again,
-	// until ctx ends. An error of fn is returned as it is.
+	// Update runs fn in a transaction and commits it, retrying on conflicts until ctx is done. It
+	// returns an error from fn unchanged.
 	Update(ctx context.Context, fn func(ctx context.Context, a Attempt) error) (Effort, error)
-	// View reads keys at one timestamp: a Pair for each, with Version 0 where there is none.
+	// View reads keys at one timestamp. It returns one Pair per key, with Version 0 for a missing
+	// key.
 	View(ctx context.Context, keys [][]byte, b Bound) (kv.Timestamp, []Pair, error)
 }
 
-// Attempt is one attempt of a transaction of Update. Writes are kept until the commit.
+// Attempt is one attempt of a transaction run by Update. Writes are buffered until the commit.
 type Attempt interface {
-	// GetMany reads keys as View does, and sees what the attempt has put.
+	// GetMany reads keys like View, and sees the attempt's own writes.
 	GetMany(ctx context.Context, keys ...[]byte) ([]Pair, error)
 	Put(key, value []byte)
 }
 
-// Effort is what a transaction of Update took.
+// Effort counts the attempts of a transaction run by Update.
 type Effort struct {
 	Attempts int
-	Aborted  int // attempts that another transaction overtook
-	// Undone: Update has failed, and the last attempt was overtaken as well: nothing has changed.
+	Aborted  int // attempts aborted by a conflict
+	// Undone reports that Update failed because the last attempt also conflicted, so nothing was
+	// written.
 	Undone bool
 }
 
@@ -79,7 +81,7 @@ func (c *Client) View(ctx context.Context, keys [][]byte, b Bound) (at kv.Timest
 		return err
 	}, b.snapshotOptions()...)
 	if err == nil {
-		at = s.Timestamp() // before the end it might cost a request
+		at = s.Timestamp() // any earlier, this might cost a request
 	}
 	return at, found, translate(nil, err)
 }

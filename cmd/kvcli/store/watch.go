@@ -8,28 +8,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Watcher tells what changes in a keyspace.
+// Watcher streams the changes in a keyspace.
 type Watcher interface {
-	// Watch tells of changes in a range, for as long as ctx lasts. Of the range only the keys count.
+	// Watch yields the changes in a range until ctx is done. It uses only Start and End of r.
 	Watch(ctx context.Context, r Range, o WatchOptions) iter.Seq2[Event, error]
 }
 
-// WatchOptions say where a watch begins: now, unless one of the first three is set.
+// WatchOptions configures a watch. The watch starts now, unless Resume, After or Initial is set.
 type WatchOptions struct {
-	Resume  string       // the Resume of another watch's event
-	After   kv.Timestamp // with what came after it
-	Initial bool         // with what is there
-	Prev    bool         // with what was there before each change
-	OnWait  func(error)  // hears why nothing comes while a partition does not answer; nil: nobody does
+	Resume  string       // resume token from an earlier watch
+	After   kv.Timestamp // start after this timestamp
+	Initial bool         // start with the existing keys
+	Prev    bool         // include the previous value of each change
+	OnWait  func(error)  // called while an unresponsive partition stalls the watch; may be nil
 }
 
-// Event is something that a watch tells.
+// Event is one event of a watch.
 type Event struct {
 	Kind   client.EventKind
 	Pair   Pair
 	Prev   *Pair
 	ID     kv.TxID
-	Resume string // "": the transaction has more
+	Resume string // empty if the transaction has more events
 }
 
 // Watch implements Watcher.

@@ -1,12 +1,14 @@
-// Package terminal is the line editor of the prompt.
+// Package terminal implements the prompt's line editor.
 //
 //	keyboard ──► paste filter ──► liner ──► a line
-//	                  └─► further pasted lines: each is offered, and waits for Enter
+//	                  └─► further pasted lines, offered one at a time until Enter
 //
 // Invariants:
-//   - No line end that was pasted runs a line, if the terminal marks what is pasted (bracketed paste).
-//   - The keyboard is read only while a line is typed: programs that a command runs have it for themselves.
-//   - The history is added to line by line, so that prompts which run at the same time keep each other's.
+//   - A pasted line end never runs a command, provided that the terminal supports bracketed paste.
+//   - The keyboard is read only while a line is being edited, so programs run by a command get all
+//     input.
+//   - The history file is appended to line by line, so concurrent prompts do not overwrite each
+//     other's history.
 package terminal
 
 import (
@@ -23,12 +25,13 @@ import (
 // Editor implements shell.Terminal on standard input and output.
 type Editor struct {
 	state    *liner.State
-	keyboard *keyboard // nil: the terminal is too simple for editing, and liner reads whole lines
+	keyboard *keyboard // nil if the terminal does not support editing
 	history  history
-	lost     error // why a line could not be kept
+	lost     error // first error from saving the history
 }
 
-// Open takes over the terminal until Close. The history is kept in a file, unless its path is "".
+// Open takes over the terminal until Close. It saves the history in historyPath, unless that is
+// empty.
 func Open(historyPath string, complete func(line string, pos int) (head string, list []string, tail string)) (*Editor, error) {
 	e := &Editor{history: history(historyPath)}
 	stdin := os.Stdin
@@ -37,7 +40,7 @@ func Open(historyPath string, complete func(line string, pos int) (head string, 
 		if e.keyboard, err = newKeyboard(stdin); err != nil {
 			return nil, err
 		}
-		os.Stdin = e.keyboard.typed // liner takes no other reader; it sets modes by the number of the descriptor
+		os.Stdin = e.keyboard.typed // liner reads only os.Stdin, and sets modes by descriptor number
 		fmt.Print(markPastes)
 	}
 	e.state = liner.NewLiner()
@@ -45,7 +48,7 @@ func Open(historyPath string, complete func(line string, pos int) (head string, 
 	e.state.SetCtrlCAborts(true)
 	e.state.SetTabCompletionStyle(liner.TabPrints)
 	e.state.SetWordCompleter(complete)
-	lines, _ := e.history.load() // a history that cannot be read is as good as none
+	lines, _ := e.history.load() // treat an unreadable history as empty
 	for _, line := range lines {
 		e.state.AppendHistory(line)
 	}
@@ -78,7 +81,7 @@ func (e *Editor) Remember(line string) {
 	e.lost = cmp.Or(e.lost, e.history.add(line))
 }
 
-// Close gives the terminal back. It fails if the history could not be kept.
+// Close restores the terminal. It returns an error if the history could not be saved.
 func (e *Editor) Close() error {
 	if e.keyboard != nil {
 		fmt.Print(markNoPastes)

@@ -11,10 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// history is the path of a file with one command a line; "": none is kept.
+// history is the path of a file with one command per line. An empty path disables saving.
 type history string
 
-// locked has the file for itself while do runs. It is for its owner only: values may be in it.
+// locked calls do with the file exclusively locked. Only its owner can read the file, because
+// commands may contain values.
 func (h history) locked(do func(*os.File) error) error {
 	if h == "" {
 		return nil
@@ -26,7 +27,7 @@ func (h history) locked(do func(*os.File) error) error {
 	if err != nil {
 		return err
 	}
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX) // where there are no locks, only a line beside a shortening can be lost
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX) // without a lock, only a line added during truncation can be lost
 	return errors.Join(do(f), f.Close())
 }
 
@@ -37,7 +38,8 @@ func (h history) add(line string) error {
 	})
 }
 
-// load reads the newest lines, and shortens a file that has twice as many as the editor keeps.
+// load returns the newest lines. It truncates the file once it has twice as many lines as the
+// editor keeps.
 func (h history) load() (lines []string, err error) {
 	err = h.locked(func(f *os.File) error {
 		text, err := io.ReadAll(f)
@@ -54,8 +56,9 @@ func (h history) load() (lines []string, err error) {
 	return lines, err
 }
 
-// HistoryPath is where the history is kept: KVCLI_HISTORY (empty: nowhere), or below the
-// directory for state; "" if there is no such place.
+// HistoryPath returns the path of the history file, which is $KVCLI_HISTORY if set and otherwise in
+// the user's state directory. It returns "" if that variable is empty or there is no state
+// directory.
 func HistoryPath(lookup func(string) (string, bool)) string {
 	if path, ok := lookup("KVCLI_HISTORY"); ok {
 		return path

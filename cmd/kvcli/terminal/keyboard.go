@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keyboard brings what is typed to the line editor, through the filter.
+// keyboard forwards terminal input through the paste filter to the line editor.
 type keyboard struct {
 	in          *os.File
-	typed, feed *os.File // a pipe to the editor
-	woken, wake *os.File // a pipe that ends the wait for a key
+	typed, feed *os.File // pipe to the editor
+	woken, wake *os.File // pipe that interrupts the wait for input
 	filter      pasteFilter
-	unfed       []byte // for which the pipe had no room
+	unfed       []byte // input that did not fit in the pipe
 }
 
 func newKeyboard(in *os.File) (_ *keyboard, err error) {
@@ -31,11 +31,12 @@ func newKeyboard(in *os.File) (_ *keyboard, err error) {
 
 func (k *keyboard) close() {
 	for _, f := range []*os.File{k.typed, k.feed, k.woken, k.wake} {
-		_ = f.Close() // a pipe has nothing to lose
+		_ = f.Close() // closing a pipe loses no data
 	}
 }
 
-// listen passes keys on while edit runs. Its own pipes fail only once they are closed, which the editor reports as the end.
+// listen forwards input while edit runs. It ignores errors from its pipes, which fail only after
+// they are closed, and the editor reports that as the end of input.
 func (k *keyboard) listen(edit func()) {
 	_ = k.feed.SetWriteDeadline(time.Time{})
 	var passing sync.WaitGroup
@@ -63,7 +64,8 @@ func (k *keyboard) pass() {
 	}
 }
 
-// await waits for a key; false: it was woken. poll would not do, since macOS has none for terminals.
+// await blocks until input is available, and returns false if it was woken instead. It uses select
+// because poll does not support terminals on macOS.
 func (k *keyboard) await() bool {
 	in, woken := int(k.in.Fd()), int(k.woken.Fd())
 	for {
@@ -71,7 +73,7 @@ func (k *keyboard) await() bool {
 		ready.Set(in)
 		ready.Set(woken)
 		if _, err := unix.Select(max(in, woken)+1, &ready, nil, nil, nil); err != unix.EINTR {
-			return err != nil || !ready.IsSet(woken) // a read tells what is wrong
+			return err != nil || !ready.IsSet(woken) // on error, let the read report the cause
 		}
 	}
 }

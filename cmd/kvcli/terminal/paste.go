@@ -8,20 +8,21 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 )
 
-// Bracketed paste, as xterm has it.
+// These are xterm's escape sequences for bracketed paste.
 const (
 	markPastes, markNoPastes = "\x1b[?2004h", "\x1b[?2004l"
 	pasteBegins, pasteEnds   = "\x1b[200~", "\x1b[201~"
 )
 
-// pasteFilter lets the first line of what is pasted through without its end, and keeps the others.
+// pasteFilter passes the first pasted line through without its line end, and queues the other
+// lines.
 type pasteFilter struct {
 	pasting bool
-	held    []byte   // what has been pasted so far, or what may become a mark
-	waiting []string // pasted lines
+	held    []byte   // text pasted so far, or a partial paste marker
+	waiting []string // queued pasted lines
 }
 
-// take returns the keys for the editor.
+// take filters input and returns the bytes to pass to the editor.
 func (f *pasteFilter) take(in []byte) (keys []byte) {
 	for _, b := range in {
 		f.held = append(f.held, b)
@@ -39,7 +40,7 @@ func (f *pasteFilter) take(in []byte) (keys []byte) {
 			f.pasting, f.held = true, nil
 		}
 	}
-	if !f.pasting && len(in) == 1 && len(f.held) == 1 { // the key Escape
+	if !f.pasting && len(in) == 1 && len(f.held) == 1 { // the Escape key
 		keys, f.held = append(keys, f.held...), nil
 	}
 	return keys
@@ -56,7 +57,7 @@ func (f *pasteFilter) pasted(text string) (first string) {
 	return first
 }
 
-// next takes a pasted line; "" if none waits.
+// next removes and returns the next queued line, or "" if there is none.
 func (f *pasteFilter) next() (line string) {
 	if len(f.waiting) > 0 {
 		line, f.waiting = f.waiting[0], f.waiting[1:]
@@ -64,7 +65,8 @@ func (f *pasteFilter) next() (line string) {
 	return line
 }
 
-// typeable replaces what the editor would take for a key: a tab outside of quotes by a space, all else by its escape.
+// typeable replaces characters that the editor would interpret as keystrokes. An unquoted tab
+// becomes a space, and other control characters become escapes.
 func typeable(line string) string {
 	var b strings.Builder
 	quoted, escaped := false, false

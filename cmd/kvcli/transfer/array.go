@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// Objects is JSONOptions.Objects with the default options.
+// Objects calls JSONOptions.Objects with the default options.
 func Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return JSONOptions{}.Objects(in, prefix)
 }
 
-// Objects is pairs as Lines has them, however they are spread over lines: in arrays, one after the
-// other, or in the field "kvs" of a response of etcd.
+// Objects returns the same kind of pairs as Lines, but ignores line breaks. The objects may be in
+// arrays, follow one another, or be in the "kvs" field of an etcd response.
 func (o JSONOptions) Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		s := objectSplitter{in: in, line: 1}
@@ -25,20 +25,22 @@ func (o JSONOptions) Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, er
 	}
 }
 
-// objectSplitter finds where objects of JSON begin and end. A json.Decoder would know no lines, and hold an object of any length.
+// objectSplitter splits input into JSON objects. Unlike json.Decoder, it tracks line numbers and
+// limits the size of an object.
 type objectSplitter struct {
 	in      *bufio.Reader
 	line    int
 	inArray bool
 	object  []byte
-	// response is the part of a response of etcd before its keys, while these are being read. The
-	// keys are returned one by one, and then the response with an empty field in their place.
+	// response holds the part of an etcd response that precedes its keys, while the keys are being
+	// read. The keys are returned one by one, followed by the response with an empty field in their
+	// place.
 	response []byte
 }
 
 var errCutOff = errors.New("the file ends within an array or an object: it is not complete")
 
-// next returns an object, which is valid until the next call, and the line in which it begins.
+// next returns the next object and its first line number. The object is valid until the next call.
 func (s *objectSplitter) next() (object []byte, line int, err error) {
 	for complete := false; !complete && err == nil; {
 		err = s.seek()
@@ -49,8 +51,8 @@ func (s *objectSplitter) next() (object []byte, line int, err error) {
 	return s.object, line, err
 }
 
-// seek reads up to and with the brace that opens an object, or the bracket after which a response
-// of etcd continues. It leaves the start of that object in s.object.
+// seek reads through the brace that opens the next object, or through the bracket that ends the
+// keys of an etcd response. It leaves the start of that object in s.object.
 func (s *objectSplitter) seek() error {
 	s.object = append(s.object[:0], '{')
 	for {
@@ -71,7 +73,7 @@ func (s *objectSplitter) seek() error {
 	}
 }
 
-// read reads the rest of an object. It stops early where the keys in a response of etcd begin.
+// read reads the rest of an object. It stops early at the start of the keys in an etcd response.
 func (s *objectSplitter) read() (complete bool, err error) {
 	inString, escaped := false, false
 	for depth := 1; depth > 0; {
@@ -103,11 +105,12 @@ func (s *objectSplitter) read() (complete bool, err error) {
 
 var beforeKeys = regexp.MustCompile(`"kvs"\s*:\s*$`)
 
-// responseHeadMax is far more than the header of a response takes. It keeps enterResponse from
-// reading a long object again for each of its arrays.
+// responseHeadMax is far larger than the header of an etcd response. It keeps enterResponse from
+// rescanning a long object for each of its arrays.
 const responseHeadMax = 1024
 
-// enterResponse reports whether the array that has just been opened holds the keys of a response.
+// enterResponse reports whether the array that was just opened holds the keys of an etcd response,
+// and if so saves the response's head.
 func (s *objectSplitter) enterResponse() bool {
 	if len(s.object) > responseHeadMax || !beforeKeys.Match(s.object) {
 		return false

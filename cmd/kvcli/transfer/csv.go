@@ -13,20 +13,20 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/sheet"
 )
 
-// What cells may hold.
+// These are the notations that CSV cells can use.
 const (
-	CellsText  = "text"  // the bytes themselves
-	CellsWords = "words" // words of package literal, as -o csv prints them
+	CellsText  = "text"  // the literal bytes
+	CellsWords = "words" // words of package literal, as printed by -o csv
 )
 
-// CSVOptions say how CSV is read.
+// CSVOptions configures how CSV is read.
 type CSVOptions struct {
 	sheet.Options
-	Cells string            // "": text, but what looks like words is refused
-	Note  func(note string) // is told what was assumed; may be nil
+	Cells string            // empty means text, but rejects cells that look like words
+	Note  func(note string) // called for each assumption; may be nil
 }
 
-// CSV is the rows of a table.
+// CSV returns the rows of a table as items.
 func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		t, err := sheet.Open(in, o.Options)
@@ -59,8 +59,8 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 	switch {
 	case p.Header:
 		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d is the header once more", p.Line)}, nil
-	case len(p.Key) == 0: // also behind a prefix
-		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil
+	case len(p.Key) == 0:
+		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil // even if there is a prefix
 	case o.Cells == CellsWords:
 		if p.Key, err = literal.Parse(string(p.Key)); err == nil {
 			p.Value, err = literal.Parse(string(p.Value))
@@ -80,7 +80,8 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 	return pairItem(prefix, p.Key, p.Value, expires), nil
 }
 
-// isEncoded reports whether a cell is how other bytes are printed.
+// isEncoded reports whether a cell is the quoted or hexadecimal form that kvcli would print for
+// other bytes.
 func isEncoded(cell []byte) bool {
 	b, err := literal.Parse(string(cell))
 	return err == nil && len(b) != len(cell) && literal.Format(b) == string(cell)

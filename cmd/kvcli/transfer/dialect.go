@@ -8,23 +8,24 @@ import (
 	"time"
 )
 
-// The dialects of JSON. They use the same field names, but differ in what is base64.
+// The JSON dialects use the same field names, but differ in which fields are base64.
 const (
 	DialectPlain  = "plain"  // keys and values are text, or {"b64": ...}
 	DialectConsul = "consul" // consul kv export: values are base64
 	DialectEtcd   = "etcd"   // etcdctl get -w json: keys and values are base64
 )
 
-// JSONOptions say how JSON is read.
+// JSONOptions configures how JSON is read.
 type JSONOptions struct {
-	Dialect string            // empty: each object is recognized by its fields
-	Note    func(note string) // is told once of each assumption and each loss; may be nil
+	Dialect string            // if empty, detected from each object's fields
+	Note    func(note string) // called once per assumption or loss of data; may be nil
 }
 
-// fields is an object of JSON. Names are compared exactly: a struct would take "Value" for "value".
+// fields is a JSON object. It is a map so that names match exactly; a struct would accept "Value"
+// for "value".
 type fields map[string]json.RawMessage
 
-// dialect recognizes an object by the fields that Consul and etcd always write.
+// dialect detects an object's dialect from the fields that Consul and etcd always write.
 func (f fields) dialect() string {
 	isNumber := func(name string) bool { return json.Unmarshal(f[name], new(json.Number)) == nil }
 	switch {
@@ -43,7 +44,7 @@ func (f fields) dialect() string {
 	return DialectConsul
 }
 
-// isEtcdResponse reports whether an object is the one in which etcdctl wraps its keys.
+// isEtcdResponse reports whether f is the response object in which etcdctl wraps its keys.
 func (f fields) isEtcdResponse() bool {
 	var header fields
 	return f["key"] == nil && json.Unmarshal(f["header"], &header) == nil && header["revision"] != nil
@@ -58,7 +59,7 @@ func (f fields) isSet(name string) bool {
 	return true
 }
 
-// base64 decodes a field. A missing one is empty, because etcd omits empty values.
+// base64 decodes a base64 field. A missing field is empty, because etcd omits empty values.
 func (f fields) base64(name string) ([]byte, error) {
 	var text string
 	if f[name] != nil && json.Unmarshal(f[name], &text) != nil {
@@ -71,17 +72,18 @@ func (f fields) base64(name string) ([]byte, error) {
 	return b, nil
 }
 
-// decoder turns the objects of one file into items.
+// decoder converts the objects of one file into items.
 type decoder struct {
 	JSONOptions
 	prefix  []byte
 	noted   map[string]bool
-	decoded bool   // an object has been read as base64
-	valued  bool   // an object of etcd has had a value
-	held    []Item // from etcd, while none has had a value
+	decoded bool   // some object was decoded from base64
+	valued  bool   // some etcd object had a value
+	held    []Item // etcd items held back until one has a value
 }
 
-// heldMax bounds decoder.held, and is the number of empty values that is taken for --keys-only.
+// heldMax limits decoder.held. This many missing values are taken to mean an export with
+// --keys-only.
 const heldMax = 1000
 
 var errKeysOnly = errors.New("the keys from etcd have no values, as after etcdctl get --keys-only: give --dialect etcd to store empty values")
@@ -96,7 +98,7 @@ func (d *decoder) note(text string) {
 	}
 }
 
-// decode returns the items that are ready after one more object.
+// decode processes one object and returns the items that are ready.
 func (d *decoder) decode(text []byte) ([]Item, error) {
 	var f fields
 	if err := checkText(text); err != nil {
@@ -105,7 +107,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	if err := json.Unmarshal(text, &f); err != nil {
 		return nil, errNoPair(err)
 	}
-	if f.isEtcdResponse() && f["kvs"] == nil { // it has no keys, or they have been read
+	if f.isEtcdResponse() && f["kvs"] == nil { // it has no keys, or they were already read
 		if f.isSet("more") {
 			d.note("etcd had more keys than this file: it was written with --limit")
 		}
@@ -120,7 +122,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 		if err == nil || d.Dialect != "" || d.decoded {
 			return items, err
 		}
-		d.Dialect = DialectPlain // the file only has the same field names
+		d.Dialect = DialectPlain // the field names match by coincidence
 		d.note(fmt.Sprintf("the fields are those of %s, but the content is not base64: it is read as it is", dialect))
 	}
 	item, err := f.plainItem(d.prefix)

@@ -1,20 +1,22 @@
-// Package transfer moves many keys at once: a directory tree, JSON or CSV into a
-// keyspace and out of it, and a comparison of a tree with what is stored.
+// Package transfer imports and exports keys in bulk, as a directory tree, JSON or CSV, and verifies
+// stored keys against such a source.
 //
-//	walk / lines ──► items ──► workers ──► Put, again until it is known to be done
+//	walk / lines ──► items ──► workers ──► Put, retried until it is known to have succeeded
 //	                  │ at most BytesInFlight held       └──► Get and compare (Verify)
-//	                  └ skipped: too long, no regular file
+//	                  └ skipped: too long, or not a regular file
 //
-// In a tree, a key is the path of a file relative to the root with slashes, and the value
-// is the bytes of the file.
+// In a tree, a key is a file's slash-separated path relative to the root, and the value is the
+// file's contents.
 //
 // Invariants:
-//   - Memory is bounded by Options.BytesInFlight and one value for each worker.
-//   - Of several items with the same key the last one wins: one is begun when the one before it is known to have ended.
-//   - A write whose answer was lost is asked for by its id before it is sent again. Without
-//     an answer to that, it is not sent again: a newer write by someone else is never overwritten.
-//   - Nothing is left out silently: what is skipped is counted and named.
-//   - Verify names the first difference in the order of the source, whatever the workers do.
+//   - Memory use is limited to Options.BytesInFlight plus one value per worker.
+//   - If several items have the same key, the last one wins. An item starts only after the previous
+//     item with that key is known to have finished.
+//   - If the response to a write is lost, its outcome is queried by ID before it is resent. It is
+//     not resent while the outcome is unknown, so it never overwrites another client's newer write.
+//   - Every skipped item is counted and reported.
+//   - Verify reports the first difference in source order, regardless of how the workers are
+//     scheduled.
 //
-// The package prints nothing and deletes nothing.
+// The package prints no messages and deletes nothing.
 package transfer

@@ -20,10 +20,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// expiresField says when a key expires. Its name is kvd's own: lines that others have made may have any fields.
+// expiresField is the field that holds a key's expiry time. Its kvd prefix avoids collisions with
+// fields in files from other programs.
 const expiresField = "kvd_expires"
 
-// ExportLines writes pairs as lines of JSON that Lines can read.
+// ExportLines writes pairs as JSON lines that Lines can read.
 func ExportLines(w io.Writer, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
 	return exportList(output.NewList(w, output.JSONLines), pairs, func(p store.Lasting) output.Record {
 		if p.Expires.IsZero() {
@@ -54,9 +55,9 @@ func exportList(list *output.List, pairs iter.Seq2[store.Lasting, error], record
 	return s, err
 }
 
-// ExportTree writes pairs as files below a directory, each at the path that its key names.
-// A key that is no plain relative path is an error. Existing files are overwritten.
-// The files are durable when it returns without an error.
+// ExportTree writes each pair to a file under root, using the key as the path. It overwrites
+// existing files, and fails if a key is not a clean relative path. The files are durable when it
+// returns without an error.
 func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
 	s, err := export(pairs, func(p store.Lasting) error {
 		name := string(p.Key)
@@ -83,7 +84,8 @@ func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, er
 	return s, err
 }
 
-// isPlainPath reports whether a key names a file below a root, and no other key the same.
+// isPlainPath reports whether name is a clean path below the root, so that no two keys map to the
+// same file.
 func isPlainPath(name string) bool {
 	return utf8.ValidString(name) && path.Clean(name) == name && name != "." && !strings.ContainsRune(name, 0) &&
 		filepath.IsLocal(filepath.FromSlash(name))

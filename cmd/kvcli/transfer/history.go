@@ -15,22 +15,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// History is a file of etcd's store that was read to its end, and found to be one that a keyspace can take.
+// History is an etcd snapshot file that has been read completely and found to be importable.
 type History struct {
 	Newest  kv.Revision
 	Changes int64
-	Leases  []kv.LeaseState // with their keys
-	// End, if set, may change the last page right before it is sent. Newest follows that page.
+	Leases  []kv.LeaseState // including their keys
+	// End, if set, may modify the last page just before it is sent. Newest is then updated from
+	// that page.
 	End func(ctx context.Context, last *kv.Import) error
 
 	file *etcdfile.File
 }
 
-// refusedNamesMax is how many keys are named that are beyond a limit.
+// refusedNamesMax is the maximum number of oversized keys that an error lists.
 const refusedNamesMax = 10
 
-// ReadHistory reads all of a file once, before anything is written. In memory it keeps the names of the keys that have a lease. Options are those
-// of ImportHistory.
+// ReadHistory reads and validates the whole file before anything is written. It keeps the keys that
+// have a lease in memory. The options are the same as for ImportHistory.
 func ReadHistory(ctx context.Context, f *etcdfile.File, o Options) (*History, error) {
 	h := &History{Newest: max(f.Compacted, 1), file: f}
 	r := newRunner(o)
@@ -65,7 +66,8 @@ func ReadHistory(ctx context.Context, f *etcdfile.File, o Options) (*History, er
 	return h, h.readLeases(leased)
 }
 
-// readLeases gives the leases the keys that have them. As in etcd, a key may have one that is gone.
+// readLeases reads the leases and attaches their keys. As in etcd, a key may refer to a lease that
+// no longer exists.
 func (h *History) readLeases(leased map[string]kv.LeaseID) error {
 	keys := map[kv.LeaseID][]kv.Key{}
 	for k, l := range leased {
@@ -82,7 +84,7 @@ func (h *History) readLeases(leased map[string]kv.LeaseID) error {
 	return nil
 }
 
-// refusals are keys beyond kvd's limits.
+// refusals collects the keys that exceed kvd's limits.
 type refusals struct {
 	last  string
 	count int
@@ -122,13 +124,14 @@ func (r *refusals) error() error {
 	return kv.Errorf(kv.Limit, "nothing was written, since kvd cannot take some keys: %s. Delete them in etcd, compact it, and save another snapshot", text)
 }
 
-// A page is sent when it has so much. What belongs to one revision is parted only if no commit can take it: that many deletions.
+// A page is sent when it reaches either limit. A revision is split across pages only if it does not
+// fit in one commit, which happens with very large deletions.
 const (
 	pageBytes = 4 << 20
 	pageKeys  = 10_000
 )
 
-// ImportHistory writes a history into a revisioned keyspace in which nothing was ever written.
+// ImportHistory writes a history into a revisioned keyspace that has never been written to.
 func ImportHistory(ctx context.Context, s store.Historian, h *History, o Options) (Summary, error) {
 	r := newRunner(o)
 	stop := r.reportProgress()
@@ -183,13 +186,13 @@ func (r *runner) importHistory(ctx context.Context, s store.Historian, h *Histor
 	return r.end(ctx, s, last)
 }
 
-// historyPage is a page as it fills.
+// historyPage is an import page under construction.
 type historyPage struct {
 	kv.Import
 	bytes, keys int
 }
 
-// full reports whether the page goes before this change.
+// full reports whether the page must be sent before c is added.
 func (p *historyPage) full(c *kv.Change) bool {
 	n := len(p.Changes)
 	switch {
@@ -209,7 +212,8 @@ func (p *historyPage) add(c *kv.Change) {
 	p.bytes += len(both)
 }
 
-// send sends a page until it is known to be written, and begins the next one. To write it twice changes nothing.
+// send sends a page, retrying until it is known to be written, and resets p. Writing a page twice
+// is harmless.
 func (r *runner) send(ctx context.Context, s store.Historian, p *historyPage) error {
 	for retry := (retries{until: time.Now().Add(r.options.RetryFor)}); ; {
 		err := r.attempt(ctx, func(ctx context.Context) error { return s.ImportHistory(ctx, &p.Import) })
@@ -225,7 +229,8 @@ func (r *runner) send(ctx context.Context, s store.Historian, p *historyPage) er
 	return nil
 }
 
-// end sends the last page, which must not be written twice: the keyspace is in use from then on. If the answer is lost, the keyspace tells.
+// end sends the last page. That page makes the keyspace available, so it must not be written twice.
+// Before a retry, end checks the keyspace's state to see whether the page arrived.
 func (r *runner) end(ctx context.Context, s store.Historian, last *kv.Import) error {
 	for retry := (retries{until: time.Now().Add(r.options.RetryFor)}); ; {
 		err := r.attempt(ctx, func(ctx context.Context) error {

@@ -5,18 +5,20 @@ import (
 	"time"
 )
 
-// Options say how keys are moved. The zero value of a field is its default.
+// Options configures a transfer. A zero field selects its default.
 type Options struct {
-	Workers       int           // operations at a time; default 32
-	BytesInFlight int64         // of values held in memory, besides one a worker; default 64 MiB
-	RetryFor      time.Duration // how long one key is tried; default 60 s
-	OpTimeout     time.Duration // of one attempt; default 10 s
-	Repeats       bool          // keys may come again: Import counts them, and Verify reads the whole source before a difference counts
-	Skipped       func(key []byte, why string)
-	Progress      func(Progress) // called twice a second; nil: never
+	Workers       int           // concurrent operations; default 32
+	BytesInFlight int64         // value bytes in memory, plus one value per worker; default 64 MiB
+	RetryFor      time.Duration // how long to retry one key; default 60 s
+	OpTimeout     time.Duration // timeout per attempt; default 10 s
+	// Repeats means that the source may repeat keys. Import then counts the repeats, and Verify
+	// reads the whole source before it reports a difference.
+	Repeats  bool
+	Skipped  func(key []byte, why string)
+	Progress func(Progress) // called twice a second; may be nil
 }
 
-// Limits of the options.
+// These are the limits and defaults of Options.
 const (
 	WorkersMax = 4096
 
@@ -47,33 +49,33 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Progress is how far a transfer has come.
+// Progress describes how far a transfer has advanced.
 type Progress struct {
 	Keys, Bytes int64
 	Elapsed     time.Duration
-	SinceLast   time.Duration // since the last success
+	SinceLast   time.Duration // time since the last success
 }
 
-// Summary is what a transfer has done; it is right also when the transfer failed.
+// Summary holds the totals of a transfer. It is accurate even if the transfer failed.
 type Summary struct {
-	Keys       int64 // written, or read and found equal
-	Bytes      int64 // of their values
+	Keys       int64 // keys written, or verified as equal
+	Bytes      int64 // total size of their values
 	Skipped    int64
-	Retries    int64 // further attempts
+	Retries    int64 // attempts after the first
 	Elapsed    time.Duration
-	LongestGap time.Duration // the longest time without a success, from the first attempt to the end
-	Replaced   Repeats       // of an import with Options.Repeats; Keys includes these rows
+	LongestGap time.Duration // longest time without a success
+	Replaced   Repeats       // set by Import with Options.Repeats; included in Keys
 }
 
 // meter counts successes and measures the gaps between them.
 type meter struct {
 	mu      sync.Mutex
 	began   time.Time
-	last    time.Time // of the last success; began before the first
+	last    time.Time // time of the last success, initially began
 	summary Summary
 }
 
-// start begins the measured time with the first attempt.
+// start starts the clock at the first attempt. Later calls do nothing.
 func (m *meter) start() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -110,8 +112,8 @@ func (m *meter) skip() {
 	m.mu.Unlock()
 }
 
-// finish closes the books. Where the transfer failed, the time from the last success on
-// is a gap too.
+// finish returns the summary. If the transfer failed, the time since the last success also counts
+// as a gap.
 func (m *meter) finish(failed bool) Summary {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -135,7 +137,8 @@ func (m *meter) progress() Progress {
 	return Progress{Keys: m.summary.Keys, Bytes: m.summary.Bytes, Elapsed: now.Sub(m.began), SinceLast: now.Sub(m.last)}
 }
 
-// budget bounds the items in memory, and their bytes. What is larger than all of it may go alone.
+// budget limits the number and total size of the items in memory. An item larger than the whole
+// budget is admitted when no other item is held.
 type budget struct {
 	mu       sync.Mutex
 	cond     *sync.Cond
@@ -151,7 +154,7 @@ func newBudget(bytesMax int64, itemsMax int) *budget {
 	return b
 }
 
-// take waits until there is room for an item of n bytes.
+// take blocks until the budget has capacity for an item of n bytes, and reserves it.
 func (b *budget) take(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

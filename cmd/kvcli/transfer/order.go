@@ -2,17 +2,18 @@ package transfer
 
 import "sync"
 
-// waitingMax is how many items may wait for others of the same key, besides those that workers have.
+// waitingMax is the maximum number of items queued behind other items with the same key.
 const waitingMax = 1024
 
-// order keeps items of one key apart, so that the last one wins: the first of them is with a worker, which
-// takes the others after it, in the order of the source.
+// order serializes items with the same key, so that the last one wins. The worker that has the
+// first item processes the others after it, in source order.
 type order struct {
 	mu   sync.Mutex
-	busy map[string][]job // what waits, by the keys that workers have
+	busy map[string][]job // queued jobs for each key in progress
 }
 
-// enter reports whether a job may go to a worker. If not, the worker that has its key takes it.
+// enter reports whether j can be handed to a worker. If not, it queues j for the worker that is
+// processing the same key.
 func (o *order) enter(j job) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -24,7 +25,8 @@ func (o *order) enter(j job) bool {
 	return !busy
 }
 
-// next is what a worker has to do after a job of this key; false: nothing, and the key is free.
+// next returns the next queued job for key. If there is none, it releases the key and returns
+// false.
 func (o *order) next(key []byte) (job, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

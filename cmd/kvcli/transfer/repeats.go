@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// repeatsTrackedMax bounds the memory of repeats to about 80 MB.
+// repeatsTrackedMax limits the memory used to detect repeated keys to about 80 MB.
 const repeatsTrackedMax = 3_500_000
 
-// Repeats describes the rows of an import that a later row with the same key has replaced.
+// Repeats describes the imported rows that were replaced by a later row with the same key.
 type Repeats struct {
 	Rows    int64
-	Example string // one of the keys
-	AtLeast bool   // there were too many different keys to remember all, so Rows may be too low
+	Example string // one of the repeated keys
+	AtLeast bool   // Rows may be too low, as not all keys could be tracked
 }
 
-// repeats remembers the written keys by a hash of 64 bits. With repeatsTrackedMax keys, the
-// probability of any collision is below one in a million.
+// repeats tracks the written keys by a 64-bit hash. With repeatsTrackedMax keys, the probability of
+// any collision is below one in a million.
 type repeats struct {
 	mu    sync.Mutex
 	seed  maphash.Seed

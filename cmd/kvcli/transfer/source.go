@@ -18,17 +18,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Item is one key on its way into the store.
+// Item is one key and value to import or verify.
 type Item struct {
 	Key     []byte
-	Bytes   int64                  // length of the value as far as it is known before Read
-	Read    func() ([]byte, error) // its value; may be called once
-	Expires time.Time              // zero: never
-	// Skip says why the item is left out; "" for one that is not.
+	Bytes   int64                  // expected length of the value
+	Read    func() ([]byte, error) // returns the value; call at most once
+	Expires time.Time              // zero means never
+	// Skip is the reason for skipping the item, or "" to process it.
 	Skip string
 }
 
-// Tree is all files below a directory, in lexical order. Keys are prefix and path.
+// Tree returns the files under root as items, in lexical order. Each key is prefix followed by the
+// file's relative path.
 func Tree(root string, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -75,7 +76,7 @@ func fileItem(root, path string, d fs.DirEntry, prefix []byte) (Item, error) {
 	return it, nil
 }
 
-// readFile reads a file that may have grown since it was found.
+// readFile reads a file and checks its size again, because it may have grown since it was listed.
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -89,11 +90,11 @@ func readFile(path string) ([]byte, error) {
 	return b, err
 }
 
-// LineBytesMax is the longest line of JSON: a value of the greatest length, each of its
-// bytes escaped in six.
+// LineBytesMax is the maximum length of a JSON line. It fits the longest key and value with every
+// byte written as a six-character escape.
 const LineBytesMax = 6*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
-// plainItem reads an object of DialectPlain.
+// plainItem converts an object in DialectPlain to an item.
 func (f fields) plainItem(prefix []byte) (_ Item, err error) {
 	var key, value *output.Bytes
 	var expires time.Time
@@ -119,18 +120,18 @@ func errNoPair(cause error) error {
 	return fmt.Errorf(`%w; a line is {"key": ..., "value": ...}; kvcli help formats has the other forms`, cause)
 }
 
-// Lines is JSONOptions.Lines with the default options.
+// Lines calls JSONOptions.Lines with the default options.
 func Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return JSONOptions{}.Lines(in, prefix)
 }
 
-// Lines is pairs in lines of JSON: {"key": ..., "value": ...}, bytes as package output writes them.
-// Other fields are ignored, so that what scan and export print can be read. A text that begins as
-// an array or as a response of etcd is read by Objects.
+// Lines returns the items in JSON lines of the form {"key": ..., "value": ...}, with bytes encoded
+// as in package output. It ignores other fields, so it can read the output of scan and export.
+// Input that begins as an array or an etcd response is passed to Objects.
 func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		const etcdStart = `{"header":{`
-		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart { // an error comes again
+		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart { // the next read repeats any error
 			o.Objects(in, prefix)(yield)
 			return
 		}
@@ -146,7 +147,7 @@ func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, erro
 	}
 }
 
-// items decodes objects, which next returns with their line numbers, until io.EOF or an error.
+// items decodes the objects that next returns with their line numbers, until io.EOF or an error.
 func (o JSONOptions) items(prefix []byte, next func() ([]byte, int, error), yield func(Item, error) bool) {
 	d := decoder{JSONOptions: o, prefix: prefix}
 	for {
@@ -172,7 +173,8 @@ func (o JSONOptions) items(prefix []byte, next func() ([]byte, int, error), yiel
 	}
 }
 
-// inLine says where an error was met. Readers that fail with a kv.Error have said so themselves.
+// inLine adds a line number to err. It leaves a kv.Error unchanged, because the readers that return
+// one include the position.
 func inLine(n int, err error) error {
 	if err == nil || errors.As(err, new(*kv.Error)) {
 		return err
@@ -180,7 +182,7 @@ func inLine(n int, err error) error {
 	return kv.Errorf(kv.Invalid, "line %d: %v", n, err)
 }
 
-// pairItem is an item whose value is at hand.
+// pairItem returns an item for a value that is already in memory.
 func pairItem(prefix, key, value []byte, expires time.Time) Item {
 	it := Item{Key: append(append([]byte{}, prefix...), key...), Bytes: int64(len(value)), Expires: expires}
 	it.Read = func() ([]byte, error) { return value, nil }

@@ -8,7 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// checkText refuses JSON in which an escape is no character: the decoder would put another in its place, without a word.
+// checkText rejects JSON with an unpaired surrogate escape, which the decoder would silently
+// replace with another character.
 func checkText(line []byte) error {
 	if at := loneSurrogate(line); at >= 0 {
 		return fmt.Errorf(`the escape %s at offset %d of the line is half of a pair, and no character: write bytes that are no text as {"b64": "..."}`, line[at:at+escapeBytes], at)
@@ -18,7 +19,7 @@ func checkText(line []byte) error {
 
 const escapeBytes = len(`\u0000`)
 
-// loneSurrogate is where the first escape of a line is that stands for half of a character; -1: nowhere.
+// loneSurrogate returns the offset of the first unpaired surrogate escape in line, or -1.
 func loneSurrogate(line []byte) int {
 	for at := 0; ; {
 		next := bytes.IndexByte(line[at:], '\\')
@@ -28,7 +29,7 @@ func loneSurrogate(line []byte) int {
 		at += next
 		switch r := escaped(line[at:]); {
 		case r < 0:
-			at = min(at+2, len(line)) // another escape
+			at = min(at+2, len(line)) // not a \u escape
 		case !utf16.IsSurrogate(r):
 			at += escapeBytes
 		case utf16.DecodeRune(r, escaped(line[at+escapeBytes:])) == utf8.RuneError:
@@ -39,7 +40,7 @@ func loneSurrogate(line []byte) int {
 	}
 }
 
-// escaped is the unit of UTF-16 that an escape at the beginning of b stands for; -1: there is none.
+// escaped returns the UTF-16 code unit of the \u escape at the start of b, or -1 if there is none.
 func escaped(b []byte) rune {
 	if len(b) < escapeBytes || b[0] != '\\' || b[1] != 'u' {
 		return -1

@@ -14,14 +14,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Writer is what Import needs of a store.
+// Writer is the subset of a store that Import uses.
 type Writer interface {
 	Put(ctx context.Context, key, value []byte) (store.Commit, error)
 	PutFor(ctx context.Context, key, value []byte, l store.Lifetime) (store.Commit, error)
 	Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error)
 }
 
-// Import writes all items. It stops at the first one that cannot be written.
+// Import writes all items. It stops at the first item that cannot be written.
 func Import(ctx context.Context, w Writer, items iter.Seq2[Item, error], o Options) (Summary, error) {
 	r, written := newRunner(o), newRepeats(repeatsTrackedMax)
 	sum, err := r.run(ctx, items, func(ctx context.Context, j *job) error {
@@ -38,16 +38,16 @@ func Import(ctx context.Context, w Writer, items iter.Seq2[Item, error], o Optio
 	return sum, err
 }
 
-// runner moves items through workers.
+// runner distributes items to workers.
 type runner struct {
 	options  Options
 	meter    meter
 	budget   *budget
 	order    order
-	suspects suspects // of Verify
+	suspects suspects // used by Verify
 
 	mu       sync.Mutex
-	firstAt  int // index of the item whose error counts
+	firstAt  int // source index of the item that caused firstErr
 	firstErr error
 }
 
@@ -59,7 +59,7 @@ func newRunner(o Options) *runner {
 	}
 }
 
-// job is an item on its way; held is what it has taken from the budget.
+// job is an item in progress. held is the number of bytes that it reserved from the budget.
 type job struct {
 	index int
 	item  Item
@@ -67,8 +67,8 @@ type job struct {
 	held  int64
 }
 
-// run has the workers do something with each item. Those of one key are done one after the other, in the
-// order of the source; all others beside each other.
+// run calls do for each item on the workers. Items with the same key run sequentially in source
+// order, and all other items run concurrently.
 func (r *runner) run(ctx context.Context, items iter.Seq2[Item, error], do func(context.Context, *job) error) (Summary, error) {
 	jobs := make(chan job)
 	var workers sync.WaitGroup
@@ -91,7 +91,7 @@ func (r *runner) run(ctx context.Context, items iter.Seq2[Item, error], do func(
 	return r.meter.finish(r.firstErr != nil), r.firstErr
 }
 
-// work carries out a job, unless one before it has failed: then it would only be in vain.
+// work runs a job, unless an earlier item has already failed.
 func (r *runner) work(ctx context.Context, j *job, do func(context.Context, *job) error) {
 	if r.failedBefore(j.index) {
 		return
@@ -101,8 +101,8 @@ func (r *runner) work(ctx context.Context, j *job, do func(context.Context, *job
 	}
 }
 
-// feed reads items in order and hands them out, until one of them has failed. All items
-// before a failed one have then been handed out, so the first failure is among them.
+// feed reads items in order and dispatches them until one fails. All items before the failed one
+// have been dispatched by then, so the first failure in source order is always found.
 func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], jobs chan<- job) {
 	index := 0
 	for item, err := range items {
@@ -171,19 +171,20 @@ func (r *runner) reportProgress() (stop func()) {
 	return func() { close(quit); done.Wait() }
 }
 
-// retries is the time and the pauses that one key is given.
+// retries holds the retry deadline and backoff state of one key.
 type retries struct {
 	until time.Time
 	tries int
 }
 
-// The pauses before retries: doubled each time, with a random half.
+// The backoff doubles from pauseMin to pauseMax, and half of each pause is random.
 const (
 	pauseMin = 10 * time.Millisecond
 	pauseMax = time.Second
 )
 
-// wait pauses before the next attempt; false when the time for retries or the context has ended.
+// wait sleeps before the next attempt. It returns false if the retry deadline would pass or ctx is
+// done.
 func (r *runner) wait(ctx context.Context, p *retries) bool {
 	pause := min(pauseMax, pauseMin<<min(p.tries, 10))
 	pause = pause/2 + rand.N(pause/2)
@@ -202,7 +203,7 @@ func (r *runner) wait(ctx context.Context, p *retries) bool {
 	}
 }
 
-// write puts a key until it is known to be written.
+// write puts a key, retrying until the write is known to have succeeded.
 func (r *runner) write(ctx context.Context, w Writer, item *Item, value []byte) error {
 	key := item.Key
 	p := retries{until: time.Now().Add(r.options.RetryFor)}
@@ -235,8 +236,8 @@ func (r *runner) write(ctx context.Context, w Writer, item *Item, value []byte) 
 	}
 }
 
-// resolve asks how a write ended whose answer was lost, until it is known. Asking makes an
-// outcome final: after "aborted" the write may be sent again.
+// resolve queries the outcome of a write whose response was lost, retrying until it is known. The
+// query makes the outcome final, so an aborted write can safely be resent.
 func (r *runner) resolve(ctx context.Context, w Writer, ambiguous error, p *retries) kv.Outcome {
 	id := kv.AsError(ambiguous).ID
 	if id.IsZero() {
@@ -263,8 +264,8 @@ func (r *runner) attempt(ctx context.Context, do func(context.Context) error) er
 	return do(ctx)
 }
 
-// retryable reports whether another attempt may succeed, and an earlier one has surely not
-// been and will not be carried out. The context's own error does not say so.
+// retryable reports whether another attempt may succeed and the failed attempt definitely has no
+// effect. A bare context error gives no such guarantee.
 func retryable(err error) bool {
 	var e *kv.Error
 	if !errors.As(err, &e) {
@@ -277,7 +278,7 @@ func retryable(err error) bool {
 	return false
 }
 
-// named puts the key into the message of an error and keeps its kind.
+// named prefixes an error's message with the key and preserves its kind.
 func named(key []byte, err error) error {
 	var e *kv.Error
 	if !errors.As(err, &e) {

@@ -13,12 +13,13 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 )
 
-// Reader is what Verify needs of a store.
+// Reader is the subset of a store that Verify uses.
 type Reader interface {
 	Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error)
 }
 
-// Verify reads all items back and compares them; of several with the same key the last one counts. The error of a difference is a *Difference.
+// Verify compares all items with their stored values. If several items have the same key, only the
+// last one must match. A mismatch is returned as a *Difference.
 func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Options) (Summary, error) {
 	r := newRunner(o)
 	return r.run(ctx, items, func(ctx context.Context, j *job) error {
@@ -35,11 +36,11 @@ func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Opti
 	})
 }
 
-// Difference is a key whose stored value is not that of the source.
+// Difference describes a key whose stored value does not match the source.
 type Difference struct {
 	Key     []byte
 	Missing bool
-	At      int // the first byte that differs
+	At      int // offset of the first differing byte
 	Want    int // length in the source
 	Got     int // length in the store
 }
@@ -51,12 +52,12 @@ func (d *Difference) Error() string {
 	return fmt.Sprintf("%s differs from byte %d on (%d bytes in the source, %d in the store)", literal.Format(d.Key), d.At, d.Want, d.Got)
 }
 
-// suspects are the keys whose stored value is not that of their newest item so far. A later item may have the
-// value, so a difference is known to be one when the source has ended.
+// suspects holds the keys whose stored value differs from their latest item so far. A later item
+// with the same key may still match, so a difference is confirmed only at the end of the source.
 type suspects struct {
 	mu    sync.Mutex
 	all   map[string]suspect
-	bytes int // about what they take
+	bytes int // approximate memory use
 }
 
 type suspect struct {
@@ -66,7 +67,7 @@ type suspect struct {
 
 const (
 	suspectsBytesMax = 64 << 20
-	suspectBytes     = 200 // besides its key, twice
+	suspectBytes     = 200 // overhead per suspect, besides two copies of its key
 )
 
 func (s *suspects) add(index int, d *Difference) error {
@@ -82,7 +83,7 @@ func (s *suspects) add(index int, d *Difference) error {
 	return nil
 }
 
-// clear takes back what an earlier item of a key has shown.
+// clear forgets a difference recorded for an earlier item with this key.
 func (s *suspects) clear(key []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +93,8 @@ func (s *suspects) clear(key []byte) {
 	}
 }
 
-// reportSuspect makes the first suspect the error, once the whole source has been compared.
+// reportSuspect reports the first remaining suspect as the run's error, after the whole source has
+// been compared.
 func (r *runner) reportSuspect() {
 	if r.firstErr != nil {
 		return

@@ -58,7 +58,7 @@ var nodes = []kv.NodeInfo{
 	{ID: 3, Address: "127.0.0.1:7403", Core: true},
 }
 
-// Topology implements store.Admin: one partition a keyspace, numbered from 10.
+// Topology implements store.Admin. Each keyspace has one partition, numbered from 10.
 func (f *Fake) Topology(ctx context.Context, keyspace string) (*kv.Topology, error) {
 	if _, err := f.enter(ctx, "topology", nil); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (f *Fake) Status(ctx context.Context) (*kv.Status, error) {
 	return s, nil
 }
 
-// Local implements store.Admin: node 1 answers and reaches node 2.
+// Local implements store.Admin. Only node 1 responds, and it can reach node 2.
 func (f *Fake) Local(ctx context.Context) (*store.Local, error) {
 	if _, err := f.enter(ctx, "local", nil); err != nil {
 		return nil, err
@@ -113,7 +113,8 @@ func (f *Fake) Local(ctx context.Context) (*store.Local, error) {
 	return &store.Local{Topology: t, Nodes: []*kv.NodeStatus{n}}, nil
 }
 
-// NodeStatus implements store.Admin: node 1 leads all, node 2 is 200 ms behind, node 3 does not answer.
+// NodeStatus implements store.Admin. Node 1 leads all partitions, node 2 is 200 ms behind, and node
+// 3 does not respond.
 func (f *Fake) NodeStatus(ctx context.Context, n kv.NodeID) (*kv.NodeStatus, error) {
 	if _, err := f.enter(ctx, "node-status", fmt.Append(nil, n)); err != nil {
 		return nil, err
@@ -146,7 +147,7 @@ func (f *Fake) Check(ctx context.Context, p kv.PartitionID) (*kv.CheckAnswer, er
 	return a, nil
 }
 
-// Transactions implements store.Admin: those of SetTransactions.
+// Transactions implements store.Admin. It returns the response set with SetTransactions.
 func (f *Fake) Transactions(ctx context.Context, p kv.PartitionID) (*kv.TransactionsAnswer, error) {
 	if _, err := f.enter(ctx, "transactions", fmt.Append(nil, p)); err != nil {
 		return nil, err
@@ -168,5 +169,5 @@ func (f *Fake) MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) e
 	return nil
 }
 
-// Slow implements store.Admin: no request is.
+// Slow implements store.Admin. It reports no slow requests.
 func (f *Fake) Slow(ctx context.Context) (*store.Local, error) { return f.Local(ctx) }

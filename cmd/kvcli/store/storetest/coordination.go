@@ -13,11 +13,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// coordination is leases that never end by themselves, and who has what.
+// coordination holds the leases, which never expire, and the holders of locks and groups.
 type coordination struct {
 	last    uint64
 	leases  map[client.LeaseID]*lease
-	holders map[string]*lease // of locks and groups, by name
+	holders map[string]*lease // by lock or group name
 }
 
 type lease struct {
@@ -80,7 +80,7 @@ func (f *Fake) Leases(context.Context) ([]store.Lease, error) {
 	return all, nil
 }
 
-// hold is a lock or a leadership, which must be free: nobody waits here.
+// hold acquires a lock or leadership. It fails instead of waiting if the name is taken.
 func (f *Fake) hold(name string, data []byte, ttl time.Duration) (store.Held, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -114,7 +114,7 @@ func (f *Fake) Leader(_ context.Context, group string) (*store.Member, error) {
 	return &store.Member{Name: "host-1", Data: l.data, Epoch: l.token}, nil
 }
 
-// Members implements store.Coordination: only the leader is one.
+// Members implements store.Coordination. The leader is the only member.
 func (f *Fake) Members(ctx context.Context, group string) iter.Seq2[[]store.Member, error] {
 	return func(yield func([]store.Member, error) bool) {
 		var all []store.Member

@@ -1,7 +1,7 @@
-// Package storetest holds a Store in memory, for the tests of kvcli: one node, one
-// partition a keyspace, a version for every write, and faults on demand.
+// Package storetest provides an in-memory Store for kvcli's tests. It has one partition per
+// keyspace, creates a version for every write, and supports fault injection.
 //
-// It never forgets a version and never blocks; it is no model of the cluster's timing.
+// It keeps all versions and never blocks, so it does not model the cluster's timing.
 package storetest
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Fake is a Store in memory.
+// Fake is an in-memory Store.
 type Fake struct {
 	*cluster
 	keyspace string
@@ -40,18 +40,18 @@ type cluster struct {
 	transactions map[kv.PartitionID]*kv.TransactionsAnswer
 	lifetimes    map[string]store.Lifetime // by key
 	writes       int
-	begun        int // transactions
+	begun        int // number of transactions begun
 	coordination coordination
 	histories    map[string]*history // by keyspace
 }
 
-// versions are those of one key, the newest last; one without value is a deletion.
+// versions holds the versions of one key, oldest first. A nil value is a deletion.
 type versions struct {
 	key  []byte
 	rows []store.Pair
 }
 
-// New is an empty cluster with the keyspace "default".
+// New returns an empty cluster with the keyspace "default".
 func New() *Fake {
 	c := &cluster{
 		now:      kv.MakeTimestamp(1_795_500_000_000, 0), // 2026-11-24T06:00:00Z
@@ -66,67 +66,69 @@ func New() *Fake {
 	}
 	f := &Fake{cluster: c, keyspace: "default"}
 	if err := f.CreateKeyspace(context.Background(), kv.CreateKeyspace{Name: "default", Scheme: kv.SchemeRange}); err != nil {
-		panic(err) // the cluster is empty: the name cannot be taken
+		panic(err) // the name cannot be taken in an empty cluster
 	}
 	return f
 }
 
-// FailWith calls a function before every operation ("get", "put", ...); an error from it
-// is the operation's. It may do things of its own, as to stop a clock.
+// FailWith registers a function that is called before every operation ("get", "put", ...). If it
+// returns an error, the operation fails with that error. It may also have side effects, such as
+// stopping a clock.
 func (c *cluster) FailWith(fault func(op string, key []byte) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fault = fault
 }
 
-// SetOutcome says what Outcome answers.
+// SetOutcome sets the result that Outcome returns for id.
 func (c *cluster) SetOutcome(id kv.TxID, o kv.Outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.outcomes[id] = o
 }
 
-// SetCheck says what Check answers.
+// SetCheck sets the result that Check returns for a partition.
 func (c *cluster) SetCheck(a *kv.CheckAnswer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.checks[a.Partition] = a
 }
 
-// SetTransactions says what Transactions answers.
+// SetTransactions sets the result that Transactions returns for a partition.
 func (c *cluster) SetTransactions(a *kv.TransactionsAnswer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.transactions[a.Partition] = a
 }
 
-// Moves are the leader moves asked for so far.
+// Moves returns the leader transfers requested so far.
 func (c *cluster) Moves() []kv.MoveLeader {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.moves)
 }
 
-// Writes is the number of writes that were carried out.
+// Writes returns the number of writes applied so far.
 func (c *cluster) Writes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.writes
 }
 
-// Lifetime is how long a key was last put for; zero: it never was by PutFor.
+// Lifetime returns the lifetime from the last PutFor of key, or zero if there was none.
 func (c *cluster) Lifetime(key string) store.Lifetime {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lifetimes[key]
 }
 
-// methods are the operations that are one request to a partition.
+// methods maps each operation that sends one request to a partition to its method name.
 var methods = map[string]string{
 	"get": "read", "scan": "scan", "count": "scan", "put": "commit", "del": "commit", "cas": "commit", "add": "commit", "commit": "commit",
 }
 
-// note tells a trace of an operation: each is one request of a millisecond, to partition 10 on node 1.
+// note records an operation in the trace of ctx as a one-millisecond request to partition 10 on
+// node 1.
 func note(ctx context.Context, op string, err error) {
 	t := store.TraceOf(ctx)
 	if t == nil || methods[op] == "" {
@@ -161,7 +163,8 @@ func note(ctx context.Context, op string, err error) {
 	t.Add(r)
 }
 
-// enter checks context and fault, and locks.
+// enter checks for an injected fault and a canceled context. On success, it returns with the lock
+// held.
 func (f *Fake) enter(ctx context.Context, op string, key []byte) (tree *btree.BTreeG[versions], err error) {
 	defer func() { note(ctx, op, err) }()
 	f.mu.Lock()
@@ -190,7 +193,7 @@ func (f *Fake) In(keyspace string) store.Store { return &Fake{cluster: f.cluster
 // Close implements store.Store.
 func (f *Fake) Close() error { return nil }
 
-// at is the version of a key that a bound sees.
+// at returns the version of the key that is visible at b.
 func (v versions) at(b store.Bound) (store.Pair, bool) {
 	for _, r := range slices.Backward(v.rows) {
 		if b.At == 0 || r.Version <= b.At {
@@ -280,7 +283,7 @@ func (f *Fake) Count(ctx context.Context, r store.Range) (int64, error) {
 	return int64(len(found)), err
 }
 
-// write adds a version; the lock is held. A nil value deletes.
+// write adds a version, which is a deletion if value is nil. The caller must hold the lock.
 func (f *Fake) write(tree *btree.BTreeG[versions], key, value []byte) store.Commit {
 	f.now++
 	f.writes++
@@ -306,7 +309,7 @@ func (f *Fake) Put(ctx context.Context, key, value []byte) (store.Commit, error)
 	return f.write(tree, key, append([]byte{}, value...)), nil
 }
 
-// PutFor implements store.Data. The fake's keys do not go: it only notes how long they were to stay.
+// PutFor implements store.Data. It records the lifetime, but the key never expires.
 func (f *Fake) PutFor(ctx context.Context, key, value []byte, l store.Lifetime) (store.Commit, error) {
 	done, err := f.Put(ctx, key, value)
 	if err == nil {
@@ -381,7 +384,7 @@ func (f *Fake) Add(ctx context.Context, key []byte, delta int64) (int64, store.C
 	return sum, f.write(tree, key, strconv.AppendInt(nil, sum, 10)), nil
 }
 
-// Outcome implements store.Data.
+// Outcome implements store.Outcomes.
 func (f *Fake) Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error) {
 	if _, err := f.enter(ctx, "outcome", nil); err != nil {
 		return kv.OutcomeUnknown, err
@@ -390,7 +393,7 @@ func (f *Fake) Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error) {
 	return f.outcomes[id], nil
 }
 
-// OutcomeOf implements store.Data; a token is "t-" and the id.
+// OutcomeOf implements store.Outcomes. A token is "t-" followed by the ID.
 func (f *Fake) OutcomeOf(ctx context.Context, token string) (kv.Outcome, error) {
 	text, ok := strings.CutPrefix(token, "t-")
 	id, err := kv.ParseTxID(text)
@@ -400,7 +403,7 @@ func (f *Fake) OutcomeOf(ctx context.Context, token string) (kv.Outcome, error) 
 	return f.Outcome(ctx, id)
 }
 
-// Ambiguous is the error of a write whose answer was lost.
+// Ambiguous returns the error for a write whose response was lost.
 func Ambiguous(id kv.TxID) error {
 	return &store.AmbiguousError{Cause: &kv.Error{Kind: kv.Ambiguous, Message: "the answer was lost", ID: id}, Token: "t-" + id.String()}
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// history is what was imported into a keyspace.
+// history records the import into a keyspace.
 type history struct {
 	pages     []kv.Import
 	newest    kv.Revision
 	importing bool
 }
 
-// Pages are those that were imported into a keyspace since it was made.
+// Pages returns the pages imported into a keyspace since it was created.
 func (c *cluster) Pages(keyspace string) []kv.Import {
 	c.mu.Lock()
 	defer c.mu.Unlock()

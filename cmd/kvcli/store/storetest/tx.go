@@ -11,13 +11,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// fakeTx is a transaction looking at one keyspace.
+// fakeTx is a transaction bound to one keyspace.
 type fakeTx struct {
 	*attempt
 	at *Fake // the keyspace
 }
 
-// attempt is what the views of a transaction share. Its writes are applied to all that a read finds.
+// attempt holds the state that a transaction shares across keyspaces. Reads see its buffered
+// writes.
 type attempt struct {
 	base   *Fake
 	id     kv.TxID
@@ -39,7 +40,8 @@ type write struct {
 	adds       bool
 }
 
-// Begin implements store.Transactions: the state that is read is the present one. Ids count up.
+// Begin implements store.Transactions. The transaction reads the current state, and IDs are
+// sequential.
 func (f *Fake) Begin(ctx context.Context) (store.Tx, error) {
 	if _, err := f.enter(ctx, "begin", nil); err != nil {
 		return nil, err
@@ -96,14 +98,14 @@ func (t fakeTx) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, e
 	}
 }
 
-// over is rows with the write among them.
+// over returns rows with the write applied.
 func (w *write) over(rows []store.Pair) []store.Pair {
 	i, found := slices.BinarySearchFunc(rows, w.key, func(p store.Pair, key []byte) int { return bytes.Compare(p.Key, key) })
 	value := w.value
 	if w.adds {
 		n := 0
 		if found {
-			n, _ = strconv.Atoi(string(rows[i].Value)) // the commit refuses what is no number
+			n, _ = strconv.Atoi(string(rows[i].Value)) // the commit rejects non-numbers
 		}
 		value = strconv.AppendInt(nil, int64(n)+w.delta, 10)
 	}
@@ -164,7 +166,7 @@ func (t fakeTx) Commit(ctx context.Context) (store.Commit, error) {
 	return done, nil
 }
 
-// overtaken is a version in what was read that is newer than that.
+// overtaken returns a version in the range r that is newer than the transaction's snapshot, or nil.
 func (t fakeTx) overtaken(r read) (newer *store.Pair) {
 	t.base.data[r.keyspace].AscendGreaterOrEqual(versions{key: r.start}, func(v versions) bool {
 		if len(r.end) > 0 && bytes.Compare(v.key, r.end) >= 0 {
@@ -178,7 +180,7 @@ func (t fakeTx) overtaken(r read) (newer *store.Pair) {
 	return newer
 }
 
-// apply carries the writes out, at one version. The lock is held.
+// apply applies all writes at one version. The caller must hold the lock.
 func (t fakeTx) apply(done *store.Commit) {
 	if len(t.writes) == 0 {
 		return
@@ -186,13 +188,13 @@ func (t fakeTx) apply(done *store.Commit) {
 	now := t.base.now + 1
 	for _, w := range t.writes {
 		tree := t.base.data[w.keyspace]
-		t.base.now = now - 1 // write counts it up
+		t.base.now = now - 1 // write increments it
 		value := w.value
 		if w.adds {
 			v, _ := tree.Get(versions{key: w.key})
 			n := 0
 			if p, found := v.at(store.Bound{}); found {
-				n, _ = strconv.Atoi(string(p.Value)) // checked before
+				n, _ = strconv.Atoi(string(p.Value)) // validated by Commit
 			}
 			value = strconv.AppendInt(nil, int64(n)+w.delta, 10)
 		}

@@ -12,7 +12,8 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 )
 
-// Watch implements store.Watcher: it tells what was written by now, and ends there. Places are versions.
+// Watch implements store.Watcher. It yields the changes written so far and then ends. Its resume
+// tokens are versions.
 func (f *Fake) Watch(ctx context.Context, r store.Range, o store.WatchOptions) iter.Seq2[store.Event, error] {
 	return func(yield func(store.Event, error) bool) {
 		if _, err := f.enter(ctx, "watch", r.Start); err != nil {
