@@ -49,7 +49,7 @@ func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
 		now, nodes := time.Now().UnixNano(), c.nodes()
 		q := &consolepb.SamplesRequest{Resolution: uint32(r), KeysMax: uint32(max(clusterKeysMax/len(nodes), 1))}
 		answers := each(nodes, func(n kv.NodeInfo) *consolepb.SamplesResponse {
-			m, _ := c.askSamples(ctx, n, q) // the overview reports unresponsive nodes
+			m, _ := c.querySamples(ctx, n, q) // the overview reports unresponsive nodes
 			return m
 		})
 		s := newSampleSet(r, now, c.snapshot().keys)
@@ -63,7 +63,7 @@ func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
 	})
 }
 
-func (c *Console) askSamples(ctx context.Context, n kv.NodeInfo, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
+func (c *Console) querySamples(ctx context.Context, n kv.NodeInfo, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
 	if same(n, c.node.Info()) {
 		return c.service.Samples(ctx, q)
 	}
