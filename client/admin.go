@@ -51,12 +51,12 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 	for _, o := range opts {
 		o(q)
 	}
-	return typed(a.client.makeKeyspace(ctx, q))
+	return typed(a.client.createKeyspace(ctx, q))
 }
 
 // makeKeyspace has the cluster make a keyspace. If a node of the first release leads the core, it does not know the scheme revisioned,
 // and its refusal says nothing of versions.
-func (s *shared) makeKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.Error {
+func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.Error {
 	_, err := s.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: q})
 	if err == nil || err.Kind != kv.Invalid || q.Scheme != kv.SchemeRevisioned {
 		return err

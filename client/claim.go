@@ -14,7 +14,7 @@ import (
 const claimKeysMax = 16
 
 // claimLasts is the age at which a leader has dropped a claim by itself.
-const claimLasts = 200 * time.Millisecond
+const claimTTL = 200 * time.Millisecond
 
 // claims is what a transaction claims at its first read: what it will write again, if it was overtaken, or
 // else those of the keys that it reads which are hot. It gets its turn among those that claim them.
@@ -100,7 +100,7 @@ func (v *view) takeClaimed() (keys []kv.Key, expire time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	keys, v.claims.taken = v.claims.taken, nil
-	return keys, v.claims.takenAt.Add(claimLasts)
+	return keys, v.claims.takenAt.Add(claimTTL)
 }
 
 // releaseClaims ends the claims of a transaction that sends no commit. Otherwise every other writer
@@ -114,7 +114,7 @@ func (a *attempt) releaseClaims(ctx context.Context) {
 }
 
 // look is what was found at a full key that was claimed.
-func (c *claims) look(full kv.Key) (seen, bool) {
+func (c *claims) lookup(full kv.Key) (seen, bool) {
 	s, ok := c.found[string(full)]
 	return s, ok
 }

@@ -17,7 +17,7 @@ func TestClaimsOfAFailedReadAreForgotten(t *testing.T) {
 	if at := v.claim(t.Context(), 0, []kv.Key{key}); at != 0 {
 		t.Errorf("claimed at %d; there is nothing to claim", at)
 	}
-	if s, ok := v.claims.look(key); ok {
+	if s, ok := v.claims.lookup(key); ok {
 		t.Errorf("version %d is still there", s.version)
 	}
 }

@@ -83,7 +83,7 @@ func (c *Client) close() {
 
 // changed reports whether the keyspace of a call that was answered with NotFound has since
 // been dropped and made again: then the call may be made once more.
-func (c *Client) changed(ctx context.Context, was kv.Keyspace, err *kv.Error) bool {
+func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) bool {
 	if err == nil || err.Kind != kv.NotFound || c.router.Refresh(ctx, c.keyspace) != nil {
 		return false
 	}

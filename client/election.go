@@ -73,7 +73,7 @@ func (g *Group) Leader(ctx context.Context) (*Member, error) {
 		return nil, typed(err)
 	}
 	a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-		return &kv.Revised{Range: &kv.Range{Keys: below(ks, g.elections()), Sort: kv.SortCreateRevision, Limit: 1, Uncounted: true}}
+		return &kv.Revised{Range: &kv.Range{Keys: withPrefix(ks, g.elections()), Sort: kv.SortCreateRevision, Limit: 1, Uncounted: true}}
 	})
 	if err != nil || len(a.Result.Rows) == 0 {
 		return nil, typed(err)

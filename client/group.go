@@ -160,7 +160,7 @@ func (s *groupState) put(row *kv.KeyValue) {
 }
 
 // below are all keys that begin with a prefix.
-func below(ks kv.Keyspace, prefix string) kv.Keys {
+func withPrefix(ks kv.Keyspace, prefix string) kv.Keys {
 	start := ks.FullKey([]byte(prefix))
 	return kv.Keys{Key: start, End: kv.PrefixEnd(start)}
 }
@@ -175,7 +175,7 @@ func (g *Group) read(ctx context.Context) (*groupState, *kv.Error) {
 	for {
 		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 			s.space = ks
-			q := &kv.Range{Keys: below(ks, s.prefix), Revision: s.revision, Uncounted: true}
+			q := &kv.Range{Keys: withPrefix(ks, s.prefix), Revision: s.revision, Uncounted: true}
 			if from != nil {
 				q.Key = from
 			}
@@ -222,7 +222,7 @@ func (s *shared) changes(ctx context.Context, space kv.Keyspace, keys kv.Keys, a
 // follow waits until something has changed.
 func (g *Group) follow(ctx context.Context, s *groupState) *kv.Error {
 	for {
-		a, ok, err := g.shared.changes(ctx, s.space, below(s.space, s.prefix), s.revision)
+		a, ok, err := g.shared.changes(ctx, s.space, withPrefix(s.space, s.prefix), s.revision)
 		if err != nil {
 			return err
 		}

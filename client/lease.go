@@ -44,17 +44,17 @@ func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (*Lease, err
 }
 
 // attemptMin is the least time for one attempt to grant or to renew a lease.
-const attemptMin = 500 * time.Millisecond
+const leaseAttemptTimeoutMin = 500 * time.Millisecond
 
 // attemptFor is how long one attempt may take. What counts is when it began, so a new one is worth more than a late answer.
-func attemptFor(ttl time.Duration) time.Duration { return max(ttl/5, attemptMin) }
+func leaseAttemptTimeout(ttl time.Duration) time.Duration { return max(ttl/5, leaseAttemptTimeoutMin) }
 
 func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Error) {
 	if ttl <= 0 {
 		return nil, kv.Errorf(kv.Invalid, "a lease of %v: it must last for a while", ttl)
 	}
 	var sent time.Time
-	a, err := s.revise(ctx, attemptFor(ttl), func(kv.Keyspace) *kv.Revised {
+	a, err := s.revise(ctx, leaseAttemptTimeout(ttl), func(kv.Keyspace) *kv.Revised {
 		sent = time.Now()
 		return &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: ttl}}}
 	})
@@ -163,7 +163,7 @@ func (s *shared) revoke(ctx context.Context, id LeaseID) *kv.Error {
 func (l *Lease) release() {
 	s, ttl := l.shared, l.TTL()
 	s.leases.revoked(l.term)
-	s.leases.leave(ttl, func(ctx context.Context) { _ = s.revoke(ctx, l.id) })
+	s.leases.releaseAsync(ttl, func(ctx context.Context) { _ = s.revoke(ctx, l.id) })
 }
 
 // RevokeLease ends any lease at once, and all that is bound to it. The process that keeps it alive finds out when it renews it next, after a

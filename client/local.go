@@ -18,9 +18,9 @@ type Local struct {
 
 const (
 	// localPatience is how long a node may take to tell of itself.
-	localPatience = time.Second
+	nodeQueryTimeout = time.Second
 	// unreachedPatience takes its place for a node that none of the others reaches.
-	unreachedPatience = localPatience / 4
+	unreachedTimeout = nodeQueryTimeout / 4
 	// outsiderLag is how much newer the map of a node outside the core must be to be preferred. A
 	// replica of the core also has the changes since its map was last confirmed.
 	outsiderLag = 3 * time.Second
@@ -80,7 +80,7 @@ func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outag
 func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []nodeAnswer {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, localPatience)
+	ctx, cancel := context.WithTimeout(ctx, nodeQueryTimeout)
 	defer cancel()
 	ids := map[string]kv.NodeID{}
 	for _, n := range a.client.router.Nodes() {
@@ -96,7 +96,7 @@ func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []no
 		asking.Go(func() { answers <- a.askNode(ctx, ids[address], address, q, status) })
 	}
 	var all []nodeAnswer
-	for grace := time.After(unreachedPatience); len(pending) > 0; {
+	for grace := time.After(unreachedTimeout); len(pending) > 0; {
 		select {
 		case n := <-answers:
 			i := slices.Index(pending, n.id)

@@ -76,7 +76,7 @@ func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	o.fixed = cmp.Or(o.fixed, fixed)
 	if v.lazy && o.open == nil && !v.closed {
 		o.open = v.router.Undated()
-		if v.loose {
+		if v.mayLeak {
 			runtime.AddCleanup(v, (*router.Undated).Release, o.open)
 		}
 	}

@@ -149,7 +149,7 @@ func (x *outage) status() *kv.Status {
 		}
 		if a := x.answers[n.ID]; a != nil {
 			r.Replicas = len(a.Replicas)
-			s.Unhealthy = append(s.Unhealthy, x.hears(a))
+			s.Unhealthy = append(s.Unhealthy, x.describePeers(a))
 		}
 		s.Nodes = append(s.Nodes, r)
 	}
@@ -157,7 +157,7 @@ func (x *outage) status() *kv.Status {
 }
 
 // hears is a sentence on which nodes another one reaches.
-func (x *outage) hears(a *kv.NodeStatus) string {
+func (x *outage) describePeers(a *kv.NodeStatus) string {
 	var up, down []string
 	for _, p := range a.Peers {
 		if p.Reached {

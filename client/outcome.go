@@ -18,7 +18,7 @@ import (
 const unsettledMax = 4096
 
 // claim is all that is needed to ask for the outcome of a commit.
-type claim struct {
+type commitRef struct {
 	id        TxID
 	term      kv.Term
 	asOf      Timestamp
@@ -27,11 +27,11 @@ type claim struct {
 	key       []byte
 }
 
-const claimVersion = 1
+const tokenVersion = 1
 
 // token is the claim as a string.
-func (c claim) token() string {
-	b := append([]byte{claimVersion}, c.id[:]...)
+func (c commitRef) token() string {
+	b := append([]byte{tokenVersion}, c.id[:]...)
 	b = binary.AppendUvarint(b, uint64(c.term))
 	b = binary.AppendUvarint(b, uint64(c.asOf))
 	b = binary.AppendUvarint(b, uint64(c.partition))
@@ -41,47 +41,47 @@ func (c claim) token() string {
 }
 
 // parseToken is the inverse of token.
-func parseToken(s string) (c claim, err *kv.Error) {
+func parseToken(s string) (c commitRef, err *kv.Error) {
 	bad := kv.Errorf(kv.Invalid, "%q is not the Token of an AmbiguousError", s)
 	b, wrong := base64.RawURLEncoding.DecodeString(s)
-	if wrong != nil || len(b) < 1+len(c.id) || b[0] != claimVersion {
-		return claim{}, bad
+	if wrong != nil || len(b) < 1+len(c.id) || b[0] != tokenVersion {
+		return commitRef{}, bad
 	}
 	r := codec.NewReader(b[1+copy(c.id[:], b[1:]):])
 	c.term, c.asOf, c.partition = kv.Term(r.Uvarint()), Timestamp(r.Uvarint()), kv.PartitionID(r.Uvarint())
 	c.keyspace, c.key = string(r.Bytes()), r.Rest()
 	if r.Failed() {
-		return claim{}, bad
+		return commitRef{}, bad
 	}
 	return c, nil
 }
 
 // unsettled remembers the newest commits of unknown outcome.
 type unsettled struct {
-	mu     sync.Mutex
-	claims map[TxID]claim
-	order  []TxID // oldest first
+	mu    sync.Mutex
+	refs  map[TxID]commitRef
+	order []TxID // oldest first
 }
 
-func (u *unsettled) add(c claim) {
+func (u *unsettled) add(c commitRef) {
 	c.key = slices.Clone(c.key)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.claims == nil {
-		u.claims = map[TxID]claim{}
+	if u.refs == nil {
+		u.refs = map[TxID]commitRef{}
 	}
 	if len(u.order) == unsettledMax {
-		delete(u.claims, u.order[0])
+		delete(u.refs, u.order[0])
 		u.order = slices.Delete(u.order, 0, 1)
 	}
-	u.claims[c.id] = c
+	u.refs[c.id] = c
 	u.order = append(u.order, c.id)
 }
 
-func (u *unsettled) find(id TxID) (claim, bool) {
+func (u *unsettled) find(id TxID) (commitRef, bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	c, ok := u.claims[id]
+	c, ok := u.refs[id]
 	return c, ok
 }
 
@@ -118,7 +118,7 @@ func (s *settled) find(id TxID) Outcome {
 }
 
 // fate is what the end of a commit, or of a function that did not come to one, says of its outcome.
-func fate(err error) Outcome {
+func outcomeFromError(err error) Outcome {
 	var e *kv.Error
 	switch {
 	case err == nil:
@@ -135,7 +135,7 @@ func fate(err error) Outcome {
 
 // settle notes how a transaction, or a single write, has ended.
 func (s *shared) settle(id TxID, err error) {
-	if o := fate(err); o != Unknown && id != (TxID{}) {
+	if o := outcomeFromError(err); o != Unknown && id != (TxID{}) {
 		s.settled.add(id, o)
 	}
 }
@@ -149,29 +149,29 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 	if o := c.settled.find(id); o != Unknown {
 		return o, nil
 	}
-	claim, ok := c.unsettled.find(id)
+	ref, ok := c.unsettled.find(id)
 	if !ok {
 		return Unknown, typed(kv.Errorf(kv.Invalid, "this client remembers no commit %s: ask OutcomeOf with the Token of its AmbiguousError", id))
 	}
-	return c.outcomeOf(ctx, claim)
+	return c.outcomeOf(ctx, ref)
 }
 
 // OutcomeOf tells what became of the commit that a Token names.
 func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
-	claim, err := parseToken(token)
+	ref, err := parseToken(token)
 	if err != nil {
 		return Unknown, typed(err)
 	}
-	return c.outcomeOf(ctx, claim)
+	return c.outcomeOf(ctx, ref)
 }
 
-func (c *Client) outcomeOf(ctx context.Context, of claim) (Outcome, error) {
+func (c *Client) outcomeOf(ctx context.Context, of commitRef) (Outcome, error) {
 	outcome, _, err := c.ask(ctx, of)
 	return outcome, typed(err)
 }
 
 // ask is the outcome of a commit and its timestamp, if it was committed. To ask makes it final.
-func (c *Client) ask(ctx context.Context, of claim) (Outcome, Timestamp, *kv.Error) {
+func (c *Client) ask(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv.Error) {
 	ks, err := c.router.OrdinaryKeyspace(ctx, of.keyspace)
 	if err != nil {
 		return Unknown, 0, err

@@ -24,7 +24,7 @@ func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pai
 		}
 		p, found, err := c.get(ctx, ks, key, from)
 		switch {
-		case c.changed(ctx, ks, err):
+		case c.recreated(ctx, ks, err):
 		case err != nil:
 			return Pair{}, typed(err)
 		case !found:
@@ -95,7 +95,7 @@ func (c *Client) from(ctx context.Context, b anyBound) (router.From, *kv.Error) 
 // has observed.
 func (c *Client) before(d time.Duration) (t Timestamp, ok bool) {
 	heard, when := c.router.Observed()
-	back := d - time.Since(when) - heardLate(heard, when)
+	back := d - time.Since(when) - extraAge(heard, when)
 	if heard == 0 || back <= 0 {
 		return heard, false
 	}
@@ -155,7 +155,7 @@ func (c *Client) GetMany(ctx context.Context, keys [][]byte, opts ...ReadOption)
 			return nil, typed(err)
 		}
 		pairs, err := c.getMany(ctx, ks, keys, from)
-		if !c.changed(ctx, ks, err) {
+		if !c.recreated(ctx, ks, err) {
 			return pairs, typed(err)
 		}
 	}

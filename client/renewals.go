@@ -12,24 +12,24 @@ import (
 // leases are those that a client renews. While there are any, one goroutine does it. The end of the client waits for that and
 // for all others in running.
 type leases struct {
-	mu       sync.Mutex
-	held     map[LeaseID]*leaseTerm
-	renewing bool
-	closed   bool
-	inLine   int           // calls that wait for a turn: what they give back may follow the client's end
-	wake     chan struct{} // of one: there is a new lease, or none is wanted any more
-	running  sync.WaitGroup
-	leaving  sync.WaitGroup  // those that give back what others wait for, and those in line
-	patient  context.Context // they go on until it ends
-	hurry    context.CancelFunc
+	mu             sync.Mutex
+	held           map[LeaseID]*leaseTerm
+	renewing       bool
+	closed         bool
+	waiters        int           // calls that wait for a turn: what they give back may follow the client's end
+	wake           chan struct{} // of one: there is a new lease, or none is wanted any more
+	running        sync.WaitGroup
+	releasing      sync.WaitGroup  // those that give back what others wait for, and those in line
+	releaseCtx     context.Context // they go on until it ends
+	cancelReleases context.CancelFunc
 }
 
 // leaveMax is how long the end of a client waits for what it gives back.
-const leaveMax = time.Second
+const releaseWaitMax = time.Second
 
 func newLeases() *leases {
 	s := &leases{held: map[LeaseID]*leaseTerm{}, wake: make(chan struct{}, 1)}
-	s.patient, s.hurry = context.WithCancel(context.Background())
+	s.releaseCtx, s.cancelReleases = context.WithCancel(context.Background())
 	return s
 }
 
@@ -43,36 +43,36 @@ func (s *leases) start(f func()) {
 }
 
 // lineUp says that a call waits for its turn. The end of the client waits until it has called stepOut. It is false if the client is closed.
-func (s *leases) lineUp() bool {
+func (s *leases) addWaiter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return false
 	}
-	s.inLine++
-	s.leaving.Add(1)
+	s.waiters++
+	s.releasing.Add(1)
 	return true
 }
 
 // stepOut says that a call waits no longer, and has begun to give back what it must.
-func (s *leases) stepOut() {
+func (s *leases) removeWaiter() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.inLine--
-	s.leaving.Done()
+	s.waiters--
+	s.releasing.Done()
 }
 
 // leave is start for what gives something back, in a time.
-func (s *leases) leave(within time.Duration, f func(context.Context)) {
+func (s *leases) releaseAsync(within time.Duration, f func(context.Context)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed && s.inLine == 0 {
+	if s.closed && s.waiters == 0 {
 		return
 	}
-	s.leaving.Add(1)
+	s.releasing.Add(1)
 	s.running.Go(func() {
-		defer s.leaving.Done()
-		ctx, cancel := context.WithTimeout(s.patient, within)
+		defer s.releasing.Done()
+		ctx, cancel := context.WithTimeout(s.releaseCtx, within)
 		defer cancel()
 		f(ctx)
 	})
@@ -87,10 +87,10 @@ func (s *leases) end() {
 	}
 	s.mu.Unlock()
 	s.poke()
-	late := time.AfterFunc(leaveMax, s.hurry)
-	s.leaving.Wait()
+	late := time.AfterFunc(releaseWaitMax, s.cancelReleases)
+	s.releasing.Wait()
 	late.Stop()
-	s.hurry()
+	s.cancelReleases()
 }
 
 func (s *leases) poke() {
@@ -201,7 +201,7 @@ func (s *leases) next(now time.Time) (r renewal, ok bool) {
 	for _, t := range s.held {
 		if t.due.Sub(now) < t.ttl/6 { // those that are due soon go along
 			r.ids = append(r.ids, t.id)
-			r.attempt = min(r.attempt, attemptFor(t.ttl))
+			r.attempt = min(r.attempt, leaseAttemptTimeout(t.ttl))
 		}
 	}
 	return r, true

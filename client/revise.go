@@ -19,20 +19,20 @@ func (s *shared) leaseKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 		if err == nil || err.Kind != kv.NotFound {
 			return ks, err
 		}
-		bad := s.makeLeaseKeyspace(ctx)
+		bad := s.createLeaseKeyspace(ctx)
 		if bad != nil && (bad.Kind != kv.Exists || !s.router.Wait(ctx, s.router.Jitter(failures))) {
 			return ks, bad
 		}
 	}
 }
 
-func (s *shared) makeLeaseKeyspace(ctx context.Context) *kv.Error {
+func (s *shared) createLeaseKeyspace(ctx context.Context) *kv.Error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, createMax)
 		defer cancel()
 	}
-	return s.makeKeyspace(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
+	return s.createKeyspace(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
 }
 
 // revise asks the keyspace of leases until there is an answer, or ctx ends. What is asked is made anew each time, and must do no harm
@@ -87,7 +87,7 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // whether is a transaction that does one thing if a key was created at a revision, 0 = is absent, and else another.
-func whether(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *kv.Revised {
+func ifCreatedAt(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *kv.Revised {
 	is := kv.Compare{Keys: kv.Keys{Key: key}, Target: kv.CompareCreateRevision, Result: kv.CompareEqual, Number: int64(created)}
 	return &kv.Revised{Transaction: &kv.Transaction{Compares: []kv.Compare{is}, Then: then, Else: otherwise}}
 }
@@ -96,7 +96,7 @@ func whether(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *k
 func (s *shared) create(ctx context.Context, key string, value []byte, lease LeaseID) (created kv.Revision, found *kv.KeyValue, err *kv.Error) {
 	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(key))
-		return whether(k, 0, []kv.Operation{{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}}}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
+		return ifCreatedAt(k, 0, []kv.Operation{{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}}}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
 	})
 	switch {
 	case err != nil:
@@ -118,7 +118,7 @@ func (s *shared) create(ctx context.Context, key string, value []byte, lease Lea
 func (s *shared) remove(ctx context.Context, key string, created kv.Revision) *kv.Error {
 	_, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(key))
-		return whether(k, created, []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k}}}}, nil)
+		return ifCreatedAt(k, created, []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k}}}}, nil)
 	})
 	return err
 }

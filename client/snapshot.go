@@ -28,12 +28,12 @@ var (
 // write can make it fail, as long as the timestamp is not older than the versions that are kept.
 // Any number of goroutines may use it.
 type Snapshot struct {
-	*frozen
+	*snapshotState
 	keyspace string
 }
 
 // frozen is what the views of one snapshot in all keyspaces share.
-type frozen struct {
+type snapshotState struct {
 	hooks  *Hooks
 	view   *view
 	drawIn context.Context // for a timestamp that is asked for before the first read
@@ -73,7 +73,7 @@ func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapsho
 	if err != nil {
 		return nil, typed(err)
 	}
-	if err = s.view.loosen().draw(ctx, c.keyspace); err != nil {
+	if err = s.view.releaseOnGC().draw(ctx, c.keyspace); err != nil {
 		s.end()
 		return nil, typed(err)
 	}
@@ -91,12 +91,12 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 	}
 	v := newView(c, nil, at)
 	v.stale = at != 0
-	return &Snapshot{keyspace: c.keyspace, frozen: &frozen{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
+	return &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 
 // In is the same snapshot looking at another keyspace.
 func (s *Snapshot) In(keyspace string) *Snapshot {
-	return &Snapshot{frozen: s.frozen, keyspace: keyspace}
+	return &Snapshot{snapshotState: s.snapshotState, keyspace: keyspace}
 }
 
 // Timestamp is the one that is read. In View there is none until it is needed: if a read has not drawn it, this call
@@ -119,7 +119,7 @@ func (s *Snapshot) Close() error {
 	return nil
 }
 
-func (f *frozen) end() {
+func (f *snapshotState) end() {
 	f.closed.Store(true)
 	f.view.close()
 }

@@ -35,7 +35,7 @@ func (a *Admin) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespo
 	if end, ok := ctx.Deadline(); ok {
 		left = time.Until(end)
 	}
-	soon, cancel := context.WithTimeout(ctx, max(left/2, left-2*localPatience))
+	soon, cancel := context.WithTimeout(ctx, max(left/2, left-2*nodeQueryTimeout))
 	var found *outage
 	var checking sync.WaitGroup
 	if left <= kv.RequestTimeoutDefault {

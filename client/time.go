@@ -43,7 +43,7 @@ func (c *Client) checkTime(ctx context.Context, from, to Timestamp) *kv.Error {
 // heardLate returns how much of its age a timestamp had when it arrived, beyond what the bound on
 // reads by time allows for. An idle node draws only once a second. The client's wall clock is the
 // only evidence, and is ignored if it suggests more than such a node explains.
-func heardLate(heard Timestamp, when time.Time) time.Duration {
+func extraAge(heard Timestamp, when time.Time) time.Duration {
 	const allowed, plausible = 250 * time.Millisecond, 2 * time.Second
 	if age := when.Sub(time.UnixMilli(heard.UnixMillis())); age > allowed && age <= plausible {
 		return age - allowed

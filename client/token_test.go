@@ -9,8 +9,8 @@ import (
 
 // FuzzToken: a token is refused, or names the same commit when it is written again.
 func FuzzToken(f *testing.F) {
-	f.Add(claim{id: TxID{1, 2}, term: 7, asOf: 1 << 60, partition: 9, keyspace: "default", key: []byte("k")}.token())
-	f.Add(claim{key: []byte{}}.token())
+	f.Add(commitRef{id: TxID{1, 2}, term: 7, asOf: 1 << 60, partition: 9, keyspace: "default", key: []byte("k")}.token())
+	f.Add(commitRef{key: []byte{}}.token())
 	f.Add("")
 	f.Add("AQ")
 	f.Fuzz(func(t *testing.T, s string) {

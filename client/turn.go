@@ -21,10 +21,10 @@ type turn struct {
 
 // takeTurn waits for the turn of a new key below a prefix, until ctx or the lease ends. name is the key's last part, and not used again.
 func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) (*turn, error) {
-	if !l.shared.leases.lineUp() {
+	if !l.shared.leases.addWaiter() {
 		return nil, ErrClosed
 	}
-	defer l.shared.leases.stepOut()
+	defer l.shared.leases.removeWaiter()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
@@ -73,9 +73,9 @@ func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.Revise
 	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		space = ks
 		before := &kv.Range{
-			Keys: below(ks, t.prefix), CreateMax: t.created - 1, Sort: kv.SortCreateRevision, Descending: true, Limit: 1, KeysOnly: true, Uncounted: true,
+			Keys: withPrefix(ks, t.prefix), CreateMax: t.created - 1, Sort: kv.SortCreateRevision, Descending: true, Limit: 1, KeysOnly: true, Uncounted: true,
 		}
-		return whether(ks.FullKey([]byte(t.key)), t.created, []kv.Operation{{Range: before}}, nil)
+		return ifCreatedAt(ks.FullKey([]byte(t.key)), t.created, []kv.Operation{{Range: before}}, nil)
 	})
 	switch {
 	case err != nil:
@@ -105,7 +105,7 @@ func (t *turn) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after
 
 // release lets the next one have it, without waiting for that. Until it is done, or the lease ends, others wait.
 func (t *turn) release() {
-	t.shared.leases.leave(t.lease.TTL(), func(ctx context.Context) { _ = t.giveUp(ctx) }) // what fails here ends with the lease
+	t.shared.leases.releaseAsync(t.lease.TTL(), func(ctx context.Context) { _ = t.giveUp(ctx) }) // what fails here ends with the lease
 }
 
 // giveUp deletes the key, whether it was made or not: nobody else has one of that name.

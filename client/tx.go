@@ -166,7 +166,7 @@ func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 		return
 	}
 	if invalid == nil {
-		invalid = t.tooMuch()
+		invalid = t.checkWriteLimits()
 	}
 	if invalid == nil {
 		invalid = do(&t.space.writes)
@@ -184,7 +184,7 @@ func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 
 // tooMuch refuses further writes once there are more than a commit can have: it will fail, and
 // shall not take all memory before that. It runs under mu.
-func (a *attempt) tooMuch() *kv.Error {
+func (a *attempt) checkWriteLimits() *kv.Error {
 	keys, size := 0, 0
 	for _, s := range a.spaces {
 		keys, size = keys+s.writes.count(), size+s.writes.bytes
@@ -207,7 +207,7 @@ type known struct {
 }
 
 // look is what is known of a key. It runs under mu.
-func (t *Tx) look(key []byte) (k known) {
+func (t *Tx) lookup(key []byte) (k known) {
 	b, written := t.space.writes.find(key)
 	switch {
 	case written && b.kind != kv.WriteAdd:
@@ -289,7 +289,7 @@ func (t *Tx) get(ctx context.Context, claim kv.Age, keys ...[]byte) ([]Pair, err
 		return nil, ErrTxDone
 	}
 	for i, k := range keys {
-		if all[i] = t.look(k); !all[i].ok {
+		if all[i] = t.lookup(k); !all[i].ok {
 			missing, places = append(missing, k), append(places, i)
 		}
 	}

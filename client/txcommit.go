@@ -23,7 +23,7 @@ func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "commit", Keyspace: t.space.name, Within: t.within}, nil)
 	done, err := t.commit(ctx)
 	t.view.close()
-	failure := t.shown(err)
+	failure := t.commitError(err)
 	call.end(&failure)
 	return t.run.end(ctx, t.attempt, done, failure)
 }
@@ -198,7 +198,7 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 	case err == nil:
 		done.Timestamp = answer.Timestamp
 	case err.Kind == kv.Ambiguous:
-		done.Timestamp, err = a.settle(ctx, err, claim{
+		done.Timestamp, err = a.settle(ctx, err, commitRef{
 			id: named.ID, term: named.Term, asOf: named.AsOf, partition: anchor, keyspace: a.anchor.space.name, key: a.anchor.key,
 		})
 	}
@@ -206,7 +206,7 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 }
 
 // settle finds out what became of a commit whose answer was lost.
-func (a *attempt) settle(ctx context.Context, lost *kv.Error, of claim) (Timestamp, *kv.Error) {
+func (a *attempt) settle(ctx context.Context, lost *kv.Error, of commitRef) (Timestamp, *kv.Error) {
 	if ctx.Err() == nil {
 		switch outcome, at, _ := a.client.ask(ctx, of); outcome {
 		case Committed:
@@ -221,13 +221,13 @@ func (a *attempt) settle(ctx context.Context, lost *kv.Error, of claim) (Timesta
 }
 
 // shown is the error of a commit as this package shows it; nil stays nil.
-func (a *attempt) shown(err *kv.Error) error {
+func (a *attempt) commitError(err *kv.Error) error {
 	if err == nil {
 		return nil
 	}
 	if err.Kind == kv.Ambiguous {
-		claim, _ := a.client.unsettled.find(a.id)
-		return &AmbiguousError{ID: a.id, Token: claim.token(), Cause: err}
+		ref, _ := a.client.unsettled.find(a.id)
+		return &AmbiguousError{ID: a.id, Token: ref.token(), Cause: err}
 	}
 	err = a.userError(err)
 	switch err.Kind {

@@ -69,7 +69,7 @@ func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
 	r.hooked = r.start(ctx, id)
 	r.attempts = 1
 	tx := newAttempt(c, r, id, 1)
-	tx.view.loosen()
+	tx.view.releaseOnGC()
 	return tx, nil
 }
 
@@ -146,10 +146,10 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 	tx.close()
 	done.ID = tx.id
 	if tx.overtaken != nil {
-		return done, tx.overtaken, tx.shown(tx.overtaken)
+		return done, tx.overtaken, tx.commitError(tx.overtaken)
 	}
 	if err != nil {
-		if tx.remade(ctx, err) {
+		if tx.keyspaceRecreated(ctx, err) {
 			why = kv.AsError(err)
 		}
 		return done, why, err
@@ -158,24 +158,24 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 	if why == nil {
 		return done, nil, nil
 	}
-	err = tx.shown(why)
+	err = tx.commitError(why)
 	switch why.Kind {
 	case kv.Conflict, kv.Aborted, kv.TooOld:
 		return done, why, err
 	}
-	if !tx.remade(ctx, err) {
+	if !tx.keyspaceRecreated(ctx, err) {
 		why = nil
 	}
 	return done, why, err
 }
 
 // remade reports whether the attempt failed because a keyspace was dropped and made again.
-func (a *attempt) remade(ctx context.Context, err error) bool {
+func (a *attempt) keyspaceRecreated(ctx context.Context, err error) bool {
 	if kv.KindOf(err) != kv.NotFound {
 		return false
 	}
 	for _, ks := range a.view.known() {
-		if a.client.In(ks.Name).changed(ctx, ks, kv.AsError(err)) {
+		if a.client.In(ks.Name).recreated(ctx, ks, kv.AsError(err)) {
 			return true
 		}
 	}
@@ -228,7 +228,7 @@ func (r *run) end(ctx context.Context, a *attempt, done Commit, err error) (Comm
 		}
 	}
 	r.client.settle(done.ID, err)
-	r.over = r.over || fate(err) != Aborted
+	r.over = r.over || outcomeFromError(err) != Aborted
 	if err == nil {
 		for _, fn := range a.onCommit {
 			fn(done)

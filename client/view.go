@@ -28,9 +28,9 @@ type view struct {
 
 // holding is what a view keeps from being collected while it is open.
 type holding struct {
-	hold   *router.Hold // once something was read
-	loose  bool         // its user may forget to end it
-	closed bool
+	hold    *router.Hold // once something was read
+	mayLeak bool         // its user may forget to end it
+	closed  bool
 }
 
 func newView(c *Client, m *router.Meter, at Timestamp) *view {
@@ -58,16 +58,16 @@ func (v *view) keep(at Timestamp) {
 	before := v.hold
 	v.hold = v.router.Hold(at)
 	before.Release()
-	if v.loose {
+	if v.mayLeak {
 		runtime.AddCleanup(v, (*router.Hold).Release, v.hold)
 	}
 }
 
 // loosen has the view end by itself when nobody can use it any more.
-func (v *view) loosen() *view {
+func (v *view) releaseOnGC() *view {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.loose = true
+	v.mayLeak = true
 	if v.hold != nil {
 		runtime.AddCleanup(v, (*router.Hold).Release, v.hold)
 	}
@@ -189,7 +189,7 @@ func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.
 	var rest []kv.Key
 	var places []int
 	for i, k := range full {
-		if s, ok := v.claims.look(k); ok {
+		if s, ok := v.claims.lookup(k); ok {
 			all[i] = s
 			continue
 		}

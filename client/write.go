@@ -73,7 +73,7 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 		}
 		w.Key = ks.FullKey(key)
 		done, sums, err := c.commitOne(ctx, ks, key, &w)
-		if !c.changed(ctx, ks, err) {
+		if !c.recreated(ctx, ks, err) {
 			return done, sums, c.writeError(ks, key, err, done)
 		}
 	}
@@ -111,7 +111,7 @@ func (c *Client) commitOne(ctx context.Context, ks kv.Keyspace, key []byte, w *k
 	case err == nil:
 		done.Timestamp, sums = a.Timestamp, a.Sums
 	case err.Kind == kv.Ambiguous:
-		c.unsettled.add(claim{id: named.ID, term: named.Term, asOf: named.AsOf, partition: anchor, keyspace: ks.Name, key: key})
+		c.unsettled.add(commitRef{id: named.ID, term: named.Term, asOf: named.AsOf, partition: anchor, keyspace: ks.Name, key: key})
 	}
 	if err == nil {
 		c.settled.add(done.ID, Committed)
@@ -131,8 +131,8 @@ func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Comm
 	}
 	switch err.Kind {
 	case kv.Ambiguous:
-		claim, _ := c.unsettled.find(done.ID)
-		return &AmbiguousError{ID: done.ID, Token: claim.token(), Cause: err}
+		ref, _ := c.unsettled.find(done.ID)
+		return &AmbiguousError{ID: done.ID, Token: ref.token(), Cause: err}
 	case kv.Expectation:
 		e := &ExpectationError{Key: append([]byte(nil), key...), cause: err}
 		if a := err.Actual; a != nil {

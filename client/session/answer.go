@@ -8,7 +8,7 @@ func (c *Retrier) Answered(a *kv.Response) Action {
 	if c.state != stateSent {
 		return c.misused("Answered")
 	}
-	c.name.inFlight = false
+	c.attempt.inFlight = false
 	if a.Term != 0 {
 		c.s.Map.LearnLeader(c.req.Partition, c.node, a.Term)
 	}
@@ -25,7 +25,7 @@ func (c *Retrier) Lost(why *kv.Error) Action {
 	if c.state != stateSent {
 		return c.misused("Lost")
 	}
-	c.name.inFlight, c.name.unsure = false, true
+	c.attempt.inFlight, c.attempt.maybeExecuted = false, true
 	c.s.Map.ForgetLeader(c.req.Partition, c.node)
 	if c.Near() {
 		return c.nextNear(why)
@@ -42,7 +42,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 	if c.state != stateSent {
 		return c.misused("Refused")
 	}
-	c.name.inFlight = false
+	c.attempt.inFlight = false
 	if c.Near() && c.refusedNear(e) {
 		return c.nextNear(e)
 	}
@@ -63,12 +63,12 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		if c.hasID() {
 			return c.idRefused(e)
 		}
-		return c.dead(e)
+		return c.idRejected(e)
 	case kv.Expired:
 		return c.expired(e)
 	case kv.Ambiguous, kv.Timeout, kv.Canceled, kv.Closed:
 		// The copy may or may not be executed; the same one again finds out.
-		c.name.unsure = true
+		c.attempt.maybeExecuted = true
 		c.s.Map.ForgetLeader(c.req.Partition, c.node)
 		if c.Once() && !c.hasID() {
 			return c.end(e)
@@ -85,7 +85,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 			return c.backoff(e)
 		}
 	case kv.Internal:
-		c.name.unsure = true
+		c.attempt.maybeExecuted = true
 		if c.hasID() { // it may be an I/O error of that node, and a receipt tells the outcome
 			return c.backoff(e)
 		}
@@ -136,7 +136,7 @@ func (c *Retrier) wrongPartition(e *kv.Error) Action {
 			c.s.Map.LearnLeader(d.Partition, c.node, 0) // what is split off is led by the same node at first
 		}
 	}
-	c.splitAgain()
+	c.allowResplit()
 	if news {
 		return c.redirect(e)
 	}
@@ -149,9 +149,9 @@ func (c *Retrier) wrongPartition(e *kv.Error) Action {
 
 // splitAgain lets a commit with parts that was refused without being done be split anew. If a copy
 // was lost, only its own name may go on.
-func (c *Retrier) splitAgain() {
-	if c.name.split && !c.name.unsure && !c.op.Named {
-		c.forgetName()
+func (c *Retrier) allowResplit() {
+	if c.attempt.split && !c.attempt.maybeExecuted && !c.op.Named {
+		c.resetAttempt()
 	}
 }
 
@@ -160,7 +160,7 @@ func (c *Retrier) notFound(e *kv.Error) Action {
 	if c.tries.refreshed {
 		return c.end(e)
 	}
-	c.splitAgain()
+	c.allowResplit()
 	c.tries.last = e
 	return c.refresh()
 }
@@ -168,13 +168,13 @@ func (c *Retrier) notFound(e *kv.Error) Action {
 // dead: the name will never be executed, so the commit goes on under a new one (rule I4).
 // A leader of an older term than the name's says so too, but another copy may be with the
 // leader of the right term: that answer is no proof.
-func (c *Retrier) dead(e *kv.Error) Action {
+func (c *Retrier) idRejected(e *kv.Error) Action {
 	q := c.req.Commit
 	if q == nil {
 		return c.fail(e)
 	}
 	if e.Kind == kv.StaleTerm {
-		if e.Term <= q.Term && c.name.unsure {
+		if e.Term <= q.Term && c.attempt.maybeExecuted {
 			c.s.Map.ForgetLeader(c.req.Partition, c.node)
 			return c.backoff(e)
 		}
@@ -186,12 +186,12 @@ func (c *Retrier) dead(e *kv.Error) Action {
 	if c.op.Named {
 		return c.fail(e)
 	}
-	return c.goOnRenamed(e)
+	return c.retryWithNewID(e)
 }
 
 // goOnRenamed goes on under a new name, after the old one is finally dead.
-func (c *Retrier) goOnRenamed(why *kv.Error) Action {
-	c.forgetName()
+func (c *Retrier) retryWithNewID(why *kv.Error) Action {
+	c.resetAttempt()
 	return c.redirect(why)
 }
 
@@ -210,22 +210,22 @@ func (c *Retrier) learnTerm(e *kv.Error) {
 // may have been before, nobody knows any more.
 func (c *Retrier) expired(e *kv.Error) Action {
 	q := c.req.Commit
-	if q == nil || c.name.unsure || c.op.Named || c.s.observed <= q.AsOf {
+	if q == nil || c.attempt.maybeExecuted || c.op.Named || c.s.observed <= q.AsOf {
 		return c.end(e)
 	}
-	return c.goOnRenamed(e)
+	return c.retryWithNewID(e)
 }
 
 // Unsent: the caller took the copy back before any of it left; Ended follows.
-func (c *Retrier) Unsent() { c.name.inFlight = false }
+func (c *Retrier) Unsent() { c.attempt.inFlight = false }
 
 // Ended: nobody waits any more. The result says whether the request may have been done.
 func (c *Retrier) Ended(why *kv.Error) Action {
 	if c.state == stateDone {
 		return c.misused("Ended")
 	}
-	c.doubtLeader(why)
-	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.reads() || !c.name.inFlight) {
+	c.forgetUnresponsiveLeader(why)
+	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.readOnly() || !c.attempt.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
 			why = &kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, Message: why.Message + "; the newest answer was: " + last.Message}
@@ -241,14 +241,14 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 }
 
 // reads reports whether the request changes nothing, as far as it was sent.
-func (c *Retrier) reads() bool {
-	return c.req == nil || !once(&c.op.Request) && !c.req.Writes()
+func (c *Retrier) readOnly() bool {
+	return c.req == nil || !atMostOnce(&c.op.Request) && !c.req.Writes()
 }
 
 // end is the end by an error that is not about the name: if a copy may have been executed,
 // the outcome is not known.
 func (c *Retrier) end(e *kv.Error) Action {
-	if c.reads() || !c.name.unsure && !c.name.inFlight {
+	if c.readOnly() || !c.attempt.maybeExecuted && !c.attempt.inFlight {
 		return c.fail(e)
 	}
 	if e.Kind == kv.Invalid && !c.querying() {

@@ -50,7 +50,7 @@ func TestMapLearnsCoreLeader(t *testing.T) {
 }
 
 func TestAnchor(t *testing.T) {
-	far := make([]string, anchorLookMax)
+	far := make([]string, anchorCandidatesMax)
 	for i := range far {
 		far[i] = fmt.Sprintf("q%03d", i)
 	}
@@ -68,7 +68,7 @@ func TestAnchor(t *testing.T) {
 		{"all in one partition", 2, []string{"a", "b", "c"}, 0},
 		{"all in the best one", 1, []string{"a", "b", "c"}, 0},
 		{"a key that the map does not have", 2, []string{"a", "", "h"}, 2},
-		{"the last one that is looked at", 2, append(far[1:len(far):len(far)], "h"), anchorLookMax - 1},
+		{"the last one that is looked at", 2, append(far[1:len(far):len(far)], "h"), anchorCandidatesMax - 1},
 		{"one further", 2, append(far[:len(far):len(far)], "h"), 0},
 	} {
 		m := newMap()

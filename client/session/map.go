@@ -17,7 +17,7 @@ type Map struct {
 	byID      map[kv.PartitionID]*Location
 	keyspaces map[string]knownKeyspace
 	local     bool          // the newest answer was from a node's own copy of the core
-	questions uint64        // how many were asked
+	queries   uint64        // how many were asked
 	nodes     []kv.NodeInfo // sorted by ID
 	core      kv.NodeID     // that leads the core; 0 = not known
 	coreDoubt bool          // a partition has left that node since CoreDoubted was asked
@@ -139,7 +139,7 @@ func (m *Map) CoreDoubted() bool {
 }
 
 // anchorLookMax is how many writes of a commit are looked at for its anchor.
-const anchorLookMax = 64
+const anchorCandidatesMax = 64
 
 // Anchor is the position of the write that is the best anchor of a commit: the first one whose partition's leader
 // draws timestamps without a message, else the first of all. If the writes are in one partition, it is the first in
@@ -149,7 +149,7 @@ func (m *Map) Anchor(writes []kv.Write) int {
 		return 0
 	}
 	var location *Location // of the write before: the next one is often there too
-	for i := range writes[:min(len(writes), anchorLookMax)] {
+	for i := range writes[:min(len(writes), anchorCandidatesMax)] {
 		if location != nil && location.Descriptor.Span.Contains(writes[i].Key) {
 			continue
 		}

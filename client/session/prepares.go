@@ -4,9 +4,9 @@ import "github.com/kvd-db/kvd/kv"
 
 const (
 	// aheadBytesMax is how large a part may be of which a copy goes ahead: its bytes travel twice.
-	aheadBytesMax = 64 << 10
+	earlyPrepareBytesMax = 64 << 10
 	// aloneFor is how many commits go alone after one that copies have only harmed: so harm is rare, and a change is noticed.
-	aloneFor = 1000
+	earlyPreparePause = 1000
 )
 
 // Participant is one of a commit that can be sent a copy of its Prepare: another node leads it than the anchor.
@@ -42,7 +42,7 @@ func (s *Session) Participants(a Action, to []Participant) []Participant {
 func (x Participant) Prepare(a Action) (Action, bool) {
 	q := a.Request.Commit
 	p := &q.Parts[x.part]
-	if bytesOf(p) > aheadBytesMax {
+	if bytesOf(p) > earlyPrepareBytesMax {
 		return Action{}, false
 	}
 	attempt := kv.Attempt{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Age: q.Age, Partition: a.Request.Partition, Anchor: q.Writes[0].Key}
@@ -54,7 +54,7 @@ func (x Participant) Prepare(a Action) (Action, bool) {
 
 // SendAlone lets the next commits go without copies of their Prepares. A node of the first release does not understand these, and
 // one that runs with --commit parallel has to abort what they have locked.
-func (s *Session) SendAlone() { s.alone = aloneFor }
+func (s *Session) SendAlone() { s.alone = earlyPreparePause }
 
 func bytesOf(p *kv.Part) (n int) {
 	for i := range p.Writes {

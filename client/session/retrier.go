@@ -89,20 +89,20 @@ type Retrier struct {
 	node        kv.NodeID   // that it was last sent to
 	nextReplica int         // which replica is next when nobody is known to lead
 	state       retrierState
-	name        name
-	write       namedWrite
+	attempt     commitAttempt
+	write       writeAttempt
 	tries       tries
 	stats       Stats
-	first       copies
+	first       inlineStorage
 }
 
 // name is the present attempt of a commit.
-type name struct {
-	commit   *kv.Commit     // with its name; nil = it has none
-	anchor   kv.PartitionID // that it was drawn for; 0 = none. An Outcome has one too
-	unsure   bool           // a copy under this name may have been executed
-	inFlight bool           // a copy is under way
-	split    bool           // it has its parts
+type commitAttempt struct {
+	commit        *kv.Commit     // with its name; nil = it has none
+	anchor        kv.PartitionID // that it was drawn for; 0 = none. An Outcome has one too
+	maybeExecuted bool           // a copy under this name may have been executed
+	inFlight      bool           // a copy is under way
+	split         bool           // it has its parts
 }
 
 // tries is what did not work so far.
@@ -115,7 +115,7 @@ type tries struct {
 }
 
 // copies is room for the first copy that is sent, which is the only one as a rule.
-type copies struct {
+type inlineStorage struct {
 	request kv.Request
 	commit  kv.Commit
 }
@@ -142,11 +142,11 @@ func (c *Retrier) Begin(s *Session, op Op) Action {
 			c.op.Key = q.Commit.Writes[0].Key
 		}
 		if op.Named {
-			c.name.commit, c.name.anchor = q.Commit, q.Partition
-			c.name.unsure = true // the caller may have sent copies by another way
+			c.attempt.commit, c.attempt.anchor = q.Commit, q.Partition
+			c.attempt.maybeExecuted = true // the caller may have sent copies by another way
 		}
 	case q.Outcome != nil:
-		c.name.anchor = q.Partition
+		c.attempt.anchor = q.Partition
 	}
 	return c.route()
 }
@@ -159,7 +159,7 @@ func (c *Retrier) Request() *kv.Request { return c.req }
 
 // Commit is the commit under its present name, and the partition that the name was drawn
 // for; nil if it has none yet.
-func (c *Retrier) Commit() (*kv.Commit, kv.PartitionID) { return c.name.commit, c.name.anchor }
+func (c *Retrier) Commit() (*kv.Commit, kv.PartitionID) { return c.attempt.commit, c.attempt.anchor }
 
 // Node is who the last copy was sent to; 0 before that.
 func (c *Retrier) Node() kv.NodeID { return c.node }
@@ -181,14 +181,14 @@ func (c *Retrier) route() Action {
 	if !ok {
 		return c.noPartition(c.op.Inside())
 	}
-	if c.name.anchor > location.Descriptor.Partition { // it was split off this one, which knows nothing of the name
-		return c.lost(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.name.anchor))
+	if c.attempt.anchor > location.Descriptor.Partition { // it was split off this one, which knows nothing of the name
+		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.attempt.anchor))
 	}
 	switch split := c.anchorWasSplit(location); {
 	case split && c.op.Named:
-		c.name.split = false // others may send it with the new parts: only its own term tells what becomes of it
-	case split && !c.name.unsure:
-		c.forgetName() // every copy was refused, so nothing was done under it
+		c.attempt.split = false // others may send it with the new parts: only its own term tells what becomes of it
+	case split && !c.attempt.maybeExecuted:
+		c.resetAttempt() // every copy was refused, so nothing was done under it
 	}
 	if !c.fits(location) {
 		return c.end(&kv.Error{
@@ -198,9 +198,9 @@ func (c *Retrier) route() Action {
 	}
 	node, ok := c.chooseNode(location)
 	if !ok {
-		return c.lost(kv.Errorf(kv.Unavailable, "partition %d has no voter that is known", location.Descriptor.Partition))
+		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d has no voter that is known", location.Descriptor.Partition))
 	}
-	if c.op.Split && !c.name.split {
+	if c.op.Split && !c.attempt.split {
 		if missing := c.splitCommit(location); missing != nil {
 			return c.noPartition(missing)
 		}
@@ -210,7 +210,7 @@ func (c *Retrier) route() Action {
 	}
 	c.node = node
 	c.addressTo(location)
-	c.state, c.name.inFlight = stateSent, true
+	c.state, c.attempt.inFlight = stateSent, true
 	c.stats.Sends++
 	return Action{Kind: Send, Node: c.node, Request: c.req}
 }
@@ -220,11 +220,11 @@ func (c *Retrier) noPartition(key kv.Key) Action {
 	if c.state == stateRefreshing && c.s.Map.dropped(key) {
 		return c.end(kv.Errorf(kv.NotFound, "keyspace %d is not known: it has been dropped", key.Keyspace()))
 	}
-	return c.lost(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no partition is known that holds the key"})
+	return c.refreshOrBackoff(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no partition is known that holds the key"})
 }
 
 // lost asks for the map, or waits if that has just been of no help.
-func (c *Retrier) lost(why *kv.Error) Action {
+func (c *Retrier) refreshOrBackoff(why *kv.Error) Action {
 	if c.state == stateRefreshing {
 		return c.backoff(why)
 	}
@@ -273,7 +273,7 @@ func (c *Retrier) fits(p *Location) bool {
 	case c.op.Split:
 		return true
 	case q.Commit != nil:
-		return holds(p.Descriptor.Span, q.Commit)
+		return containsCommit(p.Descriptor.Span, q.Commit)
 	case q.Read != nil:
 		for _, k := range q.Read.Keys {
 			if !p.Descriptor.Span.Contains(k) {
@@ -308,7 +308,7 @@ func (c *Retrier) addressTo(p *Location) {
 		q.Scan = &s
 	case q.Commit != nil:
 		q.Commit = c.commitFor(p)
-	case q.Outcome != nil && c.name.anchor != 0 && c.name.anchor != d.Partition:
+	case q.Outcome != nil && c.attempt.anchor != 0 && c.attempt.anchor != d.Partition:
 		o := *q.Outcome
 		o.Term = 0 // see commitFor
 		q.Outcome = &o
@@ -322,22 +322,22 @@ func (c *Retrier) addressTo(p *Location) {
 // nobody's: it finds the outcome, or proof that there will be none, and is never executed. So it
 // goes to its own partition, once that has lost some of its keys by a split.
 func (c *Retrier) commitFor(p *Location) *kv.Commit {
-	if c.name.commit == nil {
+	if c.attempt.commit == nil {
 		m := &c.first.commit
 		if c.stats.Attempts > 1 {
 			m = new(kv.Commit)
 		}
 		*m = *c.op.Request.Commit
-		c.nameCommit(m, p)
-		c.name.commit = m
+		c.assignID(m, p)
+		c.attempt.commit = m
 	}
-	if c.name.anchor == 0 {
-		c.name.anchor = p.Descriptor.Partition
+	if c.attempt.anchor == 0 {
+		c.attempt.anchor = p.Descriptor.Partition
 	}
-	if c.name.anchor == p.Descriptor.Partition && !c.anchorWasSplit(p) {
-		return c.name.commit
+	if c.attempt.anchor == p.Descriptor.Partition && !c.anchorWasSplit(p) {
+		return c.attempt.commit
 	}
-	question := *c.name.commit
+	question := *c.attempt.commit
 	question.Term, question.Parts = 0, nil
 	if c.op.Split { // the other keys may be elsewhere
 		question.Reads, question.Spans = nil, nil
@@ -347,7 +347,7 @@ func (c *Retrier) commitFor(p *Location) *kv.Commit {
 }
 
 // nameCommit gives a commit a new name.
-func (c *Retrier) nameCommit(m *kv.Commit, p *Location) {
+func (c *Retrier) assignID(m *kv.Commit, p *Location) {
 	m.ID, m.Term, m.AsOf = c.op.FirstID, p.Term, c.s.observed
 	if c.stats.Attempts > 1 || m.ID.IsZero() {
 		m.ID = c.s.NewID()
@@ -355,8 +355,8 @@ func (c *Retrier) nameCommit(m *kv.Commit, p *Location) {
 }
 
 // forgetName makes the next copy go out under a new name.
-func (c *Retrier) forgetName() {
-	c.name = name{}
+func (c *Retrier) resetAttempt() {
+	c.attempt = commitAttempt{}
 	c.req = nil
 	c.stats.Attempts++
 }

@@ -82,13 +82,13 @@ func (c *Retrier) splitCommit(anchor *Location) (missing kv.Key) {
 	}
 	m := *c.op.Request.Commit
 	if !c.op.Named {
-		c.nameCommit(&m, anchor)
+		c.assignID(&m, anchor)
 	}
 	m.Reads, m.Spans, m.Writes, m.Parts = parts[0].Reads, parts[0].Spans, parts[0].Writes, nil
 	if len(parts) > 1 {
 		m.Parts = parts[1:]
 	}
-	c.name.commit, c.name.split = &m, true
+	c.attempt.commit, c.attempt.split = &m, true
 	return nil
 }
 
@@ -118,11 +118,11 @@ func (c *Retrier) keyspaceToRefresh() string {
 // anchorWasSplit reports whether the anchor's part of a commit that has its parts is not in one
 // partition any more.
 func (c *Retrier) anchorWasSplit(anchor *Location) bool {
-	return c.name.split && c.name.anchor == anchor.Descriptor.Partition && !holds(anchor.Descriptor.Span, c.name.commit)
+	return c.attempt.split && c.attempt.anchor == anchor.Descriptor.Partition && !containsCommit(anchor.Descriptor.Span, c.attempt.commit)
 }
 
 // holds reports whether all that a commit itself names, without its parts, lies in a span.
-func holds(s kv.Span, m *kv.Commit) bool {
+func containsCommit(s kv.Span, m *kv.Commit) bool {
 	for i := range m.Writes {
 		if !s.Contains(m.Writes[i].Key) {
 			return false

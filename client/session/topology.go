@@ -24,8 +24,8 @@ type knownKeyspace struct {
 
 // Ask is the next question for a keyspace ("" = all). It comes before the question is sent.
 func (m *Map) Ask(keyspace string) Question {
-	m.questions++
-	return Question{kv.TopologyQuery{Keyspace: keyspace}, m.questions}
+	m.queries++
+	return Question{kv.TopologyQuery{Keyspace: keyspace}, m.queries}
 }
 
 // disproves reports whether a keyspace is gone if the answer lacks it.
@@ -71,15 +71,15 @@ func (m *Map) LearnNotFound(q Question) bool {
 func (m *Map) dropped(key kv.Key) bool { return !m.local && m.KeyspaceName(key) == "" }
 
 // learnKeyspaces takes all keyspaces of an answer. Of two with one name, that with the higher id was made later.
-func (m *Map) learnKeyspaces(q Question, told []kv.Keyspace) {
-	named := make(map[string]bool, len(told))
-	for _, k := range told {
+func (m *Map) learnKeyspaces(q Question, listed []kv.Keyspace) {
+	named := make(map[string]bool, len(listed))
+	for _, k := range listed {
 		named[k.Name] = true
 		switch old, ok := m.keyspaces[k.Name]; {
 		case ok && k.ID == old.ID:
 			m.keyspaces[k.Name] = knownKeyspace{k, old.since}
 		case !ok || k.ID > old.ID || q.disproves(old):
-			m.keyspaces[k.Name] = knownKeyspace{k, m.questions}
+			m.keyspaces[k.Name] = knownKeyspace{k, m.queries}
 		}
 	}
 	maps.DeleteFunc(m.keyspaces, func(name string, k knownKeyspace) bool { return !named[name] && q.disproves(k) })

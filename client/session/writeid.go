@@ -33,7 +33,7 @@ func NewWriter(node kv.NodeID, after uint64, slots int) *Writer {
 }
 
 // namedWrite is the state of a write to a revisioned keyspace that carries an ID.
-type namedWrite struct {
+type writeAttempt struct {
 	pool *slotPool  // of its slot; nil: it has none
 	id   kv.WriteID // of the newest attempt
 }
@@ -78,7 +78,7 @@ func (c *Retrier) hasID() bool { return c.write.pool != nil }
 
 // querying reports whether an attempt may have been executed. Until that is settled, only queries
 // for its receipt are sent.
-func (c *Retrier) querying() bool { return c.hasID() && c.name.unsure }
+func (c *Retrier) querying() bool { return c.hasID() && c.attempt.maybeExecuted }
 
 // addressWrite builds the next request of a write with an ID: a query, or a new attempt.
 func (c *Retrier) addressWrite(p *Location) {
@@ -103,7 +103,7 @@ func (c *Retrier) addressWrite(p *Location) {
 func (c *Retrier) idRefused(e *kv.Error) Action {
 	switch {
 	case e.Kind == kv.Aborted:
-		c.name.unsure = false
+		c.attempt.maybeExecuted = false
 		if w, closed := c.s.Writer, uint64(e.Got); closed > w.seq {
 			// An earlier process got further. The random gap avoids the numbers it used elsewhere.
 			w.seq = closed + 1<<40 + c.s.rand.Uint64()>>24
