@@ -2,8 +2,8 @@ package session
 
 import "github.com/kvd-db/kvd/kv"
 
-// Answered: the node did what it was asked. The timestamp that it has observed goes to Session.Observe first,
-// here as for Refused.
+// Answered handles a successful response and returns the next action. Before calling Answered or
+// Refused, the caller passes the node's observed timestamp to Session.Observe.
 func (c *Retrier) Answered(a *kv.Response) Action {
 	if c.state != stateSent {
 		return c.misused("Answered")
@@ -20,7 +20,8 @@ func (c *Retrier) Answered(a *kv.Response) Action {
 	return Action{Kind: Done, Response: a}
 }
 
-// Lost: the copy was sent, or may have been, and its answer will not come.
+// Lost handles a request that was sent, or may have been, and will get no response. It returns the
+// next action.
 func (c *Retrier) Lost(why *kv.Error) Action {
 	if c.state != stateSent {
 		return c.misused("Lost")
@@ -36,8 +37,8 @@ func (c *Retrier) Lost(why *kv.Error) Action {
 	return c.backoff(why)
 }
 
-// Refused: the node answered with an error, or the caller could not send at all, which is
-// Unavailable: both as the kind says.
+// Refused handles an error from the node and returns the next action. A caller that could not send
+// the request at all passes Unavailable.
 func (c *Retrier) Refused(e *kv.Error) Action {
 	if c.state != stateSent {
 		return c.misused("Refused")
@@ -51,11 +52,11 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		return c.notLeader(e)
 	case kv.WrongPartition:
 		return c.wrongPartition(e)
-	case kv.Unavailable, kv.DiskFull: // a node with a full disk gives its leaderships away
-		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit { // the same at every node, but an earlier copy may have passed it
+	case kv.Unavailable, kv.DiskFull: // a node with a full disk transfers its leaderships
+		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit { // same on every node, but an earlier send may have succeeded
 			return c.end(e)
 		}
-		if e.What != kv.MemoryLimit { // a node that is short of memory still leads
+		if e.What != kv.MemoryLimit { // a node that is low on memory is still the leader
 			c.s.Map.ForgetLeader(c.req.Partition, c.node)
 		}
 		return c.backoff(e)
@@ -67,7 +68,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 	case kv.Expired:
 		return c.expired(e)
 	case kv.Ambiguous, kv.Timeout, kv.Canceled, kv.Closed:
-		// The copy may or may not be executed; the same one again finds out.
+		// The request may have been executed. Resending it unchanged reveals the outcome.
 		c.attempt.maybeExecuted = true
 		c.s.Map.ForgetLeader(c.req.Partition, c.node)
 		if c.Once() && !c.hasID() {
@@ -78,22 +79,22 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		return c.notFound(e)
 	case kv.Conflict, kv.Expectation, kv.TooOld:
 		if !c.querying() {
-			return c.fail(e) // about the name: final, whatever copies there were
+			return c.fail(e) // the final outcome of the ID, regardless of earlier sends
 		}
 	case kv.Corruption:
-		if c.querying() { // the damaged replica stops, and another one will lead
+		if c.querying() { // the damaged replica stops, and another becomes leader
 			return c.backoff(e)
 		}
 	case kv.Internal:
 		c.attempt.maybeExecuted = true
-		if c.hasID() { // it may be an I/O error of that node, and a receipt tells the outcome
+		if c.hasID() { // possibly a local I/O error; the receipt has the outcome
 			return c.backoff(e)
 		}
 	}
 	return c.end(e)
 }
 
-// notLeader: nothing was done there.
+// notLeader handles NotLeader, which means that the node did not execute the request.
 func (c *Retrier) notLeader(e *kv.Error) Action {
 	if c.learnLeader(e) {
 		return c.redirect(e)
@@ -101,7 +102,7 @@ func (c *Retrier) notLeader(e *kv.Error) Action {
 	return c.backoff(e)
 }
 
-// learnLeader takes over who leads by the word of a node that does not; false: it is of no help.
+// learnLeader updates the map from the leader hint in e. It reports whether the hint is usable.
 func (c *Retrier) learnLeader(e *kv.Error) bool {
 	p := c.req.Partition
 	if e.Leader == 0 || e.Leader == c.node {
@@ -115,16 +116,17 @@ func (c *Retrier) learnLeader(e *kv.Error) bool {
 	}
 	c.s.Map.LearnLeader(p, e.Leader, term)
 	if ok && location.Leader == c.node {
-		// It points to the leader of an older term than a known one: believe neither.
+		// The hint is from an older term than the map's, so trust neither leader.
 		c.s.Map.ForgetLeader(p, c.node)
 		return false
 	}
 	return true
 }
 
-// wrongPartition: nothing was done there; the answer brings news. Of a commit with parts any of
-// its partitions may have refused: unless a copy was lost, nothing will ever be done under its name, and
-// it is split again.
+// wrongPartition handles WrongPartition, which means that the request was not executed, and learns
+// the descriptors in the error. For a commit with parts, the error may come from any of its
+// partitions. Unless a response was lost, its ID can then never commit, and it is divided into
+// parts again.
 func (c *Retrier) wrongPartition(e *kv.Error) Action {
 	news := false
 	for _, d := range e.Descriptors {
@@ -133,7 +135,7 @@ func (c *Retrier) wrongPartition(e *kv.Error) Action {
 		}
 		news = true
 		if _, here := d.ReplicaOn(c.node); here && e.Partition == c.req.Partition && d.Partition != e.Partition {
-			c.s.Map.LearnLeader(d.Partition, c.node, 0) // what is split off is led by the same node at first
+			c.s.Map.LearnLeader(d.Partition, c.node, 0) // the same node initially leads both halves of a split
 		}
 	}
 	c.allowResplit()
@@ -147,15 +149,16 @@ func (c *Retrier) wrongPartition(e *kv.Error) Action {
 	return c.refresh()
 }
 
-// splitAgain lets a commit with parts that was refused without being done be split anew. If a copy
-// was lost, only its own name may go on.
+// allowResplit resets the attempt of a rejected commit with parts, so that it is divided again. If
+// a response was lost, the commit must keep its ID and parts.
 func (c *Retrier) allowResplit() {
 	if c.attempt.split && !c.attempt.maybeExecuted && !c.op.Named {
 		c.resetAttempt()
 	}
 }
 
-// notFound: the node knows no such partition. The map may be old, once.
+// notFound handles a node's report that the partition does not exist. The map may be outdated, so
+// it is refreshed once before the request fails.
 func (c *Retrier) notFound(e *kv.Error) Action {
 	if c.tries.refreshed {
 		return c.end(e)
@@ -165,9 +168,9 @@ func (c *Retrier) notFound(e *kv.Error) Action {
 	return c.refresh()
 }
 
-// dead: the name will never be executed, so the commit goes on under a new one (rule I4).
-// A leader of an older term than the name's says so too, but another copy may be with the
-// leader of the right term: that answer is no proof.
+// idRejected handles StaleTerm and Aborted, which mean that the ID can never commit, by retrying
+// with a new ID (rule I4). A leader of an older term also returns StaleTerm. That proves nothing,
+// because an earlier send may have reached the leader of the right term.
 func (c *Retrier) idRejected(e *kv.Error) Action {
 	q := c.req.Commit
 	if q == nil {
@@ -181,7 +184,7 @@ func (c *Retrier) idRejected(e *kv.Error) Action {
 		c.learnTerm(e)
 	}
 	if e.Kind == kv.Aborted && len(q.Parts) > 0 {
-		c.s.SendAlone() // it may be because of the copies that went ahead
+		c.s.SendAlone() // the early Prepares may have caused the abort
 	}
 	if c.op.Named {
 		return c.fail(e)
@@ -189,7 +192,7 @@ func (c *Retrier) idRejected(e *kv.Error) Action {
 	return c.retryWithNewID(e)
 }
 
-// goOnRenamed goes on under a new name, after the old one is finally dead.
+// retryWithNewID starts a new commit attempt. The old ID must be unable to commit.
 func (c *Retrier) retryWithNewID(why *kv.Error) Action {
 	c.resetAttempt()
 	return c.redirect(why)
@@ -201,13 +204,13 @@ func (c *Retrier) learnTerm(e *kv.Error) {
 		leader = e.Leader
 	}
 	if !c.s.Map.LearnLeader(c.req.Partition, leader, e.Term) {
-		// The term that the map has is no leader's, or this one's: the next name takes the answer's.
+		// The map's term is wrong or already equal. Use the reported term for the next attempt.
 		c.s.Map.correctTerm(c.req.Partition, leader, e.Term)
 	}
 }
 
-// expired: the name is older than the outcome horizon. It was not executed now; if a copy
-// may have been before, nobody knows any more.
+// expired handles a commit that is older than the outcome horizon. This send was not executed. If
+// an earlier send may have been, the outcome can no longer be determined.
 func (c *Retrier) expired(e *kv.Error) Action {
 	q := c.req.Commit
 	if q == nil || c.attempt.maybeExecuted || c.op.Named || c.s.observed <= q.AsOf {
@@ -216,10 +219,12 @@ func (c *Retrier) expired(e *kv.Error) Action {
 	return c.retryWithNewID(e)
 }
 
-// Unsent: the caller took the copy back before any of it left; Ended follows.
+// Unsent records that the caller withdrew the request before any of it was sent. The caller must
+// then call Ended.
 func (c *Retrier) Unsent() { c.attempt.inFlight = false }
 
-// Ended: nobody waits any more. The result says whether the request may have been done.
+// Ended terminates the request because the caller has stopped waiting. The returned error tells
+// whether the request may have been executed.
 func (c *Retrier) Ended(why *kv.Error) Action {
 	if c.state == stateDone {
 		return c.misused("Ended")
@@ -240,19 +245,19 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	return c.end(why)
 }
 
-// reads reports whether the request changes nothing, as far as it was sent.
+// readOnly reports whether the request has no writes or has not been sent.
 func (c *Retrier) readOnly() bool {
 	return c.req == nil || !atMostOnce(&c.op.Request) && !c.req.Writes()
 }
 
-// end is the end by an error that is not about the name: if a copy may have been executed,
-// the outcome is not known.
+// end fails the request with an error that does not determine its outcome. If a write may have been
+// executed, the error becomes Ambiguous.
 func (c *Retrier) end(e *kv.Error) Action {
 	if c.readOnly() || !c.attempt.maybeExecuted && !c.attempt.inFlight {
 		return c.fail(e)
 	}
 	if e.Kind == kv.Invalid && !c.querying() {
-		return c.fail(e) // every node refuses every copy, whereas a limit may depend on the node
+		return c.fail(e) // every node rejects an invalid request, whereas limits may differ
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
 	if q := c.req.Commit; q != nil {

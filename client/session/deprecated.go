@@ -2,29 +2,29 @@ package session
 
 import "github.com/kvd-db/kvd/kv"
 
-// These are names of the first release, kept for the programs that use them.
+// This file keeps names from the first release for backward compatibility.
 
-// Call is one request on its way through retries.
+// Call drives one request through its retries.
 //
 // Deprecated: Use Retrier.
 type Call = Retrier
 
-// Place is one partition as the map knows it.
+// Place is the map's entry for one partition.
 //
 // Deprecated: Use Location.
 type Place = Location
 
-// Place is where the last copy was sent to.
+// Place returns the partition that the request was last sent to.
 //
 // Deprecated: Use Location.
 func (c *Retrier) Place() (*Location, bool) { return c.Location() }
 
-// Hear takes note of a timestamp that came from a node.
+// Hear records a timestamp received from a node.
 //
 // Deprecated: Use Observe.
 func (s *Session) Hear(t kv.Timestamp) { s.Observe(t) }
 
-// Heard is the newest timestamp heard of.
+// Heard returns the newest timestamp received from a node.
 //
 // Deprecated: Use Observed.
 func (s *Session) Heard() kv.Timestamp { return s.Observed() }

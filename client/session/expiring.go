@@ -6,19 +6,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// asOfErrorMax is by how much the time of a commit may differ from what the client took for it: the nodes look a little further back than
-// that for what is due.
+// asOfErrorMax is the tolerated difference between a commit's timestamp and the client's estimate
+// of it. Nodes look slightly further back than this when they search for expired keys.
 const asOfErrorMax = time.Second
 
-// Expiring is the entries of the index about the keys of one transaction that expire (kv.Expiry).
+// Expiring collects the expiry index entries (kv.Expiry) for the expiring keys of one transaction.
 type Expiring struct {
-	ID      kv.TxID      // of the transaction
-	Shard   uint8        // that gets them
-	AsOf    kv.Timestamp // what the client takes for the time of the commit
+	ID      kv.TxID      // transaction ID
+	Shard   uint8        // index shard that stores the entries
+	AsOf    kv.Timestamp // the client's estimate of the commit timestamp
 	Entries []kv.Expiry
 }
 
-// Add adds the entries of a key: one that goes with a lease, after a time, or with what ends first of both. 0 = none.
+// Add adds the entries for a key that expires with a lease, after a TTL, or with whichever ends
+// first. A zero lease or ttl is ignored.
 func (x *Expiring) Add(key kv.Key, lease kv.LeaseID, ttl time.Duration) {
 	e := kv.Expiry{Shard: x.Shard, ID: x.ID, Key: key}
 	if lease != 0 {
@@ -36,8 +37,10 @@ func (x *Expiring) add(e kv.Expiry) {
 	x.Entries = append(x.Entries, e)
 }
 
-// Refiled puts the entries in their right place if the commit took long, or the client knew little of the oracle's time; nil: they are. If that is
-// not done, as when the client dies before, the nodes find them all the same, but some minutes late.
+// Refiled returns the writes that move the entries to their correct due time, given the commit
+// timestamp at. It returns nil if AsOf was close enough. AsOf is off if the commit was slow or the
+// client's estimate of the oracle time was poor. If the writes are never committed, for example
+// because the client dies, nodes still find the entries, but some minutes late.
 func (x *Expiring) Refiled(index kv.Keyspace, at kv.Timestamp) (writes []kv.Write) {
 	if off := time.Duration(at.UnixMillis()-x.AsOf.UnixMillis()) * time.Millisecond; off.Abs() <= asOfErrorMax {
 		return nil
@@ -54,7 +57,7 @@ func (x *Expiring) Refiled(index kv.Keyspace, at kv.Timestamp) (writes []kv.Writ
 	return writes
 }
 
-// after is a timestamp some time later.
+// after returns t advanced by d.
 func after(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return t + kv.MakeTimestamp(d.Milliseconds(), 0)
 }

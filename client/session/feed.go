@@ -7,42 +7,46 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Feed merges the changes of several partitions into whole transactions, in the order of their commits. It has a place for each
-// partition, with what that has told and up to when it is complete, its mark. What lies at or below the lowest mark is handed out.
+// Feed merges the changes of several partitions into whole transactions, in commit order. It keeps
+// a FeedPlace for each partition, with the buffered changes and the resolved timestamp (the mark)
+// up to which they are complete. Changes at or below the lowest resolved timestamp are delivered.
 //
 // Invariants:
-//   - A place is asked for more only if all that it has told was handed out: so a feed holds one page of each partition at most.
-//   - Nothing is handed out twice, and nothing is left out, whatever answers are lost or come late.
+//   - More changes are requested for a span only after all its buffered changes were delivered, so
+//     a feed buffers at most one page per partition.
+//   - Every change is delivered exactly once, even if responses are lost or delayed.
 type Feed struct {
-	places   []*FeedPlace // in the order of their spans
+	places   []*FeedPlace // sorted by span
 	previous bool
-	bytes    int // of a page
+	bytes    int // maximum page size
 }
 
-// FeedPlace is a span of keys that lies in one partition, as far as is known.
+// FeedPlace is a feed's state for a span of keys that is believed to lie in one partition.
 type FeedPlace struct {
 	Span    kv.Span
 	mark    kv.Timestamp
-	changes []kv.Changed // above all that was handed out
-	page    int          // bytes of the next answer, if that may have to wait for a change
+	changes []kv.Changed // buffered, not yet delivered
+	page    int          // page size in bytes of the next long poll
 }
 
-// Mark is up to when everything was told of the place.
+// Mark returns the span's resolved timestamp, up to which all its changes have been received.
 func (p *FeedPlace) Mark() kv.Timestamp { return p.mark }
 
-// Pages of a feed: all together stay below a bound, if the partitions are not too many.
+// The pages of a feed add up to at most feedBytesMax, unless there are so many partitions that the
+// minimum page size applies.
 const (
 	feedBytesMax     = 16 << 20
 	feedPageBytesMin = 16 << 10
 	feedPageBytesMax = kv.ScanPageBytesMax
-	// A node keeps room for a whole page while a request waits. So that many can, a page is small where little changes, and grows by
-	// this factor with what the answers bring.
+	// A node reserves memory for a whole page while a long poll waits. To allow many long polls,
+	// the page is small for quiet spans, and grows to feedPageGrowth times the size of the last
+	// response.
 	feedWaitBytesMin = 64 << 10
 	feedPageGrowth   = 4
 )
 
-// NewFeed is a feed of what has changed in spans after a timestamp. Parts of a span that lie in other partitions than its beginning are
-// found out when it is asked for.
+// NewFeed returns a feed of the changes in spans after a timestamp. A span that turns out to cross
+// partitions is divided when its first response arrives.
 func NewFeed(spans []kv.Span, after kv.Timestamp, previous bool) *Feed {
 	f := &Feed{previous: previous, bytes: min(max(feedBytesMax/max(len(spans), 1), feedPageBytesMin), feedPageBytesMax)}
 	for _, s := range spans {
@@ -51,10 +55,11 @@ func NewFeed(spans []kv.Span, after kv.Timestamp, previous bool) *Feed {
 	return f
 }
 
-// Places are all places. Read only.
+// Places returns the state of all spans. The caller must not modify it.
 func (f *Feed) Places() []*FeedPlace { return f.places }
 
-// Op asks for the changes of a place: up to a timestamp, or if that is 0 all that there are, or the next ones.
+// Op returns the request for the changes of p up to a timestamp. If upTo is 0, the request returns
+// the available changes, or waits for the next ones.
 func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
 	feed, bytes := &kv.Feed{After: p.mark, Previous: f.previous}, f.bytes
 	if upTo == 0 {
@@ -63,7 +68,8 @@ func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
 	return Op{Key: p.Span.Start, Request: kv.Request{Scan: &kv.Scan{Span: p.Span, Timestamp: upTo, Bytes: bytes, Feed: feed}}}
 }
 
-// Answered takes the answer to the Op of a place, as it was sent. Of what it brings only that counts which is new. The feed keeps it.
+// Answered merges the response to a request from Op. sent is the request as it was sent. Changes
+// that were already received are ignored. The feed retains the response's slices.
 func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 	i := slices.Index(f.places, p)
 	if i < 0 || !bytes.Equal(sent.Span.Start, p.Span.Start) || a.Timestamp <= p.mark {
@@ -71,7 +77,7 @@ func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 	}
 	if rest := (kv.Span{Start: sent.Span.End, End: p.Span.End}); !bytes.Equal(sent.Span.End, p.Span.End) {
 		if len(p.changes) > 0 || len(rest.Start) == 0 || len(rest.End) != 0 && bytes.Compare(rest.Start, rest.End) > 0 {
-			return // the place was cut after this was asked
+			return // the span was divided after this request was sent
 		}
 		f.places = slices.Insert(f.places, i+1, &FeedPlace{Span: rest, mark: p.mark, page: f.bytes})
 		p.Span.End = sent.Span.End
@@ -89,7 +95,7 @@ func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 	p.page = min(max(feedPageGrowth*size, feedWaitBytesMin), f.bytes)
 }
 
-// Mark is up to when the feed is complete: the lowest of its places.
+// Mark returns the feed's resolved timestamp, which is the lowest of all its spans.
 func (f *Feed) Mark() kv.Timestamp {
 	lowest := f.places[0].mark
 	for _, p := range f.places[1:] {
@@ -98,7 +104,8 @@ func (f *Feed) Mark() kv.Timestamp {
 	return lowest
 }
 
-// Next is what the next transaction has written, by key; nil: first others must be asked.
+// Next returns the writes of the next transaction, sorted by key. It returns nil if more responses
+// are needed first.
 func (f *Feed) Next() []kv.Changed {
 	mark, at := f.Mark(), kv.Timestamp(0)
 	for _, p := range f.places {
@@ -120,7 +127,8 @@ func (f *Feed) Next() []kv.Changed {
 	return all
 }
 
-// Behind are the places that hold others back, and up to when they must be asked. There are none if all changes were handed out.
+// Behind returns the spans that delay the delivery of buffered changes, and the timestamp up to
+// which they must be queried. It returns no spans if all changes have been delivered.
 func (f *Feed) Behind() (places []*FeedPlace, upTo kv.Timestamp) {
 	for _, p := range f.places {
 		if n := len(p.changes); n > 0 {
@@ -135,7 +143,7 @@ func (f *Feed) Behind() (places []*FeedPlace, upTo kv.Timestamp) {
 	return places, upTo
 }
 
-// Waiting are the places that may be asked for the next changes.
+// Waiting returns the spans without buffered changes, which may be polled for more.
 func (f *Feed) Waiting() (places []*FeedPlace) {
 	for _, p := range f.places {
 		if len(p.changes) == 0 {

@@ -6,37 +6,40 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Held is when keys were as they were read: at each timestamp from Since to Until. Answers to reads of newest versions are one
-// state if there is a timestamp at which all of them held (rule D11).
+// Held is the validity interval of a read: the keys had the values read at every timestamp from
+// Since to Until. Several reads of the newest versions form a consistent state if their intervals
+// overlap (rule D11).
 type Held struct{ Since, Until kv.Timestamp }
 
-// Always is when nothing was read yet.
+// Always is the validity interval before anything has been read.
 var Always = Held{Until: math.MaxUint64}
 
-// Never is when an answer says nothing about that.
+// Never is the empty interval, used when a response reports no interval.
 var Never = Held{Since: math.MaxUint64}
 
-// HeldBy is what the answer to a read of newest versions says. Observed is what the client had observed when it sent the
-// request: all that was granted by then is in the answer, whether the node had heard of it or not.
+// HeldBy returns the validity interval of a response to a read of the newest versions. observed is
+// the client's observed timestamp when it sent the request. The response reflects all commits up to
+// that timestamp, even if the node had not observed it.
 func HeldBy(a *kv.Response, observed kv.Timestamp) Held {
 	h := Held{Since: a.Since, Until: max(a.Timestamp, observed)}
 	switch {
 	case a.Since == 0 || h.Until == 0:
 		return Never
-	case len(a.Found) == 1: // one key held at its own version, too
+	case len(a.Found) == 1: // a single key is also valid at its own version
 		h.Until = max(h.Until, h.Since)
 	}
 	return h
 }
 
-// Latest is the latest timestamp that a snapshot may get whose first read held during h, given the
-// timestamp that was drawn beside that read (rule D13). Both were granted before the read returned.
+// Latest returns the upper bound for the timestamp of a snapshot whose first read was valid during
+// h. drawn is the timestamp that was requested along with that read. Both candidates were allocated
+// before the read returned, so the first read fixes the state (rule D13).
 func (h Held) Latest(drawn kv.Timestamp) kv.Timestamp { return max(drawn, h.Until) }
 
-// And is when both held.
+// And returns the intersection of two intervals.
 func (h Held) And(o Held) Held {
 	return Held{Since: max(h.Since, o.Since), Until: min(h.Until, o.Until)}
 }
 
-// Empty reports whether there is no such timestamp.
+// Empty reports whether the interval contains no timestamp.
 func (h Held) Empty() bool { return h.Since > h.Until }

@@ -9,34 +9,34 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Map is what a client believes about where keys live: partitions by key, their leaders
-// and terms, keyspaces by name, nodes by id. All of it may be old; answers correct it.
+// Map is a client's cache of the cluster topology: partitions by key with their leaders and terms,
+// keyspaces by name, and nodes by ID. Any of it may be stale. Responses correct it.
 type Map struct {
 	cluster   uint64
-	locations []*Location // sorted by Span.Start. Invariant: no two overlap
+	locations []*Location // sorted by Span.Start, without overlaps
 	byID      map[kv.PartitionID]*Location
 	keyspaces map[string]knownKeyspace
-	local     bool          // the newest answer was from a node's own copy of the core
-	queries   uint64        // how many were asked
+	local     bool          // the last topology was a node's local view
+	queries   uint64        // number of topology queries issued
 	nodes     []kv.NodeInfo // sorted by ID
-	core      kv.NodeID     // that leads the core; 0 = not known
-	coreDoubt bool          // a partition has left that node since CoreDoubted was asked
+	core      kv.NodeID     // leader of the core, or 0 if unknown
+	coreDoubt bool          // that node lost a leadership since the last CoreDoubted
 }
 
-// Location is one partition as the map knows it.
+// Location is the map's entry for one partition.
 type Location struct {
-	Descriptor *kv.Descriptor // read only
-	Leader     kv.NodeID      // 0 = not known
-	Term       kv.Term        // the newest one that a leader of the partition was heard to have; 0 = none
-	led        kv.NodeID      // the newest leader that was known
+	Descriptor *kv.Descriptor // must not be modified
+	Leader     kv.NodeID      // 0 if unknown
+	Term       kv.Term        // highest known leader term, or 0
+	led        kv.NodeID      // last known leader, kept when Leader is cleared
 }
 
 func newMap() Map {
 	return Map{byID: map[kv.PartitionID]*Location{}, keyspaces: map[string]knownKeyspace{}}
 }
 
-// Find is the partition of a full key; with before, the one of the keys just below it
-// (an empty key means the end of all keys).
+// Find returns the partition that contains a full key. If before is set, it returns the partition
+// of the keys just below key, and an empty key means the end of all keys.
 func (m *Map) Find(key kv.Key, before bool) (*Location, bool) {
 	i := len(m.locations)
 	if !before || len(key) > 0 {
@@ -59,13 +59,13 @@ func (m *Map) Find(key kv.Key, before bool) (*Location, bool) {
 	return p, bytes.Compare(key, end) < 0
 }
 
-// Partition is the location of a partition.
+// Partition returns the location of the partition with the given ID.
 func (m *Map) Partition(id kv.PartitionID) (*Location, bool) {
 	p, ok := m.byID[id]
 	return p, ok
 }
 
-// Overlapping is the locations that have keys of a span, in key order.
+// Overlapping returns the locations that overlap s, in key order.
 func (m *Map) Overlapping(s kv.Span) []*Location {
 	var found []*Location
 	for _, p := range m.locations {
@@ -76,12 +76,12 @@ func (m *Map) Overlapping(s kv.Span) []*Location {
 	return found
 }
 
-// Cut is a span in pieces, each of which lies in one partition, as far as the map has them.
+// Cut divides s at the known partition boundaries.
 func (m *Map) Cut(s kv.Span) []kv.Span {
 	var pieces []kv.Span
 	for _, p := range m.Overlapping(s) {
 		piece := p.Descriptor.Span.Clamp(s)
-		if !bytes.Equal(piece.Start, s.Start) { // a partition is missing
+		if !bytes.Equal(piece.Start, s.Start) { // the map has a gap here
 			piece.Start = s.Start
 		}
 		pieces = append(pieces, piece)
@@ -92,16 +92,16 @@ func (m *Map) Cut(s kv.Span) []kv.Span {
 	return append(pieces, s)
 }
 
-// Keyspace is the keyspace of a name.
+// Keyspace returns the keyspace with the given name.
 func (m *Map) Keyspace(name string) (kv.Keyspace, bool) {
 	k, ok := m.keyspaces[name]
 	return k.Keyspace, ok
 }
 
-// KeyspaceName is the name of the keyspace that a full key belongs to; "" if not known.
+// KeyspaceName returns the name of the keyspace that a full key belongs to, or "" if it is unknown.
 func (m *Map) KeyspaceName(key kv.Key) string {
 	id, name := key.Keyspace(), ""
-	for n, k := range m.keyspaces { // at most one has the id, so the order does not matter
+	for n, k := range m.keyspaces { // IDs are unique, so iteration order does not matter
 		if k.ID == id {
 			name = n
 		}
@@ -109,13 +109,13 @@ func (m *Map) KeyspaceName(key kv.Key) string {
 	return name
 }
 
-// Nodes is the registry, sorted by id. Read only.
+// Nodes returns the node registry, sorted by ID. The caller must not modify it.
 func (m *Map) Nodes() []kv.NodeInfo { return m.nodes }
 
-// Cluster is the cluster's id; 0 = not known yet.
+// Cluster returns the cluster ID, or 0 if it is not known yet.
 func (m *Map) Cluster() uint64 { return m.cluster }
 
-// Node is the entry of a node.
+// Node returns the registry entry of a node.
 func (m *Map) Node(id kv.NodeID) (kv.NodeInfo, bool) {
 	i, ok := slices.BinarySearchFunc(m.nodes, id, func(n kv.NodeInfo, id kv.NodeID) int { return cmp.Compare(n.ID, id) })
 	if !ok {
@@ -124,31 +124,33 @@ func (m *Map) Node(id kv.NodeID) (kv.NodeInfo, bool) {
 	return m.nodes[i], true
 }
 
-// CoreLeader is the node that leads the core; 0 = not known. A wrong belief costs messages and nothing else.
+// CoreLeader returns the presumed leader of the core, or 0 if it is unknown. A stale value only
+// costs extra messages.
 func (m *Map) CoreLeader() kv.NodeID { return m.core }
 
-// LearnCoreLeader takes a node's hint at who leads the core.
+// LearnCoreLeader records a node's hint about the core's leader.
 func (m *Map) LearnCoreLeader(n kv.NodeID) { m.core = n }
 
-// CoreDoubted reports, once each time, whether a partition was heard to have left the node that leads the core: the
-// core itself may have too, so it is worth a question for the map.
+// CoreDoubted reports whether the core leader's node has lost the leadership of a partition since
+// the last call. The core's leadership may have moved too, so the caller should refresh the map.
 func (m *Map) CoreDoubted() bool {
 	was := m.coreDoubt
 	m.coreDoubt = false
 	return was
 }
 
-// anchorLookMax is how many writes of a commit are looked at for its anchor.
+// anchorCandidatesMax is the maximum number of a commit's writes that Anchor considers.
 const anchorCandidatesMax = 64
 
-// Anchor is the position of the write that is the best anchor of a commit: the first one whose partition's leader
-// draws timestamps without a message, else the first of all. If the writes are in one partition, it is the first in
-// either case. There must be one.
+// Anchor returns the index of the write whose partition is the best anchor for a commit. That is
+// the first write whose partition is led by the timestamp oracle's node, which gets timestamps
+// without a message. If there is none, or all writes are in one partition, it returns 0. writes
+// must not be empty.
 func (m *Map) Anchor(writes []kv.Write) int {
 	if m.core == 0 {
 		return 0
 	}
-	var location *Location // of the write before: the next one is often there too
+	var location *Location // of the previous write; often matches the next too
 	for i := range writes[:min(len(writes), anchorCandidatesMax)] {
 		if location != nil && location.Descriptor.Span.Contains(writes[i].Key) {
 			continue
@@ -161,15 +163,18 @@ func (m *Map) Anchor(writes []kv.Write) int {
 	return 0
 }
 
-// DrawsFirst is which of n requests of one read to send first, so that its answer brings the timestamp for all. key is
-// any key of one. Every node but the one that leads the core sends one message to the oracle in any case, to draw or to
-// prove that the timestamp was drawn (rule D1); what is drawn elsewhere the oracle's node knows already. So of two nodes
-// the other one is asked first, and draws where it would have to prove; of more the oracle's, so that the others prove
-// side by side and not after a draw that is as long.
+// DrawsFirst returns which of the n requests of a read to send first. Its response supplies the
+// timestamp for the others. key returns any key of request i.
+//
+// Every node except the core's leader must contact the timestamp oracle once, either to allocate
+// the timestamp or to verify that it was allocated (rule D1). So if the read involves the oracle's
+// node and one other node, the other node goes first, and the oracle's node needs no verification.
+// If it involves several other nodes, the oracle's node goes first, so that the others verify in
+// parallel without first waiting for a remote allocation.
 func (m *Map) DrawsFirst(n int, key func(i int) kv.Key) int {
 	atCore, elsewhere := -1, -1
-	var other kv.NodeID // that leads elsewhere
-	several := false    // there are more such
+	var other kv.NodeID // the leader for request elsewhere
+	several := false    // more than one leader besides the core's
 	for i := range n {
 		leader := kv.NodeID(0)
 		if p, ok := m.Find(key(i), false); ok {
@@ -194,10 +199,10 @@ func (m *Map) DrawsFirst(n int, key func(i int) kv.Key) int {
 	return elsewhere
 }
 
-// LearnDescriptor takes news of one partition; false if the map knew as much. It replaces
-// whatever overlaps, unless that is the same partition at a later generation: generations
-// of different partitions cannot be compared, and a wrong belief is corrected by the
-// next answer.
+// LearnDescriptor adds a partition descriptor to the map, and reports whether it was new. It is
+// ignored if the map has the same partition at the same or a later generation. Otherwise it
+// replaces all overlapping entries: generations of different partitions cannot be compared, and the
+// next response corrects a wrong entry.
 func (m *Map) LearnDescriptor(d *kv.Descriptor) bool {
 	if d == nil || d.Span.IsEmpty() {
 		return false
@@ -227,7 +232,7 @@ func (m *Map) LearnDescriptor(d *kv.Descriptor) bool {
 	return true
 }
 
-// firstEndingAfter is the position of the first location with keys at or above a key.
+// firstEndingAfter returns the index of the first location that has keys at or above key.
 func (m *Map) firstEndingAfter(key kv.Key) int {
 	return sort.Search(len(m.locations), func(i int) bool {
 		end := m.locations[i].Descriptor.Span.End
@@ -235,8 +240,8 @@ func (m *Map) firstEndingAfter(key kv.Key) int {
 	})
 }
 
-// LearnLeader takes news of who leads a partition in a term. News of an older term than a
-// known one is old; true if the news changed anything.
+// LearnLeader records the leader of a partition in a term, unless the map has a later term. It
+// reports whether the map changed.
 func (m *Map) LearnLeader(id kv.PartitionID, node kv.NodeID, term kv.Term) bool {
 	p := m.byID[id]
 	if p == nil || term < p.Term || p.Leader == node && p.Term == term {
@@ -249,24 +254,25 @@ func (m *Map) LearnLeader(id kv.PartitionID, node kv.NodeID, term kv.Term) bool 
 	return true
 }
 
-// ForgetLeader drops the belief that a node leads a partition. The term stays: it was a
-// leader's, and a commit under it finds out what became of it.
+// ForgetLeader clears the partition's leader if it is node. The term is kept, because it belonged
+// to a real leader, and a commit sent with it still gets a definite outcome.
 func (m *Map) ForgetLeader(id kv.PartitionID, node kv.NodeID) {
 	if p := m.byID[id]; p != nil && p.Leader == node {
 		p.Leader = 0
 	}
 }
 
-// correctTerm takes the term of a leader that has just answered, even if it is older than
-// the one that the map believed in.
+// correctTerm records the term of a leader that has just responded, even if the map has a later
+// term.
 func (m *Map) correctTerm(id kv.PartitionID, node kv.NodeID, term kv.Term) {
 	if p := m.byID[id]; p != nil {
 		p.Leader, p.Term, p.led = node, term, node
 	}
 }
 
-// Beside is where a partition of a span begins that has the same leader as that of a key: a commit that writes in both takes one round of
-// consensus. choice picks one of several; if there is none, one of all. nil: the map has none that begins in the span.
+// Beside returns the start key of a partition that begins in s. It prefers partitions with the same
+// leader as the partition of key, because a commit that writes to both then takes one round of
+// consensus. choice selects among the candidates. It returns nil if no known partition begins in s.
 func (m *Map) Beside(key kv.Key, s kv.Span, choice uint64) kv.Key {
 	from := func(k kv.Key) int {
 		return sort.Search(len(m.locations), func(i int) bool { return bytes.Compare(m.locations[i].Descriptor.Span.Start, k) >= 0 })

@@ -2,19 +2,20 @@ package session
 
 import "github.com/kvd-db/kvd/kv"
 
-// NearTriesMax is how many replicas a read that any may answer is tried at, one after the other and without a wait,
-// before it goes on like all others: to the leader.
+// NearTriesMax is the maximum number of nearby replicas at which a follower read is tried, one
+// after another and without backoff, before it is routed to the leader.
 const NearTriesMax = 3
 
-// nearTries is which replicas a read that any may answer was tried at.
+// nearTries records the replicas at which a follower read was tried.
 type nearTries struct {
 	tried [NearTriesMax]kv.NodeID
 	n     int
-	led   bool // the last one was believed to lead
-	over  bool // for good: what follows goes where all reads go
+	led   bool // the last one was the presumed leader
+	over  bool // all further sends go to the leader
 }
 
-// Bound is up to where a replica must have everything to answer; 0: only the leader can.
+// Bound returns the timestamp up to which a replica must be complete to serve the read. It returns
+// 0 if only the leader can serve it.
 func (o *Op) Bound() kv.Timestamp {
 	switch q := &o.Request; {
 	case q.Read != nil:
@@ -25,18 +26,18 @@ func (o *Op) Bound() kv.Timestamp {
 	return 0
 }
 
-// Near reports whether the copy under way went to a replica for being near: if that does not answer, there is
-// another.
+// Near reports whether the current send went to a replica chosen for proximity, so that another
+// replica can take over if it does not respond.
 func (c *Retrier) Near() bool { return c.tries.near.n > 0 && !c.tries.near.over }
 
-// Brief reports whether the copy under way need not be waited for as long as others: it went to a near replica
-// that does not lead.
+// Brief reports whether the current send went to a nearby follower, and so should use a short
+// timeout.
 func (c *Retrier) Brief() bool { return c.Near() && !c.tries.near.led }
 
-// NearTries is how many copies went to near replicas.
+// NearTries returns the number of sends to nearby replicas.
 func (c *Retrier) NearTries() int { return c.tries.near.n }
 
-// nearest is the next replica to try; 0: it is the leader's turn.
+// nearest returns the next nearby replica to try, or 0 if the read should go to the leader.
 func (c *Retrier) nearest(p *Location) kv.NodeID {
 	t := &c.tries.near
 	if !c.op.Anywhere || t.over {
@@ -54,12 +55,13 @@ func (c *Retrier) nearest(p *Location) kv.NodeID {
 	return 0
 }
 
-// refusedNear takes in why a near replica did not answer. It is false if another would say the same.
+// refusedNear handles an error from a nearby replica. It returns false if every replica would
+// return the same error.
 func (c *Retrier) refusedNear(e *kv.Error) bool {
 	switch e.Kind {
 	case kv.NotLeader:
 		if b := c.op.Bound(); b != 0 && e.Closed >= b {
-			c.tries.near.over = true // it has all that is needed, and met a lock: only the leader knows (rule G5)
+			c.tries.near.over = true // up to date but found a lock, which the leader must resolve (rule G5)
 		}
 		c.learnLeader(e)
 		return true

@@ -3,20 +3,25 @@ package session
 import "github.com/kvd-db/kvd/kv"
 
 const (
-	// aheadBytesMax is how large a part may be of which a copy goes ahead: its bytes travel twice.
+	// earlyPrepareBytesMax is the maximum size of a part for which the client sends an early
+	// Prepare. The part's bytes are then transmitted twice.
 	earlyPrepareBytesMax = 64 << 10
-	// aloneFor is how many commits go alone after one that copies have only harmed: so harm is rare, and a change is noticed.
+	// earlyPreparePause is the number of commits sent without early Prepares after these were
+	// rejected or may have caused an abort. Such failures thus stay rare, and the client still
+	// notices when the cause is gone.
 	earlyPreparePause = 1000
 )
 
-// Participant is one of a commit that can be sent a copy of its Prepare: another node leads it than the anchor.
+// Participant is a participant of a commit that can be sent an early Prepare, because its leader is
+// on a different node than the anchor partition's leader.
 type Participant struct {
 	Node kv.NodeID
 	part int
 }
 
-// Participants adds those of a commit to a list. a is the first Send of the commit under its name. There are none if it is not
-// known who leads the anchor: a commit that goes nowhere must not lock anything elsewhere. That is forgotten when a commit is lost.
+// Participants appends the participants that can be sent an early Prepare. a is the first Send of
+// the commit attempt. It appends nothing if the anchor's leader is unknown, as it is after a lost
+// response, because a commit that reaches no coordinator must not leave locks elsewhere.
 func (s *Session) Participants(a Action, to []Participant) []Participant {
 	q := a.Request.Commit
 	if q == nil || len(q.Parts) == 0 || q.Term == 0 {
@@ -37,8 +42,9 @@ func (s *Session) Participants(a Action, to []Participant) []Participant {
 	return to
 }
 
-// Prepare is a copy of what the coordinator of a commit will ask the participant; false if it is too large. Sent beside the
-// commit, it is there half a round trip before the coordinator asks. Nobody waits for the answer, and it may be lost (rule H10).
+// Prepare returns the same Prepare that the coordinator will send to the participant, or false if
+// it is too large. Sent in parallel with the commit, it arrives half a round trip before the
+// coordinator's. The client does not wait for the response, and the request may be lost (rule H10).
 func (x Participant) Prepare(a Action) (Action, bool) {
 	q := a.Request.Commit
 	p := &q.Parts[x.part]
@@ -52,8 +58,9 @@ func (x Participant) Prepare(a Action) (Action, bool) {
 	}}, true
 }
 
-// SendAlone lets the next commits go without copies of their Prepares. A node of the first release does not understand these, and
-// one that runs with --commit parallel has to abort what they have locked.
+// SendAlone suspends early Prepares for the following commits. Nodes of the first release do not
+// understand them, and a node that runs with --commit parallel has to abort the transaction whose
+// keys they locked.
 func (s *Session) SendAlone() { s.alone = earlyPreparePause }
 
 func bytesOf(p *kv.Part) (n int) {

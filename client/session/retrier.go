@@ -6,45 +6,50 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Retries that take another turn than the plain one.
+// These constants decide when a retry deviates from the usual path.
 const (
-	// redirectsMax is how many times in a row a request follows an answer that names the node or
-	// partition to go to, before it waits: two nodes may believe in each other.
+	// redirectsMax is the maximum number of consecutive redirects to another node or partition
+	// before a backoff. Two nodes may each name the other as the leader.
 	redirectsMax = 3
-	// refreshEvery is after how many failures in a row the map is asked for again.
+	// refreshEvery is the number of consecutive failures after which the map is refreshed.
 	refreshEvery = 3
 )
 
-// Op is what a Retrier is to do.
+// Op describes the request that a Retrier executes.
 type Op struct {
-	// Key is a full key that decides the partition; with Before, the keys just below it do
-	// (only for reverse scans; empty = the end of all keys).
+	// Key is the full key that selects the partition. With Before, which is only for reverse scans,
+	// the keys just below Key select it, and an empty Key means the end of all keys.
 	Key    kv.Key
 	Before bool
-	// Request has one part; its generation is filled in, and its partition. What it points to is
-	// only read. The ID, Term and AsOf of a commit are filled in as well, unless Named.
+	// Request has exactly one operation set. The Retrier fills in the partition and generation and,
+	// unless Named is set, the ID, Term and AsOf of a commit. It never modifies the data that
+	// Request points to.
 	Request kv.Request
-	// Named: the commit's name is the caller's own. It is never sent under another one. Then,
-	// and for an Outcome, the partition in Request is the one that the name was drawn for;
-	// 0 = not known.
+	// Named means that the caller supplies the commit's ID and term, which the Retrier never
+	// replaces. In that case, and for an Outcome request, Request.Partition is the anchor partition
+	// that the ID is tied to, or 0 if unknown.
 	Named bool
-	// FirstID is the id of a commit's first attempt; zero: it is drawn.
+	// FirstID is the ID of a commit's first attempt. If it is zero, a random ID is used.
 	FirstID kv.TxID
-	// Split: the keys of the commit may lie in several partitions; it is sent with Parts then. It
-	// has a write, and Key is that of the first one. Without Split such a commit is WrongPartition.
+	// Split allows the keys of a commit to span several partitions, in which case it is sent with
+	// Parts. The commit must have a write, and Key is the key of the first write. Without Split,
+	// such a commit fails with WrongPartition.
 	Split bool
-	// Anywhere: any replica may answer. The nearest ones are tried first (near.go), then the leader.
+	// Anywhere allows any replica to serve the read. The nearest replicas are tried first
+	// (near.go), then the leader.
 	Anywhere bool
-	// Here is the caller's own node, 0 = none: it is asked first if it has a replica, whoever leads.
+	// Here is the caller's own node, or 0. If it has a replica, it gets the request first, even if
+	// it is not the leader.
 	Here kv.NodeID
-	// Own is the caller's own node as well, 0 = none: if it has a replica, it is asked who leads when nobody is known to, or when the leader
-	// has said nothing lately.
+	// Own is also the caller's own node, or 0. If it has a replica, it gets the request when the
+	// leader is unknown or has recently been quiet, so that it can name the current leader.
 	Own kv.NodeID
-	// Kept: who gets the Request may keep it, though the Retrier is used again.
+	// Kept means that the recipient may retain the Request even after the Retrier is reused.
 	Kept bool
 }
 
-// Inside is a key of the keyspace that the request is for. Key need not be one: a keyspace ends where the next one begins.
+// Inside returns a key in the request's keyspace. Key itself may lie outside, because the end key
+// of a keyspace is the start key of the next.
 func (op *Op) Inside() kv.Key {
 	if op.Before {
 		return op.Request.Scan.Span.Start
@@ -52,42 +57,43 @@ func (op *Op) Inside() kv.Key {
 	return op.Key
 }
 
-// ActionKind is what the caller is asked to do: package router, or the simulator.
+// ActionKind is the kind of action that the caller (package router or the simulator) must perform.
 type ActionKind uint8
 
-// The actions; each is answered by the named methods, or by Ended at any time.
+// These are the actions. The caller reports the result of each through one of the named methods, or
+// calls Ended at any time.
 const (
-	Send    ActionKind = 1 // send Request to Node: Answered, Refused or Lost
-	Wait    ActionKind = 2 // for Delay: Woke
-	Refresh ActionKind = 3 // ask any node for the topology of Keyspace, and have Session.LearnAnswer take it: Refreshed
+	Send    ActionKind = 1 // send Request to Node, then call Answered, Refused or Lost
+	Wait    ActionKind = 2 // sleep for Delay, then call Woke
+	Refresh ActionKind = 3 // pass Keyspace's topology to Session.LearnAnswer, then call Refreshed
 	Done    ActionKind = 4 // Response or Err is the result
 )
 
-// Action is what a Retrier wants next.
+// Action is the next step that a Retrier asks its caller to perform.
 type Action struct {
 	Kind     ActionKind
 	Node     kv.NodeID
-	Request  *kv.Request // read only, for ever
+	Request  *kv.Request // must never be modified
 	Delay    time.Duration
-	Keyspace string // "" = all
+	Keyspace string // "" means all keyspaces
 	Response *kv.Response
 	Err      *kv.Error
 }
 
-// Stats counts what a request took.
+// Stats holds the retry statistics of a request.
 type Stats struct {
-	Attempts int // names of a commit that were tried
+	Attempts int // number of transaction IDs used by a commit
 	Sends    int
 	Backoff  time.Duration
 }
 
-// Retrier brings one request through its retries: it decides who is asked next, and when.
+// Retrier drives one request through its retries. It decides which node to try next, and when.
 type Retrier struct {
 	s           *Session
 	op          Op
-	req         *kv.Request // as it was last sent
-	node        kv.NodeID   // that it was last sent to
-	nextReplica int         // which replica is next when nobody is known to lead
+	req         *kv.Request // the request as last sent
+	node        kv.NodeID   // the node it was last sent to
+	nextReplica int         // round-robin position, used when the leader is unknown
 	state       retrierState
 	attempt     commitAttempt
 	write       writeAttempt
@@ -96,31 +102,31 @@ type Retrier struct {
 	first       inlineStorage
 }
 
-// name is the present attempt of a commit.
+// commitAttempt is the state of the current attempt of a commit.
 type commitAttempt struct {
-	commit        *kv.Commit     // with its name; nil = it has none
-	anchor        kv.PartitionID // that it was drawn for; 0 = none. An Outcome has one too
-	maybeExecuted bool           // a copy under this name may have been executed
-	inFlight      bool           // a copy is under way
-	split         bool           // it has its parts
+	commit        *kv.Commit     // nil until an ID is assigned
+	anchor        kv.PartitionID // partition that the ID is tied to, or 0; also set for an Outcome
+	maybeExecuted bool           // a send of this attempt may have been executed
+	inFlight      bool           // a send awaits its reply
+	split         bool           // the commit has been divided into parts
 }
 
-// tries is what did not work so far.
+// tries records the failures of a request so far.
 type tries struct {
-	failures  int // in a row, without any final answer
-	redirects int // in a row
+	failures  int // backoffs so far
+	redirects int // consecutive redirects
 	refreshed bool
 	near      nearTries
-	last      *kv.Error // the newest refusal
+	last      *kv.Error // most recent retryable error
 }
 
-// copies is room for the first copy that is sent, which is the only one as a rule.
+// inlineStorage holds the first request sent. It is usually the only one, which saves allocations.
 type inlineStorage struct {
 	request kv.Request
 	commit  kv.Commit
 }
 
-// retrierState is what the Retrier waits for.
+// retrierState identifies the event that the Retrier is waiting for.
 type retrierState uint8
 
 const (
@@ -131,8 +137,8 @@ const (
 	stateDone
 )
 
-// Begin starts with a request. A finished Retrier may be used again, if nobody holds a Request of its
-// actions any more.
+// Begin starts a request and returns the first action. A finished Retrier may be reused once no
+// Request from its actions is referenced any longer.
 func (c *Retrier) Begin(s *Session, op Op) Action {
 	*c = Retrier{s: s, op: op}
 	switch q := &op.Request; {
@@ -143,7 +149,7 @@ func (c *Retrier) Begin(s *Session, op Op) Action {
 		}
 		if op.Named {
 			c.attempt.commit, c.attempt.anchor = q.Commit, q.Partition
-			c.attempt.maybeExecuted = true // the caller may have sent copies by another way
+			c.attempt.maybeExecuted = true // the caller may already have sent it another way
 		}
 	case q.Outcome != nil:
 		c.attempt.anchor = q.Partition
@@ -151,23 +157,24 @@ func (c *Retrier) Begin(s *Session, op Op) Action {
 	return c.route()
 }
 
-// Stats counts what the request took so far.
+// Stats returns the statistics of the request so far.
 func (c *Retrier) Stats() Stats { return c.stats }
 
-// Request is what was last sent; nil before that. A Scan's span is cut to its partition.
+// Request returns the request as it was last sent, or nil before the first send. The span of a Scan
+// is clamped to its partition.
 func (c *Retrier) Request() *kv.Request { return c.req }
 
-// Commit is the commit under its present name, and the partition that the name was drawn
-// for; nil if it has none yet.
+// Commit returns the commit with its current ID, and the anchor partition that the ID is tied to.
+// It returns nil if no ID has been assigned yet.
 func (c *Retrier) Commit() (*kv.Commit, kv.PartitionID) { return c.attempt.commit, c.attempt.anchor }
 
-// Node is who the last copy was sent to; 0 before that.
+// Node returns the node that the request was last sent to, or 0 before the first send.
 func (c *Retrier) Node() kv.NodeID { return c.node }
 
-// Last is the newest answer that was not final; nil if there was none.
+// Last returns the most recent retryable error, or nil if there was none.
 func (c *Retrier) Last() *kv.Error { return c.tries.last }
 
-// Location is where the last copy was sent to, as the map has it now.
+// Location returns the map's current entry for the partition that the request was last sent to.
 func (c *Retrier) Location() (*Location, bool) {
 	if c.req == nil {
 		return nil, false
@@ -181,14 +188,14 @@ func (c *Retrier) route() Action {
 	if !ok {
 		return c.noPartition(c.op.Inside())
 	}
-	if c.attempt.anchor > location.Descriptor.Partition { // it was split off this one, which knows nothing of the name
+	if c.attempt.anchor > location.Descriptor.Partition { // the anchor was split off this partition, which does not know the ID
 		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.attempt.anchor))
 	}
 	switch split := c.anchorWasSplit(location); {
 	case split && c.op.Named:
-		c.attempt.split = false // others may send it with the new parts: only its own term tells what becomes of it
+		c.attempt.split = false // another sender may use new parts; only the ID's own term decides
 	case split && !c.attempt.maybeExecuted:
-		c.resetAttempt() // every copy was refused, so nothing was done under it
+		c.resetAttempt() // every send was rejected, so the ID was never executed
 	}
 	if !c.fits(location) {
 		return c.end(&kv.Error{
@@ -215,7 +222,7 @@ func (c *Retrier) route() Action {
 	return Action{Kind: Send, Node: c.node, Request: c.req}
 }
 
-// noPartition: the map has no partition for a key.
+// noPartition handles a key for which the map has no partition.
 func (c *Retrier) noPartition(key kv.Key) Action {
 	if c.state == stateRefreshing && c.s.Map.dropped(key) {
 		return c.end(kv.Errorf(kv.NotFound, "keyspace %d is not known: it has been dropped", key.Keyspace()))
@@ -223,7 +230,7 @@ func (c *Retrier) noPartition(key kv.Key) Action {
 	return c.refreshOrBackoff(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no partition is known that holds the key"})
 }
 
-// lost asks for the map, or waits if that has just been of no help.
+// refreshOrBackoff refreshes the map, or backs off if a refresh has just failed to help.
 func (c *Retrier) refreshOrBackoff(why *kv.Error) Action {
 	if c.state == stateRefreshing {
 		return c.backoff(why)
@@ -232,9 +239,12 @@ func (c *Retrier) refreshOrBackoff(why *kv.Error) Action {
 	return c.refresh()
 }
 
-// chooseNode is the caller's own or a near one, if any may answer, else the leader if one is known, else the caller's own, else each voter in
-// turn, the one just asked last. The caller's own also comes before a leader that may stand still: what that is sent may be lost, and a
-// question within the process costs little.
+// chooseNode returns the node for the next send. In order of preference, it picks Op.Here, a nearby
+// replica for a follower read, the known leader, Op.Own, or the voters round-robin, leaving the
+// node just tried for last.
+//
+// For the first send, Op.Own also takes precedence over a quiet leader. A request to a stalled
+// leader may be lost, whereas a request within the process is cheap.
 func (c *Retrier) chooseNode(p *Location) (kv.NodeID, bool) {
 	if n := c.here(p); n != 0 {
 		return n, true
@@ -265,8 +275,8 @@ func (c *Retrier) chooseNode(p *Location) (kv.NodeID, bool) {
 	return c.node, found
 }
 
-// fits reports whether all keys of the request lie in a partition. Scans are cut to fit, commits
-// that may be are split.
+// fits reports whether the request can be sent to p. Scans always fit because they are clamped, and
+// so do commits with Split.
 func (c *Retrier) fits(p *Location) bool {
 	q := &c.op.Request
 	switch {
@@ -284,8 +294,8 @@ func (c *Retrier) fits(p *Location) bool {
 	return true
 }
 
-// addressTo writes the request for a partition. What was sent before is never changed: a
-// copy of it may still be on its way.
+// addressTo builds the request for partition p. It never modifies a request that was already sent,
+// because that may still be in flight.
 func (c *Retrier) addressTo(p *Location) {
 	d := p.Descriptor
 	if c.hasID() {
@@ -316,11 +326,12 @@ func (c *Retrier) addressTo(p *Location) {
 	c.req = q
 }
 
-// commitFor is the commit as it is sent to a partition: under its name, which is drawn if
-// it has none. A name is tied to the partition that it was drawn for: terms of two
-// partitions are not comparable. To another one goes a copy that names term 0, which is
-// nobody's: it finds the outcome, or proof that there will be none, and is never executed. So it
-// goes to its own partition, once that has lost some of its keys by a split.
+// commitFor returns the commit to send to partition p, assigning an ID if it has none.
+//
+// An ID is tied to its anchor partition, because the terms of different partitions are not
+// comparable. Any other partition therefore gets the commit with term 0, which no leader has. Such
+// a request is never executed: it returns the outcome, or proof that the attempt cannot commit. The
+// anchor itself gets the same form once a split has moved some of the commit's keys away.
 func (c *Retrier) commitFor(p *Location) *kv.Commit {
 	if c.attempt.commit == nil {
 		m := &c.first.commit
@@ -339,14 +350,14 @@ func (c *Retrier) commitFor(p *Location) *kv.Commit {
 	}
 	question := *c.attempt.commit
 	question.Term, question.Parts = 0, nil
-	if c.op.Split { // the other keys may be elsewhere
+	if c.op.Split { // the other keys may be in other partitions
 		question.Reads, question.Spans = nil, nil
 		question.Writes = question.Writes[:1]
 	}
 	return &question
 }
 
-// nameCommit gives a commit a new name.
+// assignID sets the ID, term and as-of timestamp of a new commit attempt.
 func (c *Retrier) assignID(m *kv.Commit, p *Location) {
 	m.ID, m.Term, m.AsOf = c.op.FirstID, p.Term, c.s.observed
 	if c.stats.Attempts > 1 || m.ID.IsZero() {
@@ -354,7 +365,7 @@ func (c *Retrier) assignID(m *kv.Commit, p *Location) {
 	}
 }
 
-// forgetName makes the next copy go out under a new name.
+// resetAttempt makes the next send use a new ID.
 func (c *Retrier) resetAttempt() {
 	c.attempt = commitAttempt{}
 	c.req = nil
@@ -366,7 +377,7 @@ func (c *Retrier) refresh() Action {
 	return Action{Kind: Refresh, Keyspace: c.keyspaceToRefresh()}
 }
 
-// backoff waits after a failure that says nothing final.
+// backoff returns a Wait action after a retryable failure.
 func (c *Retrier) backoff(why *kv.Error) Action {
 	c.tries.last = why
 	d := c.s.Jitter(c.tries.failures)
@@ -377,7 +388,8 @@ func (c *Retrier) backoff(why *kv.Error) Action {
 	return Action{Kind: Wait, Delay: d}
 }
 
-// redirect goes on at once to where an answer pointed, unless it has done so for too long.
+// redirect retries immediately with the updated map, or backs off after too many consecutive
+// redirects.
 func (c *Retrier) redirect(why *kv.Error) Action {
 	if c.tries.redirects++; c.tries.redirects > redirectsMax {
 		return c.backoff(why)
@@ -392,7 +404,7 @@ func (c *Retrier) fail(e *kv.Error) Action {
 	return Action{Kind: Done, Err: e}
 }
 
-// Woke: the wait is over.
+// Woke handles the end of a Wait action and returns the next action.
 func (c *Retrier) Woke() Action {
 	if c.state != stateWaiting {
 		return c.misused("Woke")
@@ -403,7 +415,8 @@ func (c *Retrier) Woke() Action {
 	return c.route()
 }
 
-// Refreshed: the map has been asked for, and has learned the answer if err is nil.
+// Refreshed handles the end of a Refresh action and returns the next action. If err is nil, the map
+// has been updated.
 func (c *Retrier) Refreshed(err *kv.Error) Action {
 	switch {
 	case c.state != stateRefreshing:

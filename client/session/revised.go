@@ -2,15 +2,15 @@ package session
 
 import "github.com/kvd-db/kvd/kv"
 
-// once reports whether a second copy of a request might execute it a second time. It is sent again
-// only if the previous copy was certainly not executed. If a response is lost, a write with an ID
-// asks for its receipt (writeid.go), and any other ends as Ambiguous at once.
+// atMostOnce reports whether resending q could execute it twice. Such a request is resent only if
+// the previous send was certainly not executed. After a lost response, a write with an ID queries
+// its receipt (writeid.go), and any other write immediately fails as Ambiguous.
 func atMostOnce(q *kv.Request) bool { return q.Revised != nil && q.Writes() }
 
-// Once reports whether the request is such that it may be sent again only if it was surely not done.
+// Once reports whether the request may be resent only if it was certainly not executed.
 func (c *Retrier) Once() bool { return atMostOnce(&c.op.Request) }
 
-// here is the caller's own node, the first time, if it has a replica.
+// here returns Op.Here for the first send if that node has a replica, and 0 otherwise.
 func (c *Retrier) here(p *Location) kv.NodeID {
 	if c.op.Here == 0 || c.stats.Sends > 0 {
 		return 0
@@ -19,7 +19,8 @@ func (c *Retrier) here(p *Location) kv.NodeID {
 	return r.Node
 }
 
-// own is the caller's own node, unless it was just asked: it takes part when a new leader is elected.
+// own returns Op.Own if that node has a replica and was not just tried, and 0 otherwise. A replica
+// takes part in elections, so it learns of a new leader.
 func (c *Retrier) own(p *Location) kv.NodeID {
 	if c.op.Own == 0 || c.node == c.op.Own {
 		return 0
@@ -28,8 +29,10 @@ func (c *Retrier) own(p *Location) kv.NodeID {
 	return r.Node
 }
 
-// doubtLeader forgets who leads a revisioned keyspace if a call ended while its copy had no answer. Else a caller whose calls are shorter than the
-// patience with a silent node would ask the same one for ever. That a caller gives up may mean the same: to ask the own node costs little.
+// forgetUnresponsiveLeader forgets the leader of a revisioned keyspace if the call timed out while
+// waiting for its response. Otherwise a caller whose deadlines are shorter than the router's
+// timeouts would keep trying the same node forever. A canceled call counts too if Op.Own is set,
+// because querying the own node is cheap.
 func (c *Retrier) forgetUnresponsiveLeader(why *kv.Error) {
 	silent := why.Kind == kv.Timeout || why.Kind == kv.Canceled && c.op.Own != 0
 	if c.state == stateSent && c.op.Request.Revised != nil && silent {

@@ -2,9 +2,9 @@ package session
 
 import "github.com/kvd-db/kvd/kv"
 
-// split parts what a commit reads and writes by partition, as the map has them now: the anchor's
-// part first, the others in the order in which the commit comes to them. A span is cut at the
-// bounds of partitions. If the map does not have all of the keys, it returns one that is missing.
+// split divides a commit's reads and writes by partition according to the map. The anchor's part
+// comes first, and the others follow in order of first use. Spans are divided at partition
+// boundaries. If the map does not cover a key, split returns that key.
 func (m *Map) split(c *kv.Commit) (parts []kv.Part, missing kv.Key) {
 	s := splitter{m: m, at: map[kv.PartitionID]int{}}
 	for i := range c.Writes {
@@ -29,15 +29,16 @@ func (m *Map) split(c *kv.Commit) (parts []kv.Part, missing kv.Key) {
 	return s.parts, nil
 }
 
-// splitter parts one commit.
+// splitter holds the state for dividing one commit.
 type splitter struct {
 	m        *Map
 	parts    []kv.Part
-	at       map[kv.PartitionID]int // position in parts
-	location *Location              // of the newest key: the next one is often there too
+	at       map[kv.PartitionID]int // index into parts
+	location *Location              // of the previous key; often matches the next too
 }
 
-// of is the part of a key's partition; nil if the map has none.
+// of returns the part for the partition of key, creating it if needed. It returns nil if the map
+// has no such partition.
 func (s *splitter) of(key kv.Key) *kv.Part {
 	if s.location == nil || !s.location.Descriptor.Span.Contains(key) {
 		p, ok := s.m.Find(key, false)
@@ -56,7 +57,8 @@ func (s *splitter) of(key kv.Key) *kv.Part {
 	return &s.parts[i]
 }
 
-// span gives each partition that a span overlaps its piece of it. It returns a key that is missing.
+// span adds the pieces of a span to the parts of the partitions that it overlaps. It returns the
+// first key that the map does not cover, or nil.
 func (s *splitter) span(rest kv.Span) kv.Key {
 	for !rest.IsEmpty() {
 		p := s.of(rest.Start)
@@ -73,8 +75,9 @@ func (s *splitter) span(rest kv.Span) kv.Key {
 	return nil
 }
 
-// splitCommit gives a commit its parts, and its name if it has none. All copies under a name that is
-// drawn here have the same parts. If the map does not have all of the keys, it returns one that is missing.
+// splitCommit divides the commit into parts, and assigns an ID unless the caller supplied one.
+// Every send with an ID assigned here has the same parts. If the map does not cover a key,
+// splitCommit returns that key.
 func (c *Retrier) splitCommit(anchor *Location) (missing kv.Key) {
 	parts, missing := c.s.Map.split(c.op.Request.Commit)
 	if missing != nil {
@@ -92,7 +95,8 @@ func (c *Retrier) splitCommit(anchor *Location) (missing kv.Key) {
 	return nil
 }
 
-// keyspaceToRefresh is the name of the keyspace whose map the request needs; "" if it is more than one.
+// keyspaceToRefresh returns the name of the keyspace whose map the request needs, or "" if it needs
+// several.
 func (c *Retrier) keyspaceToRefresh() string {
 	name := c.s.Map.KeyspaceName(c.op.Inside())
 	if !c.op.Split {
@@ -115,13 +119,13 @@ func (c *Retrier) keyspaceToRefresh() string {
 	return name
 }
 
-// anchorWasSplit reports whether the anchor's part of a commit that has its parts is not in one
-// partition any more.
+// anchorWasSplit reports whether the anchor's part of an already divided commit no longer fits in
+// the anchor partition.
 func (c *Retrier) anchorWasSplit(anchor *Location) bool {
 	return c.attempt.split && c.attempt.anchor == anchor.Descriptor.Partition && !containsCommit(anchor.Descriptor.Span, c.attempt.commit)
 }
 
-// holds reports whether all that a commit itself names, without its parts, lies in a span.
+// containsCommit reports whether s contains all keys and spans of m, ignoring m.Parts.
 func containsCommit(s kv.Span, m *kv.Commit) bool {
 	for i := range m.Writes {
 		if !s.Contains(m.Writes[i].Key) {

@@ -8,38 +8,39 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Question is a TopologyQuery that is under way. Answers may overtake each other, and a node's own copy of the core may
-// be behind. So an answer that lacks a keyspace proves that it was dropped only if it is the answer of the core's leader,
-// to a question that was asked when the keyspace was known already.
+// Question is a TopologyQuery in flight. Responses can be reordered, and a node's local view can be
+// stale. A response that lacks a keyspace therefore proves that it was dropped only if the response
+// comes from the core's leader and the keyspace was already known when the query was issued.
 type Question struct {
 	kv.TopologyQuery
 	number uint64
 }
 
-// knownKeyspace is a keyspace that an answer has told of.
+// knownKeyspace is a keyspace that a response has listed.
 type knownKeyspace struct {
 	kv.Keyspace
-	since uint64 // the number of the last question that was asked before that answer came
+	since uint64 // number of the last query issued before that response arrived
 }
 
-// Ask is the next question for a keyspace ("" = all). It comes before the question is sent.
+// Ask returns a new query for a keyspace ("" for all). Call it before sending the query.
 func (m *Map) Ask(keyspace string) Question {
 	m.queries++
 	return Question{kv.TopologyQuery{Keyspace: keyspace}, m.queries}
 }
 
-// disproves reports whether a keyspace is gone if the answer lacks it.
+// disproves reports whether a response to q that lacks k proves that k was dropped.
 func (q Question) disproves(k knownKeyspace) bool {
 	return !q.Local && q.number > k.since && (q.Keyspace == "" || q.Keyspace == k.Name)
 }
 
-// Learn takes a topology of one keyspace, or of all (""), that is newer than all the map has.
+// Learn applies the topology of a keyspace ("" for all). It must be newer than everything in the
+// map.
 func (m *Map) Learn(keyspace string, t *kv.Topology) { m.LearnAnswer(m.Ask(keyspace), t) }
 
-// Forget drops the belief that there is a keyspace of a name.
+// Forget removes a keyspace from the map.
 func (m *Map) Forget(keyspace string) { m.LearnNotFound(m.Ask(keyspace)) }
 
-// LearnAnswer takes the answer to a question.
+// LearnAnswer applies the response to a query.
 func (m *Map) LearnAnswer(q Question, t *kv.Topology) {
 	m.cluster, m.local = t.ClusterID, q.Local
 	if t.CoreLeader != 0 {
@@ -57,20 +58,23 @@ func (m *Map) LearnAnswer(q Question, t *kv.Topology) {
 			m.LearnLeader(p.Descriptor.Partition, p.Leader, p.Term)
 		}
 	}
-	m.coreDoubt = false // this was the answer
+	m.coreDoubt = false // the response has resolved the doubt
 }
 
-// LearnNotFound takes the answer that there is no such keyspace. It reports false if the map knows better.
+// LearnNotFound applies a response that the keyspace does not exist. It returns false if the map
+// has newer evidence that it does.
 func (m *Map) LearnNotFound(q Question) bool {
 	m.learnKeyspaces(q, nil)
 	_, known := m.keyspaces[q.Keyspace]
 	return !known
 }
 
-// dropped reports, after an answer, whether the keyspace of a key is gone.
+// dropped reports whether the keyspace of key has been dropped. It is meaningful only after a
+// refresh.
 func (m *Map) dropped(key kv.Key) bool { return !m.local && m.KeyspaceName(key) == "" }
 
-// learnKeyspaces takes all keyspaces of an answer. Of two with one name, that with the higher id was made later.
+// learnKeyspaces applies the keyspaces listed in a response. Of two keyspaces with the same name,
+// the one with the higher ID was created later.
 func (m *Map) learnKeyspaces(q Question, listed []kv.Keyspace) {
 	named := make(map[string]bool, len(listed))
 	for _, k := range listed {
@@ -86,7 +90,7 @@ func (m *Map) learnKeyspaces(q Question, listed []kv.Keyspace) {
 	m.forgetDropped()
 }
 
-// forgetDropped removes the locations of keyspaces that have no name any more.
+// forgetDropped removes the locations of keyspaces that are no longer in the map.
 func (m *Map) forgetDropped() {
 	known := map[kv.KeyspaceID]bool{}
 	for _, k := range m.keyspaces {

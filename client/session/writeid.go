@@ -10,7 +10,7 @@ import (
 // the number of requests that one link carries. Further writes wait for a slot.
 const WriteSlotsDefault = 16 << 10
 
-// Writer issues the write IDs of one node (rule R21).
+// Writer issues the write IDs of one node (rule R21: each attempt has its own ID and is sent once).
 type Writer struct {
 	node  kv.NodeID
 	seq   uint64 // the last one issued
@@ -22,7 +22,7 @@ type Writer struct {
 // the peak number of writes in flight.
 type slotPool struct {
 	free []uint16
-	used int // slots below this number were handed out at some time
+	used int // slots below this number have been allocated at least once
 }
 
 // NewWriter returns the Writer of a node, with at most 65536 slots per keyspace. Sequence numbers
@@ -32,10 +32,10 @@ func NewWriter(node kv.NodeID, after uint64, slots int) *Writer {
 	return &Writer{node: node, seq: after, slots: slots, pools: map[kv.KeyspaceID]*slotPool{}}
 }
 
-// namedWrite is the state of a write to a revisioned keyspace that carries an ID.
+// writeAttempt is the state of a write to a revisioned keyspace that carries an ID.
 type writeAttempt struct {
-	pool *slotPool  // of its slot; nil: it has none
-	id   kv.WriteID // of the newest attempt
+	pool *slotPool  // pool of the write's slot, or nil if it has none
+	id   kv.WriteID // ID of the latest attempt
 }
 
 // takeSlot reports whether the request may be sent: it needs no slot, or has one now.
@@ -47,7 +47,7 @@ func (c *Retrier) takeSlot(k kv.KeyspaceID) bool {
 	p := w.pools[k]
 	if p == nil {
 		maps.DeleteFunc(w.pools, func(k kv.KeyspaceID, p *slotPool) bool {
-			return len(p.free) == p.used && c.s.Map.KeyspaceName(kv.MakeKey(k, nil)) == "" // dropped
+			return len(p.free) == p.used && c.s.Map.KeyspaceName(kv.MakeKey(k, nil)) == "" // the keyspace was dropped
 		})
 		p = &slotPool{}
 		w.pools[k] = p
@@ -105,7 +105,8 @@ func (c *Retrier) idRefused(e *kv.Error) Action {
 	case e.Kind == kv.Aborted:
 		c.attempt.maybeExecuted = false
 		if w, closed := c.s.Writer, uint64(e.Got); closed > w.seq {
-			// An earlier process got further. The random gap avoids the numbers it used elsewhere.
+			// An earlier process of this node used higher sequence numbers. The random gap skips
+			// the numbers that it used in other keyspaces.
 			w.seq = closed + 1<<40 + c.s.rand.Uint64()>>24
 		}
 	case c.querying(): // a deposed leader knows nothing of the write's term
