@@ -18,10 +18,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// keyBytesMax is how much of a key is recorded.
+// keyBytesMax is the maximum number of bytes of a key that a span records.
 const keyBytesMax = 256
 
-// call begins the span of a call.
+// call starts the span of a client call.
 func (t *tracer) call(ctx context.Context, c client.CallInfo) (context.Context, func(error)) {
 	if c.Within != nil {
 		ctx = trace.ContextWithSpan(ctx, trace.SpanFromContext(c.Within))
@@ -49,7 +49,8 @@ func (t *tracer) call(ctx context.Context, c client.CallInfo) (context.Context, 
 	}
 }
 
-// txStart, like txRetry and txEnd, finds the span of a transaction or a single write in its context.
+// txStart adds the transaction's tag to its span. Like txRetry and txEnd, it takes the span from
+// the context.
 func txStart(ctx context.Context, _ client.TxID, tag string) context.Context {
 	if tag != "" {
 		trace.SpanFromContext(ctx).SetAttributes(attribute.String("kvd.transaction.tag", printable(tag)))
@@ -83,7 +84,8 @@ func txEnd(ctx context.Context, c client.Commit, err error) {
 	)
 }
 
-// fail marks a span as failed. The error's message may quote a key, so by default its type stands in.
+// fail marks a span as failed. The error message may quote a key, so only the error type is
+// recorded unless WithKeys is set.
 func (t *tracer) fail(span trace.Span, err error) {
 	description := errorType(err)
 	span.SetAttributes(semconv.ErrorTypeKey.String(description))
@@ -93,13 +95,14 @@ func (t *tracer) fail(span trace.Span, err error) {
 	span.SetStatus(codes.Error, description)
 }
 
-// errorType has few values: the kind of an error of kvd, as in the nodes' metrics, or the Go type of the program's own.
+// errorType returns a low-cardinality label for err: the kind of a kvd error, as in the nodes'
+// metrics, or the Go type of an application error.
 func errorType(err error) string {
 	if e, ok := errors.AsType[*kv.Error](err); ok {
 		return e.Kind.String()
 	}
 	switch {
-	case reflect.TypeOf(err) == reflect.TypeOf(client.ErrTxDone): // one of the constants
+	case reflect.TypeOf(err) == reflect.TypeOf(client.ErrTxDone): // a sentinel error
 		return strings.TrimPrefix(err.Error(), "kv: ")
 	case errors.Is(err, context.Canceled):
 		return kv.Canceled.String()
@@ -109,7 +112,8 @@ func errorType(err error) string {
 	return fmt.Sprintf("%T", err)
 }
 
-// printable escapes bytes as Go does. An exporter drops a whole batch of spans for one string that is not UTF-8.
+// printable escapes s like a Go string literal. An exporter drops a whole batch of spans if one
+// string is not valid UTF-8.
 func printable(s string) string {
 	s = strconv.Quote(s)
 	return s[1 : len(s)-1]

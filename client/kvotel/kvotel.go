@@ -1,20 +1,21 @@
-// Package kvotel makes OpenTelemetry spans of what a client of kvd does:
+// Package kvotel records the operations of a kvd client as OpenTelemetry spans:
 //
 //	c, err := client.Open(ctx, target, client.WithHooks(kvotel.Hooks()))
 //
-// Spans are children of the span in the caller's context, and follow the semantic conventions for databases:
+// The spans are children of the span in the caller's context, and follow the semantic conventions
+// for databases:
 //
-//	transaction shop          a call, with its keyspace (calls.go)
-//	  attempt                 one run of the function of Update
+//	transaction shop          a client call, with its keyspace (calls.go)
+//	  attempt                 one run of the function passed to Update
 //	    get shop
 //	      kvd.read            one request to one node (requests.go)
-//	        kvd.storage       where that node says the time went
+//	        kvd.storage       timing reported by that node
 //	    kvd.commit
 //	      kvd.prepare         another partition of the commit
 //	      kvd.consensus
 //
-// No span has a key or a value, unless [WithKeys] is given. It is a module of its own, so that OpenTelemetry is no
-// dependency of the client.
+// Spans contain no keys or values unless [WithKeys] is given. The package is a separate module, so
+// that the client does not depend on OpenTelemetry.
 package kvotel
 
 import (
@@ -30,7 +31,7 @@ import (
 // ScopeName is the instrumentation scope of all spans.
 const ScopeName = "github.com/kvd-db/kvd/client/kvotel"
 
-// Option changes what Hooks does.
+// Option is an option for Hooks.
 type Option func(*settings)
 
 type settings struct {
@@ -38,13 +39,14 @@ type settings struct {
 	keys     bool
 }
 
-// WithTracerProvider takes the place of the global provider.
+// WithTracerProvider uses p instead of the global tracer provider.
 func WithTracerProvider(p trace.TracerProvider) Option { return func(s *settings) { s.provider = p } }
 
-// WithKeys records the key of each call as kvd.key, and the messages of errors, which may quote keys and values.
+// WithKeys records the key of each call as kvd.key. It also records error messages, which may quote
+// keys and values.
 func WithKeys() Option { return func(s *settings) { s.keys = true } }
 
-// Hooks are for [client.WithHooks]. Several clients can share them.
+// Hooks returns tracing hooks for [client.WithHooks]. Several clients can share them.
 func Hooks(opts ...Option) client.Hooks {
 	var s settings
 	for _, o := range opts {
@@ -62,5 +64,6 @@ type tracer struct {
 	keys bool
 }
 
-// recording is false for what is not sampled: nodes are not asked where the time of that went.
+// recording reports whether the span in ctx is being recorded. Server-side timing is requested only
+// then.
 func recording(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRecording() }

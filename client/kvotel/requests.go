@@ -14,12 +14,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// startEstimated marks a span whose length a node has measured. Nodes tell no times of day, so its place in its
-// parent is a guess.
+// startEstimated marks a span whose duration was measured by a node. Nodes do not report start
+// times, so the span's position within its parent is an estimate.
 var startEstimated = attribute.Bool("kvd.start_estimated", true)
 
-// request makes the span of a request that has ended. It never begins a trace: the renewals of leases would flood
-// the collector.
+// request records the span of a finished request. It never starts a new trace, because lease
+// renewals would flood the collector.
 func (t *tracer) request(ctx context.Context, r client.RPCInfo) {
 	if !recording(ctx) {
 		return
@@ -29,7 +29,7 @@ func (t *tracer) request(ctx context.Context, r client.RPCInfo) {
 		kind, attributes = trace.SpanKindInternal, append(attributes, startEstimated)
 	}
 	ctx, span := t.Start(ctx, "kvd."+r.Method, trace.WithTimestamp(r.Start), trace.WithSpanKind(kind), trace.WithAttributes(attributes...))
-	if r.Err != nil && kv.KindOf(r.Err) != kv.Canceled { // a scan that is broken off cancels the pages that it has asked for
+	if r.Err != nil && kv.KindOf(r.Err) != kv.Canceled { // a scan that stops early cancels its prefetched pages
 		t.fail(span, r.Err)
 	}
 	if r.Told() {
@@ -43,14 +43,16 @@ func (t *tracer) request(ctx context.Context, r client.RPCInfo) {
 	span.End(trace.WithTimestamp(r.Start.Add(r.Elapsed)))
 }
 
-// parts makes a span of each thing that the node has waited for. They are laid end to end, back from the answer.
+// parts records a span for each wait that the node reported. The spans are laid end to end,
+// backward from the response.
 func (t *tracer) parts(ctx context.Context, r client.RPCInfo) {
 	until := r.Elapsed
 	for _, p := range []struct {
 		name string
 		took time.Duration
 	}{{"kvd.consensus", r.Spent.Consensus}, {"kvd.draw", r.Spent.Draw}, {"kvd.storage", r.Spent.Storage}, {"kvd.lock_wait", r.Spent.LockWait}} {
-		// A commit that is sent again joins its first copy, and may tell of more time than this copy took.
+		// A resent commit joins its first attempt, so it may report more time than this request
+		// took.
 		took := min(p.took, r.Elapsed)
 		if took <= 0 {
 			continue
@@ -61,7 +63,7 @@ func (t *tracer) parts(ctx context.Context, r client.RPCInfo) {
 	}
 }
 
-// server is the attributes of HOST:PORT; none if the node is not known.
+// server returns the attributes for a HOST:PORT address, or nil if the node is unknown.
 func server(address string) []attribute.KeyValue {
 	host, port, _ := net.SplitHostPort(address)
 	number, err := strconv.Atoi(port)

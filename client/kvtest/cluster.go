@@ -16,65 +16,68 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// waitMax is how long something that a cluster must be able to do may take before the test fails.
+// waitMax is how long a cluster operation may take before the test fails.
 const waitMax = time.Minute
 
-// When says where a commit fails.
+// When selects the point at which FailNextCommit fails a commit.
 type When int32
 
-// The places.
+// These are the failure points.
 const (
-	// BeforeCommitPoint fails a commit with a conflict: it never happens. Update runs its function
-	// again; a single write or Tx.Commit ends in a *client.ConflictError.
+	// BeforeCommitPoint fails a commit with a conflict, so it is never applied. Update runs its
+	// function again, and a single write or Tx.Commit returns a *client.ConflictError.
 	BeforeCommitPoint When = 1
-	// AfterCommitPoint loses the answer to a commit that has happened. The client finds out, and its
-	// caller sees nothing of it.
+	// AfterCommitPoint drops the response to a successful commit. The client recovers the outcome,
+	// so its caller sees no error.
 	AfterCommitPoint When = 2
 )
 
-// Cluster is some nodes in one process.
+// Cluster is a set of nodes that run in the test's process.
 type Cluster struct {
 	tb             testing.TB
 	nodes          []*node
 	faults         faults
-	ca             *certstest.CA // nil: connections are plain
-	partitionBytes int64         // 0: the default
-	ahead          atomic.Int64  // nanoseconds by which the clocks of the nodes are
+	ca             *certstest.CA // nil for plaintext connections
+	partitionBytes int64         // 0 means the default
+	ahead          atomic.Int64  // offset of the nodes' clocks, in nanoseconds
 }
 
-// NewServer starts a cluster of one node, which ends with the test.
+// NewServer starts a single-node cluster, which is shut down when the test ends.
 func NewServer(tb testing.TB) *Cluster {
 	tb.Helper()
 	return NewCluster(tb, 1)
 }
 
-// NewCluster starts a cluster of n nodes, which ends with the test.
+// NewCluster starts a cluster of n nodes, which is shut down when the test ends.
 func NewCluster(tb testing.TB, n int) *Cluster {
 	tb.Helper()
 	return NewClusterAt(tb, make([]string, n)...)
 }
 
-// NewClusterAt starts a cluster with a node at each of some localities, in the words of the nodes' --locality
-// ("region=x,zone=y"). It ends with the test.
+// NewClusterAt is like NewCluster, with one node for each locality. Localities have the format of
+// the nodes' --locality flag: "region=x,zone=y".
 func NewClusterAt(tb testing.TB, localities ...string) *Cluster {
 	tb.Helper()
 	return newCluster(&Cluster{tb: tb}, localities)
 }
 
-// NewSplittingCluster is NewCluster with partitions that split above a size of 64 KiB or more, as with the nodes' --partition-size.
+// NewSplittingCluster is like NewCluster, with partitions that split when they exceed
+// partitionBytes, as with the nodes' --partition-size flag. The minimum is 64 KiB.
 func NewSplittingCluster(tb testing.TB, n int, partitionBytes int64) *Cluster {
 	tb.Helper()
 	return newCluster(&Cluster{tb: tb, partitionBytes: partitionBytes}, make([]string, n))
 }
 
-// NewSecureCluster is NewCluster with nodes that take encrypted connections only, as with --certs. Its Client is the user
-// admin, unless it is given other certificates: see Certs.
+// NewSecureCluster is like NewCluster, with nodes that accept only encrypted connections, as with
+// the --certs flag. Its Client authenticates as the user admin unless it is given other
+// certificates (see Certs).
 func NewSecureCluster(tb testing.TB, n int) *Cluster {
 	tb.Helper()
 	return newCluster(&Cluster{tb: tb, ca: certstest.New(tb)}, make([]string, n))
 }
 
-// Certs makes a folder for client.WithCerts with the certificate of a user; for "" with none, as users of tokens have it.
+// Certs creates a directory for client.WithCerts with a certificate for user. If user is empty, the
+// directory has no client certificate, which suits a client that uses a token.
 func (c *Cluster) Certs(user string) string {
 	c.tb.Helper()
 	if c.ca == nil {
@@ -83,7 +86,7 @@ func (c *Cluster) Certs(user string) string {
 	return c.ca.Client(user)
 }
 
-// asAdmin are the options of a client that may do everything.
+// asAdmin returns the options for a client with full access.
 func (c *Cluster) asAdmin() []client.Option {
 	if c.ca == nil {
 		return nil
@@ -132,7 +135,7 @@ func (c *Cluster) addresses() []string {
 	return all
 }
 
-// start has an open node serve, and waits until the oracle has answered it.
+// start starts an opened node and waits until it has received a timestamp from the oracle.
 func (c *Cluster) start(n *node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
@@ -167,10 +170,10 @@ func (c *Cluster) stop() {
 	}
 }
 
-// Target is what client.Open wants.
+// Target returns the connection string for client.Open.
 func (c *Cluster) Target() string { return strings.Join(c.addresses(), ",") }
 
-// Client opens a client, which is closed with the test.
+// Client opens a client, which is closed when the test ends.
 func (c *Cluster) Client(opts ...client.Option) *client.Client {
 	c.tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
@@ -189,7 +192,8 @@ func (c *Cluster) node(i int) *node {
 	return c.nodes[i]
 }
 
-// Kill ends a node at once: it hands nothing over, and whoever waits for its answers loses them.
+// Kill stops a node abruptly. The node does not transfer its leaderships, and its requests in
+// flight get no response.
 func (c *Cluster) Kill(i int) {
 	c.tb.Helper()
 	n := c.node(i)
@@ -210,14 +214,15 @@ func (c *Cluster) Restart(i int) {
 	c.check(c.start(n), "node %d", i)
 }
 
-// Partition cuts a node off from all clients and other nodes, both ways, until Heal. It goes on
-// running, and does not know.
+// Partition disconnects a node from all clients and other nodes, in both directions, until Heal is
+// called. The node keeps running and is not notified.
 func (c *Cluster) Partition(i int) {
 	c.tb.Helper()
 	c.node(i).proxy.setCut(true)
 }
 
-// Lag cuts a node off from what the others send it, until Heal: clients reach it, but what it has gets old.
+// Lag blocks the traffic from other nodes to a node until Heal is called. Clients can still reach
+// the node, but its data becomes stale.
 func (c *Cluster) Lag(i int) {
 	c.tb.Helper()
 	c.setLag(i, true)
@@ -232,14 +237,15 @@ func (c *Cluster) setLag(i int, lag bool) {
 	}
 }
 
-// Heal joins a node again that was cut off.
+// Heal reconnects a node after Partition or Lag.
 func (c *Cluster) Heal(i int) {
 	c.tb.Helper()
 	c.node(i).proxy.setCut(false)
 	c.setLag(i, false)
 }
 
-// MoveLeader has a node lead the partition of a key, and returns once it does.
+// MoveLeader makes the node with the index to the leader of the partition that contains key, and
+// waits for the transfer to complete.
 func (c *Cluster) MoveLeader(keyspace string, key []byte, to int) {
 	c.tb.Helper()
 	n := c.node(to)
@@ -269,11 +275,12 @@ func (c *Cluster) MoveLeader(keyspace string, key []byte, to int) {
 	}
 }
 
-// FailNextCommit fails the next commit of any client, once.
+// FailNextCommit fails the next commit from any client, once.
 func (c *Cluster) FailNextCommit(when When) { c.faults.next.Store(int32(when)) }
 
-// Advance moves the wall clocks of all nodes forward, and with them the timestamps of what is written next: after an
-// hour or more, old versions are collected. Clients are not told but by timestamps.
+// Advance moves the wall clocks of all nodes forward by d, and with them the timestamps of later
+// writes. Advancing by an hour or more causes old versions to be garbage collected. Clients notice
+// the change only through timestamps.
 func (c *Cluster) Advance(d time.Duration) {
 	c.tb.Helper()
 	if d < 0 {
@@ -282,5 +289,5 @@ func (c *Cluster) Advance(d time.Duration) {
 	c.ahead.Add(int64(d))
 }
 
-// wall is the nodes' clock.
+// wall returns the nodes' wall-clock time.
 func (c *Cluster) wall() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }

@@ -1,25 +1,25 @@
-// Package kvtest runs clusters inside of tests: real nodes with real disks and connections, in the
-// test's own process, and ways to make them fail.
+// Package kvtest runs kvd clusters inside Go tests and injects failures into them. The nodes run in
+// the test's process, with real disks and network connections.
 //
 //	cluster := kvtest.NewCluster(t, 3)
 //	c := cluster.Client()
 //	cluster.Kill(0)
-//	_, err := c.Put(ctx, key, value) // goes on without node 0
+//	_, err := c.Put(ctx, key, value) // succeeds without node 0
 //
-// Every node has a proxy, a fixed address through which clients and other nodes reach it:
+// Every node has a proxy with a fixed address, through which clients and other nodes reach it:
 //
-//	client, other nodes ──► proxy (fixed address; can be cut) ──► node (host and server; a new port
-//	                                                                    each time it starts)
+//	client, other nodes ──► proxy (fixed address; can be cut) ──► node (new port on each start)
 //	node ──► dial (can be cut) ──► the other nodes' proxies
 //
-// What it promises:
-//   - NewServer and NewCluster return once the cluster takes commands; all of it ends with the test.
-//   - A node that was killed comes back with what it had acknowledged.
-//   - Failures are what a client meets in the field, not more: FailNextCommit fails a commit
-//     before its commit point, where it is as if it had never been sent, or after it, where only
-//     the answer is lost.
-//   - Time passes as in the field, but for Advance, which moves the clocks of all nodes at once.
+// Guarantees:
+//   - NewServer and NewCluster return once the cluster accepts requests. The cluster is shut down
+//     when the test ends.
+//   - A killed node restarts with all the writes it had acknowledged.
+//   - Only failures that can occur in production are injected. FailNextCommit fails a commit either
+//     before its commit point, so that it has no effect, or after it, so that only the response is
+//     lost.
+//   - Time passes normally, except that Advance moves the clocks of all nodes forward together.
 //
-// Nodes are named by their position, from 0. A call that cannot be done fails the test. The
-// methods of a Cluster are for one goroutine; its clients are for any number.
+// Nodes are identified by their index, starting at 0. A call that fails also fails the test. A
+// Cluster is not safe for concurrent use, but its clients are.
 package kvtest

@@ -9,18 +9,18 @@ import (
 	"github.com/kvd-db/kvd/client/kvtest"
 )
 
-// survives is a test of what goes on while nodes come and go.
+// survives tests that writes succeed while nodes fail and recover.
 func survives(t *testing.T) {
 	cluster := kvtest.NewCluster(t, 3)
 	c := cluster.Client()
-	patient := func() context.Context { // elections take their time on a busy machine
+	patient := func() context.Context { // elections can be slow on a busy machine
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		t.Cleanup(cancel)
 		return ctx
 	}
 	put := func(value string) {
 		t.Helper()
-		_, err := c.Update(patient(), func(_ context.Context, tx *client.Tx) error { // unlike Put it tries again
+		_, err := c.Update(patient(), func(_ context.Context, tx *client.Tx) error { // unlike Put, Update retries
 			tx.Put([]byte("k"), []byte(value))
 			return nil
 		})
@@ -30,7 +30,7 @@ func survives(t *testing.T) {
 	}
 	cluster.MoveLeader("default", []byte("k"), 0)
 	put("one")
-	cluster.Partition(0) // it does not know, and still believes that it leads
+	cluster.Partition(0) // the node still believes that it is the leader
 	put("two")
 	cluster.Heal(0)
 	cluster.Kill(1)
@@ -42,5 +42,5 @@ func survives(t *testing.T) {
 }
 
 func ExampleCluster() {
-	_ = survives // in a file of tests: func TestSurvives(t *testing.T)
+	_ = survives // in a test file: func TestSurvives(t *testing.T)
 }

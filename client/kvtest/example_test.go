@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/client/kvtest"
 )
 
-// paysOnce is a test of code that must not pay twice, whatever is lost on the way.
+// paysOnce tests code that must not pay twice, even if a commit fails or its response is lost.
 func paysOnce(t *testing.T) {
 	for _, when := range []kvtest.When{kvtest.BeforeCommitPoint, kvtest.AfterCommitPoint} {
 		cluster := kvtest.NewServer(t)
@@ -33,5 +33,5 @@ func paysOnce(t *testing.T) {
 }
 
 func ExampleWhen() {
-	_ = paysOnce // in a file of tests: func TestPaysOnce(t *testing.T)
+	_ = paysOnce // in a test file: func TestPaysOnce(t *testing.T)
 }

@@ -14,17 +14,17 @@ import (
 	"github.com/kvd-db/kvd/server"
 )
 
-// node is one node, running or not.
+// node is one member of a test cluster, running or stopped.
 type node struct {
 	proxy    *proxy
 	dir      string
 	locality string
-	host     *host.Host // nil: it does not run
+	host     *host.Host // nil while stopped
 	server   *server.Server
 	sweeper  *expiry.Sweeper // nil until the node has started
 }
 
-// open takes the node's directory and an address; start follows.
+// open opens the node's data directory and listener. Cluster.start must follow.
 func (n *node) open(join []string, c *Cluster) (err error) {
 	network := host.Network{Advertise: n.proxy.address(), Dial: n.proxy.dial}
 	if c.ca != nil {
@@ -52,36 +52,36 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 	return err
 }
 
-// Of the clusters of tests, whose clock Advance moves.
+// These settings let a test cluster react quickly to Advance and accept its large clock jumps.
 const (
 	retainEvery = 500 * time.Millisecond
 	jumpMax     = 10 * kv.RetentionMax
 )
 
-// stop ends the node. Leaderships are not handed over, and no answer is waited for.
+// stop stops the node without transferring leaderships or waiting for requests in flight.
 func (n *node) stop() error {
 	n.proxy.pointTo("")
 	if n.sweeper != nil {
 		n.sweeper.Close()
 	}
 	if n.server != nil {
-		_ = n.server.Close() // it never fails
+		_ = n.server.Close() // never fails
 	}
 	h := n.host
 	n.host, n.server, n.sweeper = nil, nil, nil
 	return h.Close()
 }
 
-// faults is what shall go wrong with the next commit, at whatever node.
+// faults holds the failure to inject into the next commit at any node.
 type faults struct{ next atomic.Int32 }
 
-// backend is a host with faults.
+// backend wraps a host to inject faults.
 type backend struct {
 	*host.Host
 	faults *faults
 }
 
-// Submit hands over requests.
+// Submit passes requests to the host, injecting the pending fault into the first commit.
 func (b backend) Submit(batch []*kv.Submission) {
 	passed := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
@@ -106,14 +106,14 @@ func firstKey(q *kv.Commit) kv.Key {
 	return q.Writes[0].Key
 }
 
-// lostAnswer loses the answer to a commit that has happened. One that has not is left alone, and
-// the next one is tried.
+// lostAnswer drops the response to a successful commit. If the commit fails, it passes the error
+// through and rearms the fault for the next commit.
 type lostAnswer struct {
 	kv.Caller
 	faults *faults
 }
 
-// Answer passes on that the answer was lost.
+// Answer replaces a successful response with an Ambiguous error.
 func (f *lostAnswer) Answer(a *kv.Response, err *kv.Error) {
 	if err != nil {
 		f.faults.next.Store(int32(AfterCommitPoint))

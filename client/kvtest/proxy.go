@@ -9,16 +9,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// proxy is the fixed address of a node: it passes connections on to wherever the node listens now.
+// proxy gives a node a fixed address by forwarding connections to the node's current listener.
 type proxy struct {
 	listener net.Listener
 	running  sync.WaitGroup
 
 	mu      sync.Mutex
-	target  string // "": nobody is there
+	target  string // empty while the node is stopped
 	cut     bool
-	blocked map[string]bool     // addresses to which nothing goes
-	conns   map[net.Conn]string // in and out, with the address that was dialed; all are closed by a cut
+	blocked map[string]bool     // addresses that the node cannot connect to
+	conns   map[net.Conn]string // open connections; outgoing ones map to the dialed address
 }
 
 func newProxy() (*proxy, error) {
@@ -37,13 +37,13 @@ func (f *proxy) accept() {
 	for {
 		in, err := f.listener.Accept()
 		if err != nil {
-			return // closed
+			return // the listener was closed
 		}
 		f.running.Go(func() { f.pass(in) })
 	}
 }
 
-// pass joins a connection with one to the node, until either ends.
+// pass forwards an incoming connection to the node until either side closes.
 func (f *proxy) pass(in net.Conn) {
 	defer in.Close()
 	f.mu.Lock()
@@ -61,7 +61,7 @@ func (f *proxy) pass(in net.Conn) {
 	back := make(chan struct{})
 	go func() {
 		defer close(back)
-		_, _ = io.Copy(in, out) // ends with either connection
+		_, _ = io.Copy(in, out) // returns when either connection closes
 		_ = in.Close()
 	}()
 	_, _ = io.Copy(out, in)
@@ -69,7 +69,9 @@ func (f *proxy) pass(in net.Conn) {
 	<-back
 }
 
-// track takes note of a connection, to another node if that has an address; false if the node is cut off.
+// track registers a connection. to is the peer's address for an outgoing connection, and otherwise
+// empty. If the node is disconnected or the peer is blocked, track closes the connection and
+// returns false.
 func (f *proxy) track(c net.Conn, to string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,7 +90,7 @@ func (f *proxy) untrack(c net.Conn) {
 	delete(f.conns, c)
 }
 
-// dial is the node's own way to others.
+// dial opens the node's outgoing connections.
 func (f *proxy) dial(ctx context.Context, address string) (net.Conn, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "tcp", address)
@@ -101,7 +103,7 @@ func (f *proxy) dial(ctx context.Context, address string) (net.Conn, error) {
 	return &trackedConn{Conn: c, proxy: f}, nil
 }
 
-// trackedConn is a connection that is forgotten when it is closed.
+// trackedConn is a connection that unregisters itself when it is closed.
 type trackedConn struct {
 	net.Conn
 	proxy *proxy
@@ -113,14 +115,14 @@ func (h *trackedConn) Close() error {
 	return nil
 }
 
-// pointTo sends new connections to an address; "" closes them.
+// pointTo forwards new connections to target. If target is empty, they are closed.
 func (f *proxy) pointTo(target string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.target = target
 }
 
-// setCut cuts the node off from everybody, or joins it again.
+// setCut disconnects the node from all clients and nodes, or reconnects it.
 func (f *proxy) setCut(cut bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -132,7 +134,7 @@ func (f *proxy) setCut(cut bool) {
 	}
 }
 
-// setBlocked loses all that the node sends to an address, or lets it through again.
+// setBlocked blocks or unblocks the node's connections to an address.
 func (f *proxy) setBlocked(to string, blocked bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -7,25 +7,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Subspace is the tuples behind one prefix: a table, an index, a tenant. The zero value has no prefix.
+// Subspace is the set of tuples under one key prefix, such as a table, an index or a tenant. The
+// zero value has an empty prefix.
 type Subspace struct{ prefix string }
 
-// Sub is the subspace of the tuples that begin with these elements.
+// Sub returns the subspace of the tuples that begin with the given elements.
 func Sub(elements ...any) Subspace { return Subspace{}.Sub(elements...) }
 
-// FromBytes is the subspace behind a prefix that need not be a tuple.
+// FromBytes returns the subspace with a raw prefix, which does not have to be an encoded tuple.
 func FromBytes(prefix []byte) Subspace { return Subspace{string(prefix)} }
 
-// Sub is the part of the subspace whose tuples begin with these elements.
+// Sub returns the nested subspace of the tuples in s that begin with the given elements.
 func (s Subspace) Sub(elements ...any) Subspace { return FromBytes(s.Pack(elements)) }
 
-// Bytes is the prefix.
+// Bytes returns the subspace's prefix.
 func (s Subspace) Bytes() []byte { return []byte(s.prefix) }
 
-// Pack is the key of a tuple in the subspace.
+// Pack encodes a tuple as a key in the subspace.
 func (s Subspace) Pack(t Tuple) []byte { return t.Append(s.Bytes()) }
 
-// Unpack is the inverse of Pack.
+// Unpack decodes a key produced by Pack. It fails if the key is not in the subspace.
 func (s Subspace) Unpack(key []byte) (Tuple, error) {
 	if !s.Contains(key) {
 		return nil, kv.Errorf(kv.Invalid, "the key %.64q is not in the subspace %.64q", key, s.prefix)
@@ -33,13 +34,14 @@ func (s Subspace) Unpack(key []byte) (Tuple, error) {
 	return Unpack(key[len(s.prefix):])
 }
 
-// Contains reports whether a key is the prefix itself, or in Range. That of ("a\x00") begins as that of ("a") does, and is not in it.
+// Contains reports whether key is the prefix itself or lies in Range. This is stricter than a
+// prefix test: the key of ("a\x00") starts with the key of ("a"), but is not in its subspace.
 func (s Subspace) Contains(key []byte) bool {
 	rest, ok := bytes.CutPrefix(key, s.Bytes())
 	return ok && (len(rest) == 0 || rest[0] != escape)
 }
 
-// Range is the keys of all tuples of the subspace but the empty one.
+// Range returns the key range of all tuples in the subspace, except the empty tuple.
 func (s Subspace) Range() client.Range {
 	return client.Range{Start: append(s.Bytes(), codeNil), End: append(s.Bytes(), escape)}
 }

@@ -1,21 +1,22 @@
-// Package tuple makes keys of several parts that sort as the parts do: ("user", 9) before ("user", 10).
+// Package tuple encodes composite keys so that they sort element by element. For example, ("user",
+// 9) sorts before ("user", 10).
 //
 //	users := tuple.Sub("user")
 //	c.Put(ctx, users.Pack(tuple.Tuple{42, "email"}), value)
 //	for p, err := range c.Scan(ctx, users.Sub(42).Range()) { t, err := users.Unpack(p.Key) ... }
 //
-// The bytes are those of FoundationDB's tuple layer, so its libraries in other languages read and write the same keys.
-// Elements of different types sort by type, in this order:
+// The encoding is that of FoundationDB's tuple layer, so its libraries for other languages read and
+// write the same keys. Elements of different types sort by type, in this order:
 //
-//	element                      comes back as
+//	element                      decoded as
 //	nil                          nil
 //	[]byte                       []byte
 //	string                       string
 //	Tuple                        Tuple
 //	any integer, *big.Int        int64; uint64 or *big.Int if it does not fit
-//	float32, float64             the same
+//	float32, float64             the same type
 //	bool                         bool
-//	UUID, Versionstamp           the same
+//	UUID, Versionstamp           the same type
 package tuple
 
 import (
@@ -29,18 +30,22 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// Tuple is elements in order. Types that are defined as one of the basic ones, such as client.Timestamp, count as that.
+// Tuple is an ordered list of elements. An element of a named type, such as client.Timestamp, is
+// encoded as its underlying basic type.
 type Tuple []any
 
-// UUID is one of RFC 4122, in network byte order.
+// UUID is an RFC 4122 UUID in network byte order.
 type UUID [16]byte
 
-// Versionstamp is one that FoundationDB has filled in, with its two bytes of the user's. kvd keeps them and makes none.
+// Versionstamp is a complete FoundationDB versionstamp, including its two user bytes. kvd stores
+// versionstamps but does not generate them.
 type Versionstamp [12]byte
 
-// The first byte of an element. An integer of n bytes has codeZero + n, a negative one codeZero - n; from 9 bytes on a length follows.
+// These type codes are the first byte of an encoded element. An integer of n bytes has the code
+// codeZero + n, or codeZero - n if it is negative. For 9 or more bytes, a length byte follows the
+// code.
 const (
-	codeNil          = 0x00 // also ends a string or a nested tuple
+	codeNil          = 0x00 // also terminates a string or a nested tuple
 	codeBytes        = 0x01
 	codeString       = 0x02
 	codeNested       = 0x05
@@ -51,15 +56,17 @@ const (
 	codeTrue         = 0x27
 	codeUUID         = 0x30
 	codeVersionstamp = 0x33
-	escape           = 0xff // after a zero byte that ends nothing
+	escape           = 0xff // follows a zero byte that is not a terminator
 
 	longInteger = 9
 )
 
-// Pack is the tuple as a key. It panics at an element of another type, and at an integer of more than 255 bytes.
+// Pack encodes the tuple as a key. It panics if an element has an unsupported type or is an integer
+// of more than 255 bytes.
 func (t Tuple) Pack() []byte { return t.Append(nil) }
 
-// Append is Pack behind what b has.
+// Append appends the encoded tuple to b and returns the result. It panics in the same cases as
+// Pack.
 func (t Tuple) Append(b []byte) []byte {
 	for _, e := range t {
 		b = appendElement(b, e)
@@ -67,7 +74,7 @@ func (t Tuple) Append(b []byte) []byte {
 	return b
 }
 
-// Range is the keys of all longer tuples that begin with this one.
+// Range returns the key range of all longer tuples that begin with t.
 func (t Tuple) Range() client.Range { return Sub(t...).Range() }
 
 func appendElement(b []byte, e any) []byte {
@@ -84,7 +91,7 @@ func appendElement(b []byte, e any) []byte {
 		return append(b, codeNil)
 	case *big.Int:
 		return appendInteger(b, x.Bytes(), x.Sign() < 0)
-	case float32: // by way of a float64 a NaN could change
+	case float32: // converting through float64 could alter a NaN
 		return sortableFloat(binary.BigEndian.AppendUint32(append(b, codeFloat32), math.Float32bits(x)), 4)
 	case UUID:
 		return append(append(b, codeUUID), x[:]...)
@@ -133,7 +140,7 @@ func appendWord(b []byte, magnitude uint64, negative bool) []byte {
 	return appendInteger(b, word[bits.LeadingZeros64(magnitude)/8:], negative)
 }
 
-// appendInteger takes a magnitude without leading zeros.
+// appendInteger appends an integer, given its big-endian magnitude without leading zeros.
 func appendInteger(b, magnitude []byte, negative bool) []byte {
 	if len(magnitude) > math.MaxUint8 {
 		panic(fmt.Sprintf("tuple: an integer has %d bytes, the limit is %d", len(magnitude), math.MaxUint8))
@@ -151,7 +158,8 @@ func appendInteger(b, magnitude []byte, negative bool) []byte {
 
 const signBit = 0x80
 
-// sortableFloat changes the last n bytes so that they sort as the number does.
+// sortableFloat transforms the float in the last n bytes of b so that byte order matches numeric
+// order.
 func sortableFloat(b []byte, n int) []byte {
 	if number := b[len(b)-n:]; number[0]&signBit != 0 {
 		invert(number)

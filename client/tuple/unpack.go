@@ -11,10 +11,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// depthMax bounds tuples within each other: no key has room for more.
+// depthMax limits the nesting of tuples. Deeper nesting cannot fit in a key.
 const depthMax = kv.KeyBytesMax / 2
 
-// Unpack is the inverse of Pack. The elements share no memory with the key.
+// Unpack decodes a key produced by Pack. The elements share no memory with the key.
 func Unpack(key []byte) (Tuple, error) {
 	d := decoder{rest: key}
 	t := Tuple{}
@@ -27,7 +27,8 @@ func Unpack(key []byte) (Tuple, error) {
 	return t, nil
 }
 
-// decoder gives zeros once it has met a problem, and these end every element.
+// decoder decodes a packed tuple. After the first error it reads only zero bytes, which terminate
+// every element.
 type decoder struct {
 	rest    []byte
 	problem string
@@ -37,7 +38,7 @@ func (d *decoder) fail(problem string) { d.rest, d.problem = nil, cmp.Or(d.probl
 
 const cutOff = "is cut off"
 
-// take copies the next n bytes.
+// take consumes the next n bytes and returns a copy.
 func (d *decoder) take(n int) []byte {
 	b := make([]byte, n)
 	if copy(b, d.rest) < n {
@@ -48,7 +49,7 @@ func (d *decoder) take(n int) []byte {
 	return b
 }
 
-// skip takes a byte if it comes next.
+// skip consumes the next byte if it equals b.
 func (d *decoder) skip(b byte) (found bool) {
 	d.rest, found = bytes.CutPrefix(d.rest, []byte{b})
 	return found
