@@ -8,27 +8,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Admin asks about the cluster, and changes it.
+// Admin inspects and administers the cluster.
 type Admin struct{ client *Client }
 
-// Admin is for questions about the cluster.
+// Admin returns the administration API of the client's cluster.
 func (c *Client) Admin() *Admin { return &Admin{client: c} }
 
-// Scheme says how a keyspace is cut into partitions.
+// Scheme specifies how a keyspace is divided into partitions.
 type Scheme struct {
 	scheme     kv.Scheme
 	partitions int
 	splitAt    [][]byte
 }
 
-// ByRange cuts at user keys, which must ascend; without any there is one partition. Partitions split as they grow.
+// ByRange partitions a keyspace by key range, initially at the given keys, which must be ascending.
+// Without keys, the keyspace starts with one partition. Partitions split automatically as they
+// grow.
 func ByRange(splitAt ...[]byte) Scheme { return Scheme{scheme: kv.SchemeRange, splitAt: splitAt} }
 
-// ByHash spreads keys over n buckets by a hash; n never changes. Each begins as one partition.
+// ByHash distributes keys over n buckets by hash. The number of buckets never changes. Each bucket
+// starts as one partition.
 func ByHash(n int) Scheme { return Scheme{scheme: kv.SchemeHash, partitions: n} }
 
-// Revisioned numbers all changes with revisions, as etcd does: such a keyspace speaks etcd's API (kvd start --etcd-listen) and has
-// one partition. Get, Put, transactions and the like are for keyspaces of the other schemes.
+// Revisioned selects a keyspace that numbers its changes with revisions, as etcd does. It has one
+// partition and is accessed through etcd's API (kvd start --etcd-listen). Get, Put, transactions
+// and similar calls work only with the other schemes.
 func Revisioned() Scheme { return Scheme{scheme: kv.SchemeRevisioned, partitions: 1} }
 
 func (a *Admin) ask(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
@@ -36,16 +40,17 @@ func (a *Admin) ask(ctx context.Context, address string, q *kv.AdminRequest) (*k
 	return p, typed(err)
 }
 
-// KeyspaceOption changes how CreateKeyspace makes a keyspace.
+// KeyspaceOption is an option for CreateKeyspace.
 type KeyspaceOption func(*kv.CreateKeyspace)
 
-// WithRetention sets how long an overwritten version can be read at least: 10 minutes or more. The
-// default, 0, is what the nodes are configured with, an hour if nothing else was said.
+// WithRetention sets the minimum time for which an overwritten version stays readable. It must be
+// at least 10 minutes. The default, 0, uses the nodes' setting, which is one hour unless configured
+// otherwise.
 func WithRetention(d time.Duration) KeyspaceOption {
 	return func(q *kv.CreateKeyspace) { q.Retention = d }
 }
 
-// CreateKeyspace makes a keyspace; when it returns, all partitions have a leader.
+// CreateKeyspace creates a keyspace. It returns once all its partitions have a leader.
 func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts ...KeyspaceOption) error {
 	q := &kv.CreateKeyspace{Name: name, Scheme: s.scheme, Partitions: s.partitions, SplitAt: s.splitAt}
 	for _, o := range opts {
@@ -54,8 +59,8 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 	return typed(a.client.createKeyspace(ctx, q))
 }
 
-// makeKeyspace has the cluster make a keyspace. If a node of the first release leads the core, it does not know the scheme revisioned,
-// and its refusal says nothing of versions.
+// createKeyspace creates a keyspace. A core leader of the first release rejects the revisioned
+// scheme without mentioning versions, so that error is replaced with a clearer one.
 func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.Error {
 	_, err := s.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: q})
 	if err == nil || err.Kind != kv.Invalid || q.Scheme != kv.SchemeRevisioned {
@@ -68,21 +73,24 @@ func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.E
 	return err
 }
 
-// SetRetention changes how long an overwritten version of a keyspace can be read at least, see WithRetention. All
-// nodes know it within half a minute. What was collected before does not come back.
+// SetRetention changes the minimum time for which a keyspace's overwritten versions stay readable
+// (see WithRetention). The change reaches all nodes within 30 seconds. It does not restore versions
+// that were already garbage collected.
 func (a *Admin) SetRetention(ctx context.Context, name string, d time.Duration) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: name, Retention: d}})
 	return err
 }
 
-// DropKeyspace removes a keyspace with all its data. The name is free when it returns. The data is
-// deleted in the background, once the transactions that involve the keyspace have ended.
+// DropKeyspace deletes a keyspace and all its data. The name can be reused as soon as the call
+// returns. The data is deleted in the background, once the transactions that involve the keyspace
+// have finished.
 func (a *Admin) DropKeyspace(ctx context.Context, name string) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: name}})
 	return err
 }
 
-// Topology is the map of a keyspace ("" = all) and all nodes.
+// Topology returns all nodes and the partition map of a keyspace, or of all keyspaces if the name
+// is empty.
 func (a *Admin) Topology(ctx context.Context, keyspace string) (*kv.Topology, error) {
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: keyspace}})
 	if err != nil {
@@ -91,7 +99,8 @@ func (a *Admin) Topology(ctx context.Context, keyspace string) (*kv.Topology, er
 	return p.Topology, nil
 }
 
-// Keyspaces is all keyspaces, but for kvd's own (kv.Keyspace.Own), which Topology has, too.
+// Keyspaces returns all keyspaces except kvd's internal ones (kv.Keyspace.Own). Topology includes
+// those too.
 func (a *Admin) Keyspaces(ctx context.Context) ([]kv.Keyspace, error) {
 	t, err := a.Topology(ctx, "")
 	if err != nil {
@@ -100,8 +109,8 @@ func (a *Admin) Keyspaces(ctx context.Context) ([]kv.Keyspace, error) {
 	return slices.DeleteFunc(t.Keyspaces, kv.Keyspace.Own), nil
 }
 
-// Nodes is the node registry. Without a leader of the core it returns the last known one, and a
-// *StaleError.
+// Nodes returns the node registry. If the core has no leader, it returns the last known registry
+// and a *StaleError.
 func (a *Admin) Nodes(ctx context.Context) ([]kv.NodeInfo, error) {
 	t, err := a.topologyOrStale(ctx, &kv.TopologyQuery{})
 	if t == nil {
@@ -110,8 +119,8 @@ func (a *Admin) Nodes(ctx context.Context) ([]kv.NodeInfo, error) {
 	return t.Nodes, err
 }
 
-// Partitions is the partitions of the client's keyspace, in key order. Without a leader of the
-// core it returns the last known ones, and a *StaleError.
+// Partitions returns the partitions of the client's keyspace in key order. If the core has no
+// leader, it returns the last known partitions and a *StaleError.
 func (a *Admin) Partitions(ctx context.Context) ([]kv.PartitionInfo, error) {
 	t, err := a.topologyOrStale(ctx, &kv.TopologyQuery{Keyspace: a.client.keyspace})
 	if t == nil {
@@ -120,7 +129,7 @@ func (a *Admin) Partitions(ctx context.Context) ([]kv.PartitionInfo, error) {
 	return t.Partitions, err
 }
 
-// Locate is the partition that holds a key of the client's keyspace.
+// Locate returns the partition that contains a key of the client's keyspace.
 func (a *Admin) Locate(ctx context.Context, key []byte) (kv.PartitionInfo, error) {
 	if err := checkKey(key); err != nil {
 		return kv.PartitionInfo{}, typed(err)
@@ -143,15 +152,16 @@ func (a *Admin) Locate(ctx context.Context, key []byte) (kv.PartitionInfo, error
 	return kv.PartitionInfo{}, typed(kv.Errorf(kv.NotFound, "keyspace %q has no partition for the key", a.client.keyspace))
 }
 
-// MoveLeader has a partition's leader hand over to its voter on a node; 0 = to any.
+// MoveLeader transfers the leadership of a partition to its voting replica on the given node, or to
+// any other voter if the node is 0.
 func (a *Admin) MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: p, To: to}})
 	return err
 }
 
-// Status is the state of the cluster, as the core's leader sees it. Without a leader it returns
-// a status that is marked Stale, and a *StaleError. That status combines what the nodes last knew
-// with which of them are reachable now. LastHeard is negative for the others.
+// Status returns the state of the cluster as the core's leader sees it. If the core has no leader,
+// it returns a status marked Stale and a *StaleError. That status combines the nodes' last known
+// state with their current reachability, and LastHeard is negative for unreachable nodes.
 func (a *Admin) Status(ctx context.Context) (*kv.Status, error) {
 	p, x, err := a.askCore(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{}})
 	switch {
@@ -163,10 +173,10 @@ func (a *Admin) Status(ctx context.Context) (*kv.Status, error) {
 	return p.Status, nil
 }
 
-// NodeStatus is one node's view of itself.
+// NodeStatus returns a node's own report of its state.
 func (a *Admin) NodeStatus(ctx context.Context, node kv.NodeID) (*kv.NodeStatus, error) {
 	s, err := a.Status(ctx)
-	if s == nil { // a stale one has the address too
+	if s == nil { // a stale status also has the address
 		return nil, err
 	}
 	for i := range s.Nodes {
@@ -190,7 +200,7 @@ func (a *Admin) Check(ctx context.Context, p kv.PartitionID) (*kv.CheckAnswer, e
 	return r.Check, nil
 }
 
-// Transactions is what a partition's leader knows of transactions over several partitions.
+// Transactions returns the cross-partition transactions that a partition's leader is tracking.
 func (a *Admin) Transactions(ctx context.Context, p kv.PartitionID) (*kv.TransactionsAnswer, error) {
 	r, err := a.ask(ctx, "", &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: p}})
 	if err != nil {
@@ -199,8 +209,8 @@ func (a *Admin) Transactions(ctx context.Context, p kv.PartitionID) (*kv.Transac
 	return r.Transactions, nil
 }
 
-// ChangeReplicas moves a partition one step: a replica more on add, one less on remove;
-// 0 = none.
+// ChangeReplicas makes one change to a partition's replica set. It adds a replica on the node add
+// and removes the replica on the node remove. Either may be 0.
 func (a *Admin) ChangeReplicas(ctx context.Context, p kv.PartitionID, add, remove kv.NodeID) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: p, Add: add, Remove: remove}})
 	return err

@@ -6,17 +6,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ForceDrop deletes a dropped keyspace whose drop still waits for transactions. Their outcome may be
-// lost: see LostWrites. It fails with kv.NotFound if no drop of that name waits, and never affects a
-// keyspace that exists.
+// ForceDrop deletes a dropped keyspace without waiting for its remaining transactions. Their
+// outcomes may be lost (see LostWrites). It fails with kv.NotFound if no drop with that name is
+// pending, and never affects an existing keyspace.
 func (a *Admin) ForceDrop(ctx context.Context, name string) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: name}})
 	return err
 }
 
-// LostWrites returns the next page of the writes that were saved from transactions whose outcome was
-// lost with a dropped keyspace. after is the last Seq of the page before, or 0. An empty page is the
-// last.
+// LostWrites returns a page of the writes that were saved from transactions whose outcome was lost
+// with a dropped keyspace. after is the last Seq of the previous page, or 0 for the first page. An
+// empty page marks the end.
 func (a *Admin) LostWrites(ctx context.Context, after uint64) ([]kv.LostWrite, error) {
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.SystemPartition, Lost: true, LostAfter: after}})
 	if err != nil {
@@ -25,8 +25,8 @@ func (a *Admin) LostWrites(ctx context.Context, after uint64) ([]kv.LostWrite, e
 	return p.Transactions.Lost, nil
 }
 
-// DismissLostWrites deletes the saved writes up to and including a Seq. The status reports them until
-// then.
+// DismissLostWrites deletes the saved writes up to and including the given Seq. The cluster status
+// reports saved writes until they are dismissed.
 func (a *Admin) DismissLostWrites(ctx context.Context, through uint64) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{DismissThrough: through}})
 	return err

@@ -9,62 +9,65 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The verbs of a Grant. Each includes those before it.
+// These are the access levels of a Grant. Each includes the levels before it.
 const (
 	VerbRead  = kv.VerbRead
 	VerbWrite = kv.VerbWrite
 	VerbAdmin = kv.VerbAdmin
 )
 
-// Grant is something that a user may do.
+// Grant is a permission of a user.
 type Grant struct {
 	Verb     kv.Verb
-	Keyspace string // empty with VerbAdmin
-	Prefix   []byte // empty: all keys
+	Keyspace string // empty for VerbAdmin
+	Prefix   []byte // empty means all keys
 }
 
-// User is whoever shows a certificate of that name, or one of its tokens.
+// User is an account. A client authenticates as the user with a certificate in that name, or with
+// one of the user's tokens.
 type User struct {
 	Name     string
 	Grants   []Grant
-	TokenIDs []string // the oldest first
+	TokenIDs []string // oldest first
 }
 
-// AddUser adds a user, who may do nothing yet.
+// AddUser creates a user without any grants.
 //
-// This and the other changes of users return once every node that can be reached goes by them, on open connections too.
-// ChangeUser tells which nodes could not be reached.
+// Like all changes to users, it returns once every reachable node enforces the change, including on
+// open connections. ChangeUser also reports which nodes were unreachable.
 func (a *Admin) AddUser(ctx context.Context, name string) error {
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserAdd, Name: name})
 }
 
-// DropUser removes a user with its grants and tokens.
+// DropUser deletes a user with its grants and tokens.
 func (a *Admin) DropUser(ctx context.Context, name string) error {
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserDrop, Name: name})
 }
 
-// Grant lets a user do something more.
+// Grant adds a permission to a user.
 func (a *Admin) Grant(ctx context.Context, name string, g Grant) error {
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserGrant, Name: name, Verb: g.Verb, Keyspace: g.Keyspace, Prefix: g.Prefix})
 }
 
-// Revoke takes away exactly this grant. It is an error if the user does not have it.
+// Revoke removes exactly the given grant. It fails if the user does not have that grant.
 func (a *Admin) Revoke(ctx context.Context, name string, g Grant) error {
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevoke, Name: name, Verb: g.Verb, Keyspace: g.Keyspace, Prefix: g.Prefix})
 }
 
-// NewToken gives a user one more token. It cannot be asked for again: the cluster gets only its hash.
+// NewToken creates an additional token for a user. The token cannot be retrieved later, because the
+// cluster stores only its hash.
 func (a *Admin) NewToken(ctx context.Context, name string) (string, error) {
 	var secret [32]byte
 	rand.Read(secret[:])
-	token := "kvd_" + hex.EncodeToString(secret[:]) // scanners for leaked secrets can know it by its beginning
+	token := "kvd_" + hex.EncodeToString(secret[:]) // the prefix lets secret scanners recognize it
 	if err := a.changeUser(ctx, kv.UserChange{Action: kv.UserAddToken, Name: name, Token: kv.HashToken(token)}); err != nil {
 		return "", err
 	}
 	return token, nil
 }
 
-// RevokeToken ends the token with one of a user's TokenIDs; "" ends them all.
+// RevokeToken revokes the token with the given ID (see User.TokenIDs), or all the user's tokens if
+// id is empty.
 func (a *Admin) RevokeToken(ctx context.Context, name, id string) error {
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevokeToken, Name: name, TokenID: id})
 }
@@ -74,10 +77,11 @@ func (a *Admin) changeUser(ctx context.Context, c kv.UserChange) error {
 	return err
 }
 
-// ChangeUser makes any change of a user. It returns the user as it is afterwards, and the nodes that have not confirmed the
-// change: if they run, they go by the old grants until they reach the cluster's core.
+// ChangeUser applies any change to a user. It returns the updated user and the nodes that have not
+// confirmed the change. If those nodes are running, they enforce the old grants until they reach
+// the cluster's core.
 func (a *Admin) ChangeUser(ctx context.Context, c kv.UserChange) (now User, behind []kv.NodeID, err error) {
-	if c.Action == kv.UserGrant && c.Keyspace == kv.KeyspaceLeases { // it is made at its first use
+	if c.Action == kv.UserGrant && c.Keyspace == kv.KeyspaceLeases { // created on first use
 		if _, err := a.client.leaseKeyspace(ctx); err != nil {
 			return User{}, nil, typed(err)
 		}
@@ -90,7 +94,7 @@ func (a *Admin) ChangeUser(ctx context.Context, c kv.UserChange) (now User, behi
 	return userOf(u, p.Policy.Policy), p.Policy.Behind, nil
 }
 
-// Users is all users, by name.
+// Users returns all users, sorted by name.
 func (a *Admin) Users(ctx context.Context) ([]User, error) {
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{}})
 	if err != nil {
@@ -114,14 +118,14 @@ func userOf(from kv.User, p *kv.Policy) User {
 	return u
 }
 
-// SetQuota bounds the bytes of a keyspace's keys and values, old versions included; 0 lifts the bound. A full keyspace answers
-// all writes but deletions with ErrDiskFull.
+// SetQuota limits the total size of a keyspace's keys and values in bytes, including old versions.
+// 0 removes the limit. A full keyspace rejects all writes except deletions with ErrDiskFull.
 func (a *Admin) SetQuota(ctx context.Context, keyspace string, bytesMax int64) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: keyspace, BytesMax: bytesMax}}})
 	return err
 }
 
-// Quotas is how full the keyspaces with a quota are.
+// Quotas returns the usage of the keyspaces that have a quota.
 func (a *Admin) Quotas(ctx context.Context) ([]kv.Quota, error) {
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: math.MaxUint64}})
 	if err != nil {
@@ -130,14 +134,15 @@ func (a *Admin) Quotas(ctx context.Context) ([]kv.Quota, error) {
 	return p.Policy.Quotas, nil
 }
 
-// SetAutoCompaction has a revisioned keyspace compact itself, and says how much history it keeps.
-// The zero value turns that off. It takes effect within some seconds.
+// SetAutoCompaction enables automatic compaction of a revisioned keyspace. keep specifies how much
+// history to retain, and its zero value disables automatic compaction. The change takes effect
+// within a few seconds.
 func (a *Admin) SetAutoCompaction(ctx context.Context, keyspace string, keep kv.AutoCompaction) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: keyspace, Keep: keep}}})
 	return err
 }
 
-// AutoCompactions lists the keyspaces that compact themselves.
+// AutoCompactions returns the keyspaces with automatic compaction.
 func (a *Admin) AutoCompactions(ctx context.Context) ([]kv.KeyspaceCompaction, error) {
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: math.MaxUint64}})
 	if err != nil {

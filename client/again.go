@@ -6,10 +6,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Again begins the next attempt of a transaction of Client.Begin, for callers that run their reads
-// and writes once more after a *ConflictError. This attempt ends without effect, unless it has
-// ended already; after one that has committed, or may have, it is ErrTxDone. The
-// transaction keeps its age (rule A7), so it wins in the end; functions of OnCommit are not kept.
+// Again starts the next attempt of a transaction from Client.Begin, for callers that repeat their
+// reads and writes after a *ConflictError. It rolls back the current attempt if that is still open.
+// It returns ErrTxDone if an attempt has committed or may have.
+//
+// The transaction keeps its age (rule A7), so it eventually wins against newer transactions.
+// Functions registered with OnCommit are not carried over.
 func (t *Tx) Again(ctx context.Context) (*Tx, error) {
 	if t.run.managed {
 		return nil, typed(kv.Errorf(kv.Invalid, "Update makes the next attempt by itself: return the error from its function"))
@@ -21,7 +23,7 @@ func (t *Tx) Again(ctx context.Context) (*Tx, error) {
 		return nil, ErrTxDone
 	}
 	if t.close() {
-		_, _ = t.run.end(ctx, t.attempt, Commit{ID: t.ID()}, errRolledBack) // for the hooks alone
+		_, _ = t.run.end(ctx, t.attempt, Commit{ID: t.ID()}, errRolledBack) // only to notify the hooks
 	}
 	r, id := t.run, t.client.router.NewID()
 	r.hooked = r.start(ctx, id)

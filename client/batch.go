@@ -6,23 +6,23 @@ import (
 	"sync"
 )
 
-// batchParallelMax is how many operations of a Batch are under way at once.
+// batchParallelMax is the maximum number of a Batch's operations in flight.
 const batchParallelMax = 128
 
-// Batch collects operations that are independent of each other. It is not atomic, and they
-// happen in no order.
+// Batch collects independent operations for Client.Do. A batch is not atomic, and its operations
+// run in no particular order.
 type Batch struct {
 	client *Client
 	ops    []func(ctx context.Context) error
 }
 
-// Result is what one operation of a Batch gave.
+// Result is the result of one operation of a Batch.
 type Result[T any] struct {
 	value T
 	err   error
 }
 
-// Value is the result; ErrNotSent before Do has returned.
+// Value returns the operation's result. Before Do has returned, the error is ErrNotSent.
 func (r *Result[T]) Value() (T, error) { return r.value, r.err }
 
 func add[T any](b *Batch, op func(ctx context.Context) (T, error)) *Result[T] {
@@ -34,23 +34,24 @@ func add[T any](b *Batch, op func(ctx context.Context) (T, error)) *Result[T] {
 	return r
 }
 
-// Get reads a key.
+// Get adds a read of a key to the batch.
 func (b *Batch) Get(key []byte) *Result[Pair] {
 	return add(b, func(ctx context.Context) (Pair, error) { return b.client.Get(ctx, key) })
 }
 
-// Put sets a key.
+// Put adds a write of a key to the batch.
 func (b *Batch) Put(key, value []byte) *Result[Commit] {
 	return add(b, func(ctx context.Context) (Commit, error) { return b.client.Put(ctx, key, value) })
 }
 
-// Delete removes a key.
+// Delete adds a deletion of a key to the batch.
 func (b *Batch) Delete(key []byte) *Result[Commit] {
 	return add(b, func(ctx context.Context) (Commit, error) { return b.client.Delete(ctx, key) })
 }
 
-// Do sends what fn puts into the batch and waits for all of it. Its error joins those of
-// the operations that failed; a key that a Get does not find is no failure.
+// Do calls fn to fill a batch, runs the operations concurrently, and waits for all of them. It
+// returns the joined errors of the failed operations. A Get of a missing key does not count as a
+// failure.
 func (c *Client) Do(ctx context.Context, fn func(b *Batch)) (failure error) {
 	b := &Batch{client: c}
 	fn(b)

@@ -9,38 +9,41 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// claimKeysMax is how many keys a transaction claims at most when it runs again. One that writes more does
-// without.
+// claimKeysMax is the maximum number of keys that a retried transaction claims. A transaction that
+// writes more keys claims none.
 const claimKeysMax = 16
 
-// claimLasts is the age at which a leader has dropped a claim by itself.
+// claimTTL is the time by which a leader has expired a claim on its own.
 const claimTTL = 200 * time.Millisecond
 
-// claims is what a transaction claims at its first read: what it will write again, if it was overtaken, or
-// else those of the keys that it reads which are hot. It gets its turn among those that claim them.
+// claims holds the keys that a transaction claims at its first read. A claim queues the writers of
+// a key at its leader, so that they do not keep conflicting. After a conflict, a transaction claims
+// the keys that its previous attempt wrote. Otherwise it claims the hot keys among those it reads.
 type claims struct {
-	age  kv.Age    // zero: it is no transaction that writes
-	keys []claimed // nil: none
+	age  kv.Age    // zero for a read-only snapshot
+	keys []claimed // written by the previous attempt, or nil
 	hot  *hot
-	// found is what was there at a timestamp, by full key. It counts if the view has got that one.
+	// found holds the values read while claiming, by full key. They are valid only if the view's
+	// timestamp equals at.
 	found map[string]seen
 	at    Timestamp
-	// taken are the keys that are claimed, until the commit is sent. takenAt is the time of the last
+	// taken lists the claimed keys until the commit is sent, and takenAt is the time of the last
 	// claim. The view's mu guards both.
 	taken   []kv.Key
 	takenAt time.Time
 }
 
-// claimed is one key.
+// claimed identifies a key to claim.
 type claimed struct {
 	keyspace string
 	key      []byte
 }
 
-// written is what an attempt has written, if it is to be claimed by the next one.
+// written returns the keys that the attempt wrote, for the next attempt to claim. It returns nil if
+// there are more than claimKeysMax.
 func (a *attempt) written() (keys []claimed) {
 	for _, s := range a.sorted() {
-		if s.name == kv.KeyspaceExpiry { // entries of the next attempt have other keys
+		if s.name == kv.KeyspaceExpiry { // the next attempt uses different index keys
 			continue
 		}
 		for _, b := range s.writes.in(Range{}, false) {
@@ -52,14 +55,15 @@ func (a *attempt) written() (keys []claimed) {
 	return keys
 }
 
-// claim claims what is to be claimed if at, the timestamp of the view, is not known yet, and returns it. asked is what
-// is about to be read. If claiming does not work, the reads go without.
+// claim claims keys if the view has no timestamp yet (at is 0), and returns the timestamp to read
+// at, which may still be 0. asked lists the keys about to be read. If claiming fails, the reads
+// proceed without claims.
 func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestamp {
 	c := &v.claims
 	if at != 0 || c.age.IsZero() {
 		return at
 	}
-	c.found = nil // of a claim whose read failed: its timestamp did not become the view's
+	c.found = nil // discard the results of an earlier read that failed
 	var full []kv.Key
 	for _, k := range c.keys {
 		ks, err := v.keyspace(ctx, k.keyspace)
@@ -95,7 +99,8 @@ func (v *view) noteClaimed(keys []kv.Key) {
 	c.taken, c.takenAt = append(c.taken, keys[:min(len(keys), claimKeysMax-len(c.taken))]...), time.Now()
 }
 
-// takeClaimed returns the claimed keys once, and the time by which their claims expire.
+// takeClaimed returns and clears the claimed keys, along with the time by which their claims
+// expire.
 func (v *view) takeClaimed() (keys []kv.Key, expire time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -103,8 +108,9 @@ func (v *view) takeClaimed() (keys []kv.Key, expire time.Time) {
 	return keys, v.claims.takenAt.Add(claimTTL)
 }
 
-// releaseClaims ends the claims of a transaction that sends no commit. Otherwise every other writer
-// of the keys waits for them to expire, and one that gives up after that wait delays the next.
+// releaseClaims releases the claims of a transaction that sends no commit. Otherwise every other
+// writer of the keys would wait for the claims to expire, and each writer that then gives up would
+// delay the next.
 func (a *attempt) releaseClaims(ctx context.Context) {
 	if keys, expire := a.view.takeClaimed(); len(keys) > 0 && time.Now().Before(expire) && ctx.Err() == nil {
 		ctx, cancel := context.WithDeadline(ctx, expire)
@@ -113,22 +119,22 @@ func (a *attempt) releaseClaims(ctx context.Context) {
 	}
 }
 
-// look is what was found at a full key that was claimed.
+// lookup returns the value that was read when a full key was claimed.
 func (c *claims) lookup(full kv.Key) (seen, bool) {
 	s, ok := c.found[string(full)]
 	return s, ok
 }
 
-// hot is the keys at which transactions of this client that wrote them were overtaken of late: the next ones claim
-// them at once.
+// hot tracks the written keys on which this client's transactions recently had conflicts. Later
+// transactions claim these keys on their first attempt.
 type hot struct {
 	mu    sync.Mutex
-	until map[string]time.Time // by full key
+	until map[string]time.Time // expiry time by full key
 }
 
 const (
-	hotFor     = time.Second // since it was overtaken last
-	hotKeysMax = 1024        // beyond it all are forgotten
+	hotFor     = time.Second // how long a key stays hot after its last conflict
+	hotKeysMax = 1024        // the table is cleared at this size
 )
 
 func (h *hot) note(full kv.Key) {
@@ -140,7 +146,7 @@ func (h *hot) note(full kv.Key) {
 	h.until[string(full)] = time.Now().Add(hotFor)
 }
 
-// among is the hot ones of some keys, each once.
+// among returns the hot keys among keys, without duplicates.
 func (h *hot) among(keys []kv.Key) (found []kv.Key) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -160,7 +166,7 @@ func (h *hot) among(keys []kv.Key) (found []kv.Key) {
 	return found
 }
 
-// noteHot notes at which written key an attempt was overtaken.
+// noteHot marks a key as hot if the attempt wrote it and had a conflict on it.
 func (a *attempt) noteHot(plan *kv.Commit, err *kv.Error) {
 	if err.Kind == kv.Conflict && slices.ContainsFunc(plan.Writes, func(w kv.Write) bool { return string(w.Key) == string(err.Key) }) {
 		a.client.hot.note(err.Key)

@@ -9,18 +9,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Client is the way into one keyspace of a cluster. It may be used by any number of
-// goroutines.
+// Client is a handle to one keyspace of a cluster. It is safe for concurrent use.
 type Client struct {
 	keyspace string
 	*shared
 }
 
-// shared is what all clients of one Open have in common.
+// shared is the state shared by all Clients derived from one call of Open.
 type shared struct {
 	router    *router.Router
 	hooks     Hooks
-	lazy      bool // WithLazySnapshots
+	lazy      bool // set by WithLazySnapshots
 	unsettled unsettled
 	settled   settled
 	hot       hot
@@ -29,9 +28,9 @@ type shared struct {
 	closed    atomic.Bool
 }
 
-// Open connects to the cluster that one of the target's nodes belongs to. A target is
-// "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system"; without a name the
-// keyspace is "default". It is no error if that keyspace does not exist yet.
+// Open connects to a cluster through any of the nodes in target. The target has the form
+// "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system". If it names no keyspace, the
+// client uses "default". The keyspace does not have to exist yet.
 func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	t, err := parseTarget(target)
 	if err != nil {
@@ -58,21 +57,21 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-// In is the same client looking at another keyspace. It is cheap; connections and the map
-// are shared, and Close closes both.
+// In returns a client for another keyspace. It is cheap: both clients share their connections and
+// routing cache, and closing either closes both.
 func (c *Client) In(keyspace string) *Client { return &Client{keyspace: keyspace, shared: c.shared} }
 
-// Keyspace is the name of the keyspace that the client looks at.
+// Keyspace returns the name of the client's keyspace.
 func (c *Client) Keyspace() string { return c.keyspace }
 
-// Close ends all calls under way and closes all connections. It may be called twice.
+// Close aborts all calls in progress and closes all connections. It is safe to call more than once.
 func (c *Client) Close() error {
 	c.close()
 	return nil
 }
 
 func (c *Client) close() {
-	// A router's Close has no error: what cannot be closed is closed already.
+	// The router's Close never returns an error.
 	c.closed.Store(true)
 	c.closing.Do(func() {
 		c.leases.end()
@@ -81,8 +80,8 @@ func (c *Client) close() {
 	})
 }
 
-// changed reports whether the keyspace of a call that was answered with NotFound has since
-// been dropped and made again: then the call may be made once more.
+// recreated reports whether a call failed with NotFound because its keyspace was dropped and
+// created again. If so, the call can be retried.
 func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) bool {
 	if err == nil || err.Kind != kv.NotFound || c.router.Refresh(ctx, c.keyspace) != nil {
 		return false
@@ -91,7 +90,7 @@ func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) 
 	return bad == nil && now.ID != was.ID
 }
 
-// checkKey refuses what no node would take.
+// checkKey rejects keys that no node would accept.
 func checkKey(key []byte) *kv.Error {
 	switch {
 	case len(key) == 0:

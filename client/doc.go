@@ -1,53 +1,69 @@
-// Package client is kvd's Go API.
+// Package client is the Go client for kvd, a partitioned, replicated, transactional key-value
+// database.
 //
 //	c, err := client.Open(ctx, "h1:7400,h2:7400,h3:7400")
 //	_, err = c.Put(ctx, []byte("k"), []byte("v"))
-//	_, err = c.Put(ctx, []byte("session"), []byte("v"), client.WithTTL(time.Hour)) // goes by itself
+//	_, err = c.Put(ctx, []byte("session"), []byte("v"), client.WithTTL(time.Hour)) // expires
 //	p, err := c.Get(ctx, []byte("k"))
 //	for p, err := range c.Scan(ctx, client.Prefix([]byte("a/"))) { ... }
 //	_, err = c.Update(ctx, func(ctx context.Context, tx *client.Tx) error { ... })
 //	err = c.View(ctx, func(ctx context.Context, s *client.Snapshot) error { ... })
 //	for e, err := range c.Watch(ctx, client.Prefix([]byte("a/"))) { ... }
 //
-// A transaction in this process:
+// # Concepts
 //
-//	Get, Scan ──► overlay (a btree of its own writes) ──► what was read before ──► view ──► the nodes
-//	Put, Add, Delete ──► overlay                                    │    (one state, as of the
-//	                        │                                       ▼     first read or later)
-//	Commit ──► plan: writes ┴ keys and ranges read, the anchor ahead, a written key whose leader draws
-//	           for free ──► session parts it by partition ──► the leader of the anchor's partition
-//	Update ──► again, from the first read, with the same age, if that was overtaken
+// A keyspace is a named set of keys. A Client works in one keyspace, and [Client.In] selects
+// another. Each keyspace is divided into partitions, and each partition is replicated on several
+// nodes, one of which is its leader. The core is the replicated group that stores the cluster's
+// metadata. Its leader runs the timestamp oracle, which gives every commit a [Timestamp]. That
+// timestamp is also the version of the values that the commit writes.
 //
-// Processes that work together find each other in a Group, elect a leader or take turns at a Lock:
+// Transactions are optimistic and strictly serializable. [Client.Update] buffers writes in the
+// client, validates the reads at commit time, and runs the function again after a conflict. A
+// transaction that spans several partitions is decided by one of them, its anchor partition.
+//
+// # Groups, elections and locks
+//
+// Cooperating processes can discover each other in a [Group], elect a leader, or share a [Lock]:
 //
 //	m, err := c.Group("workers").Join(ctx, client.Member{Name: "w1"}, 10*time.Second)
 //	lead, err := c.Group("workers").Elect(ctx, m)
 //	err = c.TakeFence(ctx, []byte("fence"), lead)     // shuts out all earlier leaders
 //	err = tx.FenceOwner(ctx, []byte("fence"), lead)   // in an Update: commits only if it still leads
 //
-// All of that stands on leases, and lives in a revisioned keyspace that the first use makes (kv.KeyspaceLeases).
+// These features are built on leases. Their state is stored in a system keyspace
+// (kv.KeyspaceLeases) that is created on first use.
 //
-// Layers, outermost first:
+// # Guarantees
 //
-//	client           the API: user keys, options, typed errors
-//	client/router    the world: connections, batching, deadlines, scans over partitions
-//	client/session   the decisions: where to, again or not, under which name (pure)
+//   - A call returns when its context ends, or after 10 seconds if the context has no deadline.
+//     Elect, Lock and Watch have no such default, and Update retries until its context ends or
+//     WithMaxAttempts is reached.
+//   - A transaction reads one consistent state. Its writes are applied atomically and exactly once,
+//     or not at all, across any partitions and keyspaces.
+//   - A single write is a transaction of its own and is executed at most once, even if messages are
+//     lost. If its outcome cannot be determined in time, the error is an *AmbiguousError, whose ID
+//     or Token can be used to query the outcome later.
+//   - The versions that a Snapshot, View, transaction or scan reads are protected from garbage
+//     collection while it is open, for at most a day.
+//   - Returned keys and values belong to the caller.
+//   - A Membership, Leadership or Lock has a Context that is canceled before the cluster passes it
+//     to another process, unless its lease is ended forcibly by RevokeLease or by a Join with the
+//     same name.
+//   - A Client is safe for concurrent use. Close leaves no goroutine running.
 //
-// Promises:
-//   - Every call ends: at its context's end, or after 10 seconds if that has no deadline.
-//   - A transaction's reads are one state, and its writes happen at one time and once, or not at
-//     all, over any keys of any partitions and keyspaces. Update ends at its context's end only,
-//     or after WithMaxAttempts.
-//   - Each single write is one transaction and is executed once at most, whatever is lost on the
-//     way. If the outcome cannot be had in time, the error is an *AmbiguousError, whose ID
-//     and Token ask for the outcome later.
-//   - What a Snapshot, a View, a transaction or a scan reads is kept while it is open, for a day at most.
-//   - Keys and values that come back belong to the caller.
-//   - What stands on a lease (a Membership, a Leadership, a Lock) has a Context that ends before the cluster gives it to another,
-//     unless somebody ends the lease by force: RevokeLease, or a Join with the same name.
-//     Elect, Lock and Watch end at their context's end only.
-//   - One Client serves any number of goroutines. Close leaves none behind.
+// # Implementation
 //
-// The package decides nothing about where keys live or when a request is sent again; see the
-// layers below. It decides when a transaction runs again.
+// The client has three layers:
+//
+//	client           the API: user keys, options, typed errors, transaction retries
+//	client/router    I/O: connections, batching, deadlines, scans across partitions
+//	client/session   deterministic decisions: routing, resending, transaction IDs
+//
+// A transaction flows through them as follows:
+//
+//	Get, Scan ──► overlay (buffered writes) ──► read set (cache) ──► view (one state) ──► nodes
+//	Put, Add, Delete ──► overlay
+//	Commit ──► plan (overlay + read set) ──► session divides it by partition ──► anchor's leader
+//	Update ──► after a conflict, runs again from the first read and keeps its age
 package client

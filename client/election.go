@@ -13,17 +13,19 @@ func (g *Group) elections() string { return "elections/" + url.PathEscape(g.name
 
 func (g *Group) locks() string { return "locks/" + url.PathEscape(g.name) + "/" }
 
-// Leadership is that of one member over its group.
+// Leadership represents a member's role as the leader of its group.
 type Leadership struct {
-	// Token is larger than that of every leader before: give it to whatever the leader changes, see Tx.Fence.
+	// Token is a fencing token, larger than that of every earlier leader. Pass it to every resource
+	// that the leader modifies (see Tx.Fence).
 	Token uint64
 	turn  *turn
 	ctx   context.Context
 	end   context.CancelFunc
 }
 
-// Elect waits until the member leads its group: members lead in the order in which they asked. It ends at ctx's end, or with the
-// membership: then the error is ErrLeaseLost. A member that leads already gets the same Leadership again.
+// Elect blocks until the member is the leader of its group. Members become leader in the order in
+// which they called Elect. It fails when ctx ends, or with ErrLeaseLost when the membership ends.
+// If the member is already the leader, Elect returns the existing Leadership.
 func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	if m.group.name != g.name || m.group.shared != g.shared {
 		return nil, typed(kv.Errorf(kv.Invalid, "member %q has joined group %q, not group %q", m.member.Name, m.group.name, g.name))
@@ -50,10 +52,11 @@ func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	return m.leadership, nil
 }
 
-// Context ends with the leadership: when the membership does, or it is resigned.
+// Context returns a context that is canceled when the leader resigns or its membership ends.
 func (l *Leadership) Context() context.Context { return l.ctx }
 
-// Resign lets the next one lead. The membership goes on.
+// Resign gives up the leadership, so that the next candidate becomes leader. The membership
+// continues.
 func (l *Leadership) Resign(ctx context.Context) error {
 	l.end()
 	ctx, cancel := withDeadline(ctx)
@@ -65,7 +68,8 @@ func (l *Leadership) Resign(ctx context.Context) error {
 	return typed(err)
 }
 
-// Leader is the member that leads, with the token of its leadership as Epoch; nil: nobody does. It may have changed since.
+// Leader returns the current leader, or nil if there is none. The Epoch of the result is the Token
+// of its leadership. The leader may have changed by the time the call returns.
 func (g *Group) Leader(ctx context.Context) (*Member, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -88,15 +92,17 @@ func (g *Group) Leader(ctx context.Context) (*Member, error) {
 	return leader, nil
 }
 
-// Lock is the lock of a group, of which one process at a time has it.
+// Lock is a held distributed lock. Each group has one lock, which one process holds at a time.
 type Lock struct {
-	// Token is larger than that of everybody who had the lock before: give it to whatever the lock guards, see Tx.Fence.
+	// Token is a fencing token, larger than that of every earlier holder. Pass it to every resource
+	// that the lock guards (see Tx.Fence).
 	Token uint64
 	turn  *turn
 }
 
-// Lock waits until this process has the lock of the group's name, in the order in which processes asked, or ctx ends. Nobody has to join for
-// that. It is lost if this process dies, or does not reach the cluster for ttl (2 seconds at least).
+// Lock blocks until this process holds the group's lock or ctx ends. Waiters acquire the lock in
+// the order in which they requested it, and do not have to join the group. The lock is lost if this
+// process dies or cannot reach the cluster for ttl, whose minimum is 2 seconds.
 func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	if err := g.check(); err != nil {
 		return nil, typed(err)
@@ -114,8 +120,9 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	return &Lock{Token: uint64(t.created), turn: t}, nil
 }
 
-// Context ends when somebody else may have the lock, see Lease.Context.
+// Context returns a context that is canceled when another process may hold the lock (see
+// Lease.Context).
 func (l *Lock) Context() context.Context { return l.turn.lease.Context() }
 
-// Unlock lets the next one have it.
+// Unlock releases the lock.
 func (l *Lock) Unlock(ctx context.Context) error { return l.turn.lease.Revoke(ctx) }

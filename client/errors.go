@@ -10,11 +10,12 @@ import (
 
 type sentinel string
 
-// Error says what happened.
+// Error implements the error interface.
 func (e sentinel) Error() string { return string(e) }
 
-// What errors.Is finds. The error itself says more; kv.KindOf gives its kind. If a call ends since its deadline has passed,
-// errors.Is finds context.DeadlineExceeded as well: ask for ErrAmbiguous first.
+// These sentinel errors are for use with errors.Is. The returned error usually has more detail, and
+// kv.KindOf returns its kind. An error caused by an expired deadline also matches
+// context.DeadlineExceeded, so test for ErrAmbiguous first.
 const (
 	ErrNotFound    = sentinel("kv: key not found")
 	ErrNoKeyspace  = sentinel("kv: no such keyspace")
@@ -22,7 +23,7 @@ const (
 	ErrAmbiguous   = sentinel("kv: commit outcome unknown")
 	ErrUnavailable = sentinel("kv: partition unavailable")
 	ErrTooOld      = sentinel("kv: timestamp older than retention")
-	ErrReadOnly    = sentinel("kv: write in read-only transaction") // for layers above: a Snapshot has no writes
+	ErrReadOnly    = sentinel("kv: write in read-only transaction") // for wrappers; this package never returns it
 	ErrTxDone      = sentinel("kv: transaction already finished")
 	ErrLimit       = sentinel("kv: limit exceeded")
 	ErrClosed      = sentinel("kv: client closed")
@@ -39,13 +40,13 @@ const (
 	ErrCorruption     = sentinel("kv: damaged data")
 )
 
-// Error is any error that has no type of its own.
+// Error is the type of all cluster errors that have no more specific type.
 type Error struct{ cause *kv.Error }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *Error) Error() string { return "kv: " + e.cause.Error() }
 
-// Unwrap gives the *kv.Error.
+// Unwrap returns the underlying *kv.Error.
 func (e *Error) Unwrap() error { return e.cause }
 
 var sentinels = map[kv.Kind]error{
@@ -54,7 +55,8 @@ var sentinels = map[kv.Kind]error{
 	kv.Future: ErrFuture, kv.DiskFull: ErrDiskFull, kv.Denied: ErrDenied, kv.Corruption: ErrCorruption,
 }
 
-// Is finds the sentinel that fits the kind, and the context's error.
+// Is reports whether target is the sentinel for the error's kind, or the context error that caused
+// it.
 func (e *Error) Is(target error) bool {
 	return target == sentinels[e.cause.Kind] || isLate(e.cause, target)
 }
@@ -63,16 +65,17 @@ func isLate(cause *kv.Error, target error) bool {
 	return target == context.DeadlineExceeded && cause != nil && cause.Late
 }
 
-// ConflictError is a transaction that another one overtook; it did not happen.
+// ConflictError reports that a transaction conflicted with another transaction and was not
+// committed.
 type ConflictError struct {
-	Key      []byte // what was overtaken; empty: not known
-	Reason   string // what happened to it, and what to do
-	Holder   TxID   // zero: not known
+	Key      []byte // the conflicting key; empty if unknown
+	Reason   string // description of the conflict, and the remedy
+	Holder   TxID   // the other transaction; zero if unknown
 	Attempts int
 	cause    *kv.Error
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *ConflictError) Error() string {
 	at := ""
 	if len(e.Key) > 0 {
@@ -81,78 +84,81 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("%s%s: %s", ErrConflict, at, e.Reason)
 }
 
-// reason is what happened to the key of an error, without the key.
+// reason returns the message of e without its key prefix.
 func reason(e *kv.Error) string {
 	return strings.TrimPrefix(e.Message, fmt.Sprintf("key %q: ", []byte(e.Key)))
 }
 
-// Is finds ErrConflict.
+// Is reports whether target is ErrConflict.
 func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
-// Unwrap gives the *kv.Error.
+// Unwrap returns the underlying *kv.Error.
 func (e *ConflictError) Unwrap() error { return e.cause }
 
-// AmbiguousError is a commit of which it is not known whether it happened.
+// AmbiguousError reports a commit whose outcome is unknown: it may or may not have been applied.
 type AmbiguousError struct {
-	ID TxID // for Client.Outcome, of the same Client
-	// Token holds all that is needed to ask for the outcome, for Client.OutcomeOf of any client.
+	ID TxID // for Client.Outcome on the same Client
+	// Token identifies the commit for Client.OutcomeOf, which works on any client.
 	Token string
 	Cause error
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *AmbiguousError) Error() string {
 	return fmt.Sprintf("kv: commit %s may or may not have happened, ask for its outcome: %v", e.ID, e.Cause)
 }
 
-// Is finds ErrAmbiguous, and context.DeadlineExceeded if the deadline has ended the wait.
+// Is reports whether target is ErrAmbiguous, or context.DeadlineExceeded if the deadline ended the
+// wait.
 func (e *AmbiguousError) Is(target error) bool {
 	return target == ErrAmbiguous || isLate(kv.AsError(e.Cause), target)
 }
 
-// Unwrap gives the *kv.Error.
+// Unwrap returns the underlying *kv.Error.
 func (e *AmbiguousError) Unwrap() error { return e.Cause }
 
-// LimitError is a limit exceeded; nothing was done.
+// LimitError reports that a request exceeded a limit and had no effect.
 type LimitError struct {
 	What       string
 	Limit, Got int64
 	cause      *kv.Error
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *LimitError) Error() string { return "kv: " + e.cause.Message }
 
-// Is finds ErrLimit.
+// Is reports whether target is ErrLimit.
 func (e *LimitError) Is(target error) bool { return target == ErrLimit }
 
-// Unwrap gives the *kv.Error.
+// Unwrap returns the underlying *kv.Error.
 func (e *LimitError) Unwrap() error { return e.cause }
 
-// TooOldError is a read, or a commit of what was read, at a timestamp whose versions are not kept any more.
+// TooOldError reports a read, or the commit of a transaction that read, at a timestamp whose
+// versions are no longer retained.
 type TooOldError struct {
-	Oldest Timestamp // that can be read there; 0: not known
+	Oldest Timestamp // oldest timestamp that is still readable; 0 if unknown
 	cause  *kv.Error
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *TooOldError) Error() string { return "kv: " + e.cause.Error() }
 
-// Is finds ErrTooOld.
+// Is reports whether target is ErrTooOld.
 func (e *TooOldError) Is(target error) bool { return target == ErrTooOld }
 
-// Unwrap gives the *kv.Error.
+// Unwrap returns the underlying *kv.Error.
 func (e *TooOldError) Unwrap() error { return e.cause }
 
-// ExpectationError is a conditional write that found something else; nothing was done.
+// ExpectationError reports that the condition of a conditional write did not hold. Nothing was
+// written.
 type ExpectationError struct {
 	Key    []byte
 	Found  bool
-	Actual Pair // if Found
+	Actual Pair // the current value, if Found
 	cause  *kv.Error
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *ExpectationError) Error() string {
 	if !e.Found {
 		return fmt.Sprintf("kv: expectation failed: key %q is absent", e.Key)
@@ -160,13 +166,13 @@ func (e *ExpectationError) Error() string {
 	return fmt.Sprintf("kv: expectation failed: key %q has version %s", e.Key, e.Actual.Version)
 }
 
-// Is finds ErrCAS.
+// Is reports whether target is ErrCAS.
 func (e *ExpectationError) Is(target error) bool { return target == ErrCAS }
 
-// Unwrap gives the *kv.Error.
+// Unwrap returns the underlying *kv.Error.
 func (e *ExpectationError) Unwrap() error { return e.cause }
 
-// typed is an error of the layers below as this package shows it; nil stays nil.
+// typed converts a *kv.Error to this package's error types. It returns nil for nil.
 func typed(e *kv.Error) error {
 	if e == nil {
 		return nil

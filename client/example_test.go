@@ -18,7 +18,7 @@ func cluster() (target string, stop func()) {
 	return w.target(), w.stop
 }
 
-// connect opens a client on a cluster of its own.
+// connect opens a client on a new cluster.
 func connect() (*client.Client, func()) {
 	target, stop := cluster()
 	c, err := client.Open(context.Background(), target)
@@ -150,7 +150,7 @@ func ExampleClient_Outcome() {
 	ctx := context.Background()
 	_, err := c.Put(ctx, []byte("k"), []byte("v"))
 	var unknown *client.AmbiguousError
-	if errors.As(err, &unknown) { // the answer was lost, and the time was up
+	if errors.As(err, &unknown) { // the response was lost and the deadline passed
 		outcome, err := c.Outcome(ctx, unknown.ID)
 		fmt.Println(outcome, err)
 	}

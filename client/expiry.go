@@ -9,15 +9,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A key that expires is written together with an entry of an index, which says when it is to go (kv.Expiry). The nodes do the rest.
+// An expiring key is written together with an index entry (kv.Expiry) that records when it expires.
+// The nodes then delete the key when it is due.
 
-// lifetime is how long a key stays; the zero one is for ever. With both parts, the first one counts that ends.
+// lifetime specifies when a key expires. The zero value means never. If both fields are set, the
+// key expires with whichever ends first.
 type lifetime struct {
 	ttl   time.Duration
 	lease *Lease
 }
 
-// check refuses what no key can have. The time is in whole milliseconds, as the oracle's.
+// check validates the TTL and rounds it up to whole milliseconds, the resolution of timestamps.
 func (l *lifetime) check() *kv.Error {
 	switch {
 	case l.ttl <= 0:
@@ -29,7 +31,7 @@ func (l *lifetime) check() *kv.Error {
 	return nil
 }
 
-// putExpiring is a Put with a lifetime: a transaction over the key and its entry.
+// putExpiring writes an expiring key and its index entry in one transaction.
 func (c *Client) putExpiring(ctx context.Context, key []byte, s writeSettings, value []byte) (Commit, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -42,13 +44,13 @@ func (c *Client) putExpiring(ctx context.Context, key []byte, s writeSettings, v
 	})
 }
 
-// expiring is the entries of a transaction.
+// expiring holds the expiry index entries of a transaction.
 type expiring struct {
-	any bool // there will be some
+	any bool // the transaction writes an expiring key
 	session.Expiring
 }
 
-// expire writes an entry for each key that is to expire.
+// expire buffers the index entries for all expiring keys of the attempt.
 func (a *attempt) expire(ctx context.Context) *kv.Error {
 	index, err := a.client.expiryKeyspace(ctx)
 	if err != nil {
@@ -92,7 +94,8 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 	return nil
 }
 
-// mark has the nodes hear of the end of a lease that has keys outside of its own keyspace: the mark is deleted then.
+// mark creates a marker key bound to the lease. The marker is deleted when the lease ends, which
+// signals the nodes to delete the lease's keys in other keyspaces.
 func (l *Lease) mark(ctx context.Context) *kv.Error {
 	select {
 	case l.marking <- struct{}{}:
@@ -103,13 +106,15 @@ func (l *Lease) mark(ctx context.Context) *kv.Error {
 	if l.marked && l.ctx.Err() == nil {
 		return nil
 	}
-	// Else the cluster says whether the lease has ended: it may have been detached.
+	// Even if the local context has ended, the lease may only be detached, so let the cluster
+	// decide.
 	_, _, err := l.shared.create(ctx, string(kv.ExpiryMark(l.id)), nil, l.id)
 	l.marked = err == nil
 	return err
 }
 
-// refile puts the entries in their right place, if they are not.
+// refile moves the index entries to their correct due time if the commit timestamp was
+// misestimated.
 func (a *attempt) refile(ctx context.Context, at Timestamp) {
 	index, err := a.view.keyspace(ctx, kv.KeyspaceExpiry)
 	if err != nil {
@@ -127,7 +132,7 @@ func (a *attempt) refile(ctx context.Context, at Timestamp) {
 	_, _ = call.Do(ctx)
 }
 
-// expiryKeyspace is the index. It is made if there is none yet.
+// expiryKeyspace returns the keyspace of the expiry index, creating it if needed.
 func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 	q := &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{
 		Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt(),
@@ -140,7 +145,7 @@ func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 		_, err = s.router.Admin(ctx, "", q)
 		switch {
 		case err == nil || err.Kind == kv.Exists && s.router.Wait(ctx, s.router.Jitter(failures)):
-		case err.Kind == kv.Invalid: // the core is led by a node that does not know the name
+		case err.Kind == kv.Invalid: // the core's leader runs an older release
 			return ks, kv.Errorf(kv.Unavailable, "keys can expire once all nodes of the cluster run a kvd that speaks version %d", kv.VersionRevisioned)
 		default:
 			return ks, err

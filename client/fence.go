@@ -9,28 +9,33 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// FencedError is a transaction of somebody who does not lead, or has the lock, any more: another one has, and has written since.
+// FencedError reports that a transaction's fencing token is outdated, because a later leader or
+// lock holder has already passed the fence.
 type FencedError struct {
-	Key           []byte // the fence
-	Token, Newest uint64 // the one that was given, and the one that was seen
+	Key           []byte // the fence key
+	Token, Newest uint64 // the token presented, and the token stored in the fence
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *FencedError) Error() string {
 	return fmt.Sprintf("%s: token %d at the fence %q, which has seen %d: somebody else has taken over", ErrFenced, e.Token, e.Key, e.Newest)
 }
 
-// Is finds ErrFenced.
+// Is reports whether target is ErrFenced.
 func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 
-// Fence lets the transaction commit only if nobody with a newer token has passed the same fence. The token is that of a Leadership or a
-// Lock, or a member's Epoch; the fence is a key of the transaction's keyspace, which belongs to what the leadership or the lock guards.
-// An older token is refused with a *FencedError (errors.Is ErrFenced), which the function given to Update returns.
+// Fence lets the transaction commit only if no transaction with a newer fencing token has passed
+// the same fence. The token is that of a Leadership or a Lock, or a member's Epoch. The fence is a
+// key in the transaction's keyspace, next to the guarded data, that stores the highest token seen.
+// For an older token, Fence returns a *FencedError, which matches ErrFenced. The function passed to
+// Update should return that error.
 //
-// Fence compares tokens only: a former owner still passes until a later one has. See FenceOwner and Client.TakeFence.
+// Fence only compares tokens, so a former owner still passes until a later owner has. See
+// FenceOwner and Client.TakeFence for stronger guarantees.
 //
-// A leader that was stopped for a while does not know that there is another one. So it is not enough that it looks at its Context: its
-// writes must carry the token. Tokens begin anew if somebody drops the keyspace of leases (kv.KeyspaceLeases): then delete the fences, too.
+// A leader that was paused does not know that it has been replaced. Checking its Context is
+// therefore not enough, and its writes must carry the token. Tokens restart if the lease keyspace
+// (kv.KeyspaceLeases) is dropped, in which case the fence keys must be deleted too.
 func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 	newest := uint64(0)
 	p, err := t.Get(ctx, key)

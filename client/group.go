@@ -14,25 +14,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Group is the processes that have joined under one name, and those that want to lead them or wait for their lock. It is known to all
-// clients of a cluster, whatever keyspace they look at.
+// Group is a named set of processes, with a leader election and a lock. Groups are cluster-wide and
+// independent of the client's keyspace.
 type Group struct {
 	shared *shared
 	name   string
 }
 
-// Group is the group of a name, which may be any text. It need not be made.
+// Group returns the group with the given name, which may be any non-empty string. Groups do not
+// have to be created.
 func (c *Client) Group(name string) *Group { return &Group{shared: c.shared, name: name} }
 
-// Member is one process of a group.
+// Member describes one process in a group.
 type Member struct {
-	Name string // unique in the group
-	Data []byte // what others shall know, such as an address
-	// Epoch is given by Join, and grows with each Join of a name: a fencing token (see Tx.Fence).
+	Name string // unique within the group
+	Data []byte // published to the other processes, such as an address
+	// Epoch is set by Join and increases each time the name joins. It can serve as a fencing token
+	// (see Tx.Fence).
 	Epoch uint64
 }
 
-// Keys are groups/GROUP/MEMBER, elections/GROUP/LEASE-REVISION and locks/GROUP/LEASE. Names are escaped as in URLs: they may have slashes.
+// members returns the key prefix of the group's members. The key layouts are groups/GROUP/MEMBER,
+// elections/GROUP/LEASE-ID and locks/GROUP/LEASE. Names are URL-escaped, so they may contain
+// slashes.
 func (g *Group) members() string { return "groups/" + url.PathEscape(g.name) + "/" }
 
 func (g *Group) check() *kv.Error {
@@ -42,19 +46,22 @@ func (g *Group) check() *kv.Error {
 	return nil
 }
 
-// Membership is the place of a member in a group.
+// Membership represents this process's membership in a group.
 type Membership struct {
 	member Member
 	group  *Group
 	lease  *Lease
-	// electing has room for one: who leads, or wants to.
+	// electing is a semaphore of capacity 1 that serializes calls of Elect.
 	electing   chan struct{}
 	leadership *Leadership // guarded by electing
 }
 
-// Join makes this process a member of the group until it leaves, or dies, or does not reach the cluster for ttl (2 seconds at least). If
-// there is a member of that name, as one that was killed a moment ago, it is replaced: its leadership is free at once, and its Context ends
-// when it renews its lease next (see RevokeLease). So two processes that run at the same time need two names.
+// Join makes this process a member of the group until it leaves, dies, or cannot reach the cluster
+// for ttl, whose minimum is 2 seconds.
+//
+// An existing member with the same name, such as a process that has just been killed, is replaced.
+// Its leadership is released immediately, and its Context is canceled at its next lease renewal
+// (see RevokeLease). Processes that run concurrently must therefore use different names.
 func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Membership, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -78,8 +85,9 @@ func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Members
 	return &Membership{member: m, group: g, lease: lease, electing: make(chan struct{}, 1)}, nil
 }
 
-// enter puts the key of a member. A key that is there goes first, with all that is bound to its lease: only a new one has a
-// new create revision, which is the epoch.
+// enter creates the member's key and returns its create revision, which is the epoch. An existing
+// key is deleted first, along with everything bound to its lease, because only a new key gets a new
+// create revision.
 func (g *Group) enter(ctx context.Context, m Member, lease LeaseID) (kv.Revision, *kv.Error) {
 	key := g.members() + url.PathEscape(m.Name)
 	for {
@@ -89,7 +97,7 @@ func (g *Group) enter(ctx context.Context, m Member, lease LeaseID) (kv.Revision
 			return epoch, err
 		case before.Lease != 0:
 			err = g.shared.revoke(ctx, before.Lease)
-		default: // it was put by hand
+		default: // the key was written manually
 			err = g.shared.remove(ctx, key, before.CreateRevision)
 		}
 		if err != nil {
@@ -98,16 +106,17 @@ func (g *Group) enter(ctx context.Context, m Member, lease LeaseID) (kv.Revision
 	}
 }
 
-// Member is what others see, with its Epoch.
+// Member returns the member as other processes see it, including its Epoch.
 func (m *Membership) Member() Member { return m.member }
 
-// Context ends with the membership, see Lease.Context.
+// Context returns a context that is canceled when the membership ends (see Lease.Context).
 func (m *Membership) Context() context.Context { return m.lease.Context() }
 
-// Leave ends the membership at once, and with it its leadership.
+// Leave ends the membership immediately, along with its leadership.
 func (m *Membership) Leave(ctx context.Context) error { return m.lease.Revoke(ctx) }
 
-// Members are the present members, sorted by name. One that has died is there until its ttl has passed.
+// Members returns the current members, sorted by name. A member that has died stays listed until
+// its TTL expires.
 func (g *Group) Members(ctx context.Context) ([]Member, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -118,8 +127,9 @@ func (g *Group) Members(ctx context.Context) ([]Member, error) {
 	return s.members(), nil
 }
 
-// Watch yields the members as they are now, and again whenever that changes. It goes on, also while the cluster cannot be reached, until
-// ctx ends, and then yields its error. Of changes that follow each other quickly some are skipped.
+// Watch yields the current members, and yields them again after each change. Changes in quick
+// succession may be coalesced. It keeps running while the cluster is unreachable. When ctx ends, it
+// yields an error and stops.
 func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
 	return func(yield func([]Member, error) bool) {
 		s, err := g.read(ctx)
@@ -133,9 +143,9 @@ func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
 	}
 }
 
-// groupState is a group as of a revision.
+// groupState is the member list of a group at one revision.
 type groupState struct {
-	space    kv.Keyspace // that it was read from
+	space    kv.Keyspace // the keyspace it was read from
 	prefix   string
 	revision kv.Revision
 	rows     map[string]Member // by the last part of the key
@@ -145,7 +155,7 @@ func (s *groupState) members() []Member {
 	return slices.SortedFunc(maps.Values(s.rows), func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// part is the last part of a key.
+// part returns key without the group's prefix.
 func (s *groupState) part(key kv.Key) string {
 	return strings.TrimPrefix(string(s.space.UserKey(key)), s.prefix)
 }
@@ -153,13 +163,13 @@ func (s *groupState) part(key kv.Key) string {
 func (s *groupState) put(row *kv.KeyValue) {
 	part := s.part(row.Key)
 	name, err := url.PathUnescape(part)
-	if err != nil { // it was put by hand
+	if err != nil { // the key was written manually
 		name = part
 	}
 	s.rows[part] = Member{Name: name, Data: bytes.Clone(row.Value), Epoch: uint64(row.CreateRevision)}
 }
 
-// below are all keys that begin with a prefix.
+// withPrefix returns the range of all keys that begin with prefix.
 func withPrefix(ks kv.Keyspace, prefix string) kv.Keys {
 	start := ks.FullKey([]byte(prefix))
 	return kv.Keys{Key: start, End: kv.PrefixEnd(start)}
@@ -184,7 +194,7 @@ func (g *Group) read(ctx context.Context) (*groupState, *kv.Error) {
 		if err != nil {
 			return nil, err
 		}
-		if s.revision == 0 { // later pages are read at that of the first one
+		if s.revision == 0 { // read later pages at the first page's revision
 			s.revision = a.Revision
 		}
 		for i := range a.Result.Rows {
@@ -197,14 +207,14 @@ func (g *Group) read(ctx context.Context) (*groupState, *kv.Error) {
 }
 
 const (
-	// changesWait is how long one question for changes waits at the leader.
+	// changesWait is how long one long poll for changes waits at the leader.
 	changesWait = 30 * time.Second
-	// changesBytes is the length of its answers: members are small.
+	// changesBytes limits the size of its response. Member records are small.
 	changesBytes = 64 << 10
 )
 
-// changes waits for changes of keys after a revision. It is false if they cannot be told, since the revision is compacted or the
-// keyspace was made anew.
+// changes waits for changes to keys after a revision. ok is false if the changes are unavailable
+// because the revision was compacted or the keyspace was recreated.
 func (s *shared) changes(ctx context.Context, space kv.Keyspace, keys kv.Keys, after kv.Revision) (a *kv.RevisedAnswer, ok bool, err *kv.Error) {
 	same := true
 	a, err = s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
@@ -219,7 +229,7 @@ func (s *shared) changes(ctx context.Context, space kv.Keyspace, keys kv.Keys, a
 	return a, same, err
 }
 
-// follow waits until something has changed.
+// follow waits for the member list to change and updates s.
 func (g *Group) follow(ctx context.Context, s *groupState) *kv.Error {
 	for {
 		a, ok, err := g.shared.changes(ctx, s.space, withPrefix(s.space, s.prefix), s.revision)

@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// ExampleGroup_Lock guards a key by a lock and its token.
+// This example guards a key with a lock and its fencing token.
 func ExampleGroup_Lock() {
 	c, stop := connect()
 	defer stop()
@@ -23,7 +23,7 @@ func ExampleGroup_Lock() {
 	defer lock.Unlock(ctx)
 	_, err = c.Update(lock.Context(), func(ctx context.Context, tx *client.Tx) error {
 		if err := tx.Fence(ctx, []byte("nightly/fence"), lock.Token); err != nil {
-			return err // somebody else has the lock by now
+			return err // another process now holds the lock
 		}
 		tx.Put([]byte("nightly/last-run"), []byte("2026-12-22"))
 		return nil
@@ -43,7 +43,7 @@ func ExampleGroup_Elect() {
 		return
 	}
 	defer me.Leave(ctx)
-	lead, err := g.Elect(ctx, me) // waits
+	lead, err := g.Elect(ctx, me) // blocks until this member is the leader
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -76,7 +76,8 @@ func ExampleGroup_Watch() {
 	// 0 at work
 }
 
-// ExampleMember: others see the data of a member, and its epoch tells one life of a name from the next.
+// Other processes can read a member's data. The epoch distinguishes successive members with the
+// same name.
 func ExampleMember() {
 	c, stop := connect()
 	defer stop()
@@ -97,7 +98,8 @@ func ExampleMember() {
 	// true
 }
 
-// ExampleMembership_Context: what only a member may do ends with its membership.
+// Work that only a member may do should use the membership's context, so that it stops when the
+// membership ends.
 func ExampleMembership_Context() {
 	c, stop := connect()
 	defer stop()
@@ -150,7 +152,7 @@ func ExampleLock_Unlock() {
 	// true
 }
 
-// ExampleLease_Context: a lease goes on by itself, and its Context ends with it.
+// A lease is renewed automatically, and its Context is canceled when the lease ends.
 func ExampleLease_Context() {
 	c, stop := connect()
 	defer stop()
@@ -159,13 +161,13 @@ func ExampleLease_Context() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	c.RevokeLease(ctx, l.ID()) // somebody else does
+	c.RevokeLease(ctx, l.ID()) // normally called by another process
 	<-l.Context().Done()
 	fmt.Println(context.Cause(l.Context()))
 	// Output: kv: lease lost
 }
 
-// ExampleLeaseID: the id lets another process keep a lease alive.
+// Another process can use the ID to keep a lease alive.
 func ExampleLeaseID() {
 	c, stop := connect()
 	defer stop()
@@ -198,7 +200,7 @@ func ExampleLeaseInfo() {
 	// Output: 1m0s true
 }
 
-// ExampleFencedError: a leader that was stopped for a while writes late, and is refused.
+// A leader that was paused writes after it has been replaced, and is rejected.
 func ExampleFencedError() {
 	c, stop := connect()
 	defer stop()

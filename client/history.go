@@ -6,18 +6,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A revisioned keyspace in which nothing was ever written can take the history of another store, for example of etcd, with its revisions: who
-// watches the old store goes on in the new one.
+// A revisioned keyspace that was never written to can import the history of another store, such as
+// etcd, with its revision numbers. Watchers of the old store can then resume in the new one.
 
-// History is how the client's keyspace is, which must be a revisioned one: its State says whether an import has begun and not ended.
+// History returns the state of the client's keyspace, which must be revisioned. The State field
+// shows whether an import is in progress.
 func (a *Admin) History(ctx context.Context) (*kv.RevisedAnswer, error) {
 	answer, err := a.revised(ctx, func(kv.Keyspace) *kv.Revised { return &kv.Revised{State: &kv.StateQuery{}} })
 	return answer, typed(err)
 }
 
-// ImportHistory writes a page of the history of another store into the client's keyspace. The page's keys are those of users, and it stays as it
-// is. Unless it is the last one, a page may be sent again, whatever became of it. All pages have the ID of their import, which is best drawn at random:
-// those of another one are refused.
+// ImportHistory writes one page of another store's history into the client's keyspace. The keys in
+// page are user keys, without a keyspace prefix, and page is not modified. Every page except the
+// last can safely be resent. All pages must carry the same import ID, preferably a random one.
+// Pages of a different import are rejected.
 func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
 	_, err := a.revised(ctx, func(ks kv.Keyspace) *kv.Revised {
 		own := *page
@@ -39,7 +41,8 @@ func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
 	return typed(err)
 }
 
-// revised asks the client's keyspace. If it was dropped since it was last looked up, another one may have its name.
+// revised sends a request to the client's keyspace. After NotFound it retries once, because the
+// keyspace may have been dropped and recreated since it was cached.
 func (a *Admin) revised(ctx context.Context, question func(kv.Keyspace) *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 	s := a.client.shared
 	for again := false; ; again = true {

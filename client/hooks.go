@@ -8,52 +8,57 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Hooks hear of what a client does. All are optional; they are called synchronously and
-// must neither block nor call the client.
+// Hooks are callbacks for observing a client, for example for tracing or metrics. All are optional.
+// They are called synchronously, and must not block or call the client.
 type Hooks struct {
-	// Call hears of every read, write, batch, view, transaction and attempt before it begins, also of those that fail
-	// without a request. It returns the context of all that the call does, and a function, or nil, that hears once of
-	// its end, with the error that the caller gets. TxStart, TxRetry and TxEnd come between the two.
+	// Call is called before every read, write, batch, view, transaction and attempt, including
+	// those that fail without sending a request. It returns the context to use for the operation,
+	// and an optional function that is called once at the end with the error that the caller gets.
+	// TxStart, TxRetry and TxEnd are called between the two.
 	Call func(ctx context.Context, info CallInfo) (_ context.Context, end func(error))
-	// TxStart hears of every transaction before it begins, and of every single write before it is
-	// first sent; what it returns is the context of all that follows.
+	// TxStart is called before every transaction begins, and before every single write is first
+	// sent. It returns the context for the rest of the operation.
 	TxStart func(ctx context.Context, id TxID, tag string) context.Context
-	// TxRetry hears of every wait before a transaction's next attempt, attempt counting those so
-	// far, and before a single write is sent again, attempt counting the copies sent.
+	// TxRetry is called before every wait for a retry. For a transaction, attempt is the number of
+	// attempts so far. For a single write, it is the number of times the request was sent.
 	TxRetry func(ctx context.Context, id TxID, attempt int, err error, wait time.Duration)
-	// TxEnd hears of the end of every transaction and every single write. err is nil if it has
+	// TxEnd is called at the end of every transaction and every single write. err is nil if it
 	// committed.
 	TxEnd func(ctx context.Context, c Commit, err error)
-	// RPC hears of every copy of every request, when its fate is known.
+	// RPC is called for every request sent to a node, including retries, once its result is known.
 	RPC func(ctx context.Context, info RPCInfo)
-	// Traced says for which requests RPC is to hear where their time went, which costs their answers a
-	// few bytes: it is given the context that RPC is. nil: for none.
+	// Traced reports whether RPC should receive a server-side timing breakdown for a request, which
+	// adds a few bytes to the response. It gets the same context as RPC. If Traced is nil, the hook
+	// requests no timing.
 	Traced func(ctx context.Context) bool
-	// Topology hears when the client has learned a new map.
+	// Topology is called when the client fetches the partition map or learns of a new leader.
 	Topology func(TopologyEvent)
 }
 
-// CallInfo is one call of a program to a Client, a Tx or a Snapshot.
+// CallInfo describes one call of a method of Client, Tx or Snapshot.
 type CallInfo struct {
-	// Method is get, get_many, scan, count, put, delete, compare_and_set, add, batch, view or transaction. A transaction
-	// of Update has an attempt or several; one of Begin has a commit.
+	// Method is get, get_many, scan, count, put, delete, compare_and_set, add, batch, view or
+	// transaction. Within a transaction, it is also attempt for each run of Update's function, or
+	// commit for Tx.Commit.
 	Method   string
 	Keyspace string
-	Key      string // of a call for one key; of a range its start
-	Size     int    // the keys of a get_many, the operations of a batch
-	Attempt  int    // the number of an attempt, from 1
-	// Within is set for the calls of a transaction of Begin, whose own contexts know nothing of it: it is the context
-	// that the hooks have made for that transaction.
+	Key      string // the key of a single-key call, or the start of a range
+	Size     int    // number of keys in a get_many, or operations in a batch
+	Attempt  int    // attempt number, starting at 1
+	// Within is set for calls on a transaction from Begin, whose own contexts do not derive from
+	// the transaction's. It is the context that the hooks returned for that transaction.
 	Within context.Context
 }
 
-// ErrRolledBack is what the hooks hear at the end of a transaction that Rollback or Again has ended. No call returns it.
+// ErrRolledBack is the error that hooks receive for a transaction ended by Rollback or Again. No
+// method returns it.
 const ErrRolledBack = errRolledBack
 
-// hookedCall is a call under way; nil if nobody wants to hear of its end.
+// hookedCall is the function that Hooks.Call returned for the end of a call. It may be nil.
 type hookedCall func(error)
 
-// begin tells of a call. The key is copied, and only for a hook, so that the caller's can stay on the stack.
+// begin invokes the Call hook. The key is copied only if there is a hook, so that the caller's key
+// does not escape to the heap.
 func (h *Hooks) begin(ctx context.Context, info CallInfo, key []byte) (context.Context, hookedCall) {
 	if h.Call == nil {
 		return ctx, nil
@@ -62,48 +67,55 @@ func (h *Hooks) begin(ctx context.Context, info CallInfo, key []byte) (context.C
 	return h.Call(ctx, info)
 }
 
-// end takes a pointer so that it can be deferred.
+// end reports the end of the call. It takes a pointer so that it can be deferred.
 func (c hookedCall) end(err *error) {
 	if c != nil {
 		c(*err)
 	}
 }
 
-// RPCInfo is one request to one node, or, in a Trace and among Participants, one to a participant of a
-// commit, which the leader of the anchor's partition made.
+// RPCInfo describes one request from the client to a node. In a Trace and in Participants, it can
+// also describe a request from a commit's coordinator (the leader of the anchor partition) to
+// another partition of the commit.
 type RPCInfo struct {
-	Method, Node string // read, scan, draw, commit, outcome; prepare
+	// Method is read, scan, draw (a timestamp request), commit, outcome or prepare. Node is an
+	// address.
+	Method, Node string
 	Role         Role
 	Partition    uint64
 	Start        time.Time
-	Elapsed      time.Duration // of a participant: until its acknowledgement or refusal was at the anchor's leader
-	// Staged, of a participant of a commit in parallel, is how long it took until its part was known to be durable at
-	// the anchor's leader, from when that had the timestamp: the part with the longest was the last.
+	Elapsed      time.Duration // for a participant: until its reply reached the coordinator
+	// Staged is set for a participant of a parallel commit. It is the time from when the
+	// coordinator had the commit timestamp until it knew that the participant's part was durable.
+	// The participant with the longest time finished last.
 	Staged    time.Duration
-	Bytes     int       // of the answer; of a participant: of the keys and values that it was sent
-	Timestamp Timestamp // in the answer: at which was read or committed; 0: none
-	Spent     Spent     // of an answer, or a refusal, that was traced (WithTrace, Hooks.Traced)
-	// Participants of a commit over several partitions. In a Trace they are spans of their own instead.
+	Bytes     int       // response size; for a participant, size of the keys and values sent
+	Timestamp Timestamp // read or commit timestamp in the response, or 0
+	Spent     Spent     // set for traced requests (WithTrace, Hooks.Traced)
+	// Participants lists the other partitions of a cross-partition commit. In a Trace, they are
+	// separate spans instead.
 	Participants []RPCInfo
-	// Err is why there is no answer. Of a participant of a commit that was refused: the refusal, if it was its own, nil if it
-	// had acknowledged, or that it had not answered.
+	// Err is the request's error. For a participant of a failed commit, it is the commit's error if
+	// the participant caused it, nil if the participant had acknowledged, and otherwise an error
+	// saying that it had not responded.
 	Err error
 }
 
-// Told reports whether the request was answered, or refused by a node that told where its time went.
+// Told reports whether the request succeeded, or failed with an error that includes server-side
+// timing.
 func (i *RPCInfo) Told() bool { return i.Err == nil || kv.AsError(i.Err).Timing != nil }
 
-// Spent is where a node says that the time of a request went: LockWait, Draw (of a timestamp),
-// Consensus and Storage. What is left to Elapsed is the network's and queues'.
+// Spent is a node's breakdown of the time spent on a request: LockWait, Draw (obtaining a
+// timestamp), Consensus and Storage. The rest of Elapsed was spent in the network and in queues.
 type Spent = kv.Spent
 
-// Role is as what a node was asked.
+// Role is the role in which a node handled a request.
 type Role string
 
-// The roles.
+// These are the roles of a node in a request.
 const (
 	RoleReader      Role = "reader"
-	RoleAnchor      Role = "anchor" // it decides on the commit
+	RoleAnchor      Role = "anchor" // decides the outcome of the commit
 	RoleParticipant Role = "participant"
 )
 
@@ -125,10 +137,10 @@ func rpcInfo(i router.RPC) RPCInfo {
 	return info
 }
 
-// Trace is what a transaction did, see WithTrace.
+// Trace records the requests of a transaction (see WithTrace).
 type Trace struct {
-	// Spans are every copy of every request, in the order of their ends. Behind a commit its participants follow, if
-	// it has happened, or was refused with what is known of them.
+	// Spans lists every request sent, including retries, in order of completion. A commit is
+	// followed by its participants if it succeeded, or if it failed with information about them.
 	Spans    []RPCInfo
 	Attempts int
 }
@@ -142,15 +154,16 @@ func (t *Trace) add(i RPCInfo) {
 	}
 }
 
-// TopologyEvent is one piece of news about where keys live. Kind is "map" for a whole map
-// that was asked for, "leader" for a partition's new leader, at the addresses From and To.
+// TopologyEvent describes an update of the client's routing information. Kind is "map" when a whole
+// partition map was fetched, or "leader" when a partition's leader moved from the address From to
+// the address To.
 type TopologyEvent struct {
 	Kind      string
-	Partition uint64 // 0: all
+	Partition uint64 // 0 means all partitions
 	From, To  string // HOST:PORT
 }
 
-// configure lets a router tell the hooks.
+// configure installs the hooks in a router configuration.
 func (h Hooks) configure(c *router.Config) {
 	if h.RPC != nil {
 		c.OnRPC = func(ctx context.Context, i router.RPC) {

@@ -7,35 +7,38 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// LeaseID names a lease.
+// LeaseID identifies a lease.
 type LeaseID = kv.LeaseID
 
-// Lease is something that lasts only while this process is alive and reaches the cluster: the client renews it, one request for all
-// leases that are due. What is bound to it (a Membership, a Leadership, a Lock) ends with it.
+// Lease is a liveness token that lasts as long as this process is running and can reach the
+// cluster. The client renews it in the background, using one request for all leases that are due. A
+// Membership, Leadership or Lock ends with the lease that it is bound to.
 type Lease struct {
 	id     LeaseID
 	shared *shared
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	term   *leaseTerm
-	// marked: the nodes will hear of its end. marking, of one, is held by who looks at that.
+	// marked records that the lease's expiry marker exists (see mark). It is guarded by marking, a
+	// semaphore of capacity 1.
 	marked  bool
 	marking chan struct{}
 }
 
-// leaseTerm is how long a lease lasts. It is guarded by the mu of leases.
+// leaseTerm is the renewal state of a lease. It is guarded by leases.mu.
 type leaseTerm struct {
 	id      LeaseID
 	ttl     time.Duration
-	until   time.Time     // the Contexts end
-	due     time.Time     // to be renewed
+	until   time.Time     // when the holders' contexts are canceled
+	due     time.Time     // time of the next renewal
 	timer   *time.Timer   // fires at until
-	sooner  time.Duration // by which RenewEvery shortens the time between renewals
+	sooner  time.Duration // how much RenewEvery has shortened the renewal interval
 	holders []*Lease      // the handles that keep it renewed; KeepAlive adds one
 }
 
-// GrantLease makes a lease that ends about ttl after the client has last reached the cluster; the shortest ttl is 2 seconds. It is renewed
-// until it is revoked or the client is closed.
+// GrantLease creates a lease that expires about ttl after the client last reached the cluster. The
+// minimum TTL is 2 seconds. The client renews the lease until it is revoked or the client is
+// closed.
 func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -43,10 +46,11 @@ func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (*Lease, err
 	return l, typed(err)
 }
 
-// attemptMin is the least time for one attempt to grant or to renew a lease.
+// leaseAttemptTimeoutMin is the minimum timeout of one attempt to grant or renew a lease.
 const leaseAttemptTimeoutMin = 500 * time.Millisecond
 
-// attemptFor is how long one attempt may take. What counts is when it began, so a new one is worth more than a late answer.
+// leaseAttemptTimeout returns the timeout of one attempt. A lease is valid from the time its
+// request was sent, so a new attempt is worth more than a late response.
 func leaseAttemptTimeout(ttl time.Duration) time.Duration { return max(ttl/5, leaseAttemptTimeoutMin) }
 
 func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Error) {
@@ -64,7 +68,7 @@ func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Erro
 	return s.keep(a, sent)
 }
 
-// keep begins to renew the lease of an answer.
+// keep starts renewing the lease in a grant or renewal response.
 func (s *shared) keep(a *kv.RevisedAnswer, sent time.Time) (*Lease, *kv.Error) {
 	if len(a.Leases) != 1 {
 		return nil, kv.Errorf(kv.Internal, "%d leases in the answer about one", len(a.Leases))
@@ -80,7 +84,8 @@ func (s *shared) keep(a *kv.RevisedAnswer, sent time.Time) (*Lease, *kv.Error) {
 	return l, nil
 }
 
-// leaseContext ends with a lease. Its Err looks at the clock, too: a process that was stopped may go on before its timers do.
+// leaseContext is a context that ends with a lease. Its Err method also checks the clock, because a
+// paused process may resume before its timers fire.
 type leaseContext struct {
 	context.Context
 	lease *Lease
@@ -91,7 +96,7 @@ func (c leaseContext) Err() error {
 	return c.Context.Err()
 }
 
-// part is a context that ends with the lease, or before.
+// part returns a cancelable child of the lease's context.
 func (l *Lease) part() (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancel(l.ctx)
 	return leaseContext{ctx, l}, end
@@ -101,8 +106,8 @@ func noLease(id LeaseID) *kv.Error {
 	return kv.Errorf(kv.NoLease, "lease %d has ended, or never was", id)
 }
 
-// KeepAlive renews a lease that somebody has granted, from now on. If this client holds it already, it is renewed until the last holder has
-// detached it.
+// KeepAlive starts renewing an existing lease, which any client may have granted. If this client
+// already holds the lease, it is renewed until the last handle is detached.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (*Lease, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -118,27 +123,31 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (*Lease, error) {
 	return l, typed(err)
 }
 
-// ID names the lease, for other processes and for kvcli lease.
+// ID returns the lease's ID, for use by other processes and by kvcli lease.
 func (l *Lease) ID() LeaseID { return l.id }
 
-// TTL is how long the lease lasts without being renewed, which may be more than was asked for.
+// TTL returns how long the lease lasts without renewal, which may be longer than requested.
 func (l *Lease) TTL() time.Duration {
 	l.shared.leases.mu.Lock()
 	defer l.shared.leases.mu.Unlock()
 	return l.term.ttl
 }
 
-// Context ends when the lease may end: at the latest when its time has passed since the sending of the last renewal that was answered,
-// which is before the cluster ends it, unless somebody revokes it. Then its cause (context.Cause) is ErrLeaseLost. A process that was
-// stopped for a while finds out only when it runs again; what it must not do then is guarded by a token, see Tx.Fence.
+// Context returns a context that is canceled when the lease may have expired, with the cause
+// (context.Cause) ErrLeaseLost. That happens at the latest one TTL after the last successful
+// renewal was sent, which is before the cluster expires the lease, unless the lease is revoked.
+//
+// A paused process notices the loss only when it resumes, so protect its writes with a fencing
+// token (see Tx.Fence).
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Detach stops renewing the lease, and ends its Context. The lease itself ends after its time, unless somebody else keeps it alive: see
-// Client.KeepAlive.
+// Detach stops renewing the lease and cancels its Context. The lease itself expires after its TTL,
+// unless another holder keeps it alive (see Client.KeepAlive).
 func (l *Lease) Detach() { l.shared.leases.detach(l) }
 
-// Revoke ends the lease at once, and all that is bound to it. If that fails, as when ctx has ended, the client goes on trying, and the
-// lease ends by itself after its time.
+// Revoke immediately ends the lease and everything bound to it. If that fails, for example because
+// ctx has ended, the client keeps trying in the background, and the lease expires after its TTL at
+// the latest.
 func (l *Lease) Revoke(ctx context.Context) error {
 	l.shared.leases.revoked(l.term)
 	ctx, cancel := withDeadline(ctx)
@@ -150,7 +159,7 @@ func (l *Lease) Revoke(ctx context.Context) error {
 	return typed(err)
 }
 
-// revoke ends a lease. It is no error if it has ended before.
+// revoke ends a lease. It succeeds if the lease has already ended.
 func (s *shared) revoke(ctx context.Context, id LeaseID) *kv.Error {
 	_, err := s.revise(ctx, 0, func(kv.Keyspace) *kv.Revised { return &kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}} })
 	if err != nil && err.Kind == kv.NoLease {
@@ -159,15 +168,16 @@ func (s *shared) revoke(ctx context.Context, id LeaseID) *kv.Error {
 	return err
 }
 
-// release is Revoke for a caller that does not wait for it. What fails here ends by itself.
+// release revokes the lease in the background. If that fails, the lease expires on its own.
 func (l *Lease) release() {
 	s, ttl := l.shared, l.TTL()
 	s.leases.revoked(l.term)
 	s.leases.releaseAsync(ttl, func(ctx context.Context) { _ = s.revoke(ctx, l.id) })
 }
 
-// RevokeLease ends any lease at once, and all that is bound to it. The process that keeps it alive finds out when it renews it next, after a
-// third of its TTL at most if nothing fails: until then it may believe that it has a lock that is another's.
+// RevokeLease immediately ends any lease and everything bound to it. The process that holds the
+// lease notices at its next renewal, normally within a third of the TTL. Until then, it may believe
+// that it holds a lock that another process has acquired.
 func (c *Client) RevokeLease(ctx context.Context, id LeaseID) error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -177,14 +187,14 @@ func (c *Client) RevokeLease(ctx context.Context, id LeaseID) error {
 	return typed(c.revoke(ctx, id))
 }
 
-// LeaseInfo is what the cluster says of a lease.
+// LeaseInfo describes a lease as the cluster sees it.
 type LeaseInfo struct {
 	ID   LeaseID
 	TTL  time.Duration
-	Left time.Duration // unless it is renewed
+	Left time.Duration // time until it expires, unless renewed
 }
 
-// Leases are all leases that there are, whoever has granted them.
+// Leases returns the leases of all clients.
 func (c *Client) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()

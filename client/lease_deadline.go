@@ -2,16 +2,17 @@ package client
 
 import "time"
 
-// Deadline returns the time at which Context ends unless another renewal succeeds. The cluster
-// does not let the lease expire before that time, but somebody may revoke it.
+// Deadline returns the time at which Context is canceled unless another renewal succeeds. The
+// cluster does not expire the lease before that time, but the lease can still be revoked.
 func (l *Lease) Deadline() time.Time {
 	l.shared.leases.mu.Lock()
 	defer l.shared.leases.mu.Unlock()
 	return l.term.until
 }
 
-// RenewEvery renews the lease more often than three times per TTL, though at most twenty times. It
-// then has more time left when an outage begins, and a revocation is noticed sooner.
+// RenewEvery sets the renewal interval, which is clamped between a twentieth of the TTL and the
+// default, a third of the TTL. With more frequent renewals, the lease has more time left when an
+// outage begins, and a revocation is noticed sooner.
 func (l *Lease) RenewEvery(interval time.Duration) {
 	s, t := l.shared.leases, l.term
 	s.mu.Lock()

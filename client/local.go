@@ -10,27 +10,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Local is what can be told of a cluster that has no majority: it comes from single nodes, and may be old.
+// Local describes a cluster from the reports of individual nodes. It is available even if the
+// cluster has lost its majority, and may be stale.
 type Local struct {
-	Topology *kv.Topology     // the newest one that a node has
-	Nodes    []*kv.NodeStatus // of those that answer, each of itself
+	Topology *kv.Topology     // the most recent topology that any node has
+	Nodes    []*kv.NodeStatus // each responding node's report of its own state
 }
 
 const (
-	// localPatience is how long a node may take to tell of itself.
+	// nodeQueryTimeout is how long to wait for a node's report.
 	nodeQueryTimeout = time.Second
-	// unreachedPatience takes its place for a node that none of the others reaches.
+	// unreachedTimeout is the shorter wait for a node that no other node can reach.
 	unreachedTimeout = nodeQueryTimeout / 4
 	// outsiderLag is how much newer the map of a node outside the core must be to be preferred. A
-	// replica of the core also has the changes since its map was last confirmed.
+	// replica of the core also has the changes made since its map was last confirmed.
 	outsiderLag = 3 * time.Second
 )
 
-// Local asks every node for what it knows by itself. It fails if no node that has the map answers.
+// Local queries every node for its local view of the cluster. It fails if no node that has a
+// partition map responds.
 func (a *Admin) Local(ctx context.Context) (*Local, error) { return a.local(ctx, &kv.NodeQuery{}) }
 
-// Slow is Local with the newest slow requests of each node in place of its replicas. It fails
-// with ErrDenied if the nodes refuse to tell them.
+// Slow is like Local, but each node reports its most recent slow requests instead of its replicas.
+// It fails with ErrDenied if the nodes deny access to them.
 func (a *Admin) Slow(ctx context.Context) (*Local, error) {
 	return a.local(ctx, &kv.NodeQuery{Slow: true})
 }
@@ -48,16 +50,16 @@ func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	return x.Local, nil
 }
 
-// nodeAnswer is what the node at one address said. Each part may be missing.
+// nodeAnswer holds the responses of the node at one address. Any part may be missing.
 type nodeAnswer struct {
-	id       kv.NodeID // by the client's map; 0: the address is only a seed
+	id       kv.NodeID // from the client's map; 0 if the address is only a seed
 	node     *kv.NodeStatus
 	topology *kv.Topology
 	last     *kv.Status
-	denied   *kv.Error // why node is missing, if the caller may not see it
+	denied   *kv.Error // set if node is missing because access was denied
 }
 
-// mapAge orders the maps of nodes: the one with the lowest value is shown.
+// mapAge returns the effective age of the node's map. The map with the lowest age is used.
 func (n *nodeAnswer) mapAge() time.Duration {
 	switch t := n.topology; {
 	case t == nil || t.Stale && t.Age == 0:
@@ -68,7 +70,8 @@ func (n *nodeAnswer) mapAge() time.Duration {
 	return n.topology.Age
 }
 
-// survey asks all nodes once, with or without their last status. It returns nil if none has a map.
+// survey queries all nodes once, including their last known cluster status if status is set. It
+// returns nil if no node has a map.
 func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outage {
 	if x := newOutage(a.askNodes(ctx, q, status)); x.Topology != nil {
 		return x
@@ -76,7 +79,8 @@ func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outag
 	return nil
 }
 
-// askNodes returns the answers of all nodes, without waiting long for those that nobody reaches.
+// askNodes queries all nodes in parallel. It waits only briefly for nodes that no other node can
+// reach.
 func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []nodeAnswer {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -104,7 +108,7 @@ func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []no
 		case <-grace:
 			grace = nil
 		}
-		if grace == nil && !q.Slow { // answers with slow requests do not say whom a node reaches
+		if grace == nil && !q.Slow { // slow-request reports do not list reachable peers
 			x := newOutage(all)
 			if x.Topology != nil && len(x.Nodes) > 0 && !slices.ContainsFunc(pending, func(n kv.NodeID) bool { return x.reached[n] }) {
 				break
@@ -114,7 +118,8 @@ func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []no
 	return all
 }
 
-// askNode asks one node for its own state, its map and, if status is set, its last status.
+// askNode queries one node for its own state, its map and, if status is set, its last known cluster
+// status.
 func (a *Admin) askNode(ctx context.Context, id kv.NodeID, address string, q *kv.NodeQuery, status bool) nodeAnswer {
 	r := a.client.router
 	ask := func(q *kv.AdminRequest) kv.AdminResponse {

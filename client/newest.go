@@ -10,20 +10,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// newestKeysMax is how many keys a view reads at most before it has a timestamp: it has to ask for all of them again when
-// it gets one.
+// newestKeysMax is the maximum number of keys that a view reads without a timestamp. It must
+// recheck all of them when it obtains one.
 const newestKeysMax = 1024
 
-// overlap is what a view has read without a timestamp (rule D12).
+// overlap records the keys that a view has read without a timestamp, and the interval in which all
+// those reads are valid (rule D12).
 type overlap struct {
 	keys []kv.Key
-	held session.Held // when all of them were as they were read
-	// The first read sets one of the next two, which bound the timestamp that the view may get.
-	fixed Timestamp       // no later commit of any client is below it (rule D13)
-	open  *router.Undated // of a lazy view: it tracks the later commits of this client
+	held session.Held // intersection of the reads' validity intervals
+	// The first read sets one of the next two fields, which bound the view's eventual timestamp.
+	fixed Timestamp       // below every later commit of any client (rule D13)
+	open  *router.Undated // for a lazy view: tracks this client's later commits
 }
 
-// readNewest reads keys of a view that has no timestamp, and leaves it without. It is not ok if they have to be read at one.
+// readNewest reads the newest versions of keys without giving the view a timestamp. ok is false if
+// the keys must be read at a timestamp instead.
 func (v *view) readNewest(ctx context.Context, keys []kv.Key, claim kv.Age) (found []router.Found, ok bool, err *kv.Error) {
 	if !v.mayReadNewest(keys, claim) {
 		return nil, false, nil
@@ -45,7 +47,8 @@ func (v *view) needsFixing() bool {
 	return !v.lazy && v.overlap.fixed == 0
 }
 
-// mayReadNewest reports whether keys may be read without a timestamp. Those that are claimed get one with their first read.
+// mayReadNewest reports whether keys may be read without a timestamp. A read that claims keys
+// always obtains one.
 func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -58,8 +61,9 @@ func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 	return len(v.claims.keys) == 0 && len(v.claims.hot.among(keys)) == 0
 }
 
-// join adds what was read to what was read before, if there is a timestamp at which all of it held.
-// fixed is the bound that came with a first read. Of concurrent first reads the first to join counts.
+// join adds a read to the view's overlap, and reports whether all reads still have a timestamp in
+// common. fixed is the bound returned by a first read. Among concurrent first reads, the first to
+// join sets the bound.
 func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -70,7 +74,7 @@ func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	if latest := o.latest(); latest != 0 {
 		held.Until = min(held.Until, latest)
 	}
-	if held.Empty() || v.at != 0 || len(v.drawing) > 0 { // who is finding out the timestamp does not know of these keys
+	if held.Empty() || v.at != 0 || len(v.drawing) > 0 { // a concurrent settle would miss these keys
 		return false
 	}
 	o.fixed = cmp.Or(o.fixed, fixed)
@@ -88,7 +92,7 @@ func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	return true
 }
 
-// latest is the latest timestamp that a view may get; 0 = any.
+// latest returns the upper bound for the view's timestamp, or 0 if there is none.
 func (o *overlap) latest() Timestamp {
 	if o.open == nil {
 		return o.fixed
@@ -96,8 +100,8 @@ func (o *overlap) latest() Timestamp {
 	return o.open.Latest()
 }
 
-// settle gives a view that has read without a timestamp one at which all of that holds; 0: it has read nothing. Who calls
-// it holds drawing.
+// settle chooses a timestamp at which all the view's earlier reads are valid. It returns 0 if
+// nothing has been read. The caller must hold v.drawing.
 func (v *view) settle(ctx context.Context) (Timestamp, *kv.Error) {
 	v.mu.Lock()
 	at, o := v.at, v.overlap
@@ -113,7 +117,7 @@ func (v *view) settle(ctx context.Context) (Timestamp, *kv.Error) {
 	return at, nil
 }
 
-// start is the timestamp of a commit of what was read; 0: nothing was.
+// start returns the read timestamp against which a commit is validated, or 0 if nothing was read.
 func (v *view) start() Timestamp {
 	v.mu.Lock()
 	defer v.mu.Unlock()

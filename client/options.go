@@ -10,30 +10,33 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Option changes how Open makes a Client.
+// Option is an option for Open.
 type Option func(*settings)
 
 type settings struct {
 	tls      *tls.Config
-	certs    *string    // the folder, in place of tls
-	token    *userToken // nil: none
+	certs    *string    // certificate directory; replaces tls
+	token    *userToken // optional
 	log      *slog.Logger
 	locality string
 	farFrom  time.Duration // router.Config.FarFrom
 	hooks    Hooks
-	lazy     bool // WithLazySnapshots
+	lazy     bool // set by WithLazySnapshots
 }
 
-// WithCerts encrypts all connections with a folder that `kvd cert client` has made. The client trusts the nodes that its ca.crt
-// vouches for, whatever their addresses, and is the user whom tls.crt names. For a user with a token, ca.crt is enough.
-// The files are read again for each new connection, so they can be renewed while the program runs.
+// WithCerts encrypts all connections using a certificate directory created by `kvd cert client`.
+// The client trusts every node whose certificate is signed by the directory's ca.crt, regardless of
+// its address, and authenticates as the user named in tls.crt. A client that uses a token needs
+// only ca.crt. The files are reloaded for each new connection, so they can be renewed while the
+// program runs.
 func WithCerts(dir string) Option { return func(s *settings) { s.tls, s.certs = nil, &dir } }
 
-// WithTLS encrypts all connections as a configuration says. It is for what WithCerts cannot do, such as keys that are in no
-// file, or a proxy that ends TLS. Of the two options the later one counts.
+// WithTLS encrypts all connections with the given configuration. Use it where WithCerts does not
+// fit, such as for keys that are not in files or for a proxy that terminates TLS. If both options
+// are given, the last one wins.
 func WithTLS(c *tls.Config) Option { return func(s *settings) { s.tls, s.certs = c, nil } }
 
-// dialer encrypts as the options say; nil: not at all.
+// dialer returns the TLS dialer that the options specify, or nil for plaintext connections.
 func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
 	if s.certs == nil {
 		return certs.DialerOf(s.tls), nil
@@ -46,28 +49,31 @@ func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
 	return folder.ClientDialer(func(err error) { log.Warn("the old certificates stay in use", "err", err) }), nil
 }
 
-// WithLogger is where the client says what is worth saying; the default is slog.Default().
+// WithLogger sets the client's logger. The default is slog.Default().
 func WithLogger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }
 
-// WithLocality is where the client runs, in the words of the nodes' --locality: "region=x,zone=y". Reads
-// that any replica may answer go to the one with the most tiers in common that can serve. Nodes hear of it, too: partitions
-// are led in the region from which most of their writes come.
+// WithLocality sets the client's location, in the format of the nodes' --locality flag:
+// "region=x,zone=y". Reads that any replica may serve go to the available replica with the most
+// tiers in common. The locality is also sent to the nodes, which place each partition's leader in
+// the region that most of its writes come from.
 func WithLocality(l string) Option { return func(s *settings) { s.locality = l } }
 
-// WithHooks sets functions that hear of what the client does.
+// WithHooks installs callbacks that observe the client's operations.
 func WithHooks(h Hooks) Option { return func(s *settings) { s.hooks = h } }
 
 // WithLazySnapshots lets a View or a transaction choose its state as late as possible, so that its
-// first read does not involve the timestamp oracle. All reads still see one state, which includes
-// every commit that ended before the first read began. But that state may also include what other
-// clients commit after the first read has returned. It never includes this client's own later
-// commits. The option saves a request, and a long round trip if the oracle is far away.
+// first read does not involve the timestamp oracle. This saves a request, and a long round trip if
+// the oracle is far away.
+//
+// All reads still see one consistent state, which includes every commit that finished before the
+// first read began. However, that state may also include commits that other clients make after the
+// first read has returned. It never includes this client's own later commits.
 func WithLazySnapshots() Option { return func(s *settings) { s.lazy = true } }
 
-// ScanOption changes one Scan or Count.
+// ScanOption is an option for Scan and Count.
 type ScanOption interface{ scan(*scanSettings) }
 
-// ReadOption changes one read; every one is a ScanOption as well.
+// ReadOption is an option for Get and GetMany. Every ReadOption is also a ScanOption.
 type ReadOption interface {
 	ScanOption
 	read(*anyBound)
@@ -84,31 +90,32 @@ type scanOption func(*scanSettings)
 
 func (o scanOption) scan(s *scanSettings) { o(s) }
 
-// Limit ends a scan after n pairs; 0 is no limit.
+// Limit ends a scan after n pairs. 0 means no limit.
 func Limit(n int) ScanOption { return scanOption(func(s *scanSettings) { s.limit = n }) }
 
 // Reverse scans from the end of the range to its start.
 func Reverse() ScanOption { return scanOption(func(s *scanSettings) { s.reverse = true }) }
 
-// KeysOnly leaves out values.
+// KeysOnly omits the values from a scan.
 func KeysOnly() ScanOption { return scanOption(func(s *scanSettings) { s.keysOnly = true }) }
 
-// WriteOption changes one write.
+// WriteOption is an option for a single write.
 type WriteOption func(*writeSettings)
 
 type writeSettings struct {
 	expect Expect
 	life   lifetime
-	bad    *kv.Error // an option that cannot be
+	bad    *kv.Error // set by an invalid option
 }
 
-// If makes a Put or Delete conditional: it fails with an *ExpectationError and does
-// nothing if the key is not as expected.
+// If makes a Put or Delete conditional. If the key does not meet the condition, the write has no
+// effect and fails with an *ExpectationError.
 func If(e Expect) WriteOption { return func(s *writeSettings) { s.expect = e } }
 
-// WithTTL has the key of a Put expire: it goes by itself when so much time has passed since the commit, by the clock of the cluster, and
-// usually within a second after. Any later write of the key begins anew: without WithTTL the key stays. So a session is kept by another
-// Put WithTTL. Each key goes by itself, whatever was written with it.
+// WithTTL makes the key of a Put expire d after the commit, measured in cluster time. The key is
+// usually deleted within two seconds of expiring. Any later write replaces the TTL: a Put with
+// WithTTL starts a new one, which is how to keep a session alive, and a write without it makes the
+// key permanent. Keys expire individually, even if they were written together.
 func WithTTL(d time.Duration) WriteOption {
 	return func(s *writeSettings) {
 		s.life.ttl = d
@@ -118,8 +125,9 @@ func WithTTL(d time.Duration) WriteOption {
 	}
 }
 
-// WithLease has the key of a Put go when a lease has ended, usually within a second after: so it stays as long as the process that keeps the
-// lease is alive. Any later write of the key begins anew.
+// WithLease binds the key of a Put to a lease, so that the key exists as long as the process that
+// renews the lease. The key is usually deleted within two seconds after the lease ends. Any later
+// write of the key replaces the binding.
 func WithLease(l *Lease) WriteOption {
 	return func(s *writeSettings) {
 		if s.life.lease = l; l == nil {
@@ -128,19 +136,19 @@ func WithLease(l *Lease) WriteOption {
 	}
 }
 
-// FixedBound says how old a state may be read: one state, the same for all keys.
+// FixedBound selects the exact point in time that a read sees, which is the same for all keys.
 type FixedBound struct {
 	at     Timestamp
-	byTime bool // at stands for a time of day, which the cluster must vouch for
+	byTime bool // at came from a wall-clock time, so cluster time must be verified
 	stale  time.Duration
-	err    *kv.Error // why it cannot be kept
+	err    *kv.Error // set if the bound is invalid
 }
 
-// Strong reads the newest state: all that was acknowledged before the read began is seen.
+// Strong reads the newest state, which includes every write acknowledged before the read began.
 func Strong() FixedBound { return FixedBound{} }
 
-// At reads the state at a timestamp, which must come from the cluster. Any replica that has all up to it
-// may answer.
+// At reads the state at a timestamp, which must come from the cluster. Any replica that has caught
+// up to the timestamp may serve the read.
 func At(t Timestamp) FixedBound {
 	if t == 0 {
 		return FixedBound{err: kv.Errorf(kv.Invalid, "at timestamp 0 there is nothing: Strong reads the newest state")}
@@ -148,20 +156,21 @@ func At(t Timestamp) FixedBound {
 	return FixedBound{at: t}
 }
 
-// StaleBy reads the state a while ago, as of the newest timestamp that the client has observed. Any
-// replica may answer, also one that lags behind by no more than that. It does not check that cluster
-// time is right; Client.CheckTime does.
+// StaleBy reads the state as of d ago, counted back from the newest timestamp that the client has
+// observed. Any replica that lags by no more than d may serve the read. StaleBy does not verify
+// that cluster time is accurate; Client.CheckTime does.
 func StaleBy(d time.Duration) FixedBound { return FixedBound{stale: d} }
 
-// Bound says how old a state may be read at most; who answers chooses which: the nearest replica
-// that has something new enough, or the leader.
+// Bound sets the maximum staleness of a read, and lets the serving replica choose the timestamp.
+// The read goes to the nearest replica that is recent enough, or to the leader.
 type Bound struct {
 	notBefore Timestamp
 	stale     time.Duration
-	err       *kv.Error // why it cannot be kept
+	err       *kv.Error // set if the bound is invalid
 }
 
-// AtMostStale reads a state that is not older than d, by the newest timestamp that the client has observed.
+// AtMostStale reads a state that is at most d old, judged by the newest timestamp that the client
+// has observed.
 func AtMostStale(d time.Duration) Bound {
 	if d < 0 {
 		return Bound{err: kv.Errorf(kv.Invalid, "at most %v stale: it must not be negative", d)}
@@ -169,14 +178,14 @@ func AtMostStale(d time.Duration) Bound {
 	return Bound{stale: d}
 }
 
-// NotBefore reads a state that holds every commit up to a timestamp, which must come from
-// the cluster: with that of one's own commit, one reads one's own writes.
+// NotBefore reads a state that includes every commit up to t, which must come from the cluster.
+// Pass the timestamp of your last commit to read your own writes.
 func NotBefore(t Timestamp) Bound { return Bound{notBefore: t} }
 
-// AnyBound is the bounds that WithBound takes.
+// AnyBound is the set of types that WithBound accepts.
 type AnyBound interface{ Bound | FixedBound }
 
-// anyBound is either; the zero value is Strong.
+// anyBound holds either kind of bound. The zero value is Strong.
 type anyBound struct {
 	fixed FixedBound
 	most  Bound
@@ -185,7 +194,7 @@ type anyBound struct {
 func (o anyBound) read(b *anyBound)     { *b = o }
 func (o anyBound) scan(s *scanSettings) { s.bound = o }
 
-// WithBound sets how old a state may be read; the default is Strong.
+// WithBound sets the staleness of a read. The default is Strong.
 func WithBound[B AnyBound](b B) ReadOption {
 	switch b := any(b).(type) {
 	case FixedBound:
@@ -196,7 +205,7 @@ func WithBound[B AnyBound](b B) ReadOption {
 	return anyBound{}
 }
 
-// TxOption changes one transaction.
+// TxOption is an option for Update and Begin.
 type TxOption func(*txSettings)
 
 type txSettings struct {
@@ -206,32 +215,33 @@ type txSettings struct {
 	trace       *Trace
 }
 
-// WithMaxAttempts ends Update with a *ConflictError after n attempts. The default, 0, is to go on
-// until the context ends.
+// WithMaxAttempts makes Update give up with a *ConflictError after n attempts. The default, 0,
+// retries until the context ends.
 func WithMaxAttempts(n int) TxOption { return func(s *txSettings) { s.attemptsMax = n } }
 
-// WithTag names a transaction for the hooks.
+// WithTag sets a label for the transaction, which is passed to Hooks.TxStart.
 func WithTag(tag string) TxOption { return func(s *txSettings) { s.tag = tag } }
 
-// WithPriority says who shall win when transactions wait for each other's locks.
+// WithPriority sets the priority that decides which transaction wins when two compete for locks.
 func WithPriority(p Priority) TxOption { return func(s *txSettings) { s.priority = p } }
 
-// WithTrace has t filled with all requests that the transaction makes, when it ends.
+// WithTrace records all requests of the transaction in t, which is filled in when the transaction
+// ends.
 func WithTrace(t *Trace) TxOption { return func(s *txSettings) { s.trace = t } }
 
-// Priority is by how many hours a transaction counts as older than it is. Of two that wait for
-// each other's locks the older one wins; so nobody starves, whatever the priorities.
+// Priority is a number of hours added to a transaction's age. When two transactions compete for
+// locks, the older one wins, so no transaction starves regardless of priorities.
 type Priority int8
 
-// Usual priorities.
+// These are the usual priorities.
 const (
 	PriorityLow    Priority = -1
 	PriorityNormal Priority = 0
 	PriorityHigh   Priority = 1
 )
 
-// SnapshotOption changes one View or Snapshot.
+// SnapshotOption is an option for View and Snapshot.
 type SnapshotOption func(*FixedBound)
 
-// WithSnapshotBound sets how old a state is read; the default is Strong.
+// WithSnapshotBound selects the point in time that a snapshot reads. The default is Strong.
 func WithSnapshotBound(b FixedBound) SnapshotOption { return func(s *FixedBound) { *s = b } }

@@ -40,7 +40,8 @@ func ExampleStaleError() {
 	nodes, err := c.Admin().Nodes(context.Background())
 	var stale *client.StaleError
 	switch {
-	case errors.As(err, &stale): // The core has no leader, and nodes is what was last known.
+	case errors.As(err, &stale):
+		// The core has no leader, so nodes is the last known registry.
 		fmt.Println("node", nodes[0].ID, "was a member", stale.Age, "ago")
 	case err != nil:
 		log.Fatal(err)
@@ -68,7 +69,7 @@ func ExampleOption() {
 	defer stop()
 	ctx := context.Background()
 	c, err := client.Open(ctx, target,
-		client.WithLocality("region=eu,zone=b"), // reads of the past go to replicas nearby
+		client.WithLocality("region=eu,zone=b"), // stale reads go to nearby replicas
 		client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		log.Fatal(err)
@@ -112,7 +113,7 @@ func ExampleReadOption() {
 	c, stop := connect()
 	defer stop()
 	ctx := context.Background()
-	was := client.WithBound(client.At(past(c).Timestamp)) // for reads of one key and for scans
+	was := client.WithBound(client.At(past(c).Timestamp)) // works for point reads and for scans
 	p, err := c.Get(ctx, []byte("k"), was)
 	fmt.Println(string(p.Value), err)
 	for p, err := range c.Scan(ctx, client.All(), was, client.Limit(1)) {
@@ -162,10 +163,10 @@ func ExampleBound() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Another process that was given the timestamp reads what was written, at any replica.
+	// A process that knows the commit timestamp can read the write at any replica.
 	p, err := c.Get(ctx, []byte("k"), client.WithBound(client.NotBefore(commit.Timestamp)))
 	fmt.Println(string(p.Value), err)
-	// One that has been told nothing says how old it may be.
+	// A process without a timestamp specifies the maximum staleness instead.
 	p, err = c.Get(ctx, []byte("k"), client.WithBound(client.AtMostStale(0)))
 	fmt.Println(string(p.Value), err)
 	// Output:
@@ -173,7 +174,7 @@ func ExampleBound() {
 	// mine <nil>
 }
 
-// A function that takes any bound hands it on.
+// A generic function can accept either kind of bound and pass it on.
 func ExampleAnyBound() {
 	c, stop := connect()
 	defer stop()
@@ -255,7 +256,7 @@ func ExampleTxOption() {
 	// Output: <nil>
 }
 
-// Work that can wait gives way to work that cannot, until it is an hour old.
+// A low-priority transaction yields to normal ones until it is an hour old.
 func ExamplePriority() {
 	c, stop := connect()
 	defer stop()
@@ -298,7 +299,7 @@ func ExampleHooks() {
 func ExampleTopologyEvent() {
 	target, stop := cluster()
 	defer stop()
-	events := make(chan client.TopologyEvent, 1) // hooks are called beside this goroutine
+	events := make(chan client.TopologyEvent, 1) // hooks may run on other goroutines
 	c, err := client.Open(context.Background(), target, client.WithHooks(client.Hooks{
 		Topology: func(e client.TopologyEvent) {
 			select {
@@ -315,7 +316,7 @@ func ExampleTopologyEvent() {
 	// Output: map
 }
 
-// traced is what a transaction of one read and one write sends.
+// traced returns the requests of a transaction with one read and one write.
 func traced() []client.RPCInfo {
 	c, stop := connect()
 	defer stop()
@@ -373,7 +374,7 @@ func ExampleWithTTL() {
 	c, stop := connect()
 	defer stop()
 	ctx := context.Background()
-	// touch keeps a session for half an hour from now on.
+	// touch extends a session by half an hour from now.
 	touch := func(session string) error {
 		_, err := c.Put(ctx, []byte("session/ann"), []byte(session), client.WithTTL(30*time.Minute))
 		return err
@@ -386,7 +387,7 @@ func ExampleWithLease() {
 	c, stop := connect()
 	defer stop()
 	ctx := context.Background()
-	lease, err := c.GrantLease(ctx, 10*time.Second) // renewed as long as this process lives
+	lease, err := c.GrantLease(ctx, 10*time.Second) // renewed as long as this process runs
 	if err != nil {
 		log.Fatal(err)
 	}

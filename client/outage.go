@@ -10,16 +10,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// outage describes a cluster whose core has no leader, from what its nodes say about themselves now
-// and from what they last heard from that leader.
+// outage describes a cluster whose core has no leader. It combines the nodes' current reports about
+// themselves with the last status they received from the core's leader.
 type outage struct {
 	*Local
-	last    *kv.Status // the newest one that a node remembers; nil: none does
+	last    *kv.Status // most recent status that any node has cached, or nil
 	answers map[kv.NodeID]*kv.NodeStatus
-	reached map[kv.NodeID]bool // by another node, or by this client
+	reached map[kv.NodeID]bool // reachable from another node or from this client
 }
 
-// newOutage combines the answers of nodes. Its Topology is nil if none of them has a map.
+// newOutage combines the responses of nodes. The result's Topology is nil if no node has a map.
 func newOutage(all []nodeAnswer) *outage {
 	x := &outage{Local: &Local{}, answers: map[kv.NodeID]*kv.NodeStatus{}, reached: map[kv.NodeID]bool{}}
 	var newest time.Duration
@@ -33,7 +33,7 @@ func newOutage(all []nodeAnswer) *outage {
 		if a.id != 0 && a.topology != nil {
 			x.reached[a.id] = true
 		}
-		if n := a.node; n != nil && x.answers[n.Info.ID] == nil { // a seed may be a second address
+		if n := a.node; n != nil && x.answers[n.Info.ID] == nil { // a seed may be a second address of a known node
 			x.Nodes = append(x.Nodes, n)
 			x.answers[n.Info.ID], x.reached[n.Info.ID] = n, true
 			for _, p := range n.Peers {
@@ -45,8 +45,8 @@ func newOutage(all []nodeAnswer) *outage {
 	return x
 }
 
-// certain reports whether the answers show that the core cannot elect a leader: no voter that may
-// be running reaches a majority.
+// certain reports whether the responses prove that the core cannot elect a leader, because no voter
+// that may be running can reach a majority.
 func (x *outage) certain() bool {
 	i := slices.IndexFunc(x.Topology.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Partition == kv.SystemPartition })
 	if i < 0 {
@@ -78,7 +78,7 @@ func (x *outage) certain() bool {
 	return true
 }
 
-// problem says what is wrong and what to do.
+// problem describes the outage and its remedy.
 func (x *outage) problem() string {
 	var silent []string
 	for _, n := range x.Topology.Nodes {
@@ -92,7 +92,7 @@ func (x *outage) problem() string {
 	return fmt.Sprintf("the cluster's core has no leader, and nobody reaches %s: start what does not run, or mend the network", nodesNamed(silent))
 }
 
-// err is the error that accompanies a stale answer.
+// err returns the error that accompanies a stale result.
 func (x *outage) err() error {
 	age, stale := x.Topology.Age, "this answer is stale"
 	if age != 0 {
@@ -111,7 +111,7 @@ func nodesNamed(ids []string) string {
 	return "nodes " + strings.Join(ids, ", ")
 }
 
-// status is the cluster as its leader would report it.
+// status approximates the status that the core's leader would report.
 func (x *outage) status() *kv.Status {
 	s := &kv.Status{ClusterID: x.Topology.ClusterID, Unhealthy: []string{x.problem()}, Stale: true, Age: x.Topology.Age}
 	reported := map[kv.NodeID]kv.NodeReport{}
@@ -156,7 +156,7 @@ func (x *outage) status() *kv.Status {
 	return s
 }
 
-// hears is a sentence on which nodes another one reaches.
+// describePeers returns a sentence that lists the peers a node can and cannot reach.
 func (x *outage) describePeers(a *kv.NodeStatus) string {
 	var up, down []string
 	for _, p := range a.Peers {
@@ -176,7 +176,7 @@ func (x *outage) describePeers(a *kv.NodeStatus) string {
 	return said
 }
 
-// voters counts the voters of a partition, and those on nodes that somebody reaches.
+// voters returns the number of a partition's reachable voters, and of all its voters.
 func (x *outage) voters(d *kv.Descriptor) (live, all int) {
 	for _, r := range d.Replicas {
 		if r.Role != kv.RoleVoter {
@@ -190,7 +190,8 @@ func (x *outage) voters(d *kv.Descriptor) (live, all int) {
 	return live, all
 }
 
-// leader is who leads a partition by its own account; 0 if nobody says so, or most voters are gone.
+// leader returns the node that reports itself as the partition's leader. It returns 0 if there is
+// none, or if no majority of the voters is reachable.
 func (x *outage) leader(d *kv.Descriptor) kv.NodeID {
 	if live, all := x.voters(d); live <= all/2 {
 		return 0
@@ -209,7 +210,7 @@ func (x *outage) leader(d *kv.Descriptor) kv.NodeID {
 	return 0
 }
 
-// topology is the map of one keyspace, or of all for the empty name.
+// topology returns the map of one keyspace, or of all keyspaces if the name is empty.
 func (x *outage) topology(keyspace string) *kv.Topology {
 	t := *x.Topology
 	t.Keyspaces, t.Partitions, t.CoreLeader, t.Stale = nil, nil, 0, true
@@ -228,7 +229,7 @@ func (x *outage) topology(keyspace string) *kv.Topology {
 	return &t
 }
 
-// trouble is what is wrong with a partition; empty: nothing.
+// trouble describes the problem of a partition, or returns "" if it is healthy.
 func (x *outage) trouble(d *kv.Descriptor) string {
 	if live, all := x.voters(d); live < all {
 		return fmt.Sprintf("%d of its %d voters can be reached", live, all)

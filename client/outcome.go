@@ -13,11 +13,11 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// unsettledMax is how many commits of unknown outcome a client remembers for Outcome; the
-// oldest one is forgotten first. Their Tokens do not depend on it.
+// unsettledMax is the number of commits with an unknown outcome that a client remembers for
+// Outcome. The oldest is evicted first. Tokens stay valid after eviction.
 const unsettledMax = 4096
 
-// claim is all that is needed to ask for the outcome of a commit.
+// commitRef holds everything needed to query the outcome of a commit.
 type commitRef struct {
 	id        TxID
 	term      kv.Term
@@ -29,7 +29,7 @@ type commitRef struct {
 
 const tokenVersion = 1
 
-// token is the claim as a string.
+// token encodes the reference as a string.
 func (c commitRef) token() string {
 	b := append([]byte{tokenVersion}, c.id[:]...)
 	b = binary.AppendUvarint(b, uint64(c.term))
@@ -56,7 +56,7 @@ func parseToken(s string) (c commitRef, err *kv.Error) {
 	return c, nil
 }
 
-// unsettled remembers the newest commits of unknown outcome.
+// unsettled remembers the most recent commits with an unknown outcome.
 type unsettled struct {
 	mu    sync.Mutex
 	refs  map[TxID]commitRef
@@ -85,14 +85,14 @@ func (u *unsettled) find(id TxID) (commitRef, bool) {
 	return c, ok
 }
 
-// settledMax is how many commits of known outcome a client remembers for Outcome; the oldest one is
-// forgotten first.
+// settledMax is the number of commits with a known outcome that a client remembers for Outcome. The
+// oldest is evicted first.
 const settledMax = 4096
 
-// settled remembers the newest commits whose outcome the client knows.
+// settled remembers the most recent commits with a known outcome.
 type settled struct {
 	mu       sync.Mutex
-	ids      []TxID // a ring
+	ids      []TxID // ring buffer
 	outcomes []Outcome
 	next     int
 }
@@ -107,7 +107,7 @@ func (s *settled) add(id TxID, o Outcome) {
 	s.next = (s.next + 1) % settledMax
 }
 
-// find is Unknown for a commit that is not remembered.
+// find returns the outcome of a commit, or Unknown if it is not remembered.
 func (s *settled) find(id TxID) Outcome {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,13 +117,14 @@ func (s *settled) find(id TxID) Outcome {
 	return Unknown
 }
 
-// fate is what the end of a commit, or of a function that did not come to one, says of its outcome.
+// outcomeFromError returns the outcome implied by the error of a commit or of a transaction's
+// function.
 func outcomeFromError(err error) Outcome {
 	var e *kv.Error
 	switch {
 	case err == nil:
 		return Committed
-	case !errors.As(err, &e): // the function's own error: nothing was sent
+	case !errors.As(err, &e): // the function's own error, so no commit was sent
 		return Aborted
 	}
 	switch e.Kind {
@@ -133,18 +134,21 @@ func outcomeFromError(err error) Outcome {
 	return Aborted
 }
 
-// settle notes how a transaction, or a single write, has ended.
+// settle records the outcome of a transaction or single write, if it is known.
 func (s *shared) settle(id TxID, err error) {
 	if o := outcomeFromError(err); o != Unknown && id != (TxID{}) {
 		s.settled.add(id, o)
 	}
 }
 
-// Outcome tells what became of a commit of this client: of one that ended in an *AmbiguousError, by
-// asking the partition that decides, which makes the answer final: what was not committed by then
-// never will be. Of the last few thousand that ended otherwise the client remembers it, by the id that Commit or
-// the error has: one that a transaction gave up on its way is not remembered. The error for any
-// other id says to ask OutcomeOf.
+// Outcome returns the outcome of a commit made by this client.
+//
+// For a commit that ended in an *AmbiguousError, it queries the partition that decides the commit.
+// The query makes the outcome final: a commit that has not been applied by then never will be.
+//
+// The client also remembers the outcomes of its last few thousand other commits, under the ID in
+// the Commit or the error. It does not remember IDs that a transaction abandoned along the way. For
+// any other ID, Outcome fails; use OutcomeOf instead.
 func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 	if o := c.settled.find(id); o != Unknown {
 		return o, nil
@@ -156,7 +160,8 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 	return c.outcomeOf(ctx, ref)
 }
 
-// OutcomeOf tells what became of the commit that a Token names.
+// OutcomeOf returns the outcome of the commit that an AmbiguousError's Token identifies. It works
+// on any client, and makes the outcome final.
 func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
 	ref, err := parseToken(token)
 	if err != nil {
@@ -170,7 +175,8 @@ func (c *Client) outcomeOf(ctx context.Context, of commitRef) (Outcome, error) {
 	return outcome, typed(err)
 }
 
-// ask is the outcome of a commit and its timestamp, if it was committed. To ask makes it final.
+// ask queries the outcome of a commit, and its timestamp if it committed. The query makes the
+// outcome final.
 func (c *Client) ask(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv.Error) {
 	ks, err := c.router.OrdinaryKeyspace(ctx, of.keyspace)
 	if err != nil {

@@ -11,22 +11,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// overlayDegree of the btree: small enough that an insertion moves little.
+// overlayDegree is the degree of the B-tree. It is small so that an insertion moves few items.
 const overlayDegree = 16
 
-// buffered is the one write that a transaction has for a key, whatever it did to it so far. It is
-// never changed: scans under way hold it.
+// buffered is the net effect of a transaction's writes to one key. It is immutable, because open
+// scans hold references to it.
 type buffered struct {
 	key    []byte
 	kind   kv.WriteKind
-	value  []byte    // WritePut
-	delta  int64     // WriteAdd
-	expect kv.Expect // of the state before the transaction
-	life   lifetime  // WritePut
+	value  []byte    // for WritePut
+	delta  int64     // for WriteAdd
+	expect kv.Expect // condition on the state before the transaction
+	life   lifetime  // for WritePut
 }
 
-// over is what the transaction sees of the key: base is the value that the store has, found
-// whether it has one.
+// over applies the write to the stored value base and returns what the transaction sees. found
+// tells whether the store has the key.
 func (b *buffered) over(base []byte, found bool) (value []byte, there bool, err *kv.Error) {
 	switch b.kind {
 	case kv.WritePut:
@@ -38,7 +38,7 @@ func (b *buffered) over(base []byte, found bool) (value []byte, there bool, err 
 	return nil, false, nil
 }
 
-// addTo is a decimal integer after an addition, by the rules of the nodes.
+// addTo adds delta to a decimal integer, following the same rules as the nodes.
 func addTo(key, base []byte, found bool, delta int64) ([]byte, *kv.Error) {
 	n := int64(0)
 	if found {
@@ -57,14 +57,13 @@ func overflows(a, b int64) bool {
 	return b > 0 && a > math.MaxInt64-b || b < 0 && a < math.MinInt64-b
 }
 
-// overlay is what a transaction has written in one keyspace and not committed. Its keys and
-// ranges are those of the user.
+// overlay holds a transaction's uncommitted writes in one keyspace, by user key.
 type overlay struct {
-	writes *btree.BTreeG[*buffered] // nil: none yet
-	// cleared is what DeleteRange has emptied; no two touch, sorted. A write made after it lies
-	// over it; an addition never does, its result is known there.
+	writes *btree.BTreeG[*buffered] // nil until the first write
+	// cleared lists the ranges deleted by DeleteRange, sorted and merged. A later write takes
+	// precedence over them. A later Add becomes a Put there, because its result is known.
 	cleared []Range
-	bytes   int // of the keys and values in writes
+	bytes   int // total size of the keys and values in writes
 }
 
 func (o *overlay) find(key []byte) (*buffered, bool) {
@@ -86,8 +85,8 @@ func (o *overlay) set(b *buffered) {
 	}
 }
 
-// put buffers a value, or a deletion if value is nil. A condition is one on the state before the
-// transaction, so the first one of a key stays, and a later one is refused.
+// put buffers a put or a deletion. Conditions refer to the state before the transaction, so the
+// condition of a key's first write is kept, and a condition on a later write is rejected.
 func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, life lifetime) *kv.Error {
 	old, written := o.find(key)
 	if expect.Kind != kv.ExpectNothing && (written || o.isCleared(key)) {
@@ -128,7 +127,8 @@ func (o *overlay) add(key []byte, delta int64) *kv.Error {
 	return err
 }
 
-// clear empties a range. What was written in it becomes a deletion: the first key written stays one.
+// clear deletes a range. Buffered writes in it become deletions instead of being dropped, so that
+// the anchor key stays a written key.
 func (o *overlay) clear(r Range) {
 	for _, b := range o.in(r, false) {
 		o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
@@ -136,7 +136,7 @@ func (o *overlay) clear(r Range) {
 	o.cleared = mergeRanges(append(o.cleared, r))
 }
 
-// in is the writes in a range, in key order or against it.
+// in returns the writes in a range, in ascending or, with reverse, descending key order.
 func (o *overlay) in(r Range, reverse bool) []*buffered {
 	if o.writes == nil || r.empty() {
 		return nil
@@ -154,7 +154,7 @@ func (o *overlay) in(r Range, reverse bool) []*buffered {
 	return all
 }
 
-// count is how many keys are written.
+// count returns the number of written keys.
 func (o *overlay) count() int {
 	if o.writes == nil {
 		return 0
@@ -162,7 +162,7 @@ func (o *overlay) count() int {
 	return o.writes.Len()
 }
 
-// empty reports whether the range has no key.
+// empty reports whether the range contains no key.
 func (r Range) empty() bool { return len(r.End) != 0 && bytes.Compare(r.Start, r.End) >= 0 }
 
 // overlaps reports whether two ranges have a key in common.
@@ -170,7 +170,8 @@ func (r Range) overlaps(o Range) bool {
 	return (len(r.End) == 0 || bytes.Compare(o.Start, r.End) < 0) && (len(o.End) == 0 || bytes.Compare(r.Start, o.End) < 0)
 }
 
-// rangesContain searches ranges that are sorted and do not overlap.
+// rangesContain reports whether any of the ranges contains key. The ranges must be sorted and
+// disjoint.
 func rangesContain(all []Range, key []byte) bool {
 	i, found := slices.BinarySearchFunc(all, key, func(r Range, key []byte) int { return bytes.Compare(r.Start, key) })
 	if found {
@@ -183,7 +184,7 @@ func rangesContain(all []Range, key []byte) bool {
 	return len(end) == 0 || bytes.Compare(key, end) < 0
 }
 
-// mergeRanges sorts ranges that are not empty and joins those that touch. It works in place.
+// mergeRanges sorts non-empty ranges and merges those that overlap or touch, in place.
 func mergeRanges(all []Range) []Range {
 	slices.SortFunc(all, func(a, b Range) int { return bytes.Compare(a.Start, b.Start) })
 	n := 0

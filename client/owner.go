@@ -8,8 +8,9 @@ import (
 
 // Owner is a *Lock or a *Leadership.
 type Owner interface {
-	// Check asks the cluster whether the lock or leadership is still held. If not, the error is
-	// ErrLeaseLost. A nil error proves that it was held without interruption until Check was called.
+	// Check queries the cluster whether the lock or leadership is still held, and returns
+	// ErrLeaseLost if not. A nil error proves that it was held without interruption until Check was
+	// called.
 	Check(ctx context.Context) error
 
 	ownTurn() *turn
@@ -25,33 +26,36 @@ func (l *Lock) ownTurn() *turn       { return l.turn }
 func (l *Leadership) ownTurn() *turn { return l.turn }
 
 func (t *turn) check(ctx context.Context) *kv.Error {
-	if t.held.Err() != nil { // it was given up here, or its lease can no longer be relied on
+	if t.held.Err() != nil { // released locally, or the lease may have expired
 		return kv.Errorf(kv.NoLease, "%q is no longer held: acquire it again", t.key)
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	_, a, err := t.predecessor(ctx)
-	if err == nil && len(a.Results[0].Rows) > 0 { // a restore has brought an earlier owner back
+	if err == nil && len(a.Results[0].Rows) > 0 { // a restore has brought back an earlier owner
 		return kv.Errorf(kv.NoLease, "%q has another owner: acquire it again", t.prefix)
 	}
 	return err
 }
 
-// TakeFence raises a fence of the client's keyspace to the owner's token. Once it has returned, no
-// earlier owner can commit through that fence, not even with a commit that is already in flight.
-// Call it right after acquiring the lock or leadership, before reading or doing anything it guards.
+// TakeFence raises a fence key (see Tx.Fence) in the client's keyspace to the owner's token. Once
+// it has returned, no earlier owner can commit through that fence, not even with a commit that is
+// already in flight. Call it right after acquiring the lock or leadership, before reading or
+// changing anything that it guards.
 func (c *Client) TakeFence(ctx context.Context, key []byte, o Owner) error {
 	_, err := c.Update(ctx, func(ctx context.Context, tx *Tx) error { return tx.FenceOwner(ctx, key, o) })
 	return err
 }
 
-// FenceOwner is Fence with the owner's token, and also makes the commit conditional on still holding
-// the lock or leadership: the commit first calls Check, which costs one request, and fails with
-// ErrLeaseLost if it has ended. FenceOwner itself returns ErrFenced if a later owner has passed.
+// FenceOwner is like Fence with the owner's token, and also makes the commit conditional on still
+// holding the lock or leadership. The commit first calls Check, which costs one request, and fails
+// with ErrLeaseLost if ownership has ended. FenceOwner itself returns ErrFenced if a later owner
+// has passed the fence.
 //
-// Locks live in another partition than any data, so the lock can still end between that check and
-// the commit. Such a commit is harmless if every owner starts with Client.TakeFence: it is then
-// either refused, or ordered before the next owner's TakeFence and visible to that owner.
+// Locks are stored in a different partition than the data, so the lock can still be lost between
+// that check and the commit. Such a commit is harmless if every owner starts with Client.TakeFence.
+// It is then either rejected, or ordered before the next owner's TakeFence and visible to that
+// owner.
 func (t *Tx) FenceOwner(ctx context.Context, key []byte, o Owner) error {
 	turn := o.ownTurn()
 	t.mu.Lock()
@@ -60,7 +64,8 @@ func (t *Tx) FenceOwner(ctx context.Context, key []byte, o Owner) error {
 	return t.Fence(ctx, key, uint64(turn.created))
 }
 
-// checkOwners runs after the attempt's last read, and as late as possible before its commit is sent.
+// checkOwners verifies that all owners passed to FenceOwner still hold their locks. It runs after
+// the attempt's last read, as late as possible before the commit is sent.
 func (a *attempt) checkOwners(ctx context.Context) *kv.Error {
 	for _, t := range a.owners {
 		if err := t.check(ctx); err != nil {

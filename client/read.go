@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Get reads one key. An absent one is ErrNotFound.
+// Get reads one key. It returns ErrNotFound if the key does not exist.
 func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pair, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
@@ -48,7 +48,7 @@ func (c *Client) get(ctx context.Context, ks kv.Keyspace, key []byte, from route
 	return pairOf(key, row.Value, row.Version), true, nil
 }
 
-// pairOf copies a key and a value, in one piece of memory.
+// pairOf copies a key and a value into a Pair, with a single allocation.
 func pairOf(key, value []byte, version Timestamp) Pair {
 	b := make([]byte, len(key)+len(value))
 	n := copy(b, key)
@@ -56,7 +56,7 @@ func pairOf(key, value []byte, version Timestamp) Pair {
 	return Pair{Key: b[:n:n], Value: b[n:], Version: version}
 }
 
-// readFrom is the state that the options ask for.
+// readFrom validates key and converts the read options to a router.From.
 func (c *Client) readFrom(ctx context.Context, key []byte, opts []ReadOption) (router.From, *kv.Error) {
 	if err := checkKey(key); err != nil {
 		return router.From{}, err
@@ -71,7 +71,7 @@ func (c *Client) readFrom(ctx context.Context, key []byte, opts []ReadOption) (r
 	return c.from(ctx, b)
 }
 
-// from turns a bound into what a read says of it.
+// from converts a bound to a router.From.
 func (c *Client) from(ctx context.Context, b anyBound) (router.From, *kv.Error) {
 	if b.most == (Bound{}) {
 		at, err := c.resolve(ctx, b.fixed)
@@ -85,14 +85,14 @@ func (c *Client) from(ctx context.Context, b anyBound) (router.From, *kv.Error) 
 	default:
 		t, ok := c.before(m.stale)
 		if !ok {
-			return router.From{}, nil // too new for what has been observed: the newest will do
+			return router.From{}, nil // the bound is newer than any observed timestamp; use a strong read
 		}
 		return router.From{Stale: kv.Stale{NotBefore: max(t, 1)}}, nil
 	}
 }
 
-// before is the timestamp a while ago, 0 before all timestamps. It is not ok if that is newer than what the client
-// has observed.
+// before returns the timestamp of d ago, or 0 if that precedes all timestamps. If it would be newer
+// than the observed timestamp, before returns the observed timestamp and false.
 func (c *Client) before(d time.Duration) (t Timestamp, ok bool) {
 	heard, when := c.router.Observed()
 	back := d - time.Since(when) - extraAge(heard, when)
@@ -105,9 +105,9 @@ func (c *Client) before(d time.Duration) (t Timestamp, ok bool) {
 	return 0, true
 }
 
-// resolve turns a bound into a timestamp. A stale one counts back from the newest
-// timestamp observed, for which it need not be drawn: reading at any timestamp up to a
-// drawn one is safe.
+// resolve converts a bound to a timestamp, or to 0 for a strong read. A stale bound counts back
+// from the newest observed timestamp. That needs no request to the oracle, because any timestamp up
+// to an allocated one is safe to read at.
 func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Error) {
 	switch {
 	case b.err != nil:
@@ -132,8 +132,8 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	return t, nil
 }
 
-// GetMany reads keys as they all were at one time: a Pair for each key, in the order of the keys. That
-// of an absent key has Version 0.
+// GetMany reads several keys from one consistent state. It returns a Pair for each key, in the
+// order of keys. The Pair of a missing key has Version 0.
 func (c *Client) GetMany(ctx context.Context, keys [][]byte, opts ...ReadOption) (_ []Pair, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: c.keyspace, Size: len(keys)}, nil)
 	defer call.end(&failure)
@@ -190,8 +190,8 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 	return pairs, nil
 }
 
-// Scan goes over a range in key order, over all partitions, at one timestamp. An error is
-// the last element; breaking off ends the scan. The range of keys is not locked.
+// Scan iterates over a range in key order, across all partitions and at a single timestamp. It
+// takes no locks. An error is yielded as the last element. Breaking out of the loop ends the scan.
 func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
 		var failure error
@@ -220,8 +220,8 @@ func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq
 	}
 }
 
-// arena is memory that several pairs of a scan share: an allocation for each would cost more than
-// the copying. It is small, so that a pair that is kept does not keep much else.
+// arena allocates the pairs of a scan from shared blocks, because an allocation per pair would cost
+// more than the copy. The blocks are small, so that a retained pair pins little memory.
 type arena struct{ room []byte }
 
 const arenaBytes = 4 << 10
@@ -241,7 +241,7 @@ func (a *arena) pair(key, value []byte, version Timestamp) Pair {
 	return Pair{Key: b[:k:k], Value: b[k:], Version: version}
 }
 
-// Count is how many keys a range has, all counted at one timestamp. Limit has no meaning.
+// Count returns the number of keys in a range, counted at a single timestamp. It ignores Limit.
 func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (_ int64, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "count", Keyspace: c.keyspace}, r.Start)
 	defer call.end(&failure)

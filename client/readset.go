@@ -6,35 +6,35 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// cacheBytesMax is how much of what a transaction has read by key it remembers for each keyspace;
-// beyond it a key is asked for again, and the answer is the same.
+// cacheBytesMax is the maximum size of the point reads that a transaction caches per keyspace.
+// Beyond it, a key is fetched again, with the same result.
 const cacheBytesMax = 16 << 20
 
-// readSet is what a transaction has seen of the store in one keyspace: at its commit nothing in it
-// may have changed. Its keys and ranges are those of the user.
+// readSet records the user keys and ranges that a transaction has read in one keyspace. The commit
+// succeeds only if none of them has changed.
 type readSet struct {
 	keys   map[string]seen
 	bytes  int
-	spans  []Range // sorted and merged up to position merged
+	spans  []Range // spans[:merged] is sorted and merged
 	merged int
-	over   bool // more was read than one commit may name: not all of it is here
+	over   bool // the reads exceeded the commit limit, so the set is incomplete
 }
 
-// seen is what was found at a key.
+// seen is the result of reading one key.
 type seen struct {
-	value   []byte // shared: it is copied for the caller
+	value   []byte // shared; copied before it is returned to the user
 	version Timestamp
 	found   bool
-	dropped bool // it must be asked for again
+	dropped bool // the value is not cached and must be fetched again
 }
 
-// key is what is known of a key.
+// key returns the cached result for a key.
 func (r *readSet) key(k []byte) (seen, bool) {
 	s, ok := r.keys[string(k)]
 	return s, ok && !s.dropped
 }
 
-// note remembers a key that was read. The value must not change any more.
+// note records a key that was read. The caller must not modify the value afterwards.
 func (r *readSet) note(k []byte, s seen) {
 	if r.keys == nil {
 		r.keys = map[string]seen{}
@@ -55,8 +55,8 @@ func (r *readSet) note(k []byte, s seen) {
 	r.keys[string(k)] = s
 }
 
-// noteSpan remembers a range that was scanned. Many are merged now and then, so that a loop over
-// small scans needs no more memory than what it covers.
+// noteSpan records a range that was scanned. Ranges are merged periodically, so that many small
+// adjacent scans do not accumulate memory.
 func (r *readSet) noteSpan(s Range) {
 	if s.empty() {
 		return
@@ -71,7 +71,8 @@ func (r *readSet) noteSpan(s Range) {
 	}
 }
 
-// list is what a commit has to name, in order: ranges, and the keys that lie in none of them.
+// list returns the reads that a commit must validate, sorted: the ranges, and the keys outside of
+// them.
 func (r *readSet) list() (keys []string, spans []Range) {
 	r.spans = mergeRanges(r.spans)
 	r.merged = len(r.spans)

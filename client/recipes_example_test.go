@@ -18,7 +18,8 @@ func orDie(err error) {
 	}
 }
 
-// A counter that many add to at once. Add reads nothing, so nobody has to try again.
+// This example shows a counter that many goroutines increment concurrently. Add does not read the
+// key, so there are no conflicts to retry.
 func Example_counter() {
 	c, stop := connect()
 	defer stop()
@@ -36,14 +37,15 @@ func Example_counter() {
 	// Output: 10 <nil>
 }
 
-// A queue, first in, first out. Of two consumers that take the same item, one runs again and takes the next.
+// This example shows a FIFO queue. If two consumers take the same item, one of them retries and
+// takes the next.
 func Example_queue() {
 	c, stop := connect()
 	defer stop()
 	ctx := context.Background()
 	queue := tuple.Sub("queue")
 	push := func(item string) {
-		place, _, err := c.Add(ctx, []byte("queue-places"), 1) // a place that stays empty does no harm
+		place, _, err := c.Add(ctx, []byte("queue-places"), 1) // gaps in the sequence are harmless
 		orDie(err)
 		_, err = c.Put(ctx, queue.Pack(tuple.Tuple{place}), []byte(item))
 		orDie(err)
@@ -53,7 +55,7 @@ func Example_queue() {
 			if err != nil {
 				return "", err
 			}
-			tx.Delete(p.Key) // what the item leads to can be written in the same transaction
+			tx.Delete(p.Key) // the item's results can be written in the same transaction
 			return string(p.Value), nil
 		}
 		return "(empty)", nil
@@ -71,7 +73,8 @@ func Example_queue() {
 	// (empty)
 }
 
-// A secondary index. It changes in the transaction that changes the record, so the two always agree.
+// This example shows a secondary index. It is updated in the same transaction as the record, so the
+// two always agree.
 func Example_secondaryIndex() {
 	c, stop := connect()
 	defer stop()
@@ -101,7 +104,8 @@ func Example_secondaryIndex() {
 	// Output: [Oslo bob] <nil>
 }
 
-// A lock with a fence. A former owner is refused: by the check of its lock, and by the next owner's token.
+// This example shows a lock with a fence. A former owner is rejected both by the check of its lock
+// and by the next owner's token.
 func Example_fencedLock() {
 	c, stop := connect()
 	defer stop()
@@ -121,7 +125,7 @@ func Example_fencedLock() {
 		return lock
 	}
 	first := acquire()
-	orDie(first.Unlock(ctx)) // or its process stood still for more than the minute
+	orDie(first.Unlock(ctx)) // or its process was paused for longer than the TTL
 	fmt.Println(errors.Is(write(first, "late"), client.ErrLeaseLost))
 	second := acquire()
 	defer second.Unlock(ctx)
@@ -133,7 +137,8 @@ func Example_fencedLock() {
 	// <nil>
 }
 
-// Pages of one state, for requests that share nothing but a cursor: a timestamp and the next key. It holds for the keyspace's retention.
+// This example pages through one consistent state, across requests that share only a cursor: a
+// timestamp and the next key. The cursor is valid for the keyspace's retention period.
 func Example_paging() {
 	c, stop := connect()
 	defer stop()
@@ -161,7 +166,7 @@ func Example_paging() {
 		var keys []string
 		keys, next = page(at, next)
 		fmt.Println(keys)
-		_, err := c.Delete(ctx, []byte("item/c")) // the pages do not see it
+		_, err := c.Delete(ctx, []byte("item/c")) // later pages do not see this deletion
 		orDie(err)
 	}
 	// Output:

@@ -9,22 +9,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// leases are those that a client renews. While there are any, one goroutine does it. The end of the client waits for that and
-// for all others in running.
+// leases tracks the leases that a client renews. One goroutine renews them as long as there are
+// any. Closing the client waits for all goroutines in running.
 type leases struct {
 	mu             sync.Mutex
 	held           map[LeaseID]*leaseTerm
 	renewing       bool
 	closed         bool
-	waiters        int           // calls that wait for a turn: what they give back may follow the client's end
-	wake           chan struct{} // of one: there is a new lease, or none is wanted any more
+	waiters        int           // calls waiting in takeTurn; they may release keys after closed is set
+	wake           chan struct{} // capacity 1; wakes the renewal goroutine
 	running        sync.WaitGroup
-	releasing      sync.WaitGroup  // those that give back what others wait for, and those in line
-	releaseCtx     context.Context // they go on until it ends
+	releasing      sync.WaitGroup  // background releases and waiters
+	releaseCtx     context.Context // bounds the background releases
 	cancelReleases context.CancelFunc
 }
 
-// leaveMax is how long the end of a client waits for what it gives back.
+// releaseWaitMax is how long closing the client waits for background releases.
 const releaseWaitMax = time.Second
 
 func newLeases() *leases {
@@ -33,7 +33,7 @@ func newLeases() *leases {
 	return s
 }
 
-// start runs something in a goroutine of its own, unless the client is closed.
+// start runs f on a new goroutine, unless the client is closed.
 func (s *leases) start(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,7 +42,8 @@ func (s *leases) start(f func()) {
 	}
 }
 
-// lineUp says that a call waits for its turn. The end of the client waits until it has called stepOut. It is false if the client is closed.
+// addWaiter registers a call that waits for a lock or leadership. Closing the client blocks until
+// the call has invoked removeWaiter. addWaiter returns false if the client is closed.
 func (s *leases) addWaiter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +55,7 @@ func (s *leases) addWaiter() bool {
 	return true
 }
 
-// stepOut says that a call waits no longer, and has begun to give back what it must.
+// removeWaiter unregisters a waiting call. The call must already have started any release it needs.
 func (s *leases) removeWaiter() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +63,7 @@ func (s *leases) removeWaiter() {
 	s.releasing.Done()
 }
 
-// leave is start for what gives something back, in a time.
+// releaseAsync runs f, which releases a lease or key, on a new goroutine with a timeout.
 func (s *leases) releaseAsync(within time.Duration, f func(context.Context)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +79,8 @@ func (s *leases) releaseAsync(within time.Duration, f func(context.Context)) {
 	})
 }
 
-// end ends all leases here, and waits for what is given back. The router must still be open.
+// end stops renewing all leases and waits for the background releases. The router must still be
+// open.
 func (s *leases) end() {
 	s.mu.Lock()
 	s.closed = true
@@ -100,7 +102,7 @@ func (s *leases) poke() {
 	}
 }
 
-// add takes over a lease that was granted or renewed by a request that was sent at a time.
+// add starts tracking a lease. sent is when the request that granted or renewed it was sent.
 func (s *leases) add(of *shared, l *Lease, ttl time.Duration, sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +111,7 @@ func (s *leases) add(of *shared, l *Lease, ttl time.Duration, sent time.Time) {
 		l.end(ErrClosed)
 		return
 	}
-	if t := s.held[l.id]; t != nil { // KeepAlive of an own lease
+	if t := s.held[l.id]; t != nil { // KeepAlive of a lease that this client already holds
 		l.term = t
 	} else {
 		t = l.term
@@ -125,8 +127,9 @@ func (s *leases) add(of *shared, l *Lease, ttl time.Duration, sent time.Time) {
 	s.poke()
 }
 
-// renewed lets the lease last for its time from the sending of a request on, less 1 %: this clock may run a little slower than
-// that of the node that counts. The answers to a renewal and to KeepAlive may come in another order than they were asked. It runs under mu.
+// renewed extends the lease to ttl after sent, less 1% because the local clock may run slower than
+// the leader's. It never shortens the lease, since the responses to a renewal and to KeepAlive may
+// arrive out of order. leases.mu must be held.
 func (t *leaseTerm) renewed(ttl time.Duration, sent time.Time) {
 	until := sent.Add(ttl - ttl/100)
 	if until.Before(t.until) {
@@ -136,7 +139,7 @@ func (t *leaseTerm) renewed(ttl time.Duration, sent time.Time) {
 	t.timer.Reset(time.Until(until))
 }
 
-// expire ends a lease whose time is up.
+// expire ends the lease if its deadline has passed.
 func (s *leases) expire(t *leaseTerm) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,7 +148,7 @@ func (s *leases) expire(t *leaseTerm) {
 	}
 }
 
-// detach ends one holder's Context. The lease is renewed as long as there is another one.
+// detach cancels one holder's Context. The lease is renewed as long as it has another holder.
 func (s *leases) detach(l *Lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,7 +160,7 @@ func (s *leases) detach(l *Lease) {
 	}
 }
 
-// revoked ends a lease that this client gives up.
+// revoked stops tracking a lease that this client is revoking.
 func (s *leases) revoked(t *leaseTerm) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,7 +169,8 @@ func (s *leases) revoked(t *leaseTerm) {
 	}
 }
 
-// remove stops renewing a lease. The Contexts of its holders end with a cause; nil = nobody is to blame. It runs under mu.
+// remove stops renewing a lease and cancels its holders' contexts with cause, which is nil for a
+// voluntary release. s.mu must be held.
 func (s *leases) remove(t *leaseTerm, cause error) {
 	delete(s.held, t.id)
 	t.timer.Stop()
@@ -175,14 +179,15 @@ func (s *leases) remove(t *leaseTerm, cause error) {
 	}
 }
 
-// renewal is the next request that renews leases.
+// renewal describes the next renewal request.
 type renewal struct {
 	ids     []LeaseID
-	attempt time.Duration // it may take so long
-	wait    time.Duration // nothing is due for so long; then the rest is empty
+	attempt time.Duration // timeout of the request
+	wait    time.Duration // if positive, nothing is due for this long and ids is empty
 }
 
-// next is what to do next; false if no lease is left, which ends the renewing.
+// next returns the next renewal. It returns false if no lease is left, which stops the renewal
+// goroutine.
 func (s *leases) next(now time.Time) (r renewal, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,7 +204,7 @@ func (s *leases) next(now time.Time) (r renewal, ok bool) {
 	}
 	r.attempt = time.Hour
 	for _, t := range s.held {
-		if t.due.Sub(now) < t.ttl/6 { // those that are due soon go along
+		if t.due.Sub(now) < t.ttl/6 { // also renew the leases that are due soon
 			r.ids = append(r.ids, t.id)
 			r.attempt = min(r.attempt, leaseAttemptTimeout(t.ttl))
 		}
@@ -230,7 +235,7 @@ func (s *shared) renewLeases() {
 	}
 }
 
-// sleep lets a time pass, or less if something happens.
+// sleep waits for d, or until the renewal goroutine is woken.
 func (s *leases) sleep(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -252,7 +257,7 @@ func (s *shared) renew(r renewal) *kv.Error {
 	a, err := s.reviseOnce(ctx, 0, ks, &kv.Revised{Lease: &kv.LeaseRequest{Renew: r.ids}})
 	if err != nil {
 		if err.Kind == kv.NotFound { // the keyspace was dropped
-			_ = s.router.Refresh(ctx, kv.KeyspaceLeases) // the next attempt finds out
+			_ = s.router.Refresh(ctx, kv.KeyspaceLeases) // on failure, the next attempt refreshes again
 		}
 		return err
 	}
@@ -260,13 +265,13 @@ func (s *shared) renew(r renewal) *kv.Error {
 	return nil
 }
 
-// answered takes in what became of leases by a request that was sent at a time.
+// answered applies a renewal response. sent is when the request was sent.
 func (s *leases) answered(all []kv.LeaseState, sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, state := range all {
 		switch t := s.held[state.ID]; {
-		case t == nil: // it was revoked meanwhile
+		case t == nil: // revoked in the meantime
 		case state.TTL == 0:
 			s.remove(t, ErrLeaseLost)
 		default:

@@ -7,12 +7,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Leases, groups and locks live in a revisioned keyspace of their own, kv.KeyspaceLeases, whatever keyspace a client looks at.
+// Leases, groups and locks are stored in a dedicated revisioned keyspace, kv.KeyspaceLeases,
+// regardless of the client's keyspace.
 
-// createMax is how long a call without a deadline waits for the keyspace to be made: a new cluster has none in its first seconds.
+// createMax is how long a call without a deadline waits for the lease keyspace to be created. A new
+// cluster cannot create it during its first few seconds.
 const createMax = 30 * time.Second
 
-// leaseKeyspace is that keyspace. It is made if there is none yet.
+// leaseKeyspace returns the lease keyspace, creating it if needed.
 func (s *shared) leaseKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 	for failures := 0; ; failures++ {
 		ks, err := s.router.Keyspace(ctx, kv.KeyspaceLeases)
@@ -35,8 +37,9 @@ func (s *shared) createLeaseKeyspace(ctx context.Context) *kv.Error {
 	return s.createKeyspace(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
 }
 
-// revise asks the keyspace of leases until there is an answer, or ctx ends. What is asked is made anew each time, and must do no harm
-// if it is done twice. No attempt takes longer than the time given; 0 = as long as other requests.
+// revise sends a request to the lease keyspace, and retries until it gets a response or ctx ends.
+// question builds the request for each attempt, and the request must be safe to execute twice.
+// attempt is the timeout per attempt, or 0 for the default.
 func (s *shared) revise(ctx context.Context, attempt time.Duration, question func(kv.Keyspace) *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 	for failures := 0; ; failures++ {
 		ks, err := s.leaseKeyspace(ctx)
@@ -49,7 +52,7 @@ func (s *shared) revise(ctx context.Context, attempt time.Duration, question fun
 		}
 		switch err.Kind {
 		case kv.Unavailable, kv.Timeout, kv.Ambiguous:
-		case kv.NotFound: // it was dropped, and with it all leases
+		case kv.NotFound: // the keyspace was dropped, with all its leases
 			if s.router.Refresh(ctx, kv.KeyspaceLeases) != nil && ctx.Err() != nil {
 				return nil, err
 			}
@@ -78,7 +81,7 @@ func (s *shared) reviseOnce(ctx context.Context, attempt time.Duration, ks kv.Ke
 	return a.Revised, nil
 }
 
-// withDeadline gives a context the deadline of all calls if it has none.
+// withDeadline applies the default request timeout to a context that has no deadline.
 func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
@@ -86,13 +89,16 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 }
 
-// whether is a transaction that does one thing if a key was created at a revision, 0 = is absent, and else another.
+// ifCreatedAt returns a transaction that runs then if key has the given create revision (0 means
+// that it is absent), and otherwise if not.
 func ifCreatedAt(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *kv.Revised {
 	is := kv.Compare{Keys: kv.Keys{Key: key}, Target: kv.CompareCreateRevision, Result: kv.CompareEqual, Number: int64(created)}
 	return &kv.Revised{Transaction: &kv.Transaction{Compares: []kv.Compare{is}, Then: then, Else: otherwise}}
 }
 
-// create puts a key under a lease if it is absent. Else it gives what is there, which may come from an earlier copy of the same request.
+// create creates a key bound to a lease if it is absent, and returns its create revision. An
+// existing key with the same lease counts as created by an earlier attempt. Any other existing key
+// is returned as found.
 func (s *shared) create(ctx context.Context, key string, value []byte, lease LeaseID) (created kv.Revision, found *kv.KeyValue, err *kv.Error) {
 	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(key))
@@ -114,7 +120,7 @@ func (s *shared) create(ctx context.Context, key string, value []byte, lease Lea
 	return 0, row, nil
 }
 
-// remove deletes a key if it is still the one that was created at a revision.
+// remove deletes a key if it still has the given create revision.
 func (s *shared) remove(ctx context.Context, key string, created kv.Revision) *kv.Error {
 	_, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(key))
@@ -123,14 +129,17 @@ func (s *shared) remove(ctx context.Context, key string, created kv.Revision) *k
 	return err
 }
 
-// The newest revisions are kept for those who follow changes. Who finds them gone reads anew.
+// The most recent revisions are retained for watchers. A watcher whose revision has been compacted
+// rereads the current state.
 const (
 	revisionsKept = 10_000
-	// compactEvery is a prime: whatever clients do in turns, some revision that it divides is that of a new key.
+	// compactEvery is prime so that, whatever cycle of operations clients repeat, some multiple of
+	// it is the revision of a newly created key.
 	compactEvery = 997
 )
 
-// compact lets old revisions go, now and then: whoever has made one that is a multiple of compactEvery does it for all.
+// compact periodically compacts the lease keyspace in the background. The client that creates a key
+// at a multiple of compactEvery does it on behalf of all clients.
 func (s *shared) compact(made kv.Revision) {
 	if made%compactEvery != 0 || made <= revisionsKept {
 		return
@@ -140,7 +149,7 @@ func (s *shared) compact(made kv.Revision) {
 		defer cancel()
 		ks, err := s.leaseKeyspace(ctx)
 		if err != nil {
-			return // after this error or a later one, the next compaction does more
+			return // errors are ignored; the next compaction catches up
 		}
 		a, err := kv.StateWithGaps(func(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) { return s.reviseOnce(ctx, 0, ks, q) })
 		if err != nil || a.State == nil {

@@ -9,13 +9,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Reader is what code that only reads should accept: a Tx and a Snapshot are both one.
+// Reader is the interface for code that only reads. Both Tx and Snapshot implement it.
 type Reader interface {
-	// Get reads one key. An absent one is ErrNotFound.
+	// Get reads one key. It returns ErrNotFound if the key does not exist.
 	Get(ctx context.Context, key []byte) (Pair, error)
-	// GetMany reads keys: a Pair for each, in their order. That of an absent key has Version 0.
+	// GetMany returns a Pair for each key, in the order of keys. The Pair of a missing key has
+	// Version 0.
 	GetMany(ctx context.Context, keys ...[]byte) ([]Pair, error)
-	// Scan goes over a range in key order. An error is the last element.
+	// Scan iterates over a range in key order. An error is yielded as the last element.
 	Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error]
 }
 
@@ -24,24 +25,24 @@ var (
 	_ Reader = (*Snapshot)(nil)
 )
 
-// Snapshot reads the whole cluster at one timestamp. It takes no locks, and nothing that others
-// write can make it fail, as long as the timestamp is not older than the versions that are kept.
-// Any number of goroutines may use it.
+// Snapshot is a read-only view of the whole cluster at one timestamp. It takes no locks, and
+// concurrent writes never make it fail as long as the versions at its timestamp are retained. It is
+// safe for concurrent use.
 type Snapshot struct {
 	*snapshotState
 	keyspace string
 }
 
-// frozen is what the views of one snapshot in all keyspaces share.
+// snapshotState is shared by the handles of one snapshot in all keyspaces.
 type snapshotState struct {
 	hooks  *Hooks
 	view   *view
-	drawIn context.Context // for a timestamp that is asked for before the first read
+	drawIn context.Context // used when Timestamp has to send a request
 	closed atomic.Bool
 }
 
-// View runs fn with a snapshot, which is closed when fn returns; its error is returned as it is.
-// The first read fixes the state: later reads see no commit that began after it had returned.
+// View runs fn with a snapshot, closes the snapshot, and returns fn's error unchanged. The first
+// read fixes the state: later reads see no commit that began after the first read returned.
 func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption) (failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "view", Keyspace: c.keyspace}, nil)
 	defer call.end(&failure)
@@ -53,7 +54,7 @@ func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snaps
 	return fn(ctx, s)
 }
 
-// ViewValue is View for a function that also returns a value.
+// ViewValue is like View, for a function that also returns a value.
 func ViewValue[T any](ctx context.Context, c *Client, fn func(ctx context.Context, s *Snapshot) (T, error), opts ...SnapshotOption) (T, error) {
 	var value, zero T
 	err := c.View(ctx, func(ctx context.Context, s *Snapshot) (err error) {
@@ -66,8 +67,8 @@ func ViewValue[T any](ctx context.Context, c *Client, fn func(ctx context.Contex
 	return value, nil
 }
 
-// Snapshot makes a snapshot that the caller closes. Its timestamp is drawn at once. Until it is closed
-// the cluster keeps the old versions that it reads, for a day at most.
+// Snapshot opens a snapshot and fixes its timestamp immediately. The caller must close it. Until
+// then, the cluster retains the old versions that it needs, for at most a day.
 func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapshot, error) {
 	s, err := c.snapshot(ctx, opts)
 	if err != nil {
@@ -94,14 +95,18 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 	return &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 
-// In is the same snapshot looking at another keyspace.
+// In returns a handle to the same snapshot for another keyspace.
 func (s *Snapshot) In(keyspace string) *Snapshot {
 	return &Snapshot{snapshotState: s.snapshotState, keyspace: keyspace}
 }
 
-// Timestamp is the one that is read. In View there is none until it is needed: if a read has not drawn it, this call
-// does. It is 0 if that fails, and then the next read says why. After the end of View it is one at which all that was
-// read was so; other keys may lack there what had been committed before. One that was asked for in View has it all.
+// Timestamp returns the snapshot's read timestamp. A snapshot in View has none until one is needed,
+// so Timestamp may send a request to obtain it. If that fails, it returns 0, and the next read
+// reports the error.
+//
+// After View has returned, the result is a timestamp at which all the keys that were read had the
+// values seen. Other keys may lack earlier commits at that timestamp. To get a timestamp that
+// includes all earlier commits, call Timestamp inside View.
 func (s *Snapshot) Timestamp() Timestamp {
 	if s.closed.Load() {
 		return s.view.start()
@@ -112,8 +117,9 @@ func (s *Snapshot) Timestamp() Timestamp {
 	return s.view.timestamp()
 }
 
-// Close ends the snapshot; further reads are ErrTxDone. It never fails. One that is not closed
-// keeps what it reads from being collected, until the garbage collector of Go finds it.
+// Close releases the snapshot, after which reads return ErrTxDone. It never fails. A snapshot that
+// is not closed keeps the cluster from deleting old versions until Go's garbage collector reclaims
+// it.
 func (s *Snapshot) Close() error {
 	s.end()
 	return nil
@@ -124,7 +130,7 @@ func (f *snapshotState) end() {
 	f.view.close()
 }
 
-// Get reads one key. An absent one is ErrNotFound.
+// Get reads one key. It returns ErrNotFound if the key does not exist.
 func (s *Snapshot) Get(ctx context.Context, key []byte) (_ Pair, failure error) {
 	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: s.keyspace}, key)
 	defer call.end(&failure)
@@ -138,8 +144,8 @@ func (s *Snapshot) Get(ctx context.Context, key []byte) (_ Pair, failure error) 
 	return pairs[0], nil
 }
 
-// GetMany reads keys: a Pair for each key, in the order of the keys. That of an absent key has
-// Version 0.
+// GetMany returns a Pair for each key, in the order of keys. The Pair of a missing key has Version
+// 0.
 func (s *Snapshot) GetMany(ctx context.Context, keys ...[]byte) (_ []Pair, failure error) {
 	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: s.keyspace, Size: len(keys)}, nil)
 	defer call.end(&failure)
@@ -173,8 +179,8 @@ func (s *Snapshot) get(ctx context.Context, keys ...[]byte) ([]Pair, error) {
 	return pairs, nil
 }
 
-// Scan goes over a range in key order, over all partitions. An error is the last element; breaking
-// off ends the scan.
+// Scan iterates over a range in key order, across all partitions. An error is yielded as the last
+// element. Breaking out of the loop ends the scan.
 func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
 		var failure error

@@ -9,27 +9,29 @@ import (
 )
 
 // StaleError accompanies a result of Admin.Status, Nodes, Partitions or Placement that does not
-// come from the core's leader. The result is what the nodes last knew.
+// come from the core's leader. The result is the nodes' last known state.
 //
-// These calls return it as soon as the nodes show that the core has no majority. If the deadline of
-// the context is more than ten seconds away, they wait for a leader until shortly before it.
+// These calls return it as soon as the nodes show that the core has no majority. If the context's
+// deadline is more than ten seconds away, they instead wait for a leader until shortly before the
+// deadline.
 type StaleError struct {
-	Age   time.Duration // since the core's leader last confirmed the result; 0: not known
+	Age   time.Duration // time since the core's leader last confirmed the result; 0 if unknown
 	cause *kv.Error
 }
 
-// Error says what happened.
+// Error implements the error interface.
 func (e *StaleError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap gives an *Error that matches ErrUnavailable and context.DeadlineExceeded, like that of any
-// call that gives up waiting for a leader.
+// Unwrap returns an *Error that matches ErrUnavailable and context.DeadlineExceeded, like the error
+// of any call that gives up waiting for a leader.
 func (e *StaleError) Unwrap() error { return &Error{cause: e.cause} }
 
-// outageCheckEvery is how long the core's leader may be silent before the nodes are asked whether
-// it can have a majority, and then the pause between two such checks.
+// outageCheckEvery is how long to wait for the core's leader before checking with the nodes whether
+// the core can have a majority. It is also the interval between such checks.
 const outageCheckEvery = 250 * time.Millisecond
 
-// askCore asks the core's leader. If there is none, it returns what the nodes know instead.
+// askCore sends a request to the core's leader. If there is no leader, it returns an outage built
+// from the nodes' reports instead.
 func (a *Admin) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, *outage, error) {
 	left := kv.RequestTimeoutDefault
 	if end, ok := ctx.Deadline(); ok {
@@ -41,7 +43,7 @@ func (a *Admin) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespo
 	if left <= kv.RequestTimeoutDefault {
 		checking.Go(func() {
 			for a.client.router.Wait(soon, outageCheckEvery) {
-				// A survey that was cut short lacks nodes that would have answered.
+				// An interrupted survey may lack nodes that would have responded.
 				if x := a.survey(soon, &kv.NodeQuery{}, true); x != nil && soon.Err() == nil && x.certain() {
 					found = x
 					cancel()

@@ -12,14 +12,14 @@ import (
 // KeyspaceDefault is the keyspace that every cluster has from the start.
 const KeyspaceDefault = "default"
 
-// target is where to connect to.
+// target is a parsed connection string.
 type target struct {
 	seeds    []string
 	keyspace string
 	tls      *tls.Config
 }
 
-// parseTarget reads "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system".
+// parseTarget parses "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system".
 func parseTarget(s string) (target, *kv.Error) {
 	t := target{keyspace: KeyspaceDefault}
 	hosts, isURL := strings.CutPrefix(s, "kvd://")

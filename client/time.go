@@ -7,9 +7,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// AtTime reads the state at a time of day. The state contains every write that was acknowledged more
-// than a second before t. Where the cluster cannot guarantee that, the read fails with the error of
-// CheckTime; At(kv.MakeTimestamp(t.UnixMilli(), 0)) reads regardless.
+// AtTime reads the state at a wall-clock time. The state contains every write that was acknowledged
+// more than a second before t. If the cluster cannot guarantee that, the read fails with the error
+// of CheckTime. To read anyway, use At(kv.MakeTimestamp(t.UnixMilli(), 0)).
 func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() <= 0 {
 		return FixedBound{err: kv.Errorf(kv.Invalid, "%v is before all timestamps: Strong reads the newest state", t)}
@@ -17,10 +17,10 @@ func AtTime(t time.Time) FixedBound {
 	return FixedBound{at: kv.MakeTimestamp(t.UnixMilli(), 0), byTime: true}
 }
 
-// CheckTime returns nil if the timestamps from one time of day to another were within a second of
-// the cluster's wall clocks. For StaleBy and AtMostStale that is the period from the bound until
-// now. It asks the core's leader. The error has the kind kv.Unavailable while cluster time is not
-// verified, and kv.Invalid if it was not in that period.
+// CheckTime returns nil if the cluster's timestamps were within a second of its wall clocks
+// throughout the given period. For StaleBy and AtMostStale, check the period from the bound until
+// now. CheckTime queries the core's leader. The error has the kind kv.Unavailable while cluster
+// time is unverified, and kv.Invalid if it was unverified during the period.
 func (c *Client) CheckTime(ctx context.Context, from, to time.Time) error {
 	return typed(c.checkTime(ctx, kv.MakeTimestamp(max(from.UnixMilli(), 0), 0), kv.MakeTimestamp(max(to.UnixMilli(), 0), 0)))
 }
@@ -40,9 +40,10 @@ func (c *Client) checkTime(ctx context.Context, from, to Timestamp) *kv.Error {
 	return nil
 }
 
-// heardLate returns how much of its age a timestamp had when it arrived, beyond what the bound on
-// reads by time allows for. An idle node draws only once a second. The client's wall clock is the
-// only evidence, and is ignored if it suggests more than such a node explains.
+// extraAge estimates how old an observed timestamp already was when it arrived, beyond the
+// allowance for reads by time. An idle node obtains a new timestamp only once a second. The
+// client's wall clock is the only evidence, so it is ignored if it suggests a greater age than an
+// idle node explains.
 func extraAge(heard Timestamp, when time.Time) time.Duration {
 	const allowed, plausible = 250 * time.Millisecond, 2 * time.Second
 	if age := when.Sub(time.UnixMilli(heard.UnixMillis())); age > allowed && age <= plausible {

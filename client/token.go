@@ -8,17 +8,17 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// WithToken makes the client the user for whom Admin.NewToken, or `kvcli user token`, has made a token. It counts instead of a
-// certificate. user may be empty; if it is not, it must be the token's. A token is never sent over a plain connection, so Open
-// fails without WithCerts or WithTLS.
+// WithToken authenticates the client with a token from Admin.NewToken or `kvcli user token`. The
+// token takes precedence over a client certificate. user must be empty or the token's user. A token
+// is never sent over a plaintext connection, so Open fails without WithCerts or WithTLS.
 func WithToken(user, token string) Option {
 	return func(s *settings) { s.token = &userToken{user, token} }
 }
 
-// userToken is the credentials.PerRPCCredentials of a client with a token.
+// userToken implements credentials.PerRPCCredentials for a client with a token.
 type userToken struct{ user, token string }
 
-// configure has a router show the token, if there is one.
+// configure makes a router present the token. t may be nil.
 func (t *userToken) configure(c *router.Config) *kv.Error {
 	if t == nil {
 		return nil
@@ -30,10 +30,10 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 	return wire.CheckToken(t.user, t.token)
 }
 
-// GetRequestMetadata is the header of each call.
+// GetRequestMetadata returns the authorization header for each call.
 func (t *userToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{wire.TokenHeader: wire.Authorization(t.user, t.token)}, nil
 }
 
-// RequireTransportSecurity has gRPC keep the token from plain connections, too.
+// RequireTransportSecurity keeps gRPC from sending the token over a plaintext connection.
 func (*userToken) RequireTransportSecurity() bool { return true }

@@ -11,7 +11,7 @@ import (
 
 func ExampleWithToken() {
 	ctx := context.Background()
-	// The folder needs only ca.crt.
+	// The directory needs only ca.crt.
 	c, err := client.Open(ctx, "kvd://127.0.0.1:7411/shop", client.WithCerts("/etc/shop/kvd"), client.WithToken("app", os.Getenv("KVD_TOKEN")))
 	if err != nil {
 		log.Fatal(err)

@@ -2,6 +2,6 @@ package client
 
 import "github.com/kvd-db/kvd/client/router"
 
-// Router is the layer below the client, for kvd's own tools, which work with full keys and whole pages. It may change with any
-// release, and it ends with the client.
+// Router returns the client's routing layer. It is meant for kvd's own tools, which work with full
+// keys and whole pages. Its API may change in any release, and it is closed with the client.
 func (a *Admin) Router() *router.Router { return a.client.router }

@@ -7,19 +7,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// turn is a key under a lease, below the prefix of something that only one can have: whose key was created first has it. The others
-// wait for the key before theirs, so that the end of one wakes one.
+// turn is a position in the queue for a lock or leadership. It is a key under the queue's prefix,
+// bound to a lease. The oldest key owns the lock. Each waiter watches only its predecessor, so a
+// release wakes a single waiter.
 type turn struct {
 	shared *shared
 	prefix string
 	key    string
 	lease  *Lease
-	// created is the revision of the key: the fencing token, since whoever comes later has a larger one.
+	// created is the key's create revision. It serves as the fencing token, because every later
+	// owner has a larger one.
 	created kv.Revision
-	held    context.Context // that of the Lock or Leadership
+	held    context.Context // context of the Lock or Leadership
 }
 
-// takeTurn waits for the turn of a new key below a prefix, until ctx or the lease ends. name is the key's last part, and not used again.
+// takeTurn creates the key prefix+name and waits until it is first in the queue, or until ctx or
+// the lease ends. name must never be reused.
 func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) (*turn, error) {
 	if !l.shared.leases.addWaiter() {
 		return nil, ErrClosed
@@ -40,22 +43,22 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 	if err == nil {
 		return t, nil
 	}
-	t.release() // the lease may go on, also if the client is closed
+	t.release() // the lease may outlive this call, and even the client
 	if l.ctx.Err() != nil {
 		return nil, lost(l)
 	}
 	return nil, typed(err)
 }
 
-// lost is the error of what needs a lease that has ended.
+// lost returns the error for an operation whose lease has ended.
 func lost(l *Lease) error {
 	if cause := context.Cause(l.ctx); cause != context.Canceled {
 		return cause
 	}
-	return typed(noLease(l.id)) // it was revoked here
+	return typed(noLease(l.id)) // this client revoked it
 }
 
-// wait is done once no older key is left.
+// wait blocks until no older key is left in the queue.
 func (t *turn) wait(ctx context.Context) *kv.Error {
 	for {
 		space, a, err := t.predecessor(ctx)
@@ -68,7 +71,8 @@ func (t *turn) wait(ctx context.Context) *kv.Error {
 	}
 }
 
-// predecessor reads the next older key, if there is one, into the answer's only result.
+// predecessor reads the next older key in the queue, if any, into the response's only result. It
+// fails if t's own key no longer exists.
 func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.RevisedAnswer, err *kv.Error) {
 	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		space = ks
@@ -87,7 +91,8 @@ func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.Revise
 	return space, a, err
 }
 
-// waitFor returns once a key was deleted after a revision.
+// waitFor blocks until key is deleted after the given revision, or until its changes are no longer
+// available.
 func (t *turn) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after kv.Revision) *kv.Error {
 	for {
 		a, ok, err := t.shared.changes(ctx, space, kv.Keys{Key: key}, after)
@@ -103,12 +108,13 @@ func (t *turn) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after
 	}
 }
 
-// release lets the next one have it, without waiting for that. Until it is done, or the lease ends, others wait.
+// release deletes the key in the background. Other waiters stay blocked until that succeeds or the
+// lease ends.
 func (t *turn) release() {
-	t.shared.leases.releaseAsync(t.lease.TTL(), func(ctx context.Context) { _ = t.giveUp(ctx) }) // what fails here ends with the lease
+	t.shared.leases.releaseAsync(t.lease.TTL(), func(ctx context.Context) { _ = t.giveUp(ctx) }) // on failure, the key expires with the lease
 }
 
-// giveUp deletes the key, whether it was made or not: nobody else has one of that name.
+// giveUp deletes the key. It is safe even if the key was never created, because its name is unique.
 func (t *turn) giveUp(ctx context.Context) *kv.Error {
 	_, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		gone := &kv.RevisionDelete{Keys: kv.Keys{Key: ks.FullKey([]byte(t.key))}}
@@ -117,5 +123,5 @@ func (t *turn) giveUp(ctx context.Context) *kv.Error {
 	return err
 }
 
-// leaseName is a lease as part of a key.
+// leaseName formats a lease ID for use in a key.
 func leaseName(id LeaseID) string { return fmt.Sprintf("%016x", uint64(id)) }

@@ -8,23 +8,25 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Buffered is the Version of a pair that the transaction which reads it has written itself.
+// Buffered is the Version of a pair that the reading transaction has itself written but not yet
+// committed.
 const Buffered = ^Timestamp(0)
 
-// Tx is one attempt of a transaction that reads and writes, over any keys of any keyspaces. All
-// its reads see one state, in which all is done that had ended before the attempt began, and over it what the transaction
-// has written itself. Writes are kept in the client until the commit, which happens only if
-// nothing that was read has changed since. The first read fixes the state: later reads see no
-// commit that began after it had returned.
+// Tx is one attempt of a read-write transaction, which may span any keys and keyspaces. Its reads
+// see one consistent state, combined with the transaction's own writes. That state includes every
+// commit that finished before the attempt began, and no commit that began after the first read
+// returned. Writes are buffered in the client until the commit, which succeeds only if nothing that
+// was read has changed.
 //
-// The function given to Client.Update gets one; Client.Begin makes one for callers that end it
-// themselves. It may be used by several goroutines, all of which must be done before its end.
+// Client.Update passes a Tx to its function, and Client.Begin returns one that the caller must
+// commit or roll back. A Tx may be used by several goroutines, which must all finish before the
+// transaction ends.
 type Tx struct {
 	*attempt
 	space *space
 }
 
-// attempt is what the views of one transaction in all keyspaces share.
+// attempt is the state shared by the Tx handles of one attempt in all keyspaces.
 type attempt struct {
 	client *Client
 	view   *view
@@ -33,27 +35,28 @@ type attempt struct {
 
 	mu     sync.Mutex
 	id     TxID
-	number int // from 1
+	number int // starting at 1
 	done   bool
 	spaces map[string]*space
 	anchor *anchor
-	// invalid is what Commit will say of a write that cannot be; the first one counts.
+	// invalid is the error of the first invalid write, which Commit returns.
 	invalid *kv.Error
-	// overtaken is why a read failed that only another attempt can do.
+	// overtaken is the error of a read that can succeed only in a new attempt.
 	overtaken *kv.Error
 	onCommit  []func(Commit)
 	expiring  expiring
-	owners    []*turn // of Tx.FenceOwner
+	owners    []*turn // registered by Tx.FenceOwner
 }
 
-// space is what a transaction has done in one keyspace.
+// space holds a transaction's reads and writes in one keyspace.
 type space struct {
 	name   string
 	writes overlay
 	reads  readSet
 }
 
-// anchor is the written key that carries the outcome: the first one, until the plan of the commit chooses another.
+// anchor is the written key whose partition decides the outcome. It is the first key written,
+// unless chooseAnchor picks another.
 type anchor struct {
 	space *space
 	key   []byte
@@ -67,7 +70,8 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	return &Tx{attempt: a, space: a.in(c.keyspace)}
 }
 
-// in is the part of a keyspace. It runs under mu, or before anybody else knows the attempt.
+// in returns the attempt's state for a keyspace, creating it if needed. a.mu must be held unless
+// the attempt is not shared.
 func (a *attempt) in(keyspace string) *space {
 	s := a.spaces[keyspace]
 	if s == nil {
@@ -77,36 +81,37 @@ func (a *attempt) in(keyspace string) *space {
 	return s
 }
 
-// In is the same transaction looking at another keyspace.
+// In returns a handle to the same transaction for another keyspace.
 func (t *Tx) In(keyspace string) *Tx {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return &Tx{attempt: t.attempt, space: t.in(keyspace)}
 }
 
-// ID names the attempt, for Client.Outcome and for logs. The commit may be sent under another one
-// in the end, after this one turned out to be dead: then the ID of Commit, or of its error, holds.
+// ID returns the attempt's transaction ID, for Client.Outcome and for logs. If this ID can no
+// longer commit, for example after a leader change, the commit is resent with a new ID. The ID in
+// the Commit or its error is authoritative.
 func (t *Tx) ID() TxID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.id
 }
 
-// Attempt counts how many times the function of Update has been called for the transaction, from 1.
+// Attempt returns the number of this attempt, starting at 1.
 func (t *Tx) Attempt() int { return t.number }
 
-// OnCommit has fn called once the transaction has committed, and only then; for what must not
-// happen more than once, such as sending a message. Functions run in the order of these calls,
-// before Update or Commit returns.
+// OnCommit registers fn to be called only if the transaction commits. Use it for side effects that
+// must not happen more than once, such as sending a message. The functions run in the order of
+// registration, before Update or Commit returns.
 func (t *Tx) OnCommit(fn func(Commit)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.onCommit = append(t.onCommit, fn)
 }
 
-// Put sets a key. Like all writes it is kept in the client until the commit, so it cannot fail; a
-// key or value that no node would take is the error of the commit. After the end of the transaction, it and the
-// other writes do nothing. Key and value are copied.
+// Put sets a key. It copies key and value. Like all writes, it is buffered until the commit and
+// returns no error: an invalid key or value makes the commit fail instead. Writes after the end of
+// the transaction are ignored.
 func (t *Tx) Put(key, value []byte, opts ...WriteOption) {
 	var s writeSettings
 	for _, o := range opts {
@@ -130,22 +135,23 @@ func (t *Tx) put(key, value []byte, s writeSettings) {
 	})
 }
 
-// Delete removes a key. It is no error if there is none.
+// Delete deletes a key. It is not an error if the key does not exist.
 func (t *Tx) Delete(key []byte) {
 	key = slices.Clone(key)
 	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.put(key, nil, kv.WriteDelete, kv.Expect{}, lifetime{}) })
 }
 
-// Add adds to a key that holds a decimal integer; an absent key counts as 0. It does not read the
-// key: transactions that only add to a key do not conflict. To read the sum in the transaction is
-// a read like any other.
+// Add adds delta to a key that holds a decimal integer. A missing key counts as 0. Add does not
+// read the key, so transactions that only add to a key do not conflict. Reading the sum within the
+// transaction counts as an ordinary read, and can conflict.
 func (t *Tx) Add(key []byte, delta int64) {
 	key = slices.Clone(key)
 	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.add(key, delta) })
 }
 
-// DeleteRange removes all keys of a range. The commit finds out which there are, at the
-// transaction's timestamp: that is a read of the range. More than kv.CommitKeysMax are a LimitError.
+// DeleteRange deletes all keys in a range. The commit scans the range at the transaction's
+// timestamp to find the keys, which counts as a read of the range. It fails with a LimitError if
+// there are more than kv.CommitKeysMax.
 func (t *Tx) DeleteRange(r Range) {
 	if r.empty() {
 		return
@@ -182,8 +188,8 @@ func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 	}
 }
 
-// tooMuch refuses further writes once there are more than a commit can have: it will fail, and
-// shall not take all memory before that. It runs under mu.
+// checkWriteLimits rejects further writes once the buffer exceeds the limits of a commit, so that a
+// transaction that is bound to fail cannot exhaust memory. a.mu must be held.
 func (a *attempt) checkWriteLimits() *kv.Error {
 	keys, size := 0, 0
 	for _, s := range a.spaces {
@@ -198,15 +204,15 @@ func (a *attempt) checkWriteLimits() *kv.Error {
 	return nil
 }
 
-// known is what a read of a key need not ask for: what was written, and what was read before. ok
-// is false if the store must be asked.
+// known is the local knowledge about a key, from buffered writes and cached reads. ok is false if
+// the key must be fetched from the store.
 type known struct {
-	write *buffered // nil: none
+	write *buffered // nil if the key was not written
 	base  seen
 	ok    bool
 }
 
-// look is what is known of a key. It runs under mu.
+// lookup returns the local knowledge about a key. t.mu must be held.
 func (t *Tx) lookup(key []byte) (k known) {
 	b, written := t.space.writes.find(key)
 	switch {
@@ -221,7 +227,7 @@ func (t *Tx) lookup(key []byte) (k known) {
 	return k
 }
 
-// pair is what the transaction sees; Version is 0 if the key is absent.
+// pair returns the key as the transaction sees it. Version is 0 if the key does not exist.
 func (k *known) pair(key []byte) (Pair, *kv.Error) {
 	if k.write == nil {
 		if !k.base.found {
@@ -236,7 +242,7 @@ func (k *known) pair(key []byte) (Pair, *kv.Error) {
 	return pairOf(key, value, Buffered), nil
 }
 
-// Get reads one key. An absent one is ErrNotFound.
+// Get reads one key. It returns ErrNotFound if the key does not exist.
 func (t *Tx) Get(ctx context.Context, key []byte) (Pair, error) {
 	return t.getOne(ctx, key, kv.Age{})
 }
@@ -254,17 +260,19 @@ func (t *Tx) getOne(ctx context.Context, key []byte, claim kv.Age) (_ Pair, fail
 	return pairs[0], nil
 }
 
-// GetForUpdate is Get for a key that will be written: it claims the key. Those that claim a key get it one
-// after the other, and nobody else's write of it commits until this transaction's does, or a moment (0.1 to 0.2 s) has
-// passed. It is no lock: that nobody has changed the key since is validated at the commit, as for every key
-// that was read. Update claims by itself what it wrote when it was overtaken, so this is for keys of
-// which it is known that many transactions write them.
+// GetForUpdate is like Get, and also claims the key for a following write. Transactions that claim
+// the same key proceed one at a time, and other writes to the key wait until this transaction
+// commits or the claim expires after 0.1 to 0.2 seconds.
+//
+// A claim is not a lock: the commit still validates that the key is unchanged, as for every read.
+// After a conflict, Update claims the written keys automatically, so GetForUpdate is useful only
+// for keys that are known to be heavily contended.
 func (t *Tx) GetForUpdate(ctx context.Context, key []byte) (Pair, error) {
 	return t.getOne(ctx, key, t.run.age)
 }
 
-// GetMany reads keys: a Pair for each key, in the order of the keys. That of an absent key has
-// Version 0.
+// GetMany returns a Pair for each key, in the order of keys. The Pair of a missing key has Version
+// 0.
 func (t *Tx) GetMany(ctx context.Context, keys ...[]byte) (_ []Pair, failure error) {
 	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: t.space.name, Size: len(keys), Within: t.within}, nil)
 	defer call.end(&failure)
@@ -313,7 +321,7 @@ func (t *Tx) get(ctx context.Context, claim kv.Age, keys ...[]byte) ([]Pair, err
 	return pairs, nil
 }
 
-// fetch reads keys from the store and remembers that they were read.
+// fetch reads keys from the store and adds them to the read set.
 func (t *Tx) fetch(ctx context.Context, keys [][]byte, claim kv.Age) ([]seen, *kv.Error) {
 	ks, err := t.view.keyspace(ctx, t.space.name)
 	if err != nil {
@@ -331,8 +339,8 @@ func (t *Tx) fetch(ctx context.Context, keys [][]byte, claim kv.Age) ([]seen, *k
 	return found, nil
 }
 
-// failed is the error of a read as its caller sees it. What only another attempt can do is
-// remembered: the function given to Update may ignore the error, but shall not get away with it.
+// failed converts the error of a read for the caller. It records an error that requires a new
+// attempt, so that the attempt cannot commit even if the transaction's function ignores the error.
 func (t *Tx) failed(err *kv.Error) error {
 	if err.Kind == kv.TooOld {
 		t.mu.Lock()

@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// balance is the number that a key holds; 0 if it is absent.
+// balance returns the number stored at a key, or 0 if the key does not exist.
 func balance(ctx context.Context, r client.Reader, key string) (int, error) {
 	p, err := r.Get(ctx, []byte(key))
 	if errors.Is(err, client.ErrNotFound) {
@@ -71,7 +71,7 @@ func ExampleTx() {
 		tx.Put([]byte("user/1"), []byte("ann"))
 		tx.In("index").Put([]byte("ann"), []byte("user/1"))
 		tx.OnCommit(func(client.Commit) { fmt.Println("ann is welcome") })
-		for p, err := range tx.Scan(ctx, client.Prefix([]byte("user/"))) { // sees what it has written
+		for p, err := range tx.Scan(ctx, client.Prefix([]byte("user/"))) { // sees the transaction's own writes
 			if err != nil {
 				return err
 			}
@@ -94,7 +94,7 @@ func ExampleClient_Begin() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer tx.Rollback(ctx) // without effect after Commit
+	defer tx.Rollback(ctx) // no effect after Commit
 	if _, err := tx.GetForUpdate(ctx, []byte("k")); !errors.Is(err, client.ErrNotFound) {
 		log.Fatal(err)
 	}
@@ -150,7 +150,7 @@ func ExampleClient_View() {
 		}
 	}
 	sum, err := client.ViewValue(ctx, c, func(ctx context.Context, s *client.Snapshot) (sum int, err error) {
-		for _, k := range []string{"a", "b"} { // one state, however many reads
+		for _, k := range []string{"a", "b"} { // all reads see the same state
 			n, err := balance(ctx, s, k)
 			if err != nil {
 				return 0, err

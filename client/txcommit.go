@@ -10,9 +10,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Commit ends a transaction of Client.Begin. If something that it read has changed since, nothing
-// is done and the error is a *ConflictError: begin again. Without writes there is nothing to
-// send. In the function of Client.Update it is an error: that one commits when the function returns.
+// Commit commits a transaction from Client.Begin. If anything that the transaction read has
+// changed, nothing is written and the error is a *ConflictError, after which the caller can start
+// over. A transaction without writes sends no commit. Calling Commit inside Client.Update is an
+// error, because Update commits when its function returns.
 func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	if t.run.managed {
 		return Commit{}, typed(kv.Errorf(kv.Invalid, "Update commits when its function returns nil: only a transaction of Begin is committed by Commit"))
@@ -28,8 +29,9 @@ func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	return t.run.end(ctx, t.attempt, done, failure)
 }
 
-// Rollback ends a transaction of Client.Begin without any effect; after the end it is ErrTxDone, so
-// that it may be deferred. In the function of Client.Update it is an error: return one instead.
+// Rollback discards a transaction from Client.Begin. It returns ErrTxDone if the transaction has
+// already ended, so it is safe to defer. Calling Rollback inside Client.Update is an error; return
+// an error from the function instead.
 func (t *Tx) Rollback(ctx context.Context) error {
 	if t.run.managed {
 		return typed(kv.Errorf(kv.Invalid, "return an error from the function of Update to roll back"))
@@ -38,11 +40,11 @@ func (t *Tx) Rollback(ctx context.Context) error {
 		return ErrTxDone
 	}
 	t.view.close()
-	_, _ = t.run.end(ctx, t.attempt, Commit{ID: t.ID()}, errRolledBack) // for the hooks alone
+	_, _ = t.run.end(ctx, t.attempt, Commit{ID: t.ID()}, errRolledBack) // only to notify the hooks
 	return nil
 }
 
-// close ends the attempt for its users; false if that was done before.
+// close marks the attempt as finished. It returns false if it already was.
 func (a *attempt) close() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -51,7 +53,8 @@ func (a *attempt) close() bool {
 	return !was
 }
 
-// commit sends what the attempt has written, if anything. The attempt is closed: nobody else uses it.
+// commit sends the attempt's writes, if any. The attempt must be closed, so that no other goroutine
+// uses it.
 func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	done := Commit{ID: a.id}
 	switch {
@@ -63,7 +66,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	if err := a.expand(ctx); err != nil {
 		return done, err
 	}
-	if a.anchor == nil { // all that it read was one state: that of its timestamp
+	if a.anchor == nil { // no writes, and the reads already form a consistent state
 		done.Timestamp, done.Stats.ReadKeys = a.view.start(), a.readKeys()
 		return done, a.checkOwners(ctx)
 	}
@@ -86,7 +89,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	return done, err
 }
 
-// readKeys is how many keys were read by name.
+// readKeys returns the number of keys read by point reads.
 func (a *attempt) readKeys() (n int) {
 	for _, s := range a.spaces {
 		n += len(s.reads.keys)
@@ -94,8 +97,9 @@ func (a *attempt) readKeys() (n int) {
 	return n
 }
 
-// plan is the whole commit, before it is parted: the anchor is the first write. It is made once for an attempt, so that
-// all names under which the session sends the commit have the same anchor key.
+// plan builds the whole commit, not yet divided by partition, with the anchor as its first write.
+// It runs once per attempt, so the anchor key stays the same even if the session resends the commit
+// with a new ID.
 func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 	c := &kv.Commit{Age: a.run.age, Writes: make([]kv.Write, 1)}
 	for _, s := range a.sorted() {
@@ -133,8 +137,8 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 	return c, checkSize(c)
 }
 
-// chooseAnchor makes that write the anchor for which the timestamp is drawn with the fewest messages; any will do
-// (rule H1).
+// chooseAnchor moves to the front the write whose partition can obtain a timestamp with the fewest
+// messages. Any written key is a valid anchor (rule H1).
 func (a *attempt) chooseAnchor(c *kv.Commit) {
 	i := a.client.router.Anchor(c.Writes)
 	if i == 0 {
@@ -153,7 +157,7 @@ func tooManyKeys(n int) *kv.Error {
 	return kv.LimitError("keys and ranges of one commit", kv.CommitKeysMax, int64(n), "read and write less in one transaction")
 }
 
-// checkSize refuses a commit that no node would take.
+// checkSize rejects a commit that exceeds the nodes' limits.
 func checkSize(c *kv.Commit) *kv.Error {
 	if n := len(c.Reads) + len(c.Spans) + len(c.Writes); n > kv.CommitKeysMax {
 		return tooManyKeys(n)
@@ -175,9 +179,10 @@ func tooManyBytes(n int) *kv.Error {
 	return kv.LimitError("bytes of one commit", kv.CommitBytesMax, int64(n), "read and write less in one transaction")
 }
 
-// send brings a commit to its end. If its answer was lost, the outcome is asked for, which makes it final.
+// send runs a commit to completion. If the response is lost, it queries the outcome, which makes it
+// final.
 func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commit, *kv.Error) {
-	a.view.takeClaimed() // the commit ends them
+	a.view.takeClaimed() // the commit releases the claims
 	call := a.client.router.NewCall()
 	defer call.Release()
 	call.Meter = a.run.meter
@@ -205,7 +210,7 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 	return done, err
 }
 
-// settle finds out what became of a commit whose answer was lost.
+// settle determines the outcome of a commit whose response was lost.
 func (a *attempt) settle(ctx context.Context, lost *kv.Error, of commitRef) (Timestamp, *kv.Error) {
 	if ctx.Err() == nil {
 		switch outcome, at, _ := a.client.ask(ctx, of); outcome {
@@ -220,7 +225,7 @@ func (a *attempt) settle(ctx context.Context, lost *kv.Error, of commitRef) (Tim
 	return 0, lost
 }
 
-// shown is the error of a commit as this package shows it; nil stays nil.
+// commitError converts the error of a commit to this package's error types. It returns nil for nil.
 func (a *attempt) commitError(err *kv.Error) error {
 	if err == nil {
 		return nil
@@ -243,7 +248,7 @@ func (a *attempt) commitError(err *kv.Error) error {
 	return typed(err)
 }
 
-// userError is an error about a full key as one about the user's.
+// userError replaces the full key in an error with the user key.
 func (a *attempt) userError(err *kv.Error) *kv.Error {
 	for _, ks := range a.view.known() {
 		if ks.ID == err.Key.Keyspace() {

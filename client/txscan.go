@@ -9,10 +9,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Scan goes over a range in key order, over all partitions. It sees the transaction's own writes as
-// they were when it began; the loop's body may write. An error is the last element. Only what was
-// really gone over counts as read: with a limit, or a loop that is broken off, the range up to
-// the last pair.
+// Scan iterates over a range in key order, across all partitions. It sees the transaction's own
+// writes as of the start of the scan, so the loop body may write. An error is yielded as the last
+// element. Only the part of the range that was actually iterated counts as read: with a limit or an
+// early break, that part ends at the last pair returned.
 func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
 		var failure error
@@ -45,21 +45,21 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 	}
 }
 
-// merge is a scan under way: the store's rows with the transaction's writes over them.
+// merge is an open scan that overlays the transaction's writes on the stored rows.
 type merge struct {
 	t        *Tx
 	whole    Range
 	settings *scanSettings
 	ks       kv.Keyspace
 	store    *rows
-	writes   []*buffered // not gone over yet, in the scan's order
+	writes   []*buffered // remaining writes, in scan order
 	cleared  []Range
-	used     bool   // the store's next row has been gone over
-	last     []byte // newest key handed out; nil: none
-	finished bool   // all of the range was gone over
+	used     bool   // store.next has been consumed
+	last     []byte // last key returned, or nil
+	finished bool   // the whole range was iterated
 }
 
-// merge begins a scan.
+// merge starts a scan.
 func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error) {
 	m := &merge{t: t, whole: r, settings: s}
 	t.mu.Lock()
@@ -82,7 +82,7 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	if err != nil {
 		return nil, typed(err)
 	}
-	switch { // each write hides one row of the store at most
+	switch { // each write hides at most one stored row
 	case len(m.cleared) > 0:
 		q.Limit = 0
 	case q.Limit > 0:
@@ -94,7 +94,7 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	return m, nil
 }
 
-// close ends the scan and remembers what it went over.
+// close ends the scan and adds the iterated range to the read set.
 func (m *merge) close() {
 	m.store.close()
 	read := m.whole
@@ -112,7 +112,8 @@ func (m *merge) close() {
 	m.t.space.reads.noteSpan(read)
 }
 
-// next is the next pair; a nil key at the end. Key and value alias a message or a write.
+// next returns the next pair, or a nil key at the end. The key and value alias a message buffer or
+// a buffered write.
 func (m *merge) next() (key, value []byte, version Timestamp, err *kv.Error) {
 	for {
 		if m.used {
@@ -146,7 +147,8 @@ func (m *merge) next() (key, value []byte, version Timestamp, err *kv.Error) {
 	}
 }
 
-// over is what a write leaves to see, over the store's next row if that has its key.
+// over returns the value that results from a write. same tells whether the store's next row has the
+// same key.
 func (m *merge) over(w *buffered, same bool) (value []byte, there bool, err *kv.Error) {
 	if m.settings.keysOnly {
 		return nil, w.kind != kv.WriteDelete, nil
@@ -158,7 +160,8 @@ func (m *merge) over(w *buffered, same bool) (value []byte, there bool, err *kv.
 	return w.over(base, same)
 }
 
-// compare says which comes first: a row of the store (> 0), the next write (< 0), or both.
+// compare returns > 0 if the stored row comes next, < 0 if the next write does, and 0 if both have
+// the same key.
 func (m *merge) compare(row []byte) int {
 	switch {
 	case row == nil:
@@ -173,9 +176,8 @@ func (m *merge) compare(row []byte) int {
 	return c
 }
 
-// expand makes writes of what DeleteRange has emptied: each key that the store has there at the
-// transaction's timestamp is deleted, and the range counts as read. Nothing else uses the attempt
-// any more.
+// expand converts the ranges of DeleteRange into deletions of the keys that exist at the
+// transaction's timestamp, and adds the ranges to the read set. The attempt must be closed.
 func (a *attempt) expand(ctx context.Context) *kv.Error {
 	left := kv.CommitKeysMax
 	for _, s := range a.spaces {
@@ -194,7 +196,7 @@ func (a *attempt) expand(ctx context.Context) *kv.Error {
 	return nil
 }
 
-// deleteIn deletes the keys of a range, so many at most.
+// deleteIn buffers a deletion for each stored key in r. It fails if there are more than limit.
 func (a *attempt) deleteIn(ctx context.Context, s *space, r Range, limit int) (n int, err *kv.Error) {
 	ks, err := a.view.keyspace(ctx, s.name)
 	if err != nil {
@@ -222,7 +224,7 @@ func (a *attempt) deleteIn(ctx context.Context, s *space, r Range, limit int) (n
 	return n, err
 }
 
-// sorted is the keyspaces by name.
+// sorted returns the attempt's keyspaces, sorted by name.
 func (a *attempt) sorted() []*space {
 	all := make([]*space, 0, len(a.spaces))
 	for _, s := range a.spaces {

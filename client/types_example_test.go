@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// fragile is connect with a switch: from the call of lose on, no answer to a commit arrives until mend is called.
-// done is called when a commit happens.
+// fragile is like connect, with fault injection. After lose is called, all responses to commits are
+// dropped until mend is called. done is called when a commit is applied.
 func fragile() (c *client.Client, lose func(done func()), mend, stop func()) {
 	w, err := startWorld(3)
 	if err != nil {
@@ -26,7 +26,7 @@ func fragile() (c *client.Client, lose func(done func()), mend, stop func()) {
 		w.do(func() {
 			w.fault = func(_ *node, q *kv.Request) fault {
 				if q.Commit != nil {
-					done() // nobody sees the world before it is executed
+					done() // no other request runs before the commit is applied
 				}
 				if q.Commit != nil || q.Outcome != nil {
 					return silent
@@ -44,14 +44,14 @@ func ExampleAmbiguousError() {
 	defer stop()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	lose(cancel) // patience ends after the commit, and before its answer
+	lose(cancel) // cancel after the commit is applied, before its response arrives
 	_, err := c.Put(ctx, []byte("k"), []byte("v"))
 	var unknown *client.AmbiguousError
 	if !errors.As(err, &unknown) {
 		log.Fatal(err)
 	}
 	mend()
-	outcome, err := c.OutcomeOf(context.Background(), unknown.Token) // of any client, in any process
+	outcome, err := c.OutcomeOf(context.Background(), unknown.Token) // works on any client, in any process
 	fmt.Println(outcome, err)
 	// Output: committed <nil>
 }
@@ -81,7 +81,7 @@ func ExampleConflictError() {
 		if _, err := tx.GetMany(ctx, []byte("seat")); err != nil {
 			return err
 		}
-		if _, err := c.Put(ctx, []byte("seat"), []byte("another's")); err != nil { // by somebody else
+		if _, err := c.Put(ctx, []byte("seat"), []byte("another's")); err != nil { // a concurrent writer
 			return err
 		}
 		tx.Put([]byte("seat"), []byte("mine"))
@@ -185,7 +185,7 @@ func ExampleBatch() {
 	defer stop()
 	ctx := context.Background()
 	keys := []string{"a", "b", "c"}
-	err := c.Do(ctx, func(b *client.Batch) { // few messages, but no transaction
+	err := c.Do(ctx, func(b *client.Batch) { // few messages, but not atomic
 		for _, k := range keys {
 			b.Put([]byte(k), []byte("v"))
 		}

@@ -11,17 +11,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Why a transaction ended, for the hooks.
+// These errors tell the hooks why a transaction ended.
 const (
 	errRolledBack = sentinel("kv: transaction rolled back")
 	errPanicked   = sentinel("kv: the transaction's function panicked")
 )
 
-// Update runs fn in a transaction and commits it: all that fn writes happens, at one time, or
-// nothing. If what it read has changed in the meantime, fn is called again, with a new Tx, until
-// the commit succeeds, the context ends or WithMaxAttempts is reached: so fn should have no effect
-// but through the Tx (see OnCommit). An error of fn rolls back and is returned as it is; so does a panic go on.
-// If the context ends while the answer to the commit is lost, the error is an *AmbiguousError.
+// Update runs fn in a transaction and commits it atomically. If data that fn read has changed in
+// the meantime, Update calls fn again with a new Tx, until the commit succeeds, the context ends or
+// WithMaxAttempts is reached. fn should therefore have no side effects outside the Tx (see
+// Tx.OnCommit).
+//
+// If fn returns an error, the transaction is rolled back and the error is returned unchanged. A
+// panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
+// known, the error is an *AmbiguousError.
 func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption) (Commit, error) {
 	r, id := newRun(c, opts, true)
 	ctx = r.start(ctx, id)
@@ -42,8 +45,8 @@ func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx
 	}
 }
 
-// UpdateValue is Update for a function that also returns a value: that of the attempt that
-// committed.
+// UpdateValue is like Update, for a function that also returns a value. It returns the value from
+// the attempt that committed.
 func UpdateValue[T any](ctx context.Context, c *Client, fn func(ctx context.Context, tx *Tx) (T, error), opts ...TxOption) (T, Commit, error) {
 	var value, zero T
 	done, err := c.Update(ctx, func(ctx context.Context, tx *Tx) (err error) {
@@ -56,8 +59,8 @@ func UpdateValue[T any](ctx context.Context, c *Client, fn func(ctx context.Cont
 	return value, done, nil
 }
 
-// Begin starts a transaction whose end is the caller's business: exactly one of Commit and
-// Rollback. Nothing is retried. Update is the better choice wherever a function can be given.
+// Begin starts a transaction that the caller must end with Commit or Rollback. Conflicts are not
+// retried. Prefer Update wherever the transaction fits in a function.
 func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
 	switch {
 	case ctx.Err() != nil:
@@ -73,21 +76,21 @@ func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
 	return tx, nil
 }
 
-// run is one transaction through all its attempts.
+// run is the state of a transaction across all its attempts.
 type run struct {
 	client   *Client
 	settings txSettings
-	managed  bool            // by Update
-	hooked   context.Context // of Begin: what the hooks made of its context
+	managed  bool            // started by Update, not Begin
+	hooked   context.Context // for Begin: the context returned by the hooks
 	call     hookedCall
 	meter    *router.Meter
-	spans    []router.RPC // if there is a Trace
+	spans    []router.RPC // collected if there is a Trace
 	age      kv.Age
 	began    time.Time
 	attempts int
 	backoff  time.Duration
-	claims   []claimed // what the last attempt has written, for the next one
-	over     bool      // committed, or it may have been: no attempt may follow
+	claims   []claimed // keys written by the last attempt, for the next to claim
+	over     bool      // committed or possibly committed, so no attempt may follow
 }
 
 func newRun(c *Client, opts []TxOption, managed bool) (*run, TxID) {
@@ -104,10 +107,11 @@ func newRun(c *Client, opts []TxOption, managed bool) (*run, TxID) {
 	return r, c.router.NewID()
 }
 
-// priorityStep is by how much a priority makes a transaction older than it is.
+// priorityStep is the age that one priority level adds to a transaction.
 const priorityStep = time.Hour
 
-// newAge is a transaction's place among those that wait for each other: its birth, by the newest timestamp observed.
+// newAge returns the age that orders a transaction in lock conflicts: the newest observed
+// timestamp, shifted by the priority, followed by random bytes that break ties.
 func newAge(r *router.Router, p Priority, now time.Time) (age kv.Age) {
 	at, _ := r.Observed()
 	if at == 0 {
@@ -120,7 +124,7 @@ func newAge(r *router.Router, p Priority, now time.Time) (age kv.Age) {
 	return age
 }
 
-// start tells the hooks of the transaction.
+// start notifies the hooks that the transaction begins.
 func (r *run) start(ctx context.Context, id TxID) context.Context {
 	ctx, r.call = r.client.hooks.begin(ctx, CallInfo{Method: "transaction", Keyspace: r.client.keyspace}, nil)
 	if h := r.client.hooks.TxStart; h != nil {
@@ -129,18 +133,19 @@ func (r *run) start(ctx context.Context, id TxID) context.Context {
 	return ctx
 }
 
-// try is one attempt: fn and the commit. why is set if another one may succeed; err is its error then.
+// try runs one attempt: fn, followed by the commit. err is the attempt's error, and why is set if
+// another attempt may succeed.
 func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) error) (done Commit, why *kv.Error, err error) {
 	returned := false
 	defer tx.view.close()
 	defer func() {
 		if tx.close(); !returned {
-			_, _ = r.end(whole, tx.attempt, Commit{ID: tx.id}, errPanicked) // for the hooks alone
+			_, _ = r.end(whole, tx.attempt, Commit{ID: tx.id}, errPanicked) // only to notify the hooks
 		}
 	}()
 	ctx, call := r.client.hooks.begin(whole, CallInfo{Method: "attempt", Keyspace: r.client.keyspace, Attempt: r.attempts}, nil)
 	defer call.end(&err)
-	err = errPanicked // unless fn returns
+	err = errPanicked // overwritten unless fn panics
 	err = fn(ctx, tx)
 	returned = true
 	tx.close()
@@ -169,7 +174,8 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 	return done, why, err
 }
 
-// remade reports whether the attempt failed because a keyspace was dropped and made again.
+// keyspaceRecreated reports whether the attempt failed because a keyspace was dropped and created
+// again.
 func (a *attempt) keyspaceRecreated(ctx context.Context, err error) bool {
 	if kv.KindOf(err) != kv.NotFound {
 		return false
@@ -182,7 +188,8 @@ func (a *attempt) keyspaceRecreated(ctx context.Context, err error) bool {
 	return false
 }
 
-// pause waits before the next attempt; its error is why there will be none.
+// pause waits before the next attempt. It returns an error if the context has ended or the client
+// is closed.
 func (r *run) pause(ctx context.Context, tx *Tx, err error) error {
 	wait := r.jitter(err)
 	if h := r.client.hooks.TxRetry; h != nil {
@@ -202,8 +209,8 @@ func (r *run) pause(ctx context.Context, tx *Tx, err error) error {
 	return typed(kv.Errorf(kv.Closed, "the client is closed"))
 }
 
-// jitter is how long to wait before the next attempt. One that was overtaken once goes on at once: who overtook
-// it is gone, and what it claims it has to wait for.
+// jitter returns the delay before the next attempt. The first conflict is retried immediately,
+// because the winning transaction has finished and the retry queues for its claims anyway.
 func (r *run) jitter(err error) time.Duration {
 	overtaken := errors.Is(err, ErrConflict)
 	switch {
@@ -215,7 +222,8 @@ func (r *run) jitter(err error) time.Duration {
 	return r.client.router.Jitter(r.attempts - 1)
 }
 
-// end is the end of the transaction: its figures, its callbacks, its hooks.
+// end finishes the transaction. It fills in the statistics and runs the OnCommit functions and the
+// hooks.
 func (r *run) end(ctx context.Context, a *attempt, done Commit, err error) (Commit, error) {
 	defer r.call.end(&err)
 	a.releaseClaims(ctx)

@@ -6,61 +6,65 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Timestamp is drawn from the cluster's oracle: milliseconds << 18 | counter.
+// Timestamp orders all commits and reads in a cluster. It is allocated by the cluster's timestamp
+// oracle and has the form milliseconds << 18 | counter.
 type Timestamp = kv.Timestamp
 
-// TxID names one attempt of a commit.
+// TxID identifies one attempt of a commit.
 type TxID = kv.TxID
 
 // Pair is one version of one key. Its slices belong to the caller.
 type Pair struct {
 	Key, Value []byte
-	Version    Timestamp // of the commit that wrote it; 0: the key is absent
+	Version    Timestamp // timestamp of the commit that wrote it; 0 if the key does not exist
 }
 
-// Range is the keys [Start, End). An empty End means no upper bound.
+// Range is the half-open key range [Start, End). An empty End means no upper bound.
 type Range struct{ Start, End []byte }
 
-// Prefix is all keys that begin with p.
+// Prefix returns the range of all keys that begin with p.
 func Prefix(p []byte) Range { return Range{Start: p, End: kv.PrefixEnd(p)} }
 
-// Key is one key alone.
+// Key returns the range that contains only k.
 func Key(k []byte) Range { return Range{Start: k, End: kv.Key(k).Next()} }
 
-// All is all keys.
+// All returns the range of all keys.
 func All() Range { return Range{} }
 
-// Commit is a transaction that is done.
+// Commit describes a finished transaction.
 type Commit struct {
-	Timestamp Timestamp // the Version of all that it has written; without writes, one at which all that it read was so
-	ID        TxID      // for Client.Outcome
+	// Timestamp is the Version of everything that the transaction wrote. For a transaction without
+	// writes, it is a timestamp at which all its reads were valid.
+	Timestamp Timestamp
+	ID        TxID // for Client.Outcome
 	Stats     TxStats
 }
 
-// TxStats is what a transaction took, all attempts together: of keys and partitions, what the last one took.
+// TxStats holds the statistics of a transaction, summed over all attempts. The counts of keys and
+// partitions refer to the last attempt.
 type TxStats struct {
 	Attempts    int
-	Partitions  int // that the commit went to; 0: nothing was written
-	RPCs        int // requests that were sent, copies of lost ones included
-	ReadKeys    int // read by name; what scans found does not count
+	Partitions  int // partitions involved in the commit; 0 if nothing was written
+	RPCs        int // requests sent, including retries
+	ReadKeys    int // keys read by point reads, not by scans
 	WrittenKeys int
-	OnePhase    bool          // all in one partition: one round of consensus
-	AsyncCommit bool          // reserved: nodes do not tell whether they committed in parallel
-	Backoff     time.Duration // waited before attempts, in Elapsed
+	OnePhase    bool          // committed in a single partition, in one round of consensus
+	AsyncCommit bool          // reserved; nodes do not report parallel commits
+	Backoff     time.Duration // time waited between attempts; included in Elapsed
 	Elapsed     time.Duration
 }
 
-// Outcome is what became of a commit.
+// Outcome is the result of a commit.
 type Outcome uint8
 
-// The outcomes.
+// These are the possible outcomes.
 const (
-	Unknown   Outcome = iota // not to be had now: the partition of its anchor cannot be reached
-	Committed                // it happened, once
-	Aborted                  // it did not happen, and never will
+	Unknown   Outcome = iota // not determined, as when the deciding partition is unreachable
+	Committed                // applied exactly once
+	Aborted                  // not applied, and never will be
 )
 
-// String is the outcome as a word.
+// String returns "committed", "aborted" or "unknown".
 func (o Outcome) String() string {
 	switch o {
 	case Committed:
@@ -74,13 +78,13 @@ func (o Outcome) String() string {
 // Expect is a condition on the newest value of a key.
 type Expect struct{ expect kv.Expect }
 
-// Absent expects that the key has no value.
+// Absent expects that the key does not exist.
 func Absent() Expect { return Expect{kv.Expect{Kind: kv.ExpectAbsent}} }
 
-// VersionIs expects that the newest version is the one of a timestamp.
+// VersionIs expects that the key's newest version is t.
 func VersionIs(t Timestamp) Expect {
 	return Expect{kv.Expect{Kind: kv.ExpectVersion, Version: t}}
 }
 
-// ValueIs expects that the newest value is v.
+// ValueIs expects that the key's newest value is v.
 func ValueIs(v []byte) Expect { return Expect{kv.Expect{Kind: kv.ExpectValue, Value: v}} }

@@ -9,27 +9,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// view reads the whole cluster as it was at one time. As long as it can, it reads the newest versions and has no
-// timestamp (newest.go); then a read finds one out. Any number of goroutines may use it.
+// view reads one consistent state of the whole cluster. For as long as possible, it reads the
+// newest versions without a timestamp (newest.go). After that, one read determines the timestamp
+// for all others. A view is safe for concurrent use.
 type view struct {
 	router  *router.Router
 	meter   *router.Meter
-	drawing chan struct{} // held by the read that finds the timestamp out; of one
-	lazy    bool          // WithLazySnapshots
+	drawing chan struct{} // semaphore held by the read that determines the timestamp
+	lazy    bool          // set by WithLazySnapshots
 
 	mu      sync.Mutex
-	at      Timestamp // 0: not found out yet
-	stale   bool      // any replica may answer
+	at      Timestamp // 0 until determined
+	stale   bool      // any replica may serve the reads
 	spaces  map[string]kv.Keyspace
 	claims  claims
 	overlap overlap
 	holding
 }
 
-// holding is what a view keeps from being collected while it is open.
+// holding is the GC hold that protects an open view's versions.
 type holding struct {
-	hold    *router.Hold // once something was read
-	mayLeak bool         // its user may forget to end it
+	hold    *router.Hold // set by the first read
+	mayLeak bool         // the user may forget to close the view
 	closed  bool
 }
 
@@ -39,7 +40,7 @@ func newView(c *Client, m *router.Meter, at Timestamp) *view {
 	return v
 }
 
-// found notes the timestamp, once it is known.
+// found sets the view's timestamp, unless it already has one or at is 0.
 func (v *view) found(at Timestamp) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -50,7 +51,7 @@ func (v *view) found(at Timestamp) {
 	}
 }
 
-// keep keeps what is read at a timestamp or later from being collected. It runs under mu.
+// keep moves the view's GC hold to at. v.mu must be held.
 func (v *view) keep(at Timestamp) {
 	if v.closed {
 		return
@@ -63,7 +64,7 @@ func (v *view) keep(at Timestamp) {
 	}
 }
 
-// loosen has the view end by itself when nobody can use it any more.
+// releaseOnGC arranges for the view's hold to be released when the view becomes unreachable.
 func (v *view) releaseOnGC() *view {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -74,7 +75,7 @@ func (v *view) releaseOnGC() *view {
 	return v
 }
 
-// close ends the view: what it reads may be collected. Reads still find out what became of them.
+// close releases the view's GC hold. Reads in flight still complete.
 func (v *view) close() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -84,19 +85,21 @@ func (v *view) close() {
 	v.hold = nil
 }
 
-// timestamp is the one of all reads; 0: there is none yet.
+// timestamp returns the view's timestamp, or 0 if it has none yet.
 func (v *view) timestamp() Timestamp {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.at
 }
 
-// from is how reads are made: those of a view whose timestamp was chosen may go to any replica.
+// from returns the parameters for a read at the given timestamp. If the user chose the timestamp,
+// any replica may serve the read.
 func (v *view) from(at Timestamp) router.From {
 	return router.From{At: at, Stale: kv.Stale{Follower: v.stale}}
 }
 
-// keyspace is what a name means: the same for the view's whole life.
+// keyspace resolves a keyspace name. A name resolves to the same keyspace for the lifetime of the
+// view.
 func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Error) {
 	v.mu.Lock()
 	ks, ok := v.spaces[name]
@@ -117,7 +120,7 @@ func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Erro
 	return ks, nil
 }
 
-// known is the keyspaces that the view has met.
+// known returns the keyspaces that the view has resolved.
 func (v *view) known() []kv.Keyspace {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -128,8 +131,9 @@ func (v *view) known() []kv.Keyspace {
 	return all
 }
 
-// read does a read at the view's timestamp. If that is not known yet, and nothing was read, it is given 0 and names the
-// one that was drawn; all other reads wait for it.
+// read calls do with the view's timestamp. If the view has no timestamp and has read nothing, do
+// gets 0 and returns a newly allocated timestamp. Concurrent reads wait until the timestamp is
+// determined.
 func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.Error)) *kv.Error {
 	if at := v.timestamp(); at != 0 {
 		_, err := do(at)
@@ -141,7 +145,7 @@ func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.E
 		return ended(ctx)
 	}
 	defer func() { <-v.drawing }()
-	at, err := v.settle(ctx) // another read may have found it out by now
+	at, err := v.settle(ctx) // another read may have determined it by now
 	if err != nil {
 		return err
 	}
@@ -152,7 +156,7 @@ func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.E
 	return err
 }
 
-// ended is why a context is done.
+// ended returns the error for a context that is done.
 func ended(ctx context.Context) *kv.Error {
 	if ctx.Err() == context.DeadlineExceeded {
 		return kv.Errorf(kv.Timeout, "the deadline has passed")
@@ -160,7 +164,8 @@ func ended(ctx context.Context) *kv.Error {
 	return kv.Errorf(kv.Canceled, "the context was canceled")
 }
 
-// getMany reads keys; the values are the caller's own. claim is the age of a transaction that is about to write them.
+// getMany reads keys. The caller owns the returned values. claim, if not zero, is the age of the
+// transaction that claims the keys.
 func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim kv.Age) ([]seen, *kv.Error) {
 	full := make([]kv.Key, len(keys))
 	for i, k := range keys {
@@ -180,7 +185,8 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 	return all, err
 }
 
-// getAt reads keys at a timestamp, or if that is 0 at one that is drawn, and returns it. What was claimed is known.
+// getAt reads keys into all and returns the read timestamp, which is newly allocated if at is 0.
+// Keys that were read while claiming are not fetched again.
 func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (Timestamp, *kv.Error) {
 	at = v.claim(ctx, at, full)
 	if len(v.claims.found) == 0 || v.claims.at != at {
@@ -246,14 +252,14 @@ func seenOf(f router.Found) seen {
 	return seen{value: f.Row.Value, version: f.Row.Version, found: f.Ok}
 }
 
-// rows is a scan under way, with its next row.
+// rows is an open scan with one row of lookahead.
 type rows struct {
 	scan *router.Scan
 	next kv.Row
-	more bool // there is a next row
+	more bool // next is valid
 }
 
-// scan begins a scan and waits for its first row. close must be called.
+// scan starts a scan and waits for its first row. The caller must call close.
 func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) {
 	r := &rows{}
 	q.Meter = v.meter
@@ -281,7 +287,7 @@ func (r *rows) close() {
 	}
 }
 
-// draw finds the timestamp out without reading anything.
+// draw determines the view's timestamp without reading user data.
 func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 	if v.timestamp() != 0 {
 		return nil
@@ -301,7 +307,7 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 	})
 }
 
-// queryOf is a scan of a transaction or snapshot: it has a timestamp already.
+// queryOf builds the query for a scan in a transaction or snapshot, which supplies the timestamp.
 func queryOf(ks kv.Keyspace, r Range, s *scanSettings) (router.ScanQuery, *kv.Error) {
 	switch {
 	case s.limit < 0:

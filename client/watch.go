@@ -11,29 +11,33 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Event is something that a watch tells.
+// Event is a change or progress notification from a watch.
 type Event struct {
 	Kind EventKind
-	// Pair is what was written. Its Version is the commit's timestamp, the same in all events of one transaction, which come together.
-	// That of a Delete has no value, and that of Resolved only a Version: everything up to it was told.
+	// Pair is the written key and value. Its Version is the commit timestamp. The events of one
+	// transaction are consecutive and have the same Version. A Delete event has no value. A
+	// Resolved event has only a Version, up to which all changes have been delivered.
 	Pair Pair
-	Prev *Pair // with WithPrev: what was there before; nil: nothing was
-	TxID TxID  // Commit.ID, if the first key that the transaction has written is watched, else zero; under TLS only admins get it
-	// Resume goes on after this event (ResumeFrom). It is there in the last event of each transaction, and in Resolved.
+	Prev *Pair // with WithPrev: the previous value, or nil if there was none
+	// TxID is the transaction's Commit.ID if the watch covers the first key that it wrote, and zero
+	// otherwise. With TLS, only administrators receive it.
+	TxID TxID
+	// Resume is the token for resuming after this event (see ResumeFrom). It is set in the last
+	// event of each transaction and in Resolved events.
 	Resume ResumeToken
 }
 
-// EventKind is what an Event is about.
+// EventKind is the type of an Event.
 type EventKind uint8
 
-// The kinds of events.
+// These are the kinds of events.
 const (
-	Put      EventKind = 1 // a key has a new value
-	Delete   EventKind = 2 // a key has none any more
-	Resolved EventKind = 3 // nothing older will follow. About once a second
+	Put      EventKind = 1 // a key was set
+	Delete   EventKind = 2 // a key was deleted
+	Resolved EventKind = 3 // no older change will follow; sent about once a second
 )
 
-// String is the kind as a word.
+// String returns the name of the kind in lowercase.
 func (k EventKind) String() string {
 	switch k {
 	case Put:
@@ -46,15 +50,16 @@ func (k EventKind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// ResumeToken is a place in the changes of a keyspace. It is text, and holds for as long as the keyspace keeps old versions.
+// ResumeToken is a position in the change stream of a keyspace. It is printable text, and stays
+// valid for as long as the keyspace retains old versions.
 type ResumeToken []byte
 
-// ResumePrefix is how each ResumeToken begins.
+// ResumePrefix is the prefix of every ResumeToken.
 const ResumePrefix = "w1."
 
 const resumeFormat = ResumePrefix + "%x.%d.%d" // cluster, keyspace, timestamp
 
-// WatchOption changes one watch.
+// WatchOption is an option for Watch.
 type WatchOption func(*watchSettings)
 
 type watchSettings struct {
@@ -65,25 +70,33 @@ type watchSettings struct {
 	onWait  func(error)
 }
 
-// ResumeFrom goes on where another watch of the keyspace was.
+// ResumeFrom starts the watch at the position that an earlier watch of the keyspace had reached.
 func ResumeFrom(t ResumeToken) WatchOption { return func(s *watchSettings) { s.resume = t } }
 
-// FromTimestamp begins with what was committed after a timestamp: that of a Commit, or of a Snapshot.
+// FromTimestamp starts the watch with the changes committed after t, such as the timestamp of a
+// Commit or a Snapshot.
 func FromTimestamp(t Timestamp) WatchOption { return func(s *watchSettings) { s.after = t } }
 
-// WithInitialScan begins with what is there: a Put for each key, at one timestamp, then Resolved.
+// WithInitialScan starts the watch with the current contents of the range: a Put event for each
+// key, read at a single timestamp, followed by a Resolved event.
 func WithInitialScan() WatchOption { return func(s *watchSettings) { s.initial = true } }
 
-// WithPrev tells what was there before each change.
+// WithPrev includes the previous value in each change event.
 func WithPrev() WatchOption { return func(s *watchSettings) { s.prev = true } }
 
-// OnWait has fn hear why nothing comes while a partition does not answer: it has no leader, or a transaction whose outcome nobody can
-// tell holds it back (kvcli locks). The watch goes on by itself. fn is called every few seconds, and must not block.
+// OnWait sets a function that is called with the reason while a partition stalls the watch. Either
+// the partition has no leader, or it is blocked by a transaction whose outcome cannot be determined
+// (see kvcli locks). The watch resumes automatically. fn is called every few seconds and must not
+// block.
 func OnWait(fn func(why error)) WatchOption { return func(s *watchSettings) { s.onWait = fn } }
 
-// Watch tells what changes in a range, from now on: whole transactions in the order of their commits, over all partitions. An error is
-// the last element; breaking off ends the watch. Nothing is lost while nodes fail or nobody reads: what was not told yet is kept in the
-// cluster, as for an open snapshot. The first event is Resolved, when the watch has begun.
+// Watch streams the changes to a range, starting now unless an option says otherwise. It delivers
+// whole transactions in commit order, across all partitions. A Resolved event signals that the
+// watch has started, and precedes all changes. An error is yielded as the last element. Breaking
+// out of the loop ends the watch.
+//
+// No event is lost when nodes fail or the consumer is slow. The cluster retains undelivered changes
+// as it does for an open snapshot.
 func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := &watch{client: c, keys: r, yield: yield}
@@ -96,7 +109,9 @@ func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.S
 	}
 }
 
-// WatchChan is Watch over a channel, which is closed at the end; then the function says why it ended. Cancel the context to end it.
+// WatchChan is like Watch, but delivers the events on a channel. The channel is closed when the
+// watch ends, and the returned function then reports the reason. Cancel the context to end the
+// watch.
 func WatchChan(ctx context.Context, c *Client, r Range, opts ...WatchOption) (<-chan Event, func() error) {
 	events, over := make(chan Event), make(chan struct{})
 	var why error // set before over is closed
@@ -110,7 +125,7 @@ func WatchChan(ctx context.Context, c *Client, r Range, opts ...WatchOption) (<-
 			}
 			select {
 			case events <- e:
-			case <-ctx.Done(): // nothing may follow an event that was left out: its place would hide the gap
+			case <-ctx.Done(): // stop after a dropped event; a later resume token would hide the gap
 				why = typed(ended(ctx))
 				return
 			}
@@ -122,7 +137,7 @@ func WatchChan(ctx context.Context, c *Client, r Range, opts ...WatchOption) (<-
 	}
 }
 
-// watch is one Watch.
+// watch is the state of one call of Watch.
 type watch struct {
 	client   *Client
 	keys     Range
@@ -132,7 +147,7 @@ type watch struct {
 	copies   arena
 }
 
-// run returns nil if whoever reads the events has enough.
+// run delivers events until an error occurs. It returns nil if the consumer stops the iteration.
 func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	if w.keyspace, err = w.client.router.OrdinaryKeyspace(ctx, w.client.keyspace); err != nil {
 		return err
@@ -143,7 +158,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	}
 	kept := func() {}
 	if after == 0 {
-		s, err := w.client.Snapshot(ctx) // it keeps all that follows until the feed does
+		s, err := w.client.Snapshot(ctx) // holds back GC until the feed has its own hold
 		if err != nil {
 			return kv.AsError(err)
 		}
@@ -176,7 +191,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	return nil
 }
 
-// resumed is the timestamp after which the watch was told to begin; 0: it begins now.
+// resumed returns the timestamp after which the options start the watch, or 0 to start now.
 func (w *watch) resumed() (Timestamp, *kv.Error) {
 	o := &w.settings
 	if (len(o.resume) > 0 || o.after != 0) && o.initial || len(o.resume) > 0 && o.after != 0 {
@@ -201,7 +216,7 @@ func (w *watch) token(t Timestamp) ResumeToken {
 	return fmt.Appendf(nil, resumeFormat, w.client.router.Cluster(), w.keyspace.ID, uint64(t))
 }
 
-// scan tells what is there.
+// scan delivers the current contents of the range as Put events.
 func (w *watch) scan(ctx context.Context, s *Snapshot) (more bool, _ *kv.Error) {
 	for p, err := range s.In(w.client.keyspace).Scan(ctx, w.keys) {
 		if err != nil {
@@ -218,7 +233,7 @@ func (w *watch) resolved(t Timestamp) (more bool) {
 	return w.yield(Event{Kind: Resolved, Pair: Pair{Version: t}, Resume: w.token(t)}, nil)
 }
 
-// transaction tells what one transaction has written, in the order of the keys.
+// transaction delivers the writes of one transaction in key order.
 func (w *watch) transaction(changes []kv.Changed) (more bool) {
 	var id TxID
 	for i := range changes {

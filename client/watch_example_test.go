@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// A program that follows what changes keeps the place of what it has done with, and goes on from there after a restart.
+// A consumer saves the resume token of the last transaction it has processed, and resumes from it
+// after a restart.
 func ExampleClient_Watch() {
 	c, stop := connect()
 	defer stop()
@@ -25,7 +26,7 @@ func ExampleClient_Watch() {
 	put("config/size", "7")
 	put("config/color", "blue")
 
-	var place client.ResumeToken // kept in a file, or in the same transaction as what is done
+	var place client.ResumeToken // store it in a file, or in the same transaction as the results
 	for e, err := range c.Watch(ctx, client.Prefix([]byte("config/")), client.FromTimestamp(before.Timestamp), client.WithPrev()) {
 		if err != nil {
 			log.Fatal(err)
@@ -56,7 +57,8 @@ func ExampleClient_Watch() {
 	// config/size = 8
 }
 
-// Events of one transaction come together, with one Version. The last one has a place to go on from.
+// The events of one transaction are consecutive and share a Version. The last event has a resume
+// token.
 func ExampleEvent() {
 	c, stop := connect()
 	defer stop()
@@ -94,7 +96,7 @@ func ExampleEventKind() {
 	// Output: put delete resolved
 }
 
-// What has come of the events, and the place in them, are stored in one transaction: so each is counted once.
+// Storing the results and the resume token in one transaction makes each event count exactly once.
 func ExampleResumeToken() {
 	c, stop := connect()
 	defer stop()
@@ -128,7 +130,7 @@ func ExampleResumeToken() {
 		}
 	}
 	count(1)
-	count(0) // after a restart: there is nothing new
+	count(0) // after a restart, there are no new events
 	p, err := c.Get(ctx, []byte("counted/orders"))
 	fmt.Println(string(p.Value), err)
 	// Output: 1 <nil>
@@ -145,7 +147,7 @@ func ExampleWatchOption() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		if e.Kind == client.Resolved { // all that was there has been told; changes follow
+		if e.Kind == client.Resolved { // the initial scan is complete, and changes follow
 			break
 		}
 		fmt.Printf("%s: %s\n", e.Pair.Key, e.Pair.Value)

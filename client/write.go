@@ -8,26 +8,27 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Put sets a key.
+// Put sets a key to a value.
 func (c *Client) Put(ctx context.Context, key, value []byte, opts ...WriteOption) (Commit, error) {
 	done, _, err := c.write(ctx, "put", key, kv.Write{Kind: kv.WritePut, Value: value}, opts)
 	return done, err
 }
 
-// Delete removes a key. It is no error if there is none.
+// Delete deletes a key. It is not an error if the key does not exist.
 func (c *Client) Delete(ctx context.Context, key []byte, opts ...WriteOption) (Commit, error) {
 	done, _, err := c.write(ctx, "delete", key, kv.Write{Kind: kv.WriteDelete}, opts)
 	return done, err
 }
 
-// CompareAndSet sets a key if it is as expected; else it does nothing and the error is an
-// *ExpectationError (errors.Is ErrCAS).
+// CompareAndSet sets a key if it meets the condition want. Otherwise it writes nothing and returns
+// an *ExpectationError, which matches ErrCAS.
 func (c *Client) CompareAndSet(ctx context.Context, key []byte, want Expect, value []byte, opts ...WriteOption) (Commit, error) {
 	done, _, err := c.write(ctx, "compare_and_set", key, kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}, opts)
 	return done, err
 }
 
-// Add adds to a key that holds a decimal integer, and returns the sum; an absent key counts as 0.
+// Add atomically adds delta to a key that holds a decimal integer, and returns the sum. A missing
+// key counts as 0.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...WriteOption) (int64, Commit, error) {
 	done, sums, err := c.write(ctx, "add", key, kv.Write{Kind: kv.WriteAdd, Delta: delta}, opts)
 	if err != nil {
@@ -39,7 +40,7 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...Write
 	return sums[0], done, nil
 }
 
-// write is one transaction of one write.
+// write executes a transaction that consists of a single write.
 func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Write, opts []WriteOption) (_ Commit, _ []int64, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: method, Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
@@ -79,7 +80,7 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 	}
 }
 
-// commitOne brings one write to its end.
+// commitOne runs a single write to completion.
 func (c *Client) commitOne(ctx context.Context, ks kv.Keyspace, key []byte, w *kv.Write) (Commit, []int64, *kv.Error) {
 	start := time.Now()
 	call := c.router.NewCall()
@@ -124,7 +125,7 @@ func (c *Client) commitOne(ctx context.Context, ks kv.Keyspace, key []byte, w *k
 	return done, sums, err
 }
 
-// writeError is the error of a write as this package shows it.
+// writeError converts the error of a single write to this package's error types.
 func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Commit) error {
 	if err == nil {
 		return nil
