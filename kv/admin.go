@@ -2,18 +2,19 @@ package kv
 
 import "time"
 
-// AdminRequest is one question to the consistent core or to one node. Exactly one part is
-// set. Those to the core are answered with NotLeader by a node that does not lead it.
+// AdminRequest is a request about the cluster, to the core's leader, a partition's leader or a
+// single node. Exactly one field is set. A node that does not lead the core rejects requests for
+// the core with NotLeader.
 type AdminRequest struct {
 	CreateKeyspace *CreateKeyspace
 	DropKeyspace   *DropKeyspace
 	Topology       *TopologyQuery
-	Join           *JoinCluster // a node that comes to an existing cluster, or comes back
-	Status         *StatusQuery // what the core's leader knows of the cluster
-	NodeStatus     *NodeQuery   // what the asked node knows of itself
-	MoveLeader     *MoveLeader  // to the partition's leader
-	Check          *CheckQuery  // to the partition's leader
-	ChangeReplicas *ChangeReplicas
+	Join           *JoinCluster       // from a node that joins or rejoins an existing cluster
+	Status         *StatusQuery       // the cluster's state, as the core's leader sees it
+	NodeStatus     *NodeQuery         // the state of the node that receives the request
+	MoveLeader     *MoveLeader        // to the partition's leader
+	Check          *CheckQuery        // to the partition's leader
+	ChangeReplicas *ChangeReplicas    // to the partition's leader
 	Transactions   *TransactionsQuery // to the partition's leader
 	SetKeyspace    *SetKeyspace
 	Hold           *Hold
@@ -23,87 +24,97 @@ type AdminRequest struct {
 	Policy         *PolicyRequest
 }
 
-// CreateKeyspace makes a keyspace; it is answered once all its partitions have a leader.
+// CreateKeyspace creates a keyspace. A name consists of letters, digits, dots, underscores and
+// hyphens, and starts with a letter or a digit. The response is sent once all its partitions have a
+// leader.
 type CreateKeyspace struct {
 	Name       string
 	Scheme     Scheme
-	Partitions int      // SchemeHash: number of buckets; SchemeRange: ignored
-	SplitAt    [][]byte // SchemeRange: user keys, strictly ascending
-	Retention  time.Duration
+	Partitions int           // number of buckets for SchemeHash; ignored for SchemeRange
+	SplitAt    [][]byte      // partition boundaries for SchemeRange: user keys, strictly ascending
+	Retention  time.Duration // as in Keyspace
 }
 
-// SetKeyspace changes how long old versions of a keyspace are kept.
+// SetKeyspace changes how long a keyspace retains old versions.
 type SetKeyspace struct {
 	Name      string
-	Retention time.Duration // 0 = as the nodes are configured
+	Retention time.Duration // 0 means the nodes' configured default
 }
 
-// Hold asks the core to let no partition collect what a read at a timestamp needs, for a while. Whoever
-// has something open for long asks again and again (docs/adr/0015).
+// Hold requests a GC hold: for a limited time, no partition garbage-collects the versions that a
+// read at Timestamp needs. A client with a long-lived snapshot renews the hold periodically
+// (docs/adr/0015).
 type Hold struct{ Timestamp Timestamp }
 
-// HoldAnswer says that all from Oldest on, and the timestamp that was asked for if it is not older, is held.
+// HoldAnswer is the response to a Hold. All timestamps from Oldest on are protected. The requested
+// timestamp is therefore protected unless it is older than Oldest.
 type HoldAnswer struct{ Oldest Timestamp }
 
-// DropKeyspace removes a keyspace with all its data, or deals with what an earlier drop has left.
-// Exactly one field is set.
+// DropKeyspace deletes a keyspace with all its data, or cleans up after an earlier drop. Exactly
+// one field is set.
 type DropKeyspace struct {
 	Name string
-	// Force names a dropped keyspace that is to be deleted without waiting for its transactions any
-	// longer. It never affects a keyspace that exists, even one of that name.
+	// Force names an already dropped keyspace, which is then deleted without waiting any longer for
+	// its transactions. It never affects a live keyspace, even one with the same name.
 	Force string
-	// DismissThrough deletes the lost writes up to and including this Seq.
+	// DismissThrough deletes the LostWrite records up to and including this Seq.
 	DismissThrough uint64
 }
 
-// TopologyQuery asks for the keyspace of a name ("" = all), its partitions and all nodes.
+// TopologyQuery requests the named keyspace, its partitions and all nodes. An empty name selects
+// all keyspaces.
 type TopologyQuery struct {
 	Keyspace string
-	// Local allows the answer of a node that does not lead the core, which may be old.
+	// Local lets a node that does not lead the core respond from its own, possibly outdated, state.
 	Local bool
-	// Detail asks for each partition's Detail, which only the core's leader has.
+	// Detail requests PartitionInfo.Detail, which only the core's leader can provide.
 	Detail bool
-	// Time asks for Topology.Time instead of the map. Older releases answer with the map.
+	// Time requests Topology.Time instead of the partition map. Older releases return the map
+	// anyway.
 	Time bool
 }
 
-// JoinCluster registers a node; it is idempotent by Nonce.
+// JoinCluster registers a node with the cluster. Repeating it with the same Nonce has no further
+// effect.
 type JoinCluster struct {
 	Address  string
 	Locality string
 	Nonce    uint64
 }
 
-// StatusQuery asks for the state of the cluster.
+// StatusQuery requests the state of the cluster.
 type StatusQuery struct {
-	Operators bool // for what the core is doing to partitions only
-	// Local asks for the last status that the node received from the core's leader. The answer is
-	// Stale. Nodes before version 9 ignore the field.
+	Operators bool // return only the operators in progress (AdminResponse.Operators)
+	// Local requests the last status that the node received from the core's leader. The response is
+	// marked Stale. Nodes before version 9 ignore the field.
 	Local bool
 }
 
-// NodeQuery asks one node about itself.
+// NodeQuery requests the state of the node that receives it.
 type NodeQuery struct {
-	Slow bool // for its Info and its slow requests only
+	Slow bool // return only the node's Info and its slow requests
 }
 
-// MoveLeader asks a partition's leader to hand over to the voter on a node; 0 = to any.
+// MoveLeader asks a partition's leader to transfer leadership to the voter on node To. If To is 0,
+// the leader chooses a voter.
 type MoveLeader struct {
 	Partition PartitionID
 	To        NodeID
 }
 
-// CheckQuery compares all replicas of a partition at one applied index.
+// CheckQuery compares the data of all replicas of a partition at the same applied index.
 type CheckQuery struct{ Partition PartitionID }
 
-// ChangeReplicas moves a partition one step: a replica more on Add, one less on Remove (0 = none).
+// ChangeReplicas adds a replica of a partition on node Add, removes the replica on node Remove, or
+// both. A node ID of 0 skips that step.
 type ChangeReplicas struct {
 	Partition PartitionID
 	Add       NodeID
 	Remove    NodeID
 }
 
-// AdminResponse answers an AdminRequest.
+// AdminResponse is the response to an AdminRequest. Only the fields that belong to the request are
+// set.
 type AdminResponse struct {
 	Topology *Topology
 	Join     *JoinAnswer
@@ -118,51 +129,53 @@ type AdminResponse struct {
 	Policy       *PolicyAnswer
 }
 
-// Topology is a part of the cluster's map.
+// Topology is all or part of the cluster's map of keyspaces, partitions and nodes.
 type Topology struct {
 	ClusterID  uint64
 	Keyspaces  []Keyspace
 	Partitions []PartitionInfo // in key order
 	Nodes      []NodeInfo
-	Heard      Timestamp // the answering node's observed timestamp
-	// CoreLeader is who leads the core, as the answering node believes: there a timestamp is drawn without a message. 0 = not known.
+	Heard      Timestamp // the newest timestamp that the responding node has observed
+	// CoreLeader is the node that the responding node believes to lead the core, or 0 if unknown.
+	// That node can allocate timestamps without a network round trip.
 	CoreLeader NodeID
-	// Stale is set if the answer does not come from the core's leader. Age is then the time since
-	// the leader last confirmed it; 0 = not known.
+	// Stale is set if the response does not come from the core's leader. Age is then the time since
+	// the leader last confirmed its contents, or 0 if unknown.
 	Stale bool
 	Age   time.Duration
-	Time  *ClusterTime // nil unless it was asked for, and the core's leader knows it
+	Time  *ClusterTime // nil unless it was requested and the core's leader knows it
 }
 
-// PartitionInfo is a descriptor with the last known leader.
+// PartitionInfo is a partition's descriptor with its last known leader and size.
 type PartitionInfo struct {
 	Descriptor *Descriptor
-	Leader     NodeID // 0 = not known
-	Term       Term   // of that leader
-	Keys       int64  // live keys, an estimate: measured by its leader some seconds ago
-	Bytes      int64  // of these keys and their newest values as stored, an estimate likewise
-	Garbage    int64  // old versions that go sooner or later, an estimate likewise
-	Applied    LogIndex
-	Detail     *PartitionDetail // nil unless it was asked for
+	Leader     NodeID           // 0 if unknown
+	Term       Term             // the term of Leader
+	Keys       int64            // estimated live keys, as measured by the leader some seconds ago
+	Bytes      int64            // estimated stored size of the live keys and their newest values
+	Garbage    int64            // estimated number of old versions that will be garbage-collected
+	Applied    LogIndex         // applied index of the Raft log
+	Detail     *PartitionDetail // nil unless TopologyQuery.Detail was set
 }
 
-// JoinAnswer is what a node needs to take part.
+// JoinAnswer is the response to a JoinCluster: the cluster's ID, the ID assigned to the joining
+// node, and the node registry.
 type JoinAnswer struct {
 	ClusterID uint64
 	Node      NodeID
 	Nodes     []NodeInfo
 }
 
-// Liveness of a node as the core's leader sees it.
+// Liveness is the state of a node as the core's leader sees it.
 type Liveness uint8
 
-// The states of a node.
+// The liveness states of a node.
 const (
 	NodeLive      Liveness = 1
 	NodeSuspected Liveness = 2
 	NodeDead      Liveness = 3
-	NodeReplaced  Liveness = 4 // it came back without its data, as another node: this one will not return
-	NodeRemoved   Liveness = 5 // it was decommissioned, and may not return
+	NodeReplaced  Liveness = 4 // it lost its data and rejoined under a new ID; this ID never returns
+	NodeRemoved   Liveness = 5 // it was decommissioned and is not allowed to rejoin
 )
 
 func (l Liveness) String() string {
@@ -181,42 +194,50 @@ func (l Liveness) String() string {
 	return "unknown"
 }
 
-// Status is the state of the cluster.
+// Status is the state of the cluster, as reported by the core's leader.
 type Status struct {
 	ClusterID  uint64
 	CoreLeader NodeID
 	Nodes      []NodeReport
 	Partitions PartitionCounts
-	Unhealthy  []string  // a sentence for each thing that is wrong
-	Held       Timestamp // the oldest that open snapshots hold; 0 = none is old enough
-	// HeldUntil is when that hold ends if nobody renews it, in timestamps: it stands while none above
-	// it may be granted. Timestamps may be granted up to a second ahead of the clock. 0 = nothing is held.
+	Unhealthy  []string // one sentence for each problem
+	// Held is the oldest timestamp that open snapshots protect with a GC hold, or 0 if no snapshot
+	// is old enough to need one.
+	Held Timestamp
+	// HeldUntil is when that hold expires unless it is renewed, or 0 if there is no hold. The hold
+	// lasts until the oracle may allocate a timestamp above HeldUntil. The oracle may run up to a
+	// second ahead of the clock.
 	HeldUntil Timestamp
-	Version   Version // of the cluster; 0: the answering node does not know versions
-	Upgrade   string  // what the next version waits for, in a sentence; empty: none is to come
-	// Stale and Age are as in Topology. A stale status has no CoreLeader and is never healthy.
+	Version   Version // the cluster version; 0 if the responding node predates versions
+	// Upgrade says in a sentence what the next cluster version is waiting for. It is empty if no
+	// upgrade is pending.
+	Upgrade string
+	// Stale and Age have the same meaning as in Topology. A stale status has no CoreLeader and is
+	// never healthy.
 	Stale bool
 	Age   time.Duration
-	// Problems counts what is wrong by sort, including what Unhealthy has no room for. Losses has the
-	// failures that the cluster would survive now. Both are empty if the status is stale, or comes
-	// from a program before version 9.
+	// Problems counts the problems by category, including those omitted from Unhealthy for lack of
+	// space. Losses lists the failures that the cluster would and would not survive now. Both are
+	// empty if the status is stale or comes from a node before version 9.
 	Problems []ProblemCount
 	Losses   []Losses
-	Time     *ClusterTime // nil: the core's leader runs an older release
+	Time     *ClusterTime // nil if the core's leader runs an older release
 }
 
-// NodeReport is one node in a Status.
+// NodeReport describes one node in a Status.
 type NodeReport struct {
 	Info      NodeInfo
 	Liveness  Liveness
-	LastHeard time.Duration // before the answer; 0 = now
-	Leaders   int
+	LastHeard time.Duration // time since the last contact with the node; 0 means just now
+	Leaders   int           // number of partitions that the node leads
 	Replicas  int
 	Bytes     int64
 	Duty      Duty
-	Left      []string // what keeps a node from being drained, or from leaving, a sentence for each reason; empty: nothing
-	Disk      DiskSpace
-	CPU       int // in use, in thousandths of what the node may use
+	// Left lists, one sentence each, the reasons why the node is not yet fully drained or cannot
+	// yet leave.
+	Left []string
+	Disk DiskSpace
+	CPU  int // CPU usage, in thousandths of the node's allowance
 }
 
 // PartitionCounts counts partitions by health.
@@ -224,53 +245,55 @@ type PartitionCounts struct {
 	Total, UnderReplicated, Unavailable, Unknown int
 }
 
-// NodeStatus is one node's view of itself.
+// NodeStatus is a node's report of its own state.
 type NodeStatus struct {
 	Info     NodeInfo
 	Replicas []ReplicaStatus
 	Faulty   []string // damaged replicas, each with the reason
 	Draining bool
-	Heard    Timestamp // the node's observed timestamp
+	Heard    Timestamp // the newest timestamp that the node has observed
 	Peers    []PeerStatus
-	Slow     []SlowRequest // the oldest first
+	Slow     []SlowRequest // oldest first
 }
 
-// PeerStatus is another node as the asked one sees it.
+// PeerStatus describes the reporting node's connection to another node.
 type PeerStatus struct {
 	Node    NodeID
-	Reached bool // there is a connection, and it answers
+	Reached bool // the peer is connected and responding
 }
 
-// ReplicaStatus is one replica on the asked node.
+// ReplicaStatus describes one replica on the reporting node.
 type ReplicaStatus struct {
 	Partition PartitionID
 	Replica   ReplicaID
-	Role      string // leader, follower, candidate, learner
+	Role      string // "leader", "follower", "candidate" or "learner"
 	Term      Term
 	Leader    NodeID
 	Commit    LogIndex
 	Applied   LogIndex
 	LastIndex LogIndex
-	LeaseLeft time.Duration // leaders; 0 = no lease
-	Asleep    bool
-	// Closed is up to which timestamp the replica answers reads that any may; of a leader, which answers
-	// all others as well, what it has closed for its followers. 0 = none.
+	LeaseLeft time.Duration // remaining time of the leader's lease; 0 if there is none
+	Asleep    bool          // the replica is an idle leader that does no periodic work
+	// Closed is the replica's closed timestamp, up to which it can serve follower reads, or 0 if
+	// there is none. For a leader, which serves all reads, it is the timestamp that the leader has
+	// closed for its followers.
 	Closed Timestamp
 }
 
-// CheckAnswer is the comparison of a partition's replicas.
+// CheckAnswer is the response to a CheckQuery. It has the digest of each replica at log index
+// Index.
 type CheckAnswer struct {
 	Partition PartitionID
 	Index     LogIndex
 	Digests   []ReplicaDigest
-	Equal     bool
+	Equal     bool // all replicas responded, with the same digest
 }
 
-// ReplicaDigest sums up all versions of a partition on one replica.
+// ReplicaDigest summarizes all versions that one replica of a partition stores.
 type ReplicaDigest struct {
 	Node     NodeID
 	Hash     uint64
 	Keys     int64
 	Versions int64
-	Missing  bool // the node did not answer in time
+	Missing  bool // the node did not respond in time
 }

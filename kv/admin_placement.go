@@ -2,22 +2,29 @@ package kv
 
 import "time"
 
-// Split cuts the partition that has a key in two, so that the second one begins at the key. It is answered with the Topology of
-// the partitions on both sides of the cut, once they have leaders. If a partition begins there already, nothing is done.
+// Split divides the partition that contains Key in two, so that the second partition starts at Key.
+// The response is the Topology of the two partitions, and is sent once both have leaders. If a
+// partition already starts at Key, nothing changes.
 type Split struct {
 	Keyspace string
 	Key      []byte // a user key
 }
 
-// Duty is what an administrator wants of a node. It outlasts restarts.
+// Duty is the administrative state of a node. It persists across restarts.
 type Duty uint8
 
-// The duties. Numbers are durable.
+// The duties of a node. The numbers are stored and must not change.
 const (
-	DutyActive  Duty = 0
-	DutyDrained Duty = 1 // it leads nothing and gets no new replicas, but keeps those that it has
-	DutyLeaving Duty = 2 // as drained, and its replicas move away; then it is removed. It may become active again until then
-	DutyRemoved Duty = 3 // for ever. Asked for, it declares a node that is not live to be lost: its replicas are replaced at once
+	DutyActive Duty = 0
+	// DutyDrained means that the node leads no partitions and receives no new replicas, but keeps
+	// its existing replicas.
+	DutyDrained Duty = 1
+	// DutyLeaving drains the node, moves its replicas away, and then removes it. Until then, the
+	// node can be made active again.
+	DutyLeaving Duty = 2
+	// DutyRemoved is permanent. Setting it declares that a node that is not live is lost, and its
+	// replicas are replaced immediately.
+	DutyRemoved Duty = 3
 )
 
 func (d Duty) String() string {
@@ -34,34 +41,37 @@ func (d Duty) String() string {
 	return "unknown"
 }
 
-// SetDuty gives a node a duty. It is answered when that is durable; NodeReport.Left says what is still to be done.
+// SetDuty changes the duty of a node. The response is sent as soon as the change is durable;
+// NodeReport.Left reports the work that remains.
 type SetDuty struct {
 	Node NodeID
 	Duty Duty
 }
 
-// DiskSpace is that of the disk with a node's data, in bytes; zeros: not known.
+// DiskSpace is the free and total space, in bytes, of the disk that holds a node's data. Both are 0
+// if unknown.
 type DiskSpace struct{ Free, Total int64 }
 
-// PartitionDetail is what the core's leader knows of a partition beyond what clients need.
+// PartitionDetail holds the load and placement information that the core's leader has about a
+// partition. Clients do not need it for routing.
 type PartitionDetail struct {
-	Requests int   // a second, lately
-	Written  int64 // bytes a second, lately
+	Requests int   // recent requests per second
+	Written  int64 // recent bytes written per second
 	Skew     Skew
-	SkewKey  Key    // the key that Skew speaks of
-	Trouble  string // what is wrong with it; empty: nothing
-	Reason   string // why it is where it is: the newest decision about it that is known
+	SkewKey  Key    // the key to which Skew refers
+	Trouble  string // the partition's current problem; empty if there is none
+	Reason   string // the reason for the latest known placement decision about the partition
 }
 
-// Skew is why a split would not halve a partition's load or size.
+// Skew is the reason why a split would not halve a partition's load or size.
 type Skew uint8
 
-// The skews. Numbers cross the wire.
+// The kinds of skew. The numbers are sent over the network and must not change.
 const (
 	SkewNone       Skew = 0
-	SkewHotKey     Skew = 1 // one key has a third of all requests, or more
-	SkewSequential Skew = 2 // keys are written in ascending or descending order: a split would only move the load
-	SkewLargeKey   Skew = 3 // all bytes are those of one key
+	SkewHotKey     Skew = 1 // one key receives at least a third of all requests
+	SkewSequential Skew = 2 // keys are written in sorted order, so a split would only move the load
+	SkewLargeKey   Skew = 3 // one key accounts for all of the data
 )
 
 func (s Skew) String() string {
@@ -76,34 +86,42 @@ func (s Skew) String() string {
 	return ""
 }
 
-// OperatorsAnswer has the operators under way, the oldest first.
+// OperatorsAnswer lists the operators in progress, oldest first.
 type OperatorsAnswer struct{ Operators []OperatorStatus }
 
-// OperatorStatus is one step that the core has a partition take.
+// OperatorStatus describes an operator: one step of repair or balancing that the core is carrying
+// out on a partition.
 type OperatorStatus struct {
 	Partition PartitionID
-	Kind      string // add-replica, move-replica, remove-replica, move-leader, split
-	From, To  NodeID // 0: none
+	Kind      string // add-replica, move-replica, remove-replica, move-leader or split
+	From, To  NodeID // 0 if not applicable
 	Reason    string
-	Step      string // what it waits for now
+	Step      string // the condition that the operator is currently waiting for
 	Age       time.Duration
 }
 
-// EventsQuery asks for what the core has decided and seen.
+// EventsQuery requests entries of the core's event history, which records its decisions and
+// observations.
 type EventsQuery struct {
-	After uint64 // only events with a higher Seq
-	Limit int    // 0: all that are kept. With After the oldest of them, without it the newest
+	After uint64 // return only events with a higher Seq
+	// Limit is the maximum number of events, or 0 for all retained events. It selects the oldest
+	// events if After is set, and the newest otherwise.
+	Limit int
 }
 
-// EventsAnswer has events, the oldest first.
+// EventsAnswer lists events, oldest first.
 type EventsAnswer struct{ Events []Event }
 
-// Event is one thing that has happened to the cluster. The newest ones are kept, over changes of the core's leader.
+// Event is one entry of the cluster's event history. The core retains the newest events, also
+// across changes of its leader.
 type Event struct {
-	Seq       uint64 // dense, from 1
-	At        Timestamp
-	Kind      string // that of an operator, or: node-joined, node-silent, node-frozen, node-restarted, node-dead, node-back, node-duty, node-removed, skew, given-up, user, quota, compaction
+	Seq uint64 // consecutive, starting at 1
+	At  Timestamp
+	// Kind is an OperatorStatus.Kind or one of node-joined, node-silent, node-frozen,
+	// node-restarted, node-dead, node-back, node-duty, node-removed, skew, given-up, user, quota
+	// and compaction.
+	Kind      string
 	Partition PartitionID
 	Node      NodeID
-	Text      string // what and why, in a sentence
+	Text      string // a sentence that describes the event and its cause
 }

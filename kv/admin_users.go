@@ -1,32 +1,36 @@
 package kv
 
-// Limits of users. Each node has them all in memory.
+// Limits on users, grants and tokens. Every node keeps all of them in memory.
 const (
 	UsersMax            = 4096
-	UserNameBytesMax    = 64     // as the common name of a certificate
-	GrantsMax           = 16_384 // of all users together
+	UserNameBytesMax    = 64     // the limit of a certificate's common name
+	GrantsMax           = 16_384 // total over all users
 	GrantPrefixBytesMax = 1024
-	TokensMax           = 16 // of one user
+	TokensMax           = 16 // per user
 )
 
-// QuotaLimit is Error.What of the DiskFull for a keyspace that has reached its quota. Another node would refuse as well.
+// QuotaLimit is the Error.What of a DiskFull error for a keyspace that has reached its quota.
+// Retrying at another node does not help.
 const QuotaLimit = "bytes of the keyspace"
 
-// PolicyRequest asks for the policy and the quotas, after the change in User, Quota or Compaction if there is one.
+// PolicyRequest requests the access policy and the quotas. If User, Quota or Compaction is set,
+// that change is applied first.
 type PolicyRequest struct {
 	User       *UserChange
 	Quota      *SetQuota
 	Compaction *SetAutoCompaction
-	// Known is the serial of a policy that the caller has. If nothing has changed since, the answer has none.
+	// Known is the serial number of the caller's copy of the policy. If the policy has not changed
+	// since, the response omits it.
 	Known uint64
-	// Enforce, if set, makes it a question to the asked node: that answers, with nothing, once it goes by this serial or a higher one.
+	// Enforce, if set, addresses the request to the receiving node instead of the core. The node
+	// sends an empty response once it enforces a policy with at least this serial number.
 	Enforce uint64
 }
 
-// UserAction is what a UserChange does. Numbers are durable.
+// UserAction selects the operation of a UserChange. The numbers are stored and must not change.
 type UserAction uint8
 
-// The actions.
+// The operations on a user.
 const (
 	UserAdd         UserAction = 1
 	UserDrop        UserAction = 2
@@ -36,42 +40,46 @@ const (
 	UserRevokeToken UserAction = 6
 )
 
-// UserChange changes one user.
+// UserChange adds, drops or modifies one user.
 type UserChange struct {
 	Action UserAction
 	Name   string
-	// Of UserGrant and UserRevoke:
+	// Verb, Keyspace and Prefix describe the grant for UserGrant and UserRevoke.
 	Verb     Verb
 	Keyspace string
 	Prefix   []byte
 
-	Token   TokenHash // UserAddToken
-	TokenID string    // UserRevokeToken; "": all
+	Token   TokenHash // for UserAddToken
+	TokenID string    // for UserRevokeToken; empty revokes all tokens
 }
 
-// SetQuota bounds the bytes of a keyspace.
+// SetQuota limits the size of a keyspace.
 type SetQuota struct {
 	Keyspace string
-	BytesMax int64 // 0: no bound
+	BytesMax int64 // 0 removes the limit
 }
 
-// Quota is the bound of a keyspace, and how much of it is used.
+// Quota is the size limit of a keyspace and its current usage.
 type Quota struct {
 	Keyspace KeyspaceID
 	BytesMax int64
-	Bytes    int64 // of keys and values, old versions included, counted once however many replicas there are; an estimate
-	// Partition is that of a revisioned keyspace, else 0. It identifies the requests that have no key.
+	// Bytes is the estimated size of all keys and values, including old versions. Data is counted
+	// once, regardless of the number of replicas.
+	Bytes int64
+	// Partition is the partition of a revisioned keyspace, and 0 for other keyspaces. It attributes
+	// requests without a key to the keyspace.
 	Partition PartitionID
 }
 
-// Full reports whether the keyspace takes no more writes.
+// Full reports whether the keyspace has reached its quota and rejects further writes.
 func (q Quota) Full() bool { return q.Bytes >= q.BytesMax }
 
-// PolicyAnswer answers a PolicyRequest.
+// PolicyAnswer is the response to a PolicyRequest.
 type PolicyAnswer struct {
-	Policy      *Policy              // nil: the known one holds
-	Quotas      []Quota              // by keyspace
-	Compactions []KeyspaceCompaction // by keyspace
-	// Behind, after a change, are the nodes that have not confirmed it. If they run, they go by the old policy until they reach the core.
+	Policy      *Policy              // nil if PolicyRequest.Known is still current
+	Quotas      []Quota              // ordered by keyspace
+	Compactions []KeyspaceCompaction // ordered by keyspace
+	// Behind lists the nodes that have not confirmed a change. If they are running, they enforce
+	// the old policy until they reach the core.
 	Behind []NodeID
 }

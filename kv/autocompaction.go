@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// AutoCompaction says how much history a revisioned keyspace keeps when it compacts itself. If both
-// fields are set, it keeps the revisions that were current within Age, and Revisions more. The zero
-// value turns automatic compaction off.
+// AutoCompaction specifies how much history automatic compaction retains in a revisioned keyspace.
+// If both fields are set, it retains the revisions that were current within Age, plus Revisions
+// older ones. The zero value disables automatic compaction.
 type AutoCompaction struct {
 	Age       time.Duration `json:"age_ns,omitempty"`
 	Revisions int64         `json:"revisions,omitempty"`
@@ -18,10 +18,10 @@ type AutoCompaction struct {
 // CompactionHold is how long StateQuery.Hold, or a change of leader, suspends automatic compaction.
 const CompactionHold = 10 * time.Second
 
-// Off reports whether only clients compact the keyspace.
+// Off reports whether automatic compaction is disabled, so that only clients compact the keyspace.
 func (a AutoCompaction) Off() bool { return a == AutoCompaction{} }
 
-// Check refuses values that no keyspace can have.
+// Check returns an Invalid error if Age or Revisions is out of range.
 func (a AutoCompaction) Check() *Error {
 	switch {
 	case a.Age != 0 && (a.Age < time.Second || a.Age > RetentionMax):
@@ -44,12 +44,13 @@ func (a AutoCompaction) String() string {
 	return fmt.Sprintf("%v and %d revisions", a.Age, a.Revisions)
 }
 
-// AppendAutoCompaction appends the age in nanoseconds and the revisions. Neither may be negative.
+// AppendAutoCompaction appends the age in nanoseconds and the number of revisions. Neither may be
+// negative.
 func AppendAutoCompaction(b []byte, a AutoCompaction) []byte {
 	return binary.AppendUvarint(AppendRetention(b, a.Age), uint64(a.Revisions))
 }
 
-// AutoCompaction reads what AppendAutoCompaction wrote.
+// AutoCompaction decodes a value written by AppendAutoCompaction.
 func (d *Decoder) AutoCompaction() AutoCompaction {
 	return AutoCompaction{Age: d.Retention(), Revisions: int64(d.Uvarint(math.MaxInt64))}
 }
@@ -60,7 +61,7 @@ type SetAutoCompaction struct {
 	Keep     AutoCompaction
 }
 
-// KeyspaceCompaction is the automatic compaction of one keyspace.
+// KeyspaceCompaction is the automatic compaction setting of one keyspace.
 type KeyspaceCompaction struct {
 	Keyspace KeyspaceID
 	Keep     AutoCompaction

@@ -13,7 +13,7 @@ var byteUnits = []struct {
 	shift uint
 }{{"TiB", 40}, {"GiB", 30}, {"MiB", 20}, {"KiB", 10}, {"B", 0}}
 
-// ParseBytes reads a number of bytes as people write it: 512, 64KiB, 10GiB.
+// ParseBytes parses a size with an optional binary unit, such as 512, 64KiB or 10GiB.
 func ParseBytes(s string) (int64, error) {
 	shift := uint(0)
 	for _, u := range byteUnits {
@@ -29,7 +29,7 @@ func ParseBytes(s string) (int64, error) {
 	return n << shift, nil
 }
 
-// FormatBytes writes a number in the largest unit that loses nothing.
+// FormatBytes formats a size in the largest binary unit that represents it exactly.
 func FormatBytes(n int64) string {
 	for _, u := range byteUnits {
 		if u.shift > 0 && n != 0 && n%(1<<u.shift) == 0 {

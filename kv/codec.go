@@ -10,21 +10,20 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// Every encoding of this file begins with its format byte. Numbers are unsigned varints
-// in their shortest form, byte strings carry their length before them, and nothing
-// follows the last field: so each value has exactly one encoding, and two replicas that
-// hold the same value hold the same bytes.
+// Every encoding in this file starts with a format byte. Numbers are unsigned varints in their
+// shortest form, byte strings are length-prefixed, and nothing follows the last field. Each value
+// therefore has exactly one encoding, so replicas that hold the same value hold the same bytes.
 const (
 	descriptorFormat = 1
 	keyspaceFormat   = 1
 	nodeInfoFormat   = 1
 )
 
-// ReplicasMax is how many replicas a descriptor may name: joint changes of the largest
-// groups, with room.
+// ReplicasMax is the maximum number of replicas in a descriptor. It leaves headroom for joint
+// configuration changes of the largest groups.
 const ReplicasMax = 64
 
-// AddressBytesMax and LocalityBytesMax bound the texts of a NodeInfo.
+// AddressBytesMax and LocalityBytesMax limit the lengths of NodeInfo.Address and NodeInfo.Locality.
 const (
 	AddressBytesMax  = 512
 	LocalityBytesMax = 1024
@@ -36,24 +35,25 @@ const (
 	nodeFlagReplaced = 1 << 1
 )
 
-// AppendBytes appends a byte string with its length before it.
+// AppendBytes appends s to b, prefixed with its length as a varint.
 func AppendBytes(b, s []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(s)))
 	return append(b, s...)
 }
 
-// AppendString is AppendBytes of a string.
+// AppendString is like AppendBytes, but for a string.
 func AppendString(b []byte, s string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(s)))
 	return append(b, s...)
 }
 
-// AppendInSteps is append for tens of MiB. A goroutine cannot be stopped while it copies memory, and the garbage collector stops
-// all together: the whole process would stand still until the copy is done, on a busy machine for longer than a second.
+// AppendInSteps appends s to b in steps of 256 KiB, and is meant for tens of MiB. A goroutine
+// cannot be preempted during a memory copy, so one long copy would delay the garbage collector's
+// stop-the-world phase and stall the whole process, on a busy machine for more than a second.
 func AppendInSteps(b, s []byte) []byte {
 	const step = 256 << 10
 	if len(s) > step && cap(b)-len(b) < len(s) {
-		b = AppendInSteps(make([]byte, 0, len(b)+len(s)), b) // slices.Grow clears it all at once
+		b = AppendInSteps(make([]byte, 0, len(b)+len(s)), b) // slices.Grow would zero it in one step
 	}
 	for len(s) > step {
 		b, s = appendStep(b, s[:step]), s[step:]
@@ -61,7 +61,7 @@ func AppendInSteps(b, s []byte) []byte {
 	return append(b, s...)
 }
 
-// appendStep is a call of its own since it is calls at whose beginning a goroutine can be stopped for sure.
+// appendStep is not inlined, because the start of a function call is a reliable preemption point.
 //
 //go:noinline
 func appendStep(b, s []byte) []byte { return append(b, s...) }
@@ -88,7 +88,7 @@ func AppendDescriptor(b []byte, d *Descriptor) []byte {
 	return b
 }
 
-// DecodeDescriptor reads what AppendDescriptor wrote; b must hold nothing else.
+// DecodeDescriptor decodes a value written by AppendDescriptor. Trailing bytes are an error.
 func DecodeDescriptor(b []byte) (*Descriptor, error) {
 	d := NewDecoder("descriptor", b)
 	v := d.Descriptor()
@@ -98,7 +98,7 @@ func DecodeDescriptor(b []byte) (*Descriptor, error) {
 	return v, nil
 }
 
-// Validate says what makes a descriptor unusable, nil if nothing does.
+// Validate returns an Invalid error if the descriptor is malformed, and nil otherwise.
 func (d *Descriptor) Validate() error {
 	switch {
 	case d.Partition == 0:
@@ -144,10 +144,10 @@ func AppendKeyspace(b []byte, k Keyspace) []byte {
 // AppendRetention appends a retention, which must not be negative, in nanoseconds.
 func AppendRetention(b []byte, d time.Duration) []byte { return binary.AppendUvarint(b, uint64(d)) }
 
-// Retention reads what AppendRetention wrote.
+// Retention decodes a value written by AppendRetention.
 func (d *Decoder) Retention() time.Duration { return time.Duration(d.Uvarint(math.MaxInt64)) }
 
-// DecodeKeyspace reads what AppendKeyspace wrote; b must hold nothing else.
+// DecodeKeyspace decodes a value written by AppendKeyspace. Trailing bytes are an error.
 func DecodeKeyspace(b []byte) (Keyspace, error) {
 	d := NewDecoder("keyspace", b)
 	k := d.Keyspace()
@@ -176,7 +176,7 @@ func AppendNodeInfo(b []byte, n NodeInfo) []byte {
 	return append(b, flags)
 }
 
-// DecodeNodeInfo reads what AppendNodeInfo wrote; b must hold nothing else.
+// DecodeNodeInfo decodes a value written by AppendNodeInfo. Trailing bytes are an error.
 func DecodeNodeInfo(b []byte) (NodeInfo, error) {
 	d := NewDecoder("node info", b)
 	n := d.NodeInfo()
@@ -186,24 +186,25 @@ func DecodeNodeInfo(b []byte) (NodeInfo, error) {
 	return n, nil
 }
 
-// Decoder reads the canonical encodings of this file. Its first failure sticks: later
-// reads return zeros, and Finish returns it, with Kind Corruption or TooNew. What it returns shares no memory
-// with its input.
+// Decoder reads the canonical encodings of this package. Errors are sticky: after the first one,
+// all reads return zero values, and Finish returns that error, with Kind Corruption or TooNew.
+// Decoded values do not alias the input.
 type Decoder struct {
 	what string
 	in   codec.Reader
-	err  *Error // of what in cannot know
+	err  *Error // set by Fail and Newer; in records low-level failures itself
 }
 
-// NewDecoder reads b; what names the thing in errors.
+// NewDecoder returns a Decoder for b. Error messages use what as the name of the decoded value.
 func NewDecoder(what string, b []byte) *Decoder { return &Decoder{what: what, in: codec.NewReader(b)} }
 
-// Fail records a failure, unless there is one already.
+// Fail records a Corruption error, unless an error is already recorded.
 func (d *Decoder) Fail(format string, args ...any) {
 	d.fail(Errorf(Corruption, "%s: %s", d.what, fmt.Sprintf(format, args...)))
 }
 
-// Newer records that the input needs a newer program, unless there is a failure already.
+// Newer records a TooNew error, which means that only a newer release can read the input, unless an
+// error is already recorded.
 func (d *Decoder) Newer(format string, args ...any) {
 	d.fail(Newer("%s: %s", d.what, fmt.Sprintf(format, args...)))
 }
@@ -216,7 +217,7 @@ func (d *Decoder) fail(err *Error) {
 	d.in.Fail(err.Message)
 }
 
-// Err is the first failure, nil if there is none so far.
+// Err returns the first error, or nil if there has been none.
 func (d *Decoder) Err() error {
 	switch {
 	case d.err != nil:
@@ -227,7 +228,7 @@ func (d *Decoder) Err() error {
 	return nil
 }
 
-// Finish is the first failure; bytes that are left over are one.
+// Finish returns the first error. Unread input counts as an error.
 func (d *Decoder) Finish() error {
 	if d.More() {
 		d.Fail("%d bytes too many", len(d.in.Rest()))
@@ -241,7 +242,8 @@ func (d *Decoder) More() bool { return len(d.in.Rest()) != 0 }
 // Byte reads one byte.
 func (d *Decoder) Byte() byte { return d.in.Byte() }
 
-// Format reads a format byte and insists on the known one.
+// Format reads a format byte. It records TooNew if the byte is above known, and Corruption if it is
+// below.
 func (d *Decoder) Format(known byte) {
 	switch v := d.Byte(); {
 	case v > known:
@@ -254,7 +256,7 @@ func (d *Decoder) Format(known byte) {
 // Uint64 reads 8 bytes, big-endian.
 func (d *Decoder) Uint64() uint64 { return d.in.Uint64() }
 
-// Uvarint reads one number of at most limit, in its shortest form.
+// Uvarint reads a varint, which must be in its shortest form and must not exceed limit.
 func (d *Decoder) Uvarint(limit uint64) uint64 {
 	v := d.in.Uvarint()
 	if v > limit {
@@ -264,8 +266,8 @@ func (d *Decoder) Uvarint(limit uint64) uint64 {
 	return v
 }
 
-// Count reads how many elements follow; each takes at least elementBytes, so that a
-// damaged count cannot ask for more memory than the input is long.
+// Count reads the length of a list, which must not exceed limit. The remaining input must have at
+// least elementBytes for each element, so that a corrupt count cannot cause a huge allocation.
 func (d *Decoder) Count(limit, elementBytes int) int {
 	n := d.Uvarint(uint64(limit))
 	if left := len(d.in.Rest()); n > uint64(left/max(elementBytes, 1)) {
@@ -275,7 +277,7 @@ func (d *Decoder) Count(limit, elementBytes int) int {
 	return int(n)
 }
 
-// Bytes reads a byte string of at most limit bytes; an empty one is nil.
+// Bytes reads a byte string of at most limit bytes. It returns nil for an empty string.
 func (d *Decoder) Bytes(limit int) []byte {
 	n := d.Count(limit, 1)
 	if n == 0 {

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// Scheme says how a keyspace is cut into partitions.
+// Scheme specifies how a keyspace is divided into partitions.
 type Scheme uint8
 
-// The schemes. Numbers are durable.
+// The partitioning schemes. The numbers are stored and must not change.
 const (
-	SchemeRange Scheme = 1 // key ranges, split points given at creation
-	SchemeHash  Scheme = 2 // n fixed partitions by hash of the user key
-	// SchemeRevisioned: one partition, whose changes are numbered one by one (Revised).
+	SchemeRange Scheme = 1 // key ranges; the initial boundaries are chosen at creation
+	SchemeHash  Scheme = 2 // a fixed number of partitions, selected by a hash of the user key
+	// SchemeRevisioned is a single partition whose changes are numbered consecutively, as in etcd.
+	// See Revised.
 	SchemeRevisioned Scheme = 3
 )
 
@@ -29,37 +30,39 @@ func (s Scheme) String() string {
 	return "unknown"
 }
 
-// Keyspaces of kvd's own, made when they are first needed. No user's keyspace can have a name like that: they begin with a letter or a
-// digit.
+// Names of kvd's internal keyspaces, which are created on first use. They cannot collide with user
+// keyspaces, whose names start with a letter or a digit.
 const (
-	// KeyspaceLeases is revisioned: the leases, groups and locks of package client.
+	// KeyspaceLeases is a revisioned keyspace that stores the leases, groups and locks of package
+	// client.
 	KeyspaceLeases = "_leases"
-	// KeyspaceExpiry, of scheme range, says which keys are to go, and when (Expiry).
+	// KeyspaceExpiry is a range keyspace that records which keys expire, and when. See Expiry.
 	KeyspaceExpiry = "_expiry"
 )
 
-// Keyspace is one named set of keys.
+// Keyspace describes a named set of keys.
 type Keyspace struct {
 	ID         KeyspaceID
 	Name       string
 	Scheme     Scheme
-	Partitions int // hash: the number of buckets, for ever; range: the number at creation
-	// Retention is how long an overwritten version can be read at least; 0 = as the nodes are configured.
+	Partitions int // SchemeHash: the fixed number of buckets; SchemeRange: the number at creation
+	// Retention is the minimum time for which an overwritten version stays readable. 0 means the
+	// nodes' configured default.
 	Retention time.Duration
 }
 
-// Own reports whether the keyspace is one of kvd's own, which users need not see.
+// Own reports whether k is one of kvd's internal keyspaces, which listings for users can omit.
 func (k Keyspace) Own() bool {
 	return k.Name == KeyspaceLeases && k.Scheme == SchemeRevisioned || k.Name == KeyspaceExpiry && k.Scheme == SchemeRange
 }
 
-// Span is the part of the full-key space that the keyspace owns.
+// Span returns the range of full keys that belongs to the keyspace.
 func (k Keyspace) Span() Span {
 	s := MakeKey(k.ID, nil)
 	return Span{Start: s, End: PrefixEnd(s)}
 }
 
-// FullKey is the full key of a user key.
+// FullKey returns the full key for a user key.
 func (k Keyspace) FullKey(user []byte) Key {
 	if k.Scheme == SchemeHash {
 		return MakeHashKey(k.ID, Bucket(user, k.Partitions), user)
@@ -67,7 +70,7 @@ func (k Keyspace) FullKey(user []byte) Key {
 	return MakeKey(k.ID, user)
 }
 
-// UserKey is the inverse of FullKey; nil for a key that is too short.
+// UserKey is the inverse of FullKey. It returns nil if full is too short.
 func (k Keyspace) UserKey(full Key) []byte {
 	n := KeyspacePrefixBytes
 	if k.Scheme == SchemeHash {
@@ -79,34 +82,36 @@ func (k Keyspace) UserKey(full Key) []byte {
 	return full[n:]
 }
 
-// Role is what a replica may do in its group.
+// Role is the role of a replica in its Raft group. A voter counts toward majorities; a learner only
+// receives data.
 type Role uint8
 
-// The roles. Numbers are durable.
+// The replica roles. The numbers are stored and must not change.
 const (
 	RoleVoter   Role = 1
 	RoleLearner Role = 2
 )
 
-// Replica is one copy of a partition.
+// Replica identifies the copy of a partition on one node.
 type Replica struct {
 	ID   ReplicaID
 	Node NodeID
 	Role Role
 }
 
-// Descriptor says what a partition holds and where its replicas are.
+// Descriptor records the key range of a partition and the locations of its replicas.
 type Descriptor struct {
 	Partition  PartitionID
 	Keyspace   KeyspaceID
 	Span       Span
 	Generation Generation
 	Replicas   []Replica // sorted by ID
-	// NextReplica is the id that the next added replica gets. Invariant: above all ids ever used.
+	// NextReplica is the ID for the next replica to be added. It is above every ID that the
+	// partition has ever used.
 	NextReplica ReplicaID
 }
 
-// ReplicaOn is the replica on a node.
+// ReplicaOn returns the replica on node n, and whether there is one.
 func (d *Descriptor) ReplicaOn(n NodeID) (Replica, bool) {
 	for _, r := range d.Replicas {
 		if r.Node == n {
@@ -116,7 +121,7 @@ func (d *Descriptor) ReplicaOn(n NodeID) (Replica, bool) {
 	return Replica{}, false
 }
 
-// NodeOf is the node of a replica, 0 if the descriptor does not have it.
+// NodeOf returns the node of a replica, or 0 if the descriptor has no such replica.
 func (d *Descriptor) NodeOf(id ReplicaID) NodeID {
 	for _, r := range d.Replicas {
 		if r.ID == id {
@@ -126,7 +131,7 @@ func (d *Descriptor) NodeOf(id ReplicaID) NodeID {
 	return 0
 }
 
-// Clone is a deep copy.
+// Clone returns a deep copy.
 func (d *Descriptor) Clone() *Descriptor {
 	c := *d
 	c.Span = Span{Start: slices.Clone(d.Span.Start), End: slices.Clone(d.Span.End)}
@@ -134,8 +139,10 @@ func (d *Descriptor) Clone() *Descriptor {
 	return &c
 }
 
-// Split is what a partition becomes when it is cut at a key inside its span: it keeps the lower half, and the upper one is a new
-// partition with the same replicas. Both have the next generation, so of two descriptors with a key the newer has the higher one.
+// Split returns the descriptors that result from splitting the partition at a key inside its span.
+// The partition keeps the lower half, and the upper half becomes the new partition id, with the
+// same replicas. Both get the next generation, so of two descriptors that contain a key, the newer
+// one has the higher generation.
 func (d *Descriptor) Split(at Key, id PartitionID) (lower, upper *Descriptor) {
 	lower, upper = d.Clone(), d.Clone()
 	lower.Generation++
@@ -145,7 +152,7 @@ func (d *Descriptor) Split(at Key, id PartitionID) (lower, upper *Descriptor) {
 	return lower, upper
 }
 
-// SortReplicas brings the replicas into the order that Descriptor promises.
+// SortReplicas sorts Replicas by ID, as Descriptor requires.
 func (d *Descriptor) SortReplicas() {
 	slices.SortFunc(d.Replicas, func(a, b Replica) int { return cmp.Compare(a.ID, b.ID) })
 }
@@ -153,9 +160,9 @@ func (d *Descriptor) SortReplicas() {
 // NodeInfo is one entry of the node registry.
 type NodeInfo struct {
 	ID       NodeID
-	Address  string // host:port of the one gRPC port, for clients and peers
+	Address  string // host:port of the node's single port for clients and peers
 	Locality string // "region=x,zone=y"; may be empty
-	Nonce    uint64 // drawn when the store was made: a wiped disk has another
-	Core     bool   // holds a voter of the system partition
-	Replaced bool   // another node has come back at its address: it will not return
+	Nonce    uint64 // random number chosen when the store was created; a wiped disk gets a new one
+	Core     bool   // the node holds a voter of the system partition
+	Replaced bool   // a new node has taken over its address; this node will not return
 }

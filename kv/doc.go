@@ -1,18 +1,25 @@
-// Package kv has the types that all other packages share: keys and spans, the
-// numbers of the system (one type for each kind), requests and responses, and the one
-// error type. docs/glossary.md explains the terms.
+// Package kv defines the types that all other packages share: keys and spans, identifiers and
+// timestamps, requests and responses, and kvd's single error type. Most programs use package
+// client, and need this package only for Error, Kind, the limits and the types that client returns.
+// docs/glossary.md defines the terms.
+//
+// A keyspace is a named set of keys. Internally, every user key is prefixed to form a full key:
 //
 //	user key ──► full key = [keyspace 4][bucket 2, hash keyspaces only][user key]
 //	                │
-//	                └─ a partition is a Span of full keys; a Descriptor says which,
-//	                   where its replicas are and under which Generation
+//	                └─ a partition holds one Span of full keys; its Descriptor
+//	                   records the span, the replicas and the Generation
+//
+// A Request goes to the leader of one partition. An AdminRequest usually goes to the leader of the
+// core, the replicated group that stores the cluster's metadata and runs the timestamp oracle. Rule
+// numbers such as A1 refer to the pages in docs/design.
 //
 // Invariants:
-//   - All numbers are encoded big-endian, so that encoded keys order like the numbers.
-//   - A Timestamp is drawn from the oracle; nothing in the system invents one.
-//   - An Error has exactly one Kind, and the numbers of Kinds never change (they cross
-//     the wire).
+//   - Numbers in keys are encoded big-endian, so that encoded keys sort in numeric order.
+//   - Every Timestamp is allocated by the timestamp oracle; no other component invents one.
+//   - An Error has exactly one Kind. Kinds are sent over the network, so their numbers never
+//     change.
 //
-// The package starts no goroutine, imports nothing of kvd but the reader of encodings (kv/codec), and encodes those of its
-// types that are stored or sent (codec.go).
+// The package starts no goroutines and imports no other kvd package except kv/codec. It also
+// encodes those of its types that are stored or sent (codec.go).
 package kv

@@ -1,14 +1,15 @@
 package kv
 
-// DrawRequest returns a request for a new timestamp and nothing else, which the core's leader
-// answers (rule D13). It is an empty scan of the system partition: every user may send it, and a
-// node of an older release refuses it as WrongPartition.
+// DrawRequest returns a request that only allocates a new timestamp. The core's leader serves it
+// (rule D13: it bounds the timestamp of a snapshot's first read). It is encoded as an empty scan of
+// the system partition, so every user may send it, and a node of an older release rejects it with
+// WrongPartition.
 func DrawRequest() *Request {
 	at := MakeKey(0, []byte{0})
 	return &Request{Partition: SystemPartition, Scan: &Scan{Span: Span{Start: at, End: at}, CountOnly: true}}
 }
 
-// IsDraw reports whether q is a DrawRequest.
+// IsDraw reports whether q is a timestamp request made by DrawRequest.
 func (q *Request) IsDraw() bool {
 	return q.Partition == SystemPartition && q.Scan != nil && q.Scan.Span.IsEmpty()
 }

@@ -6,25 +6,28 @@ import (
 	"time"
 )
 
-// LostWrite is a write of a transaction whose outcome was lost, because a keyspace that it involved
-// was dropped without waiting for it. The cluster keeps it until an administrator dismisses it.
+// LostWrite is a write of a transaction whose outcome was lost, because a keyspace that the
+// transaction involved was dropped without waiting for it. The cluster keeps the record until an
+// administrator dismisses it.
 type LostWrite struct {
-	Seq     uint64 // assigned when the write is saved, from 1, and never reused
+	Seq     uint64 // assigned when the record is saved; starts at 1 and is never reused
 	ID      TxID
-	AsOf    Timestamp  // about when the transaction began to commit
-	Dropped KeyspaceID // the keyspace that knew the outcome
+	AsOf    Timestamp  // approximate time at which the commit began
+	Dropped KeyspaceID // the dropped keyspace that stored the outcome
 	Key     Key
-	// Kind is WritePut or WriteDelete for a write that was not applied, although its transaction may
-	// have committed. It is 0 for a transaction that was applied in all remaining keyspaces, although
-	// it may have aborted; Key is then its first write.
+	// Kind is WritePut or WriteDelete for a write that was not applied, although its transaction
+	// may have committed. It is 0 for a transaction that was applied in all remaining keyspaces,
+	// although it may have aborted; Key is then its first write.
 	Kind  WriteKind
 	Value []byte
 }
 
-// LostWritesPageBytes is the size at which a list of lost writes is cut. The last write may exceed it.
+// LostWritesPageBytes is the size at which a page of lost writes ends. The last write of a page may
+// exceed it.
 const LostWritesPageBytes = 1 << 20
 
-// Bytes is the size by which lost writes are paged and limited. It includes the fixed fields.
+// Bytes returns the size that counts toward the page size and the limits for lost writes. It
+// includes the fixed fields.
 func (w *LostWrite) Bytes() int { return 128 + len(w.Key) + len(w.Value) }
 
 // AppendLostWrite appends the encoding of a lost write without its Seq:
@@ -36,7 +39,7 @@ func AppendLostWrite(b []byte, w *LostWrite) []byte {
 	return AppendBytes(append(b, byte(w.Kind)), w.Value)
 }
 
-// LostWrite reads what AppendLostWrite wrote.
+// LostWrite decodes a value written by AppendLostWrite.
 func (d *Decoder) LostWrite() (w LostWrite) {
 	copy(w.ID[:], d.in.Take(len(w.ID)))
 	w.AsOf, w.Dropped = Timestamp(d.Uvarint(maxUint64)), KeyspaceID(d.Uvarint(math.MaxUint32))
@@ -54,7 +57,7 @@ func AppendLostWrites(b []byte, all []LostWrite) []byte {
 	return b
 }
 
-// LostWrites reads what AppendLostWrites wrote.
+// LostWrites decodes a list written by AppendLostWrites.
 func (d *Decoder) LostWrites() (all []LostWrite) {
 	const encodedMin = 21
 	for range d.Count(CommitKeysMax, encodedMin) {
@@ -63,7 +66,7 @@ func (d *Decoder) LostWrites() (all []LostWrite) {
 	return all
 }
 
-// AppendKeyspaceIDs appends a count and the ids.
+// AppendKeyspaceIDs appends a count and the IDs.
 func AppendKeyspaceIDs(b []byte, ids []KeyspaceID) []byte {
 	b = binary.AppendUvarint(b, uint64(len(ids)))
 	for _, id := range ids {
@@ -72,7 +75,7 @@ func AppendKeyspaceIDs(b []byte, ids []KeyspaceID) []byte {
 	return b
 }
 
-// KeyspaceIDs reads what AppendKeyspaceIDs wrote.
+// KeyspaceIDs decodes a list written by AppendKeyspaceIDs.
 func (d *Decoder) KeyspaceIDs() (ids []KeyspaceID) {
 	for range d.Count(math.MaxInt32, 1) {
 		ids = append(ids, KeyspaceID(d.Uvarint(math.MaxUint32)))
@@ -80,20 +83,21 @@ func (d *Decoder) KeyspaceIDs() (ids []KeyspaceID) {
 	return ids
 }
 
-// Unresolved is what a partition's leader tells the core about its transactions over several
-// partitions that have been unresolved for a second or more.
+// Unresolved is a partition leader's report to the core about its cross-partition transactions that
+// have been unresolved for a second or more.
 type Unresolved struct {
 	Partition PartitionID
 	Count     int
-	Age       time.Duration // of the oldest
-	Keyspaces []KeyspaceID  // from which they await a response, ascending
-	Lost      []LostWrite   // to be saved before their transactions are settled
+	Age       time.Duration // age of the oldest transaction
+	Keyspaces []KeyspaceID  // keyspaces from which the transactions await a response, ascending
+	Lost      []LostWrite   // writes that the core must save before their transactions are settled
 }
 
-// Settlement is the core's response to an Unresolved that names keyspaces which no longer exist.
+// Settlement is the core's response to an Unresolved report that names keyspaces which no longer
+// exist.
 type Settlement struct {
 	Partition PartitionID
-	Drained   []KeyspaceID // were deleted after all their transactions had ended
-	Undrained []KeyspaceID // may have been deleted with the outcomes of transactions
-	Saved     []LostWrite  // those of Unresolved.Lost that are durable or not needed, without values
+	Drained   []KeyspaceID // keyspaces deleted after all their transactions had finished
+	Undrained []KeyspaceID // keyspaces whose deletion may have lost transaction outcomes
+	Saved     []LostWrite  // entries of Unresolved.Lost that are durable or not needed, without values
 }

@@ -5,35 +5,70 @@ import (
 	"fmt"
 )
 
-// Kind classifies an Error. Numbers cross the wire: do not reorder.
+// Kind classifies an Error. The numbers are sent over the network and must not change.
 type Kind uint8
 
-// The kinds, each with what a caller may do about it.
+// The error kinds.
 const (
-	Internal       Kind = 1  // a bug or an invariant broken; report it
-	Invalid        Kind = 2  // the request is malformed; do not retry
-	NotFound       Kind = 3  // keyspace, node or partition unknown (a missing key is no error below the client)
-	Exists         Kind = 4  // keyspace exists
-	Limit          Kind = 5  // a limit exceeded; What, LimitValue and Got are set
-	NotLeader      Kind = 6  // ask Leader, if set; nothing was done
-	WrongPartition Kind = 7  // the key is elsewhere; Descriptors has the news; nothing was done
-	StaleTerm      Kind = 8  // the id names another term: finally aborted (rule C1); Term has the leader's
-	Conflict       Kind = 9  // a read was overtaken, finally aborted; read again and retry under a new id
-	Expectation    Kind = 10 // compare-and-set found something else; nothing was done
-	Expired        Kind = 11 // older than the outcome horizon: not executed, outcome not known any more
-	Aborted        Kind = 12 // finally not executed, and never will be under this id
-	Unavailable    Kind = 13 // no quorum, no leader yet, draining, overloaded: nothing was done
-	Ambiguous      Kind = 14 // it may or may not have happened; ask for the outcome
-	TooOld         Kind = 15 // timestamp below retention
-	Future         Kind = 16 // timestamp beyond the oracle's bound
-	Corruption     Kind = 17 // a checksum failed; never retried, never served
-	Timeout        Kind = 18 // the deadline passed
-	Canceled       Kind = 19
-	Denied         Kind = 20
-	DiskFull       Kind = 21
-	Closed         Kind = 22
-	TooNew         Kind = 23 // a newer program wrote it; nothing is damaged: start that one
-	NoLease        Kind = 24 // the lease has ended, or never was: nothing was done
+	// Internal indicates a bug or a violated invariant. Please report it.
+	Internal Kind = 1
+	// Invalid means that the request is malformed. Do not retry it.
+	Invalid Kind = 2
+	// NotFound means that a keyspace, node or partition does not exist. Below package client, a
+	// missing key is not an error.
+	NotFound Kind = 3
+	// Exists means that the keyspace or other object to be created already exists.
+	Exists Kind = 4
+	// Limit means that the request exceeds a limit. Error.What, Error.LimitValue and Error.Got are
+	// set.
+	Limit Kind = 5
+	// NotLeader means that the node does not lead the partition. The request had no effect; retry
+	// it at Error.Leader, if that is set.
+	NotLeader Kind = 6
+	// WrongPartition means that the key belongs to another partition. The request had no effect;
+	// Error.Descriptors has newer routing information.
+	WrongPartition Kind = 7
+	// StaleTerm means that the commit names a term other than the leader's, which is in Error.Term.
+	// The attempt is definitely aborted (rule C1: how a leader handles an arriving commit).
+	StaleTerm Kind = 8
+	// Conflict means that data that the transaction read has changed since. The attempt is
+	// definitely aborted; read again and retry with a new transaction ID.
+	Conflict Kind = 9
+	// Expectation means that the condition of a compare-and-set did not hold. The request had no
+	// effect.
+	Expectation Kind = 10
+	// Expired means that the commit is older than OutcomeHorizon. This request was not executed,
+	// and the outcome of earlier attempts is no longer known.
+	Expired Kind = 11
+	// Aborted means that the commit was not executed, and never will be with this transaction ID.
+	Aborted Kind = 12
+	// Unavailable means that there is no quorum or no leader yet, or that the node is draining or
+	// overloaded. The request had no effect and can be retried.
+	Unavailable Kind = 13
+	// Ambiguous means that the write may or may not have been executed. Query its outcome before
+	// repeating it.
+	Ambiguous Kind = 14
+	// TooOld means that the timestamp is older than the retained history.
+	TooOld Kind = 15
+	// Future means that the timestamp is beyond the oracle's upper bound.
+	Future Kind = 16
+	// Corruption means that stored data failed a checksum. The request is never retried, and the
+	// data is never served.
+	Corruption Kind = 17
+	// Timeout means that the deadline passed.
+	Timeout Kind = 18
+	// Canceled means that the caller canceled the request.
+	Canceled Kind = 19
+	// Denied means that the caller is not authenticated or lacks a required grant.
+	Denied Kind = 20
+	// DiskFull means that a disk is full or a keyspace has reached its quota.
+	DiskFull Kind = 21
+	// Closed means that the client, the connection or the node was closed.
+	Closed Kind = 22
+	// TooNew means that a newer release wrote the data. Nothing is damaged; start the newer binary.
+	TooNew Kind = 23
+	// NoLease means that the lease has ended or never existed. The request had no effect.
+	NoLease Kind = 24
 )
 
 var kindNames = [...]string{
@@ -44,7 +79,7 @@ var kindNames = [...]string{
 	NoLease: "no lease",
 }
 
-// KindMax is the largest Kind: tests range over all.
+// KindMax is the largest Kind, for iterating over all kinds.
 const KindMax = NoLease
 
 func (k Kind) String() string {
@@ -54,26 +89,27 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// Error is the one error type of kvd. Only the fields that a Kind names are set.
+// Error is kvd's only error type. The comment of each field names the kinds for which it is set.
 type Error struct {
 	Kind    Kind
-	Message string // names the thing, the limit and the remedy
+	Message string // the cause, any limit involved, and the remedy
 
-	Key         Key           // Conflict, Expectation, WrongPartition
-	Leader      NodeID        // NotLeader: the node to ask; 0 = not known
-	Partition   PartitionID   // whose answer this is; 0 = none
+	Key         Key           // Conflict, Expectation, WrongPartition: the affected key
+	Leader      NodeID        // NotLeader: the node to retry at; 0 if unknown
+	Partition   PartitionID   // the partition that returned the error; 0 if none
 	Term        Term          // StaleTerm, NotLeader: the newest known term
-	Descriptors []*Descriptor // WrongPartition: what the answering node knows
+	Descriptors []*Descriptor // WrongPartition: the descriptors known to the responding node
 	What        string        // Limit: the name of the limit
-	LimitValue  int64         // Limit
-	Got         int64         // Limit
-	Actual      *Row          // Expectation: what was found; nil = absent
-	Timing      *Timing       // of a request that was refused, as far as it is known; nil unless Request.Trace
-	ID          TxID          // Ambiguous: ask for its outcome; Conflict: who was in the way, if it is known
-	Oldest      Timestamp     // TooOld: what can be read begins here
-	Closed      Timestamp     // NotLeader, of a read that any replica may answer: up to where this one could; 0 = nothing
+	LimitValue  int64         // Limit: the maximum allowed
+	Got         int64         // Limit: the request's actual size or count
+	Actual      *Row          // Expectation: the key's current row; nil if it is absent
+	Timing      *Timing       // partial timing of the failed request; nil unless Request.Trace
+	ID          TxID          // Ambiguous: the commit to query; Conflict: the other one, if known
+	Oldest      Timestamp     // TooOld: the oldest readable timestamp
+	Closed      Timestamp     // NotLeader for a follower read: the replica's closed timestamp, or 0
 
-	// Late, of any Kind: the call ended since its deadline had passed. It is the caller's own, and does not cross the wire.
+	// Late reports that the call ended because its deadline passed. It can accompany any Kind. It
+	// is set on the caller's side and is not sent over the network.
 	Late bool
 }
 
@@ -84,12 +120,13 @@ func (e *Error) Error() string {
 	return e.Kind.String() + ": " + e.Message
 }
 
-// Errorf makes an Error of a kind.
+// Errorf returns an Error of kind k with a formatted message.
 func Errorf(k Kind, format string, args ...any) *Error {
 	return &Error{Kind: k, Message: fmt.Sprintf(format, args...)}
 }
 
-// LimitError says which limit was exceeded, and by how much.
+// LimitError returns an Error of kind Limit. Its message names the limit (what), the actual value,
+// the maximum and the remedy.
 func LimitError(what string, limit, got int64, remedy string) *Error {
 	return &Error{
 		Kind: Limit, What: what, LimitValue: limit, Got: got,
@@ -97,8 +134,8 @@ func LimitError(what string, limit, got int64, remedy string) *Error {
 	}
 }
 
-// UserError is an error about a full key of the keyspace as its users shall see it: with their
-// own part of the key, which the message names as well. Other errors it returns as they are.
+// UserError converts an error about a full key of the keyspace for display to users: it replaces
+// full keys with user keys, and adds the key to the message. It returns other errors unchanged.
 func (k Keyspace) UserError(e *Error) *Error {
 	if e == nil || e.Key.Keyspace() != k.ID || k.UserKey(e.Key) == nil {
 		return e
@@ -114,7 +151,8 @@ func (k Keyspace) UserError(e *Error) *Error {
 	return &u
 }
 
-// KindOf is the Kind of an error; Internal for one that is not of this type, 0 for nil.
+// KindOf returns the Kind of err. It returns Internal if err does not wrap an *Error, and 0 if err
+// is nil.
 func KindOf(err error) Kind {
 	if err == nil {
 		return 0
@@ -126,7 +164,8 @@ func KindOf(err error) Kind {
 	return Internal
 }
 
-// AsError is err as an *Error; a foreign one becomes Internal. nil stays nil.
+// AsError returns the *Error that err wraps, or converts err to one of kind Internal. It returns
+// nil if err is nil.
 func AsError(err error) *Error {
 	if err == nil {
 		return nil

@@ -9,40 +9,43 @@ import (
 	"time"
 )
 
-// Expiry is one entry of the index of keys that expire: the keyspace KeyspaceExpiry. The client writes it in the transaction that
-// writes the key, so both have the same version. When the time has come, or the lease has ended, the key is deleted if it still has
-// that version: any later write of the key makes the entry void.
+// Expiry is one entry of the expiry index, which is stored in KeyspaceExpiry. The client writes the
+// entry in the same transaction as the key, so both have the same version. When the TTL has elapsed
+// or the lease has ended, the key is deleted if it still has that version. Any later write of the
+// key therefore voids the entry.
 //
-// The index has ExpiryShards parts, each in the order of time. An entry may lie in any of them.
+// The index has ExpiryShards shards, each ordered by time. An entry may be in any shard.
 type Expiry struct {
 	Shard uint8
-	// Due is from when on the entry is worth a look: a time of the oracle that is not after the one when the key is to go.
+	// Due is the time from which the sweeper examines the entry. It is an oracle time no later than
+	// the key's expiry.
 	Due   Timestamp
-	Lease LeaseID // instead of Due and TTL: the key goes when the lease has ended
-	ID    TxID    // of the transaction that wrote it, and its number there: no two entries are the same
+	Lease LeaseID // if set, replaces Due and TTL: the key is deleted when the lease ends
+	ID    TxID    // the writing transaction; ID and No make the entry unique
 	No    uint32
-	TTL   time.Duration // in whole milliseconds, since the commit
-	// Version is that of the key; 0: that of the entry.
+	TTL   time.Duration // counted from the commit, in whole milliseconds
+	// Version is the version of the key. 0 means the version of the entry itself.
 	Version Timestamp
-	Key     Key // that expires
+	Key     Key // the key that expires
 }
 
 const (
-	// ExpiryShards is how many parts the index has, and how many partitions at first.
+	// ExpiryShards is the number of shards of the expiry index, and its initial number of
+	// partitions.
 	ExpiryShards = 16
-	// TTLMax is the longest time after which a key can expire.
+	// TTLMax is the longest allowed TTL of a key.
 	TTLMax = 100 * 365 * 24 * time.Hour
 )
 
 const expiryFormat = 1
 
-// Kinds of entry.
+// Kinds of index entry.
 const (
 	expiryTimed  = 't'
 	expiryLeased = 'l'
 )
 
-// ExpirySplitAt is where the index is cut into partitions.
+// ExpirySplitAt returns the initial partition boundaries of the expiry index.
 func ExpirySplitAt() (keys [][]byte) {
 	for i := 1; i < ExpiryShards; i++ {
 		keys = append(keys, []byte{byte(i)})
@@ -50,27 +53,30 @@ func ExpirySplitAt() (keys [][]byte) {
 	return keys
 }
 
-// ExpiryDue is the user key of the index before which a shard has the entries that are due before a time, and no others with a time.
+// ExpiryDue returns the index key that separates a shard's timed entries: those due before t sort
+// below it, and all others do not.
 func ExpiryDue(shard uint8, t Timestamp) []byte {
 	return binary.BigEndian.AppendUint64([]byte{shard, expiryTimed}, uint64(t))
 }
 
-// ExpiryLease is the user key from which on a shard has the entries of a lease and of those with greater ids.
+// ExpiryLease returns the index key at which a shard's entries for lease l start. The entries for
+// greater lease IDs follow.
 func ExpiryLease(shard uint8, l LeaseID) []byte {
 	return binary.BigEndian.AppendUint64([]byte{shard, expiryLeased}, uint64(l))
 }
 
-// expiryMarks are the user keys of the marks in the keyspace of leases: one for each lease that entries name, which it takes along when it
-// ends.
+// expiryMarks is the prefix of the marker keys in KeyspaceLeases. Each lease that index entries
+// refer to has one marker, which is attached to the lease and so is deleted when the lease ends.
 const expiryMarks = "expiry/"
 
-// ExpiryMark is the mark of a lease, a user key of KeyspaceLeases.
+// ExpiryMark returns the user key in KeyspaceLeases of the marker for lease l. The marker exists
+// for as long as the lease does.
 func ExpiryMark(l LeaseID) []byte { return fmt.Appendf(nil, "%s%016x", expiryMarks, uint64(l)) }
 
-// ExpiryMarks are all marks.
+// ExpiryMarks returns the range of user keys that contains all lease markers.
 func ExpiryMarks() (start, end []byte) { return []byte(expiryMarks), PrefixEnd([]byte(expiryMarks)) }
 
-// MarkedLease is the lease of a mark; 0: it is none.
+// MarkedLease is the inverse of ExpiryMark. It returns 0 if the key is not a marker.
 func MarkedLease(mark []byte) LeaseID {
 	digits, ok := strings.CutPrefix(string(mark), expiryMarks)
 	id, err := strconv.ParseUint(digits, 16, 64)
@@ -80,7 +86,7 @@ func MarkedLease(mark []byte) LeaseID {
 	return LeaseID(id)
 }
 
-// Encode is the entry as the index has it, a user key and its value:
+// Encode returns the user key and the value under which the index stores the entry:
 //
 //	[shard]['t'][due (8)][transaction (16)][number (4)] = [format 1][TTL in ms][version][key]
 //	[shard]['l'][lease (8)][transaction (16)][number (4)] = [format 1][0][version][key]
@@ -96,7 +102,8 @@ func (e *Expiry) Encode() (key, value []byte) {
 	return key, AppendBytes(value, e.Key)
 }
 
-// DecodeExpiry reads what Encode wrote, from a row of the given version. The Key is a copy.
+// DecodeExpiry decodes an entry written by Encode. version is the version of the index row. The
+// returned Key does not alias the input.
 func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
 	k := NewDecoder("key of an entry about a key that expires", key)
 	e.Shard = k.Byte()
@@ -127,5 +134,5 @@ func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
 	return e, v.Finish()
 }
 
-// End is from when on the key is to go; not for one of a lease.
+// End returns the time at which the key expires. It is meaningless for an entry with a lease.
 func (e *Expiry) End() Timestamp { return e.Version + MakeTimestamp(e.TTL.Milliseconds(), 0) }

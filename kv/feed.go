@@ -2,22 +2,24 @@ package kv
 
 import "time"
 
-// Feed makes a Scan one of changes: the versions of its span after one timestamp, up to that of the scan, in the order of timestamps.
-// What one transaction has written there is never parted.
+// Feed turns a Scan into a request for changes: all versions in the scan's span that are newer than
+// After and no newer than the scan's timestamp, in timestamp order. The writes of one transaction
+// in the span are never split across responses.
 type Feed struct {
 	After    Timestamp
-	Previous bool // each change has what was there before
-	// Wait, of a scan without timestamp: if there is no change yet, the leader waits for one so long. Then the answer has none.
+	Previous bool // include the previous row with each change
+	// Wait applies to a scan without a timestamp. If there is no change yet, the leader waits up to
+	// this long for one, and then responds with no changes.
 	Wait time.Duration
 }
 
-// FeedWaitMax is the longest Wait: clients give up answers that take longer than that, and more.
+// FeedWaitMax is the maximum Feed.Wait. Clients give up on responses that take much longer.
 const FeedWaitMax = 2 * time.Second
 
-// Changed is one version that came to be.
+// Changed is one change in a feed: a new version of a key.
 type Changed struct {
 	Row
-	Deleted  bool // there is no value from then on
-	ID       TxID // of the transaction, at the first key that it wrote; else zero
-	Previous *Row // what was there before, if that was asked for; nil: nothing was
+	Deleted  bool // the change deleted the key
+	ID       TxID // the transaction's ID, on the first key that it wrote; otherwise zero
+	Previous *Row // the previous row if Feed.Previous was set; nil if the key was absent
 }

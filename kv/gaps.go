@@ -2,8 +2,9 @@ package kv
 
 import "slices"
 
-// RevisionGap is the revisions strictly between After and To, which a keyspace has skipped because
-// a lost history may have used them (rules R28 to R33). The state at To is that at After.
+// RevisionGap is the range of revisions strictly between After and To. The keyspace skipped them
+// because history that was lost may have used them (rules R28 to R33). The state at To equals the
+// state at After.
 type RevisionGap struct {
 	After Revision `json:"after"`
 	To    Revision `json:"to"`
@@ -12,10 +13,10 @@ type RevisionGap struct {
 // RevisionGaps are the gaps of one keyspace, in ascending order.
 type RevisionGaps []RevisionGap
 
-// RevisionGapsMax is how many gaps a keyspace can have above its compaction.
+// RevisionGapsMax is the maximum number of gaps above a keyspace's compacted revision.
 const RevisionGapsMax = 1000
 
-// Around returns the gap that contains a revision.
+// Around returns the gap that contains r, and whether there is one.
 func (gaps RevisionGaps) Around(r Revision) (RevisionGap, bool) {
 	for _, g := range gaps {
 		if g.After < r && r < g.To {
@@ -25,7 +26,7 @@ func (gaps RevisionGaps) Around(r Revision) (RevisionGap, bool) {
 	return RevisionGap{}, false
 }
 
-// Skip returns the first revision from r on that is in no gap.
+// Skip returns the first revision at or after r that is not in a gap.
 func (gaps RevisionGaps) Skip(r Revision) Revision {
 	if g, ok := gaps.Around(r); ok {
 		return g.To
@@ -33,7 +34,7 @@ func (gaps RevisionGaps) Skip(r Revision) Revision {
 	return r
 }
 
-// Between returns a copy of the gaps that end above one revision and not above another.
+// Between returns a copy of the gaps whose To is in the range (after, upTo].
 func (gaps RevisionGaps) Between(after, upTo Revision) (kept RevisionGaps) {
 	for _, g := range gaps {
 		if after < g.To && g.To <= upTo {
@@ -43,7 +44,7 @@ func (gaps RevisionGaps) Between(after, upTo Revision) (kept RevisionGaps) {
 	return kept
 }
 
-// Back returns the revision that lies n changes before r, or 0 if there were not that many.
+// Back returns the revision n changes before r, or 0 if there were fewer changes.
 func (gaps RevisionGaps) Back(r, n Revision) Revision {
 	for _, g := range slices.Backward(gaps) {
 		if g.To <= r && r-g.To < n {
@@ -53,7 +54,8 @@ func (gaps RevisionGaps) Back(r, n Revision) Revision {
 	return r - min(r, n)
 }
 
-// Valid reports whether a keyspace whose newest revision is given can have these gaps.
+// Valid reports whether the gaps are ordered, disjoint, and possible in a keyspace at revision
+// newest.
 func (gaps RevisionGaps) Valid(newest Revision) bool {
 	last := Revision(1)
 	for _, g := range gaps {
@@ -65,16 +67,17 @@ func (gaps RevisionGaps) Valid(newest Revision) bool {
 	return len(gaps) == 0 || last <= newest
 }
 
-// Jump raises the revision of a keyspace that is in use, and records the gap. It does nothing if the
-// keyspace has reached To, so it may be repeated.
+// Jump raises the revision of a live keyspace to To and records the gap. It has no effect if the
+// keyspace has already reached To, so it can be repeated safely.
 type Jump struct{ To Revision }
 
 // JumpTarget returns the revision at which a keyspace continues when its history after newest may
-// be lost: the time in microseconds (rule R28). No keyspace makes a revision every microsecond, so
-// the time exceeds all lost revisions, including those that followed an earlier jump.
+// be lost. That revision is the current time in microseconds (rule R28). No keyspace creates a
+// revision every microsecond, so the time exceeds all lost revisions, including those that followed
+// an earlier jump.
 //
-// If newest is ahead of the clock, only a fixed increment is left and byClock is false. The caller
-// must warn, because a second jump from the same revision would reuse revisions.
+// If newest is ahead of the clock, JumpTarget falls back to a fixed increment and byClock is false.
+// The caller must then warn, because a second jump from the same revision would reuse revisions.
 func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
 	const (
 		headroom  = 1_000_000 // for the lost writes of a cluster whose clock was slightly ahead
@@ -86,11 +89,12 @@ func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
 	return newest + increment, false
 }
 
-// MakesGap reports whether the request records a gap, which needs VersionGaps.
+// MakesGap reports whether the request records a gap, which requires VersionGaps.
 func (q *Revised) MakesGap() bool { return q.Jump != nil || q.Import != nil && len(q.Import.Gaps) > 0 }
 
-// StateWithGaps asks for the state of a keyspace with its gaps. A node before VersionGaps refuses
-// that query as Invalid. Its keyspaces have no gaps, so it is asked for the plain state.
+// StateWithGaps uses ask to query the state of a keyspace, including its gaps. A node before
+// VersionGaps rejects that query as Invalid. Its keyspaces have no gaps, so StateWithGaps then
+// queries the plain state.
 func StateWithGaps[A any](ask func(*Revised) (A, *Error)) (A, *Error) {
 	a, err := ask(&Revised{State: &StateQuery{Gaps: true}})
 	if err != nil && err.Kind == Invalid {

@@ -1,15 +1,15 @@
 package kv
 
-// SpaceLimit is Error.What of the DiskFull for a write that the disks of its partition have no room
-// for. Another leader would refuse it as well.
+// SpaceLimit is the Error.What of a DiskFull error for a write that does not fit on the disks of
+// its partition's replicas. Another leader would reject the write as well.
 const SpaceLimit = "free bytes on the disks"
 
-// leaseBytes is about what a lease takes in the store.
+// leaseBytes is the approximate stored size of a lease.
 const leaseBytes = 32
 
-// EachWrite calls fn with the size of each write that the request may make. grows is false for the
-// writes that stay possible when space has run out. The grant of a lease has a nil key. Deletions in
-// a revisioned keyspace are left out, because they write only for keys that exist.
+// EachWrite calls fn with the key and size of each write that the request may make. grows is false
+// for writes that remain allowed when space has run out. A lease grant has a nil key. Deletes in a
+// revisioned keyspace are omitted, because they write only for keys that exist.
 func (r *Request) EachWrite(fn func(key Key, bytes int, grows bool)) {
 	switch q := r.Revised; {
 	case r.Commit != nil:
@@ -51,8 +51,9 @@ func (t *Transaction) eachPut(fn func(Key, int, bool)) {
 	}
 }
 
-// startsCompaction recognizes the put that precedes each compaction by Kubernetes' API server. It is
-// admitted like a deletion, because refusing it would keep a full keyspace full for ever.
+// startsCompaction reports whether p is the put with which the Kubernetes API server starts each
+// compaction. That put is admitted like a delete, because rejecting it would keep a full keyspace
+// full forever.
 func (p *RevisionPut) startsCompaction() bool {
 	const key, valueBytesMax = "compact_rev_key", 20 // a revision in decimal digits
 	return len(p.Value) <= valueBytesMax && len(p.Key) > KeyspacePrefixBytes && string(p.Key[KeyspacePrefixBytes:]) == key

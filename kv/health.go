@@ -2,15 +2,15 @@ package kv
 
 import "time"
 
-// The sorts of problems in a Status. They are the values of the label "sort" of the metric
-// kvd_problems, and alert rules name them.
+// The categories of problems in a Status. They are the values of the label "sort" of the metric
+// kvd_problems, and alert rules refer to them.
 const (
 	ProblemNodes           = "nodes"
 	ProblemUnavailable     = "unavailable partitions"
 	ProblemUnderReplicated = "under-replicated partitions"
 	ProblemDamaged         = "damaged replicas"
 	ProblemRepairs         = "repairs"
-	ProblemTroubles        = "troubles" // a step of placement has failed
+	ProblemTroubles        = "troubles" // a placement step has failed
 	ProblemQuotas          = "keyspaces"
 	ProblemDomains         = "failure domains"
 	ProblemHistory         = "history"
@@ -21,7 +21,7 @@ const (
 	ProblemSpace           = "disk space"
 )
 
-// ProblemSorts lists all sorts of problems that this program reports.
+// ProblemSorts returns all problem categories that this release reports.
 func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
@@ -29,35 +29,37 @@ func ProblemSorts() []string {
 	}
 }
 
-// FeedStalledAfter is how long a watch may make no progress before that is a problem. It is several
-// times as long as an election, and as FeedWaitMax.
+// FeedStalledAfter is how long a watch may make no progress before it is reported as a problem. It
+// is several times longer than both an election and FeedWaitMax.
 const FeedStalledAfter = 10 * time.Second
 
-// Problem is one condition that a node has found.
+// Problem is an unhealthy condition that a node has detected. Sort is its category, one of
+// ProblemSorts.
 type Problem struct {
 	Sort string
 	Text string // a sentence with the cause and the remedy
 }
 
-// ProblemCount is the number of problems of one sort.
+// ProblemCount is the number of problems in one category.
 type ProblemCount struct {
 	Sort  string
 	Count int
 }
 
-// TierNode is the Tier of the Losses that are single nodes.
+// TierNode is the Losses.Tier in which each failure domain is a single node.
 const TierNode = "node"
 
-// Losses says for the failure domains of one tier whether every partition would keep a quorum if
-// that domain failed now, in addition to the nodes that are silent already.
+// Losses classifies the failure domains of one tier. A domain is in Survived if every partition
+// would keep a quorum should the domain fail now, in addition to the nodes that are already
+// unresponsive. Otherwise it is in Fatal.
 type Losses struct {
 	Tier     string   // TierNode, or a name in the nodes' localities, such as "zone"
 	Survived []string // "node 2", or a locality down to the tier: "region=eu,zone=a"
 	Fatal    []string
 }
 
-// Survival summarizes Status.Losses for people. A tier whose domains are all alike is given as
-// "any zone", and the domains of other tiers by name.
+// Survival summarizes Status.Losses for display. If all domains of a tier have the same result, the
+// tier appears as one entry such as "any zone". The domains of other tiers are listed by name.
 func (s *Status) Survival() (survived, fatal []string) {
 	for _, l := range s.Losses {
 		switch {

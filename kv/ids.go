@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// NodeID names one server of the cluster, from 1; a wiped server comes back under a new one.
+// NodeID identifies a node of the cluster. IDs start at 1. A node whose data was wiped rejoins with
+// a new ID.
 type NodeID uint64
 
-// PartitionID names one replicated partition, and with it its Raft group, from 1.
-// It is never reused.
+// PartitionID identifies a partition and its Raft group. IDs start at 1 and are never reused.
 type PartitionID uint64
 
-// LoopsMax is how many event loops a node may run.
+// LoopsMax is the maximum number of event loops of a node.
 const LoopsMax = 64
 
-// Loop is the event loop that owns the partition's replica on a node of so many loops. The
-// system partition belongs to loop 0. It is the same function on every node: the
-// leases of leaders depend on that.
+// Loop returns the index of the event loop that owns the partition's replica on a node with the
+// given number of loops. The system partition belongs to loop 0. Leader leases rely on every node
+// computing the same function.
 func (p PartitionID) Loop(loops int) int {
 	if loops <= 1 {
 		return 0
@@ -26,27 +26,30 @@ func (p PartitionID) Loop(loops int) int {
 	return int((p - SystemPartition) % PartitionID(loops))
 }
 
-// SystemPartition is the group of the consistent core.
+// SystemPartition is the partition of the core, which stores the cluster's metadata and allocates
+// timestamps.
 const SystemPartition PartitionID = 1
 
-// SystemSpan is what the descriptor of the system partition says that it holds: keyspace 0, which
-// no user has. Its state is kept apart from all keys.
+// SystemSpan returns the span in the system partition's descriptor: keyspace 0, which is never
+// assigned to users. The core's state is stored separately from all keys.
 func SystemSpan() Span { return Keyspace{ID: 0}.Span() }
 
-// ReplicaID names one replica of a partition, unique per partition for ever. It is the
-// Raft peer id.
+// ReplicaID identifies a replica within its partition and is never reused there. It is also the
+// Raft peer ID.
 type ReplicaID uint64
 
-// KeyspaceID names a keyspace, from 1; it is the first part of every full key.
+// KeyspaceID identifies a keyspace. IDs start at 1. Every full key starts with the ID of its
+// keyspace.
 type KeyspaceID uint32
 
-// firstRevisioned is where the ids of revisioned keyspaces begin: descriptors and full keys tell what they belong to.
+// firstRevisioned is the lowest ID of a revisioned keyspace. With a separate ID range, a descriptor
+// or full key alone shows whether its keyspace is revisioned.
 const firstRevisioned KeyspaceID = 1 << 31
 
 // Revisioned reports whether the keyspace has SchemeRevisioned.
 func (id KeyspaceID) Revisioned() bool { return id >= firstRevisioned }
 
-// For is the id for a keyspace of a scheme; id is the next one that is free.
+// For returns the ID for a new keyspace of scheme s, where id is the next free ID.
 func (id KeyspaceID) For(s Scheme) KeyspaceID {
 	if s == SchemeRevisioned {
 		return id | firstRevisioned
@@ -54,37 +57,42 @@ func (id KeyspaceID) For(s Scheme) KeyspaceID {
 	return id
 }
 
-// Generation counts the changes of a partition's bounds or replicas.
+// Generation is the version of a Descriptor. It increases with each change of the partition's
+// bounds or replicas.
 type Generation uint64
 
 // Term is a Raft term.
 type Term uint64
 
-// LogIndex is a position in a Raft log, from 1.
+// LogIndex is a position in a Raft log, starting at 1.
 type LogIndex uint64
 
-// Revision counts the changes of the consistent core, or those of a revisioned keyspace: dense, from 1.
+// Revision numbers the changes of the core or of a revisioned keyspace consecutively, starting at
+// 1.
 type Revision uint64
 
-// Timestamp is drawn from the cluster's oracle: milliseconds since the Unix epoch << 18 | counter.
-// 0 means none. Timestamps are ordered like the numbers.
+// Timestamp orders the commits and reads of a cluster, and is allocated by the timestamp oracle.
+// Its value is (milliseconds since the Unix epoch) << 18 | counter, so timestamps compare as
+// numbers. 0 means no timestamp.
 type Timestamp uint64
 
-// TimestampCounterBits is the width of the counter below the milliseconds.
+// TimestampCounterBits is the number of low bits of a Timestamp that hold the counter.
 const TimestampCounterBits = 18
 
-// MakeTimestamp puts a timestamp together; counter must be below 1<<TimestampCounterBits.
+// MakeTimestamp builds a timestamp from its components. counter must be below
+// 1<<TimestampCounterBits.
 func MakeTimestamp(unixMillis int64, counter uint32) Timestamp {
 	return Timestamp(unixMillis)<<TimestampCounterBits | Timestamp(counter)
 }
 
-// UnixMillis is the time part, in milliseconds since the Unix epoch.
+// UnixMillis returns the time component, in milliseconds since the Unix epoch.
 func (t Timestamp) UnixMillis() int64 { return int64(t >> TimestampCounterBits) }
 
-// Counter is the part below the milliseconds.
+// Counter returns the counter component, which orders timestamps within a millisecond.
 func (t Timestamp) Counter() uint32 { return uint32(t & (1<<TimestampCounterBits - 1)) }
 
-// String prints the decimal number with its time: "114689...@2026-11-24T10:00:00.123Z".
+// String returns the decimal value followed by its time, as in
+// "114689...@2026-11-24T10:00:00.123Z".
 func (t Timestamp) String() string {
 	if t == 0 {
 		return "0"
@@ -92,17 +100,17 @@ func (t Timestamp) String() string {
 	return fmt.Sprintf("%d@%s", uint64(t), time.UnixMilli(t.UnixMillis()).UTC().Format("2006-01-02T15:04:05.000Z"))
 }
 
-// TxID is the 16 random bytes with which a client names one attempt of a commit; every
-// copy and every resend carries the same (rule A1).
+// TxID is a transaction ID: 16 random bytes that the client chooses for one commit attempt. Every
+// resend of that attempt carries the same ID (rule A1).
 type TxID [16]byte
 
-// IsZero reports whether the id is absent.
+// IsZero reports whether the ID is unset.
 func (id TxID) IsZero() bool { return id == TxID{} }
 
-// String prints 32 hexadecimal digits.
+// String returns the ID as 32 hexadecimal digits.
 func (id TxID) String() string { return hex.EncodeToString(id[:]) }
 
-// ParseTxID reads what String prints.
+// ParseTxID parses the output of TxID.String.
 func ParseTxID(s string) (TxID, error) {
 	var id TxID
 	if len(s) != 2*len(id) {
@@ -112,9 +120,9 @@ func ParseTxID(s string) (TxID, error) {
 	return id, err
 }
 
-// Instant is a reading of a node's own monotonic clock in nanoseconds. Instants of two
-// nodes are never compared.
+// Instant is a reading of a node's monotonic clock, in nanoseconds. Instants from different nodes
+// are never compared.
 type Instant int64
 
-// Add is the instant d later.
+// Add returns t+d.
 func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }

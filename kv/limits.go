@@ -2,31 +2,36 @@ package kv
 
 import "time"
 
-// Limits that hold everywhere; what exceeds one is answered with Kind Limit.
+// Limits that apply to every cluster. A request that exceeds one fails with Kind Limit.
 const (
-	KeyBytesMax           = 8 << 10  // a user key
-	ValueBytesMax         = 8 << 20  // a value
-	CommitBytesMax        = 64 << 20 // keys and values of one commit
-	CommitKeysMax         = 100_000  // keys read and written by one commit
-	ScanPageBytesMax      = 4 << 20  // keys and values in one scan answer
-	ScanPageKeysMax       = 100_000  // keys in one scan answer
-	GetManyKeysMax        = 10_000   // keys of one GetMany in one partition
-	HashPartitionsMax     = 4096     // buckets of a hash keyspace
-	KeyspaceNameBytesMax  = 128
-	TransactionDepthMax   = 16      // transactions within each other, in a revisioned keyspace
-	TransactionsMax       = 1000    // transactions in one TransactionsAnswer
-	TransactionsBytesMax  = 4 << 20 // keys of locks in one TransactionsAnswer
+	KeyBytesMax          = 8 << 10  // length of a user key
+	ValueBytesMax        = 8 << 20  // length of a value
+	CommitBytesMax       = 64 << 20 // total size of the keys and values of one commit
+	CommitKeysMax        = 100_000  // keys read and written by one commit
+	ScanPageBytesMax     = 4 << 20  // total size of the keys and values in one scan response
+	ScanPageKeysMax      = 100_000  // keys in one scan response
+	GetManyKeysMax       = 10_000   // keys of one GetMany in one partition
+	HashPartitionsMax    = 4096     // buckets of a hash keyspace
+	KeyspaceNameBytesMax = 128      // length of a keyspace name
+	TransactionDepthMax  = 16       // nesting depth of a Transaction in a revisioned keyspace
+	TransactionsMax      = 1000     // transactions in one TransactionsAnswer
+	TransactionsBytesMax = 4 << 20  // total size of the lock keys in one TransactionsAnswer
+	// RequestTimeoutDefault is the timeout of a request that does not specify one.
 	RequestTimeoutDefault = 10 * time.Second
-	// ChangesWaitMax is how long Changes may wait for one: the answer may be that late.
+	// ChangesWaitMax is the maximum Changes.Wait. A response can be delayed by that long.
 	ChangesWaitMax = 10 * time.Minute
-	// OutcomeHorizon is how long the outcome of a commit can be asked for (rule I2).
+	// OutcomeHorizon is how long the outcome of a commit can be queried (rule I2: outcomes outlive
+	// the transaction record).
 	OutcomeHorizon = 10 * time.Minute
-	// RetentionMin is the shortest retention: outcomes are versions, so none goes before its outcome does (rule I9).
+	// RetentionMin is the shortest allowed retention. A commit's outcome is stored in the version
+	// of its anchor key (rule I9), so versions must be kept for at least OutcomeHorizon.
 	RetentionMin = OutcomeHorizon
+	// RetentionMax is the longest allowed retention.
 	RetentionMax = 10 * 365 * 24 * time.Hour
 )
 
-// CheckRetention refuses a retention that no keyspace can have; 0 is one: that of the nodes.
+// CheckRetention returns an Invalid error unless d is between RetentionMin and RetentionMax, or is
+// 0, which selects the nodes' default.
 func CheckRetention(d time.Duration) *Error {
 	switch {
 	case d < 0 || d != 0 && d < RetentionMin:
@@ -37,9 +42,9 @@ func CheckRetention(d time.Duration) *Error {
 	return nil
 }
 
-// AddressDefault is where a node listens, and where kvcli looks for one, unless they are told otherwise.
+// AddressDefault is the default address at which a node listens and to which kvcli connects.
 const AddressDefault = "127.0.0.1:7411"
 
-// MemoryLimit is the What of an error from a node's memory budget. Its Kind is Unavailable if the
-// request fits once others have finished, and Limit if it never fits.
+// MemoryLimit is the Error.What of an error from a node's memory budget. The Kind is Unavailable if
+// the request will fit once other requests have finished, and Limit if it can never fit.
 const MemoryLimit = "memory budget"

@@ -5,14 +5,16 @@ import (
 	"strings"
 )
 
-// litter are names that file systems and tools leave in any directory, and in the root of a disk above all.
+// litter lists names that file systems and tools create on their own, especially in the root
+// directory of a disk.
 var litter = []string{
 	"lost+found", "aquota.user", "aquota.group", "quota.user", "quota.group", // ext4, xfs
-	"@eaDir", "#recycle", "#snapshot", "$RECYCLE.BIN", "System Volume Information", // shares
+	"@eaDir", "#recycle", "#snapshot", "$RECYCLE.BIN", "System Volume Information", // network shares
 }
 
-// Litter reports whether a file or a folder of this name says nothing about what the directory that it is
-// in is used for. Hidden names are litter (.Trash-0, .snapshot, .nfs0001): no database has nothing but them.
+// Litter reports whether a file or directory with this name can be ignored when deciding whether
+// its parent directory is in use. That includes all hidden names (.Trash-0, .snapshot, .nfs0001),
+// because no database consists of hidden files only.
 func Litter(name string) bool {
 	return strings.HasPrefix(name, ".") || slices.Contains(litter, name)
 }

@@ -1,93 +1,105 @@
 package kv
 
-// Request is one question to one partition. Exactly one of its parts is set.
-// The deadline does not travel in it: the host cancels what is late.
+// Request is one operation on one partition. Exactly one of its pointer fields is set; Kind reports
+// which. A Request has no deadline of its own: the node's host cancels requests that time out.
 type Request struct {
 	Partition  PartitionID
-	Generation Generation // the newest descriptor that the client knows; 0 = none
-	Trace      bool       // the Response is to have its Timing
-	Locality   string     // of the client, as far as its connection has told; it is not encoded with the request
+	Generation Generation // the newest generation that the client knows; 0 if none
+	Trace      bool       // requests Response.Timing
+	Locality   string     // the client's locality, taken from its connection; not encoded
 
 	Read    *Read
 	Scan    *Scan
 	Commit  *Commit
 	Outcome *OutcomeOf
-	Revised *Revised // to the partition of a revisioned keyspace, which takes no other part
+	Revised *Revised // the only operation that a revisioned keyspace accepts
 
-	// From the leader of one partition to that of another; no client sends them.
+	// These operations are sent between partition leaders during a cross-partition commit. Clients
+	// send none of them, except for a Prepare with Ahead set.
 	Prepare *Prepare
 	Stage   *Stage
 	Resolve *Resolve
 }
 
-// Read gets keys of one partition. One key without timestamp is a strong read (rule D1,
-// r = infinity); several keys without one have a timestamp drawn by the leader.
+// Read reads keys of one partition. Without a timestamp, a read of one key is a strong read, which
+// returns the newest committed version (rule D1). For several keys, the leader allocates a
+// timestamp and reads all of them at it.
 type Read struct {
 	Keys      []Key
-	Timestamp Timestamp // 0: strong
-	// Stamped: without a timestamp even one key is read at one that the leader draws, so that
-	// others can be read at it later.
+	Timestamp Timestamp // 0 reads the latest data
+	// Stamped makes the leader allocate a timestamp even for a single key, so that further keys can
+	// be read at the same timestamp later. It applies only if Timestamp is 0.
 	Stamped bool
-	// Claim is the age of a transaction that is about to write the keys; zero: none. The read waits for its
-	// turn among those that claim the keys, and without a timestamp is made at one that is drawn then. The
-	// writes of others wait for a while, until those of the transaction come. Each key is named once.
+	// Claim, if set, is the age of a transaction that is about to write the keys. The read waits
+	// for its turn among the transactions that claim those keys. If Timestamp is 0, a timestamp is
+	// allocated after that wait. Other writers of the keys are then delayed briefly, until this
+	// transaction's writes arrive. Keys must not contain duplicates.
 	Claim Age
-	// Newest, of a read without timestamp: the newest version of each key is read and nothing is drawn. The answer says from
-	// when until when it holds; answers of several partitions that overlap are one state (rule D11).
+	// Newest reads the newest version of each key without allocating a timestamp. It applies only
+	// if Timestamp is 0. The response is valid from Response.Since to Response.Timestamp. Responses
+	// from several partitions whose intervals overlap form a consistent state (rule D11).
 	Newest bool
-	// Unchanged, if set, is a timestamp at which the keys were read before. They are not read again: the answer's Timestamp
-	// says until when they stayed as they were, up to that of the request, or one that is drawn (rule D12).
+	// Unchanged, if set, is a timestamp at which the caller has already read the keys. No rows are
+	// returned. Instead, Response.Timestamp reports until when the keys stayed unchanged, at most
+	// the request's timestamp or, if that is 0, a newly allocated one (rule D12: a snapshot
+	// revalidates its earlier reads).
 	Unchanged Timestamp
 	Stale
 }
 
-// Stale says which older states a read may be answered from, and by whom.
+// Stale lets a replica other than the leader serve a read, possibly from an older state.
 type Stale struct {
-	// Follower: any replica whose closed timestamp covers the read's may answer (rule G5). One that
-	// cannot names the leader (NotLeader). Without a timestamp it says nothing.
+	// Follower lets any replica serve the read if its closed timestamp is at or above the read's
+	// timestamp (rule G5). A replica that cannot returns NotLeader. Follower has no effect on a
+	// read without a timestamp.
 	Follower bool
-	// NotBefore, of a read without timestamp: any replica may answer, at the newest timestamp that is
-	// closed there, if that is not below this one. The answer names the timestamp.
+	// NotBefore lets any replica serve a read without a timestamp. The replica reads at its newest
+	// closed timestamp, provided that is at least NotBefore. The response reports the timestamp
+	// used.
 	NotBefore Timestamp
 }
 
-// Scan reads a span of one partition at one timestamp, 0: drawn by the leader. With Feed it reads what has changed up to then.
+// Scan reads one page of a span of one partition at one timestamp. If Timestamp is 0, the leader
+// allocates one. With Feed set, the scan returns the changes up to that timestamp instead.
 type Scan struct {
 	Span      Span
 	Timestamp Timestamp
-	Reverse   bool
-	KeysOnly  bool
-	CountOnly bool // rows are counted, not returned
-	Keys      int  // at most so many rows; 0 = ScanPageKeysMax
-	Bytes     int  // at most so many bytes; 0 = ScanPageBytesMax
-	Newest    bool // without a timestamp: as Read.Newest, for what the page shows
-	// After, if set, leaves out the keys that have not changed since. Those that were deleted since are rows whose Version is 0.
+	Reverse   bool // scan in descending key order
+	KeysOnly  bool // omit the values
+	CountOnly bool // count the rows instead of returning them
+	Keys      int  // maximum number of rows; 0 means ScanPageKeysMax
+	Bytes     int  // maximum page size; 0 means ScanPageBytesMax
+	Newest    bool // like Read.Newest, for the keys that this page covers
+	// After, if set, omits the keys that have not changed since that timestamp. Keys deleted since
+	// then are returned as rows with Version 0.
 	After Timestamp
 	Feed  *Feed
 	Stale
 }
 
-// WriteKind is what one write does.
+// WriteKind is the operation that a Write performs.
 type WriteKind uint8
 
-// The kinds of write. Numbers are durable.
+// The kinds of write. The numbers are stored and must not change.
 const (
 	WritePut    WriteKind = 1
 	WriteDelete WriteKind = 2
-	WriteAdd    WriteKind = 3 // Delta is added to a decimal integer; absent = 0
+	WriteAdd    WriteKind = 3 // adds Delta to a decimal integer; an absent key counts as 0
 )
 
-// Expect is a condition on the newest value of a key.
+// Expect is a condition on the newest version of a key. If it does not hold, the commit fails with
+// an Expectation error.
 type Expect struct {
 	Kind    ExpectKind
-	Version Timestamp // ExpectVersion
-	Value   []byte    // ExpectValue
+	Version Timestamp // for ExpectVersion
+	Value   []byte    // for ExpectValue
 }
 
-// ExpectKind is the kind of a condition.
+// ExpectKind selects the condition of an Expect.
 type ExpectKind uint8
 
-// The conditions; 0 is none.
+// The kinds of condition: none, the key is absent, the key has a given version, and the key has a
+// given value.
 const (
 	ExpectNothing ExpectKind = 0
 	ExpectAbsent  ExpectKind = 1
@@ -95,77 +107,96 @@ const (
 	ExpectValue   ExpectKind = 3
 )
 
-// Write is one write of a Commit.
+// Write is one put, delete or add within a Commit.
 type Write struct {
 	Kind   WriteKind
 	Key    Key
-	Value  []byte // WritePut
-	Delta  int64  // WriteAdd
+	Value  []byte // for WritePut
+	Delta  int64  // for WriteAdd
 	Expect Expect
 }
 
-// ReadMark is one key that a transaction read. The commit is refused if the key has a version newer
-// than Start.
+// ReadMark is a key that a transaction has read. The commit fails with Conflict if the key has a
+// version newer than Commit.Start.
 type ReadMark struct{ Key Key }
 
-// Commit is a transaction's end: all of it or nothing, at one timestamp, once for an ID. A plain
-// put is a Commit of one Write. Writes name each key at most once; the first one is the anchor,
-// which carries the outcome; the client chooses which write comes first. With Parts it is a two-phase or a parallel commit, coordinated by the
-// leader of the anchor's partition (transactions.md, H and P).
+// Commit validates a transaction's reads and applies its writes atomically, at one timestamp. It is
+// executed at most once per ID. A plain put is a Commit with one Write.
+//
+// Each key may be written at most once. The first write, which the client chooses, is the anchor:
+// its version records the commit's outcome. A Commit with Parts spans several partitions. The
+// leader of the anchor's partition then coordinates a two-phase or parallel commit
+// (docs/design/transactions.md, rules H and P).
 type Commit struct {
-	ID    TxID
-	Term  Term      // the anchor leader's term as the client believes it (rule A1)
-	AsOf  Timestamp // the client's observed timestamp when it first sent this (rule I6)
-	Start Timestamp // the reads' timestamp s; 0 if there are none
-	Reads []ReadMark
-	Spans []Span // read spans: a version in one of them newer than Start is a conflict
-	// Writes may be empty if there are no Parts: then only the reads are validated.
+	ID TxID
+	// Term is the term of the anchor partition's leader, as known to the client. Only the leader of
+	// that term can commit this attempt (rules A1 and A2).
+	Term Term
+	// AsOf is the newest timestamp that the client had observed when it first sent this attempt. It
+	// bounds how long the leader must remember the ID (rule I6).
+	AsOf  Timestamp
+	Start Timestamp  // the timestamp of the reads; 0 if there are none
+	Reads []ReadMark // keys that were read
+	Spans []Span     // ranges that were read; a version newer than Start in one is a conflict
+	// Writes may be empty if there are no Parts. The commit then only validates the reads.
 	Writes []Write
-	Age    Age
-	Parts  []Part // what it reads and writes in other partitions, each named once
+	Age    Age    // the transaction's priority in lock conflicts; may be zero
+	Parts  []Part // reads and writes in other partitions, at most one Part for each
 }
 
-// OutcomeOf asks for the outcome of a commit, and makes it final (rule I1).
+// OutcomeOf queries the outcome of a commit and, by default, makes it final (rule I1): a commit
+// that has not been proposed yet is aborted. ID, Term and AsOf are those of the Commit.
 type OutcomeOf struct {
 	ID     TxID
 	Term   Term
 	AsOf   Timestamp
-	Anchor Key // the first write of the commit
-	// Ask says who asks; At is the timestamp of the read for AskRead, 0 for a strong one.
+	Anchor Key // the key of the commit's first write
+	// Ask is the purpose of the query. For AskRead, At is the timestamp of the read, or 0 for a
+	// strong read.
 	Ask AskKind
 	At  Timestamp
 }
 
-// Outcome is what is known of a commit.
+// Outcome is the result of a commit, as far as it is known.
 type Outcome uint8
 
-// The outcomes. Unknown means that nobody can say it now.
+// The outcomes of a commit. OutcomeUnknown means that the outcome cannot be determined at the
+// moment.
 const (
 	OutcomeUnknown   Outcome = 0
 	OutcomeCommitted Outcome = 1
 	OutcomeAborted   Outcome = 2
 )
 
-// Row is one version of one key.
+// Row is one version of one key. Version is the timestamp of the commit that wrote it.
 type Row struct {
 	Key     Key
 	Value   []byte
 	Version Timestamp
 }
 
-// Response answers a Request.
+// Response is the response to a Request. The comment of each field names the operations for which
+// it is set.
 type Response struct {
-	Rows      []Row     // Read: those found, in the order of the request's keys; Scan: in scan order
-	Found     []bool    // Read: one for each key of the request
-	Count     int64     // Scan with CountOnly
-	Resume    Key       // Scan: where to go on, nil when the span is done. Forward: first key not returned; reverse: exclusive upper bound
-	Timestamp Timestamp // Read, Scan: the r that was used (strong: the version read); Commit, Outcome: the commit timestamp
-	Since     Timestamp // Read, Scan with Newest: the answer is the state at each timestamp from this one to Timestamp, if there is any
-	Sums      []int64   // Commit without Parts: the results of its WriteAdds, in order
-	Outcome   Outcome   // Outcome; OutcomeUnknown only if that was no answer that ends it (AskKind)
-	Term      Term      // the answering leader's term: use it in the next Commit
-	Heard     Timestamp // the answering node's observed timestamp
-	Timing    *Timing   // nil unless Request.Trace; read only
-	Changes   []Changed // Scan with Feed: in the order of timestamps, and complete up to Timestamp
-	Revised   *RevisedAnswer
+	Rows  []Row  // Read: the rows found, in the order of the keys; Scan: in scan order
+	Found []bool // Read: whether each requested key exists
+	Count int64  // Scan with CountOnly
+	// Resume is where a Scan continues, or nil if the span is exhausted. In a forward scan it is
+	// the first key not returned; in a reverse scan it is the exclusive upper bound of the next
+	// page.
+	Resume Key
+	// Timestamp is the read timestamp of a Read or Scan, or the version that a strong read found.
+	// For Commit and Outcome it is the commit timestamp.
+	Timestamp Timestamp
+	// Since is set for a Read or Scan with Newest. The response is the state at every timestamp
+	// from Since to Timestamp. That interval can be empty.
+	Since   Timestamp
+	Sums    []int64   // Commit without Parts: the result of each WriteAdd, in order
+	Outcome Outcome   // Outcome: can be OutcomeUnknown for AskQuery and AskRead
+	Term    Term      // the responding leader's term, for use in the next Commit
+	Heard   Timestamp // the newest timestamp that the responding node has observed
+	Timing  *Timing   // nil unless Request.Trace; must not be modified
+	Changes []Changed // Scan with Feed: in timestamp order, complete up to Timestamp
+	// Revised is the response to Request.Revised.
+	Revised *RevisedAnswer
 }

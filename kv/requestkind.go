@@ -1,6 +1,6 @@
 package kv
 
-// This file has all methods that classify a Request. Other packages call them instead of testing
+// The methods in this file classify a Request. Other packages call them instead of testing
 // its fields, unless they go on to use the field. A new kind of request needs a decision in each
 // method; TestEveryRequestDescribesItself fails until it has one.
 
@@ -64,9 +64,9 @@ func (q *Request) Writes() bool {
 	return q.Commit != nil && len(q.Commit.Writes) > 0 || q.Revised != nil && q.Revised.Writes()
 }
 
-// WriteBytes returns the total size of the keys and values that a Commit or a Revised may write, and
-// 0 for all other kinds. A ReceiptQuery counts as the write that it carries. Some writes have no
-// keys, such as a Compact, so use Writes to find out whether a request writes.
+// WriteBytes returns the total size of the keys and values that a Commit or a Revised may write,
+// and 0 for all other kinds. A ReceiptQuery counts as the write that it carries. Some writes have
+// no keys, such as a Compact, so use Writes to find out whether a request writes.
 func (q *Request) WriteBytes() int {
 	switch {
 	case q.Revised != nil:
@@ -113,8 +113,8 @@ func (q *Request) IsReadOnlyTransaction() bool {
 // still admitted, because they complete transactions that hold locks.
 func (q *Request) NeedsDiskSpace() bool { return q.Commit != nil || q.Prepare != nil || q.Writes() }
 
-// IsCommitStep reports whether q is a Commit, or one of the requests with which a coordinator carries
-// out a Commit in another partition.
+// IsCommitStep reports whether q is a Commit, or one of the requests with which a coordinator
+// carries out a Commit in another partition.
 func (q *Request) IsCommitStep() bool {
 	return q.Commit != nil || q.Prepare != nil || q.Stage != nil || q.Resolve != nil
 }
@@ -125,7 +125,8 @@ func (q *Request) AllowedBetweenPartitions() bool {
 	return q.Prepare != nil || q.Stage != nil || q.Resolve != nil || q.Outcome != nil
 }
 
-// IsWatch reports whether q reads changes rather than a state: a Scan with a Feed, or Revised.Changes.
+// IsWatch reports whether q reads changes rather than a state: a Scan with a Feed, or
+// Revised.Changes.
 func (q *Request) IsWatch() bool {
 	return q.Scan != nil && q.Scan.Feed != nil || q.Revised != nil && q.Revised.Changes != nil
 }
@@ -139,9 +140,9 @@ func (q *Request) IsLongPoll() bool {
 // UsesWriteID reports whether q carries a WriteID or queries the receipt of one.
 func (q *Request) UsesWriteID() bool { return q.Revised != nil && q.Revised.UsesID() }
 
-// FirstKey returns a key that identifies a client's request in diagnostics, or nil if there is none:
-// the first key of a read, the start of a range, the first write of a Commit or of a Transaction's
-// Then branch, or the anchor key of an OutcomeOf.
+// FirstKey returns a key that identifies a client's request in diagnostics, or nil if there is
+// none: the first key of a read, the start of a range, the first write of a Commit or of a
+// Transaction's Then branch, or the anchor key of an OutcomeOf.
 func (q *Request) FirstKey() Key {
 	switch r := q.Revised; {
 	case q.Read != nil && len(q.Read.Keys) > 0:

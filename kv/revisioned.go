@@ -5,16 +5,20 @@ import (
 	"time"
 )
 
-// A revisioned keyspace numbers its changes one by one, as etcd does: with revisions. It has one partition, whose leader decides one
-// transaction after the other. An empty one is at revision 1.
+// A revisioned keyspace numbers its changes consecutively with revisions, as etcd does. It has a
+// single partition, whose leader executes transactions one at a time. An empty keyspace is at
+// revision 1.
 
-// RevisionBelowAll can be asked for, and is refused as one that is compacted. etcd's clients have negative revisions for that.
+// RevisionBelowAll stands for a revision older than all others. A request for it is rejected as
+// compacted. etcd clients express this with a negative revision.
 const RevisionBelowAll = Revision(math.MaxUint64)
 
-// LeaseID names a lease of a revisioned keyspace; 0 = none.
+// LeaseID identifies a client lease in a revisioned keyspace. The keys attached to a lease are
+// deleted when it expires or is revoked. 0 means no lease.
 type LeaseID int64
 
-// Revised is a question to the partition of a revisioned keyspace. Exactly one of its parts is set.
+// Revised is a request to a revisioned keyspace, which has one partition and numbers its changes
+// with revisions, as etcd does. Exactly one of the fields from Range to Jump is set.
 type Revised struct {
 	Range       *Range
 	Transaction *Transaction
@@ -26,24 +30,28 @@ type Revised struct {
 	Import      *Import
 	Receipt     *ReceiptQuery
 	Jump        *Jump
-	// ID, of a write that TakesID, makes it leave a receipt.
+	// ID makes a write leave a receipt, from which its outcome can be queried later. It is allowed
+	// only if TakesID is true.
 	ID WriteID
-	// Scope, of a Transaction or a Lease, restricts the leases that it may use. nil: all.
+	// Scope restricts the leases that a Transaction or Lease request may use. nil allows all
+	// leases.
 	Scope *LeaseScope
-	// Local, of a Range or a Digest: any replica may answer, at what it has applied.
+	// Local lets any replica serve a Range or Digest from the state that it has applied, which may
+	// be stale.
 	Local bool
 }
 
-// Writes reports whether the request may change something.
+// Writes reports whether the request may change the keyspace. It is true for every Transaction,
+// even one that only reads, and false for lease renewals.
 func (q *Revised) Writes() bool {
 	return q.Transaction != nil || q.Compact != nil || q.Import != nil || q.Jump != nil ||
 		q.Lease != nil && (q.Lease.Grant != nil || q.Lease.Revoke != 0)
 }
 
-// Keys are one key; with End all keys from Key to End, without End itself. They are full keys.
+// Keys selects the single key Key or, if End is set, the range [Key, End). Both are full keys.
 type Keys struct{ Key, End Key }
 
-// Span is the same as a span.
+// Span returns the selected keys as a Span.
 func (k Keys) Span() Span {
 	if len(k.End) == 0 {
 		return Span{Start: k.Key, End: k.Key.Next()}
@@ -51,10 +59,10 @@ func (k Keys) Span() Span {
 	return Span{Start: k.Key, End: k.End}
 }
 
-// SortTarget is by what a Range sorts.
+// SortTarget is the field by which a Range sorts its result.
 type SortTarget uint8
 
-// The targets. Numbers cross the wire.
+// The sort targets. The numbers are sent over the network and must not change.
 const (
 	SortKey            SortTarget = 0
 	SortVersion        SortTarget = 1
@@ -63,28 +71,30 @@ const (
 	SortValue          SortTarget = 4
 )
 
-// Range reads keys at one revision.
+// Range reads a key or a range of keys at one revision.
 type Range struct {
 	Keys
-	Revision   Revision // 0 = the newest
-	Limit      int64    // at most so many; 0 = all
-	KeysOnly   bool
-	CountOnly  bool
+	Revision   Revision // 0 means the newest
+	Limit      int64    // maximum number of rows; 0 means no limit
+	KeysOnly   bool     // omit the values
+	CountOnly  bool     // return only Result.Count
 	Sort       SortTarget
 	Descending bool
-	// Only keys whose newest change, or whose creation, lies between two revisions, both included; 0 = any.
+	// These bounds filter the keys by ModRevision and CreateRevision. They are inclusive, and 0
+	// means unbounded.
 	ModMin, ModMax, CreateMin, CreateMax Revision
-	// Bytes ends a page early, in the order of keys: the answer's Resume says where to go on, at the answer's revision. 0 =
-	// ScanPageBytesMax. A range that is sorted otherwise has one page, whatever its length.
+	// Bytes limits the size of a page; 0 means ScanPageBytesMax. To continue, read from
+	// Result.Resume at the response's revision. Only ranges in key order are paged: any other order
+	// returns a single page of any size.
 	Bytes int
-	// Uncounted: the answer need not count what lies beyond the page.
+	// Uncounted allows Result.Count to omit the keys beyond this page.
 	Uncounted bool
 }
 
-// CompareTarget is what of a key is compared.
+// CompareTarget is the attribute of a key that a Compare tests.
 type CompareTarget uint8
 
-// The targets. Numbers cross the wire.
+// The comparison targets. The numbers are sent over the network and must not change.
 const (
 	CompareVersion        CompareTarget = 0
 	CompareCreateRevision CompareTarget = 1
@@ -93,10 +103,11 @@ const (
 	CompareLease          CompareTarget = 4
 )
 
-// CompareResult is how what is there must compare to what is given.
+// CompareResult is the operator of a Compare, with the stored attribute on the left and the given
+// operand on the right.
 type CompareResult uint8
 
-// The results. Numbers cross the wire.
+// The comparison operators. The numbers are sent over the network and must not change.
 const (
 	CompareEqual    CompareResult = 0
 	CompareGreater  CompareResult = 1
@@ -104,210 +115,232 @@ const (
 	CompareNotEqual CompareResult = 3
 )
 
-// Compare is a condition of a Transaction. It holds if it does for all keys that there are. A single key that is absent counts as one
-// with zeros, but has no value: no CompareValue holds for it.
+// Compare is a condition of a Transaction. For a range, it holds if it holds for every existing
+// key. An absent single key has zero for all numeric attributes, but has no value, so every
+// CompareValue fails for it.
 type Compare struct {
 	Keys
 	Target CompareTarget
 	Result CompareResult
-	Number int64  // all targets but CompareValue
-	Value  []byte // CompareValue
+	Number int64  // the operand for all targets except CompareValue
+	Value  []byte // the operand for CompareValue
 }
 
-// Transaction compares and then does one of two lists of operations, all at one revision.
+// Transaction evaluates its comparisons and then executes either Then or Else, atomically and at
+// one revision.
 type Transaction struct {
 	Compares []Compare
-	Then     []Operation // if all comparisons hold
+	Then     []Operation // executed if all comparisons hold
 	Else     []Operation
 }
 
-// Operation is one step of a Transaction. It sees what the steps before it have done. Exactly one part is set.
+// Operation is one step of a Transaction. It sees the effects of the preceding steps. Exactly one
+// field is set.
 type Operation struct {
-	Range       *Range // its Revision may be an old one
+	Range       *Range // may read an older revision
 	Put         *RevisionPut
 	Delete      *RevisionDelete
 	Transaction *Transaction // its comparisons see the state before the outermost transaction
 }
 
-// RevisionPut writes a key.
+// RevisionPut sets a key in a revisioned keyspace.
 type RevisionPut struct {
 	Key       Key
 	Value     []byte
-	Lease     LeaseID // the key goes when this lease ends
-	Previous  bool    // the answer has what was there
-	KeepValue bool    // only the lease changes; the key must exist
-	KeepLease bool    // only the value changes; the key must exist
+	Lease     LeaseID // the key is deleted when this lease ends
+	Previous  bool    // return the previous row
+	KeepValue bool    // change only the lease; the key must exist
+	KeepLease bool    // change only the value; the key must exist
 }
 
-// RevisionDelete deletes keys.
+// RevisionDelete deletes a key or a range of keys in a revisioned keyspace.
 type RevisionDelete struct {
 	Keys
-	Previous bool // the answer has what was there
+	Previous bool // return the deleted rows
 }
 
-// Compact lets all versions go that were overwritten before a revision: reads below it are refused from then on.
+// Compact discards the versions that were overwritten before Revision. Afterward, reads below that
+// revision are rejected.
 type Compact struct{ Revision Revision }
 
-// Changes asks for what has changed after a revision, in order. Nothing is left out, and what belongs to one revision is never parted,
-// except as Bounded and Piece say.
+// Changes requests the changes after revision After, in order and without omissions. The changes of
+// one revision are never split across responses, except as described for Bounded and Piece.
 type Changes struct {
 	Keys
 	After    Revision
-	Previous bool // each change has what was there before, unless that is compacted
-	Bytes    int  // at most so many bytes of keys and values, but one revision at least; 0 = ScanPageBytesMax
-	// Wait for a change, if there is none yet: then the answer has none. Who waits is told what is compacted already, too, while the leader
-	// has it in memory.
+	Previous bool // include the previous row with each change, unless it is compacted
+	// Bytes limits the total size of keys and values; 0 means ScanPageBytesMax. At least one
+	// revision is returned regardless.
+	Bytes int
+	// Wait is how long the leader waits if there is no change yet. After that, it responds with no
+	// changes. A request with Wait also receives changes that are already compacted, as long as the
+	// leader has them in memory.
 	Wait time.Duration
-	// Before, if set, ends the changes before the first revision that was decided when this timestamp was known to be drawn. So all
-	// that was acknowledged before the draw is among them. Nothing is waited for; at the end the answer's Revision is After.
+	// Before, if set, excludes the revisions that the leader decided after it had observed this
+	// timestamp. The result therefore includes every write that was acknowledged before the
+	// timestamp was allocated. The request never waits; when no changes remain, the response's
+	// Revision equals After.
 	Before Timestamp
-	// Bounded keeps the response within Bytes, unless it is a single change. Previous values count,
-	// and ChangeOverheadBytes for each change. If the next revision is too large for that, the
-	// response only names it: see RevisedAnswer.Omitted. It needs VersionPieces.
+	// Bounded keeps the response within Bytes, unless it consists of a single change. Previous
+	// values count toward the size, as does ChangeOverheadBytes for each change. If the next
+	// revision alone is too large, the response only identifies it: see RevisedAnswer.Omitted.
+	// Bounded requires VersionPieces.
 	Bounded bool
-	// Piece asks for revision After+1 alone, in the order of keys, as far as it fits a Bounded
-	// response. Result.Resume is the key at which the next piece starts. The response's Revision is
-	// After if the node does not have that revision yet. It never waits, and needs VersionPieces.
+	// Piece requests only revision After+1, in key order, as far as it fits in a Bounded response.
+	// Result.Resume is the key at which the next piece starts. The response's Revision is After if
+	// the node does not have that revision yet. The request never waits, and requires
+	// VersionPieces.
 	Piece bool
 }
 
-// ChangeOverheadBytes is about the memory that a change takes besides its keys and values.
+// ChangeOverheadBytes is the approximate memory that a change takes in addition to its keys and
+// values.
 const ChangeOverheadBytes = 256
 
-// LeaseRequest is about leases. Exactly one part is set.
+// LeaseRequest grants, revokes, renews, inspects or lists leases. Exactly one field is set.
 type LeaseRequest struct {
 	Grant  *LeaseGrant
-	Revoke LeaseID   // its keys are deleted, at one revision
-	Renew  []LeaseID // each gets its whole time again
+	Revoke LeaseID   // deletes the lease's keys, all at one revision
+	Renew  []LeaseID // resets each lease to its full TTL
 	Look   *LeaseLook
-	List   bool
+	List   bool // lists the leases
 }
 
-// LeaseGrant makes a lease.
+// LeaseGrant creates a lease.
 type LeaseGrant struct {
-	ID  LeaseID // 0: the leader chooses one
+	ID  LeaseID // 0 lets the leader choose the ID
 	TTL time.Duration
 }
 
-// LeaseLook asks how long a lease has.
+// LeaseLook queries the remaining time of a lease.
 type LeaseLook struct {
 	ID   LeaseID
-	Keys bool // which keys it has as well
+	Keys bool // also return the attached keys
 }
 
-// RevisionDigest asks for a digest of all keys at a revision; 0 = the newest.
+// RevisionDigest requests a hash of all keys at a revision. Revision 0 means the newest.
 type RevisionDigest struct{ Revision Revision }
 
-// StateQuery asks how the keyspace is.
+// StateQuery requests the KeyspaceState of a revisioned keyspace. Some of its fields have side
+// effects.
 type StateQuery struct {
-	// Announce, if set, is where a node serves etcd's clients of this keyspace; from then on States name it.
+	// Announce, if set, registers the URL at which a node serves this keyspace to etcd clients.
+	// Later responses list it in KeyspaceState.Endpoints.
 	Announce *Endpoint
-	// Pause holds transactions back until a query with Resume comes, for PauseMax at most. If both answers have one revision, the
-	// keyspace was at that all the time between them: so a backup draws a timestamp that belongs to a revision.
+	// Pause blocks transactions until a query with Resume arrives, for at most PauseMax. If both
+	// responses have the same revision, the keyspace was at that revision throughout. A backup uses
+	// this to allocate a timestamp that corresponds to a revision.
 	Pause, Resume bool
-	// Gaps asks for KeyspaceState.Gaps, which older clients cannot decode. See StateWithGaps.
+	// Gaps requests KeyspaceState.Gaps, which older clients cannot decode. See StateWithGaps.
 	Gaps bool
-	// Hold suspends automatic compaction for CompactionHold. It needs VersionUpkeep.
+	// Hold suspends automatic compaction for CompactionHold. It requires VersionUpkeep.
 	Hold bool
 }
 
-// PauseMax is how long a StateQuery holds transactions back at most.
+// PauseMax is the longest time for which StateQuery.Pause blocks transactions.
 const PauseMax = 500 * time.Millisecond
 
-// Import brings the history of another store into a keyspace in which nothing was ever written, page by page. From the first page on until the
-// last one is applied the keyspace refuses everything else.
+// Import loads one page of another store's history into a keyspace that has never been written.
+// From the first page until the last one is applied, the keyspace rejects all other requests.
 type Import struct {
-	ID    uint64 // of the import, which all its pages have: those of another one are refused
-	First bool   // the page is the first one: nothing begins with another one, since the keyspace may have been made anew meanwhile
-	// Changes are those of a page; those of one key come in the order of their revisions, and those of one revision in one page. If a revision has
-	// more than a page can take, the order within it is lost. Previous is not used.
+	ID uint64 // the same in all pages of an import; pages of another import are rejected
+	// First marks the first page. No other page can start an import, because the keyspace may have
+	// been recreated in the meantime.
+	First bool
+	// Changes are the changes in this page. The changes of each key must be in revision order. The
+	// changes of one revision belong in one page; if they do not fit, their order within the
+	// revision is lost. Change.Previous is ignored.
 	Changes []Change
-	Leases  []LeaseState // TTL and Keys count
-	// Newest, in the last page only, is the revision of the keyspace from then on. Reads below Compacted are refused; 0: none are.
+	Leases  []LeaseState // TTL and Keys are used; Left is ignored
+	// Newest and Compacted are set in the last page only. Newest becomes the revision of the
+	// keyspace. Reads below Compacted are rejected; 0 means that nothing is compacted.
 	Newest, Compacted Revision
-	// Gaps, in the last page only, contain no change. They need VersionGaps.
+	// Gaps is set in the last page only. No change may lie in a gap. Gaps require VersionGaps.
 	Gaps RevisionGaps
 }
 
-// Endpoint is where a node serves etcd's clients.
+// Endpoint is the URL at which a node serves etcd clients.
 type Endpoint struct {
 	Node NodeID
 	URL  string
 }
 
-// KeyValue is a key of a revisioned keyspace, as of a revision.
+// KeyValue is the state of a key in a revisioned keyspace at some revision.
 type KeyValue struct {
 	Key            Key
 	Value          []byte
-	CreateRevision Revision // when it came into being
-	ModRevision    Revision // of its newest change
-	Version        int64    // how many changes it has had since it came into being
+	CreateRevision Revision // the revision that created the key
+	ModRevision    Revision // the revision of the latest change
+	Version        int64    // number of changes since the key was created
 	Lease          LeaseID
 }
 
-// Change is one change of one key.
+// Change is one put or delete of one key.
 type Change struct {
-	KeyValue           // of a deletion only Key and ModRevision
-	Deleted  bool      // else it was put
-	Previous *KeyValue // what was there, if that was asked for; nil: nothing, or it is compacted
-	Position int       // in a Piece: its place in the order in which the transaction made its changes
+	KeyValue           // for a delete, only Key and ModRevision are set
+	Deleted  bool      // true for a delete, false for a put
+	Previous *KeyValue // the previous row, if requested; nil if it was absent or is compacted
+	Position int       // for Changes.Piece: the change's position within its transaction
 }
 
-// RevisedAnswer answers a Revised.
+// RevisedAnswer is the response to a Revised.
 type RevisedAnswer struct {
-	// Revision is that of the state that was read, of what was written, or up to which Changes are complete.
+	// Revision is the revision that was read or written. For Changes, it is the revision up to
+	// which the changes are complete.
 	Revision  Revision
-	Compacted Revision // Changes, State, Digest: reads below it are refused; 0 = nothing was compacted yet
+	Compacted Revision // Changes, State, Digest: the oldest readable revision; 0 if not compacted
 
 	Result    Result   // Range
-	Succeeded bool     // Transaction: the comparisons held
-	Results   []Result // Transaction: one for each operation that was done
+	Succeeded bool     // Transaction: all comparisons held
+	Results   []Result // Transaction: one for each executed operation
 	Changes   []Change
-	Leases    []LeaseState // for each lease that was asked for
+	Leases    []LeaseState // Lease: one for each requested lease
 	Digest    uint64
 	State     *KeyspaceState
 
-	// Omitted, for Bounded Changes, says that the changes of Revision are left out and must be read
-	// in pieces. It contains all their keys. There are no earlier changes, and Changes is empty.
+	// Omitted is set for Bounded Changes if the changes of Revision were too large and must be read
+	// with Changes.Piece. The span contains all their keys. There are no earlier changes, and
+	// Changes is empty.
 	Omitted *Span
 }
 
-// Result is what one operation came to.
+// Result is the result of a Range, or of one Operation of a Transaction.
 type Result struct {
-	Rows        []KeyValue // Range: what was found; RevisionPut, RevisionDelete: what was there, if that was asked for
-	Count       int64      // Range: all keys, whatever the limit and the filters; RevisionDelete: those deleted
-	More        bool       // Range: there is more than the limit allows
-	Resume      Key        // Range: the page ends here, since it is full; nil: it is complete
+	Rows        []KeyValue // Range: the rows found; put and delete: the previous rows, if requested
+	Count       int64      // Range: keys in the range, ignoring limit and filters; delete: keys deleted
+	More        bool       // Range: Limit cut the result short
+	Resume      Key        // Range: where the next page starts; nil if the result is complete
 	Transaction *TransactionResult
 }
 
-// TransactionResult is what a Transaction within another one came to.
+// TransactionResult is the result of a nested Transaction.
 type TransactionResult struct {
 	Succeeded bool
 	Results   []Result
 }
 
-// LeaseState is how long a lease has.
+// LeaseState describes a lease. Left is its remaining time.
 type LeaseState struct {
 	ID   LeaseID
-	TTL  time.Duration // that it was granted; 0: there is no such lease
+	TTL  time.Duration // the granted TTL; 0 if the lease does not exist
 	Left time.Duration
 	Keys []Key
 }
 
-// KeyspaceState is how a revisioned keyspace is.
+// KeyspaceState describes a revisioned keyspace, in response to a StateQuery.
 type KeyspaceState struct {
 	Leader    NodeID
-	Index     LogIndex // applied by the leader
-	Bytes     int64    // stored, an estimate; old versions count
-	Live      int64    // bytes of the newest versions, an estimate
-	Keys      int64    // an estimate
+	Index     LogIndex // the leader's applied index
+	Bytes     int64    // estimated stored size, including old versions
+	Live      int64    // estimated size of the newest versions
+	Keys      int64    // estimated number of keys
 	Endpoints []Endpoint
-	Importing bool         // an Import has begun and not ended
-	Gaps      RevisionGaps // those that end above the compaction, if the query asked for them
+	Importing bool         // an Import is in progress
+	Gaps      RevisionGaps // the gaps that end above the compacted revision, if requested
 }
 
-// WriteBytes is how many bytes of keys and values a transaction may write.
+// WriteBytes returns the total size of the keys and values in the puts and deletes of both
+// branches, including nested transactions.
 func (t *Transaction) WriteBytes() (n int) {
 	for _, branch := range [...][]Operation{t.Then, t.Else} {
 		for i := range branch {

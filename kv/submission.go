@@ -1,21 +1,23 @@
 package kv
 
-// Submission is one request on its way through a node. It is the same object from the caller's side of the node
-// to its event loop and back, so that a small request needs no allocation of its own on the way.
+// Submission is a request in flight inside a node. The same object travels from the caller to the
+// event loop and back, so a small request needs no further allocation.
 type Submission struct {
-	// Request and all that it points to are only read, and stay as they are for ever: the node may keep them.
-	// Its bytes may alias a whole message: what is kept for long is copied.
+	// Request, and everything that it points to, must never be modified, because the node may
+	// retain it. Its byte slices may alias a whole network message, so data that is kept for long
+	// must be copied.
 	Request *Request
 	Caller  Caller
-	// Handle is the node's own: it finds the submission again when it is canceled.
+	// Handle is reserved for the node, which uses it to find the submission when it is canceled.
 	Handle uint64
-	// Arrived is the node's own too.
+	// Arrived is also reserved for the node.
 	Arrived Instant
 }
 
-// Caller waits for the answer to a Submission.
+// Caller receives the result of a Submission.
 type Caller interface {
-	// Answer is called exactly once for each Submission, from any goroutine, with exactly one of the two. It
-	// must not block. What it is given belongs to the caller from then on: the node changes nothing in it any more.
+	// Answer is called exactly once for each Submission, from any goroutine, with exactly one
+	// non-nil argument. It must not block. The Caller takes ownership of the argument: the node
+	// does not modify it afterward.
 	Answer(*Response, *Error)
 }

@@ -2,58 +2,65 @@ package kv
 
 import "time"
 
-// Spent is where time went in one partition. What a request did not need is 0.
+// Spent breaks down the time that a request spent in one partition. Phases that the request did not
+// need are 0.
 type Spent struct {
-	// LockWait is for latches and locks that others held. A read waits for writes under way, and for what the
-	// anchors of locks in its way say.
+	// LockWait is the time spent waiting for other requests' latches and locks. For a read, it is
+	// the wait for in-flight writes and for responses from the anchor partitions of blocking locks.
 	LockWait time.Duration
-	// Draw is for the timestamp to be drawn.
+	// Draw is the time spent waiting for a timestamp from the oracle.
 	Draw time.Duration
-	// Consensus is from the proposal to the log until it was committed, or, for a part of a parallel commit, applied. In
-	// quorum mode it is a read's proof of leadership.
+	// Consensus is the time from proposing a log entry until it was committed or, for a part of a
+	// parallel commit, applied. For a read in quorum mode, it is the time to confirm leadership.
 	Consensus time.Duration
-	// Storage is for reading the engine.
+	// Storage is the time spent reading the storage engine.
 	Storage time.Duration
 }
 
-// Timing is where the time of a request went that asked for it (Request.Trace), in the partition that answered
-// it. What is left to the whole is the network's and queues'.
+// Timing breaks down the latency of a request with Request.Trace set, in the partition that
+// responded. The rest of the end-to-end latency was spent in the network and in queues.
 type Timing struct {
-	Node NodeID // that answered; 0 = not known
+	Node NodeID // the responding node; 0 if unknown
 	Spent
-	Parts []PartTiming // of a Commit with Parts, in their order; none before any has answered
+	Parts []PartTiming // one for each of Commit.Parts, in order; empty until one has responded
 }
 
-// PartTiming is a participant of a commit.
+// PartTiming is the timing of one participant of a cross-partition commit.
 type PartTiming struct {
 	Partition PartitionID
-	Node      NodeID        // that answered the Prepare, or the Stage; 0 = not known
-	Elapsed   time.Duration // from the Prepare to its acknowledgement or refusal, at the anchor's leader; 0 = neither came
-	// Staged, of a commit in parallel, is from the draw of its timestamp until the Stage was acknowledged, at
-	// the anchor's leader: the part with the longest was the last. 0 = it was not.
+	Node      NodeID // the node that responded to the Prepare or Stage; 0 if unknown
+	// Elapsed is the time from sending the Prepare until its acknowledgment or rejection, measured
+	// by the anchor's leader. It is 0 if neither arrived.
+	Elapsed time.Duration
+	// Staged is, for a parallel commit, the time from allocating the commit timestamp until the
+	// Stage was acknowledged, measured by the anchor's leader. The participant with the largest
+	// value finished last. It is 0 if no Stage was acknowledged.
 	Staged time.Duration
 	Spent
 }
 
-// Answered reports whether the participant has said anything.
+// Answered reports whether the participant has responded.
 func (p *PartTiming) Answered() bool { return p.Node != 0 || p.Elapsed != 0 }
 
-// SlowRequestsMax is how many slow requests a node keeps: the newest.
+// SlowRequestsMax is the number of most recent slow requests that a node keeps.
 const SlowRequestsMax = 200
 
-// SlowRequest is one that a node took long to answer.
+// SlowRequest records a request that a node took a long time to serve.
 type SlowRequest struct {
-	UnixNanos int64  // of the answer, by the node's wall clock
-	Request   string // its kind, as the metrics have it
+	UnixNanos int64  // time of the response, by the node's wall clock
+	Request   string // the kind of request, as labeled in the metrics
 	Partition PartitionID
-	Key       Key // its first one, cut off if it is long; may be empty
+	Key       Key // the request's first key, truncated if long; may be empty
 	Elapsed   time.Duration
 	Spent
-	Participants time.Duration // of the slowest other partition of a transaction; beside the rest, not after it
-	Error        Kind          // 0: none
+	// Participants is the time of the slowest other partition of a transaction. It runs
+	// concurrently with the other phases.
+	Participants time.Duration
+	Error        Kind // 0 if the request succeeded
 }
 
-// Other is what the parts do not explain: the node's queues, the wait for a leader, and all of a request that was canceled.
+// Other returns the time that the recorded phases do not account for: queueing in the node, waiting
+// for a leader, and the whole duration of a canceled request.
 func (s *SlowRequest) Other() time.Duration {
 	return max(0, s.Elapsed-s.LockWait-s.Draw-s.Consensus-s.Storage-s.Participants)
 }

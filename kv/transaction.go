@@ -2,88 +2,98 @@ package kv
 
 import "bytes"
 
-// Age orders transactions for wound-wait (transactions.md, A7): it is fixed at the first attempt,
-// unique, and kept over retries. A smaller one is older: 8 bytes of time, big-endian, then 8
-// random ones. The zero Age is that of a request that wounds nobody: it counts as the youngest.
+// Age is the priority of a transaction in wound-wait deadlock prevention: an older transaction
+// aborts (wounds) a younger one that holds a lock it needs, and a younger one waits. An age is
+// unique, is fixed at the first attempt, and is kept across retries (rule A7).
+//
+// It consists of 8 bytes of time, big-endian, and 8 random bytes, so a smaller age is older. The
+// zero Age counts as the youngest, and never wounds another transaction.
 type Age [16]byte
 
-// IsZero reports whether a has no place in the order.
+// IsZero reports whether the age is unset.
 func (a Age) IsZero() bool { return a == Age{} }
 
-// OlderThan reports whether a wounds b.
+// OlderThan reports whether a is older than b, and so has priority over it.
 func (a Age) OlderThan(b Age) bool {
 	return !a.IsZero() && (b.IsZero() || bytes.Compare(a[:], b[:]) < 0)
 }
 
-// Part is what a Commit reads and writes in one partition beside the anchor's.
+// Part holds the reads and writes of a Commit in one partition other than the anchor's.
 type Part struct {
 	Partition  PartitionID
-	Generation Generation // the newest descriptor that the client knows
+	Generation Generation // the newest generation that the client knows
 	Reads      []ReadMark
 	Spans      []Span
 	Writes     []Write
 }
 
-// Attempt names one attempt of a transaction and the place where its outcome is decided (rule A1).
+// Attempt identifies one commit attempt of a transaction, and the anchor partition that decides its
+// outcome (rule A1).
 type Attempt struct {
 	ID        TxID
-	Term      Term        // of the anchor's leader: only that one can commit it (rule A2)
-	AsOf      Timestamp   // of the Commit
-	Age       Age         // of the transaction
-	Partition PartitionID // of the anchor
-	Anchor    Key         // the first write of the commit
+	Term      Term        // only the anchor's leader of this term can commit the attempt (rule A2)
+	AsOf      Timestamp   // Commit.AsOf
+	Age       Age         // Commit.Age
+	Partition PartitionID // the anchor partition
+	Anchor    Key         // the key of the commit's first write
 }
 
-// Prepare asks a participant to lock what a transaction reads and writes there (rule H3). It is
-// answered once the locks are committed; an error is a refusal.
+// Prepare asks a participant to validate and lock the keys that a transaction reads and writes in
+// its partition (rule H3). The response is sent once the locks are committed to the log. An error
+// means that the participant rejects the transaction.
 type Prepare struct {
 	Attempt
-	// InMemory makes it the first round of a parallel commit (rule P1): what is locked is in the
-	// leader's memory only, and the answer's Term is that in which it is.
+	// InMemory marks the first round of a parallel commit (rule P1). The locks are then held only
+	// in the leader's memory, and Response.Term is the term in which they are held.
 	InMemory bool
-	// Ahead: it is a client's copy, sent beside the commit, and nobody waits for its answer (rule H10).
+	// Ahead marks a duplicate that the client sends directly to a distant participant, in parallel
+	// with the Commit, to save time (rule H10). The client does not wait for its response.
 	Ahead  bool
-	Start  Timestamp // the reads' timestamp s; 0 if the whole transaction has none
+	Start  Timestamp // the timestamp of the reads; 0 if the whole transaction has none
 	Reads  []ReadMark
 	Spans  []Span
 	Writes []Write
 }
 
-// Resolve tells a participant the outcome of a transaction (rules F5, F6, H7). It is answered once
-// the removal of its locks there is committed.
+// Resolve notifies a participant of a transaction's outcome. It affects only that transaction's
+// locks, and is repeated until the participant confirms it (rules F5, F6 and H7). The response is
+// sent once the removal of the locks is committed.
 type Resolve struct {
 	ID     TxID
-	Commit Timestamp // c; 0 = aborted
+	Commit Timestamp // the commit timestamp; 0 if the transaction aborted
 }
 
-// Stage is the second round of a parallel commit (rules P2 to P5): a participant puts what it has locked
-// in memory into its log, at the commit timestamp. It is answered once that is committed. kv.Aborted means
-// that it never will be; every other error says nothing.
+// Stage is the second round of a parallel commit (rules P2 to P5). The participant appends the
+// writes that it has locked in memory to its log, at the commit timestamp. The response is sent
+// once that entry is committed. An Aborted error means that it never will be; any other error
+// leaves the result unknown.
 type Stage struct {
 	ID     TxID
-	AsOf   Timestamp // of the Commit
-	Commit Timestamp // c
-	Term   Term      // the one in which the participant has locked
-	// Recover says that the leader of the anchor has changed, and asks only what became of it (rule P9):
-	// what is not on its way to the log by now never will be.
+	AsOf   Timestamp // Commit.AsOf
+	Commit Timestamp // the commit timestamp
+	Term   Term      // the term in which the participant took its locks
+	// Recover means that the anchor has a new leader, which only asks whether the participant has
+	// staged its writes (rule P9). Writes that have not been proposed to the log by now never will
+	// be.
 	Recover bool
 }
 
-// AskKind is who asks for the outcome of a commit, and what the question does to one that is
-// still undecided (transactions.md, E).
+// AskKind is the purpose of an OutcomeOf query. It determines what happens to a commit that is
+// still undecided (docs/design/transactions.md, rules E).
 type AskKind uint8
 
-// The kinds of question.
+// The kinds of outcome query.
 const (
-	// AskFinal is a client that lost the answer: a commit that is not proposed yet is aborted, so that the answer
-	// is final (rule I1).
+	// AskFinal is sent by a client that lost the response to its commit. A commit that has not been
+	// proposed yet is aborted, so that the outcome is final (rule I1).
 	AskFinal AskKind = 0
-	// AskWound is an older transaction that waits for its locks: as AskFinal.
+	// AskWound is sent for an older transaction that is waiting for the commit's locks. It has the
+	// same effect as AskFinal.
 	AskWound AskKind = 1
-	// AskQuery is a younger transaction that waits for its locks: nothing is aborted, and
-	// "undecided" (OutcomeUnknown) is an answer.
+	// AskQuery is sent for a younger transaction that is waiting for the commit's locks. It aborts
+	// nothing, and returns OutcomeUnknown for an undecided commit.
 	AskQuery AskKind = 2
-	// AskRead is a read at OutcomeOf.At that found a lock: OutcomeUnknown says that the commit
-	// timestamp is or will be above it.
+	// AskRead is sent for a read at OutcomeOf.At that encountered a lock. OutcomeUnknown then means
+	// that the commit timestamp is, or will be, above At.
 	AskRead AskKind = 3
 )

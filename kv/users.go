@@ -10,10 +10,12 @@ import (
 	"unicode/utf8"
 )
 
-// UserAdmin is the user that every cluster has. It may do everything, and cannot be dropped.
+// UserAdmin is the built-in user of every cluster. It has all permissions and cannot be dropped.
 const UserAdmin = "admin"
 
-// CheckUserName takes any name that can be shown: those of certificates are chosen elsewhere.
+// CheckUserName returns an error unless name is printable, has no surrounding white space, and has
+// 1 to UserNameBytesMax bytes. The rule is permissive because names in certificates are chosen
+// outside kvd.
 func CheckUserName(name string) *Error {
 	if len(name) > UserNameBytesMax {
 		return LimitError("the length of a user's name", UserNameBytesMax, int64(len(name)), "choose a shorter one")
@@ -25,14 +27,15 @@ func CheckUserName(name string) *Error {
 	return nil
 }
 
-// Verb is what a grant allows. Numbers are durable.
+// Verb is the kind of access that a grant allows. The numbers are stored and must not change.
 type Verb uint8
 
-// The verbs. Each includes those before it: a conditional write tells values anyway.
+// The verbs. Each includes the preceding ones; write includes read because a conditional write
+// reveals values anyway.
 const (
 	VerbRead  Verb = 1
 	VerbWrite Verb = 2
-	VerbAdmin Verb = 3 // everything, in all keyspaces
+	VerbAdmin Verb = 3 // all operations, in all keyspaces
 )
 
 func (v Verb) String() string {
@@ -47,37 +50,42 @@ func (v Verb) String() string {
 	return "unknown"
 }
 
-// Grant is something that a user may do.
+// Grant permits a user one kind of access to the keys with a prefix in one keyspace.
 type Grant struct {
-	Verb     Verb
-	Keyspace KeyspaceID // 0 with VerbAdmin. By its id, so a new keyspace of an old name begins without users
-	Prefix   []byte     // of users' keys; empty: all
+	Verb Verb
+	// Keyspace is 0 for VerbAdmin. Grants refer to the ID, so a keyspace that is recreated under
+	// the same name starts without grants.
+	Keyspace KeyspaceID
+	Prefix   []byte // a prefix of user keys; empty means all keys
 }
 
-// TokenHash is all that a cluster keeps of a token. Tokens are random and long, so a fast hash will do.
+// TokenHash is the SHA-256 hash of a token, and is all that the cluster stores of it. Tokens are
+// long and random, so a fast hash is sufficient.
 type TokenHash [sha256.Size]byte
 
-// HashToken is the hash of a token.
+// HashToken returns the hash of a token.
 func HashToken(token string) TokenHash { return sha256.Sum256([]byte(token)) }
 
-// ID names a token without giving it away.
+// ID returns a short identifier of the token that does not reveal it.
 func (h TokenHash) ID() string { return hex.EncodeToString(h[:4]) }
 
-// User is whoever shows a certificate of that name, or one of the tokens.
+// User is an identity with its grants. A client authenticates as the user with a certificate for
+// Name, or with one of the tokens.
 type User struct {
 	Name   string
 	Grants []Grant
-	Tokens []TokenHash // the oldest first
+	Tokens []TokenHash // oldest first
 }
 
-// Policy is who may do what, as the core has decided it. Each node has a copy, which is read only.
+// Policy is the access policy: all users and their grants, as decided by the core. Each node has a
+// read-only copy.
 type Policy struct {
-	Serial    uint64     // a newer policy has a higher one
-	Users     []User     // by name; UserAdmin is one of them
-	Keyspaces []Keyspace // all, by id
+	Serial    uint64     // increases with each change
+	Users     []User     // sorted by name; includes UserAdmin
+	Keyspaces []Keyspace // all keyspaces, sorted by ID
 }
 
-// User is the user of a name.
+// User returns the user with the given name, and whether it exists.
 func (p *Policy) User(name string) (User, bool) {
 	i, ok := slices.BinarySearchFunc(p.Users, name, func(u User, name string) int { return cmp.Compare(u.Name, name) })
 	if !ok {
@@ -86,7 +94,7 @@ func (p *Policy) User(name string) (User, bool) {
 	return p.Users[i], true
 }
 
-// KeyspaceName is the name of a keyspace; "" if there is none of that id.
+// KeyspaceName returns the name of a keyspace, or "" if there is no keyspace with that ID.
 func (p *Policy) KeyspaceName(id KeyspaceID) string {
 	i, ok := slices.BinarySearchFunc(p.Keyspaces, id, func(k Keyspace, id KeyspaceID) int { return cmp.Compare(k.ID, id) })
 	if !ok {

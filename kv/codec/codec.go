@@ -1,6 +1,7 @@
-// Package codec reads what all binary formats of kvd are made of: bytes, big-endian numbers, unsigned varints in their
-// shortest form, and byte strings with their length before them. What a format means is known to the package that owns
-// it, and so is how to write it: package kv and encoding/binary have the functions that append.
+// Package codec reads the primitives of all of kvd's binary formats: bytes, big-endian numbers,
+// unsigned varints in their shortest form, and length-prefixed byte strings. Each format is defined
+// by the package that owns it, and is written with the append functions of package kv and
+// encoding/binary.
 package codec
 
 import (
@@ -8,29 +9,30 @@ import (
 	"encoding/binary"
 )
 
-// Reader takes values off the front of an encoding. The first failure sticks: from then on nothing is left, every value
-// is zero, and Failure says why. So a decoder reads all its fields and asks once, at the end.
+// Reader consumes values from the front of a byte slice. Failures are sticky: after the first one,
+// no input remains, every read returns a zero value, and Failure returns the reason. A decoder can
+// therefore read all its fields and check for failure once, at the end.
 //
-// What it returns aliases the encoding, but for BytesCopy.
+// Returned slices alias the input, except for those from BytesCopy.
 type Reader struct {
-	// Padded lets numbers pass that are longer than they need to be. It is for what comes from programs in any language:
-	// everything else has one encoding only.
+	// Padded accepts varints that are not in their shortest form. Set it for input from clients
+	// written in other languages; all other data has exactly one encoding.
 	Padded  bool
 	rest    []byte
 	failure string
 }
 
-// Why a Reader fails by itself.
+// The failures that a Reader detects itself.
 const (
 	cutShort  = "cut short"
 	badNumber = "cut short, or a number of more than 64 bits"
 	padded    = "a number that is not in its shortest form"
 )
 
-// NewReader reads b.
+// NewReader returns a Reader for b.
 func NewReader(b []byte) Reader { return Reader{rest: b} }
 
-// Fail records a failure, unless there is one already.
+// Fail records a failure, unless one is already recorded, and discards the remaining input.
 func (r *Reader) Fail(why string) {
 	if r.failure == "" {
 		r.failure = why
@@ -38,19 +40,19 @@ func (r *Reader) Fail(why string) {
 	r.rest = nil
 }
 
-// Failure is the first failure, "" if there is none so far.
+// Failure returns the reason for the first failure, or "" if there has been none.
 func (r *Reader) Failure() string { return r.failure }
 
-// Failed reports whether there is a failure.
+// Failed reports whether a failure has been recorded.
 func (r *Reader) Failed() bool { return r.failure != "" }
 
-// Done reports whether everything was read, and nothing failed.
+// Done reports whether all input was read without a failure.
 func (r *Reader) Done() bool { return r.failure == "" && len(r.rest) == 0 }
 
-// Rest is what was not read yet.
+// Rest returns the unread input.
 func (r *Reader) Rest() []byte { return r.rest }
 
-// Take reads so many bytes, nil if there are not as many.
+// Take reads n bytes. It fails and returns nil if fewer remain.
 func (r *Reader) Take(n int) []byte {
 	if uint(n) > uint(len(r.rest)) {
 		r.Fail(cutShort)
@@ -114,8 +116,8 @@ func (r *Reader) Uvarint() uint64 {
 	return v
 }
 
-// Count reads how many elements follow; each takes at least elementBytes, so that a damaged count cannot ask for more
-// memory than the encoding is long.
+// Count reads the length of a list. The remaining input must have at least elementBytes for each
+// element, so that a corrupt count cannot cause a huge allocation.
 func (r *Reader) Count(elementBytes int) int {
 	n := r.Uvarint()
 	if n > uint64(len(r.rest)/elementBytes) {
@@ -125,7 +127,7 @@ func (r *Reader) Count(elementBytes int) int {
 	return int(n)
 }
 
-// Bytes reads a byte string with its length before it. An empty one is nil.
+// Bytes reads a length-prefixed byte string. It returns nil for an empty string.
 func (r *Reader) Bytes() []byte {
 	n := r.Uvarint()
 	if n > uint64(len(r.rest)) {
@@ -140,5 +142,5 @@ func (r *Reader) Bytes() []byte {
 	return v
 }
 
-// BytesCopy is Bytes in memory of its own.
+// BytesCopy is like Bytes, but returns a copy.
 func (r *Reader) BytesCopy() []byte { return bytes.Clone(r.Bytes()) }
