@@ -6,14 +6,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Permit is a request that was let in.
+// Permit records that a request was authorized.
 type Permit struct {
-	Rights     *Rights // that allowed it
+	Rights     *Rights // the rights that allowed it
 	Request    *kv.Request
-	Revisioned kv.KeyspaceID // as for Rights.Request
+	Revisioned kv.KeyspaceID // the argument of Rights.Request
 }
 
-// Recheck refuses a request that earlier Rights have allowed, and these do not.
+// Recheck returns an error if r no longer allows a request that earlier Rights allowed.
 func (r *Rights) Recheck(p Permit) *kv.Error {
 	if r == p.Rights {
 		return nil
@@ -21,8 +21,8 @@ func (r *Rights) Recheck(p Permit) *kv.Error {
 	return r.Request(p.Request, p.Revisioned)
 }
 
-// Review is the answer to a request as the caller may see it. The Rights must have been fetched after the answer was made.
-// What it is given stays as it is.
+// Review returns the result of a request as the caller is allowed to see it. r must have been
+// fetched after the result was produced. The arguments are not modified.
 func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	if r.all {
 		return a, err
@@ -32,7 +32,7 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	case refusal == nil:
 	case !q.Writes():
 		return nil, refusal
-	case q.Commit == nil || err != nil || len(a.Sums) > 0: // else it only says that the commit has happened
+	case q.Commit == nil || err != nil || len(a.Sums) > 0: // a bare commit acknowledgment reveals no data
 		return nil, Unsure(refusal)
 	}
 	switch {
@@ -51,7 +51,8 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 // Deprecated: Use kv.Request.Writes.
 func Writes(q *kv.Request) bool { return q.Writes() }
 
-// Unsure is the refusal of a write that may have been executed while it was allowed.
+// Unsure converts the denial of a write to an Ambiguous error, for a write that may have been
+// executed while it was still allowed.
 func Unsure(refusal *kv.Error) *kv.Error {
 	return kv.Errorf(kv.Ambiguous, "the write may or may not have happened before, and is refused now: %s", refusal.Message)
 }
@@ -77,7 +78,8 @@ func withoutIDs(a *kv.Response) *kv.Response {
 	return &shown
 }
 
-// ownLeases leaves out others' leases, unless the leader has checked them, and the keys that the caller may not read.
+// ownLeases filters the leases of a response. It removes the keys that the caller may not read and,
+// unless the leader has checked them, other users' leases.
 func (r *Rights) ownLeases(a *kv.Response, checked bool) *kv.Response {
 	shown, revised := *a, *a.Revised
 	shown.Revised, revised.Leases = &revised, nil

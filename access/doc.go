@@ -1,19 +1,23 @@
-// Package access decides whether a caller may do what it asks. docs/users.md has the rules as users see them.
+// Package access authorizes requests. docs/users.md describes the rules from a user's point of
+// view.
 //
 //	kv.Policy ─► Guard.SetPolicy ─► a read-only table
 //	                                      │
 //	certificate, token ─► Caller ─► Rights ─┬─► Method, Message   gRPC calls (methods.go)
-//	(for a connection or call)   (as of now)├─► Request           keys and spans (requests.go, revised.go, expiry.go, leases.go)
-//	                                        └─► Review            the answer, before it leaves (answers.go)
+//	(per connection or call)       (current)├─► Request           keys and spans (requests.go, revised.go, expiry.go, leases.go)
+//	                                        └─► Review            the response, before it is sent (answers.go)
 //
 // Invariants:
-//   - What no rule allows is refused. Tests fail if a method or a field of a request has no rule.
-//   - An answer is reviewed with Rights that are fetched after it was made. So nobody sees what was written after this node
-//     heard that a grant was taken away.
-//   - A write that may have been executed is never answered with kv.Denied.
-//   - Users never learn the id of another's transaction. Whoever has it could abort that one, or replace its entries in the
-//     index of keys that expire.
-//   - Allowing an ordinary read or write allocates nothing. For nodes, admins and plain connections no key is looked at.
+//   - Anything that no rule allows is denied. Tests fail if a method or a request field has no
+//     rule.
+//   - A response is reviewed with Rights fetched after the response was produced. A caller
+//     therefore never sees data written after this node learned that the caller's grant was
+//     revoked.
+//   - A write that may have been executed never fails with kv.Denied.
+//   - A user never learns the ID of another user's transaction. With the ID, it could abort that
+//     transaction or replace its entries in the expiry index.
+//   - Authorizing an ordinary read or write does not allocate. Keys are not examined at all for
+//     nodes, admins and unencrypted connections.
 //
-// It knows nothing of connections, and does not store users.
+// The package does not handle connections and does not store users.
 package access

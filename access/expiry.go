@@ -6,8 +6,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The index of keys that expire has no grants. An entry is an order to delete a key, so whoever may write that key may add it.
-// The key of an entry has the random id of its transaction, so only its writer can name it, to replace or delete it.
+// Grants do not apply to the expiry index. An entry is an instruction to delete a key, so a caller
+// may add an entry if it may write that key. An entry's key contains the random ID of its
+// transaction, so only the original writer can address the entry to replace or delete it.
 
 // entryKeyBytes is the length of an entry's full key.
 var entryKeyBytes = func() int {
@@ -19,7 +20,7 @@ func (r *Rights) inExpiryIndex(k kv.Key) bool {
 	return r.table != nil && r.table.expiry != 0 && k.Keyspace() == r.table.expiry
 }
 
-// entry checks a write to the index.
+// entry authorizes a write to the expiry index.
 func (r *Rights) entry(w *kv.Write) *kv.Error {
 	if w.Expect.Kind == kv.ExpectNothing && len(w.Key) == entryKeyBytes {
 		if w.Kind == kv.WriteDelete && r.writer {
@@ -34,8 +35,9 @@ func (r *Rights) entry(w *kv.Write) *kv.Error {
 	return r.refuseIn(r.table.expiry, kv.VerbWrite, "this entry", "only the client writes there, for a key with a TTL or a lease")
 }
 
-// wellFormed decodes an entry that is just as a client makes it. With another one the sweeper could fail again and again, and
-// others' keys would stay.
+// decodeCanonicalEntry decodes an entry and reports whether it is exactly as the client would write
+// it. A malformed entry could make the sweeper fail repeatedly, so that other users' keys would
+// never expire.
 func decodeCanonicalEntry(w *kv.Write) (kv.Expiry, bool) {
 	given := w.Key[kv.KeyspacePrefixBytes:]
 	e, err := kv.DecodeExpiry(given, w.Value, 0)
@@ -46,15 +48,15 @@ func decodeCanonicalEntry(w *kv.Write) (kv.Expiry, bool) {
 	return e, bytes.Equal(key, given) && e.End() >= e.Version
 }
 
-// removable reports whether a partition would take the sweeper's deletion of a key.
+// removable reports whether a partition would accept the sweeper's deletion of k.
 func (r *Rights) removable(k kv.Key) bool {
 	ks := r.keyspace(k.Keyspace())
 	user := ks.UserKey(k)
 	return ks.Scheme != kv.SchemeRevisioned && len(user) > 0 && len(user) <= kv.KeyBytesMax && bytes.Equal(k, ks.FullKey(user))
 }
 
-// Entry is a row of the index as the caller may see it, without the id of its transaction; false if it is about a key that the
-// caller may not read.
+// Entry returns a row of the expiry index with its transaction ID removed. It returns false if the
+// entry refers to a key that the caller may not read.
 func (r *Rights) Entry(row kv.Row) (kv.Row, bool) {
 	e, err := kv.DecodeExpiry(row.Key[kv.KeyspacePrefixBytes:], row.Value, row.Version)
 	if err != nil || !r.mayKey(kv.VerbRead, e.Key) {

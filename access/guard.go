@@ -10,32 +10,36 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// Guard has a node's newest policy, and checks callers against it. Any goroutine may use it. The callers of a nil Guard may
-// do everything.
+// Guard holds a node's current policy and checks callers against it. It is safe for concurrent use.
+// A nil Guard allows everything.
 type Guard struct {
-	// OnDenied, if set before the guard is used, hears of the denials that are given to Refused. It must not block.
+	// OnDenied is called with each denial that is passed to Refused. It must be set before the
+	// guard is used, and must not block.
 	OnDenied func(*kv.Error)
 
 	plain bool
 	table atomic.Pointer[table]
 }
 
-// NewGuard is a guard without a policy. If the node takes plain connections, whoever comes over one may do everything.
+// NewGuard returns a guard that has no policy yet. If plain is set, the node accepts unencrypted
+// connections, and their callers may do everything.
 func NewGuard(plain bool) *Guard {
 	g := &Guard{plain: plain}
 	g.table.Store(&table{replaced: make(chan struct{})})
 	return g
 }
 
-// SetPolicy replaces the policy by a newer one. Calls do not overlap.
+// SetPolicy installs a newer policy. It must not be called concurrently with itself.
 func (g *Guard) SetPolicy(p *kv.Policy) { close(g.table.Swap(compile(p)).replaced) }
 
-// CheckAdmin refuses whoever may not do everything. user and token are empty if none was given.
+// CheckAdmin returns an error unless the caller has admin rights. user and token are empty if the
+// caller supplied none.
 func (g *Guard) CheckAdmin(peer certs.Peer, user, token string) *kv.Error {
 	return g.Caller(peer, user, token).Rights().Admin("this")
 }
 
-// Refused takes note of a refusal that a caller is told, and returns it. It may be nil.
+// Refused reports err to OnDenied if it is a denial, and returns it. Call it for errors that are
+// sent to a caller. err may be nil.
 func (g *Guard) Refused(err *kv.Error) *kv.Error {
 	if err != nil && err.Kind == kv.Denied && g != nil && g.OnDenied != nil {
 		g.OnDenied(err)
@@ -43,19 +47,20 @@ func (g *Guard) Refused(err *kv.Error) *kv.Error {
 	return err
 }
 
-// Knows reports whether the other end of a connection is let in without a token.
+// Knows reports whether the peer of a connection is authenticated without a token.
 func (g *Guard) Knows(peer certs.Peer) bool { return g.Caller(peer, "", "").Rights().unknown == nil }
 
-// Caller is who has opened a connection, or makes a call. It stays the same while its Rights change.
+// Caller is the identity behind a connection or call. It stays the same while its Rights change
+// with the policy.
 type Caller struct {
 	guard    *Guard
-	fixed    *Rights // if no policy can change them
-	name     string  // with a token it may be empty
+	fixed    *Rights // set if the rights do not depend on the policy
+	name     string  // may be empty if there is a token
 	token    kv.TokenHash
 	hasToken bool
 }
 
-// The rights that no policy changes.
+// Rights that do not depend on the policy.
 var (
 	nodeRights  = &Rights{user: "(node)", all: true, node: true}
 	plainRights = &Rights{user: "(plain connection)", all: true, node: true}
@@ -71,7 +76,8 @@ func unauthenticated(name, why string) *Rights {
 	return &Rights{user: name, unknown: &kv.Error{Kind: kv.Denied, Message: why}}
 }
 
-// Caller is whoever comes from a peer. A token, if one is given, counts instead of the certificate; user may then be empty.
+// Caller returns the identity of a peer. A token, if supplied, takes precedence over the
+// certificate; user may then be empty.
 func (g *Guard) Caller(peer certs.Peer, user, token string) Caller {
 	switch {
 	case g == nil:
@@ -94,7 +100,7 @@ func (g *Guard) Caller(peer certs.Peer, user, token string) Caller {
 	return Caller{guard: g, name: peer.Name}
 }
 
-// CallerOf is who makes the gRPC call that a context belongs to.
+// CallerOf returns the identity behind the gRPC call to which ctx belongs.
 func (g *Guard) CallerOf(ctx context.Context) Caller {
 	user, token, err := wire.TokenOfCall(ctx)
 	if err != nil && g != nil {
@@ -103,10 +109,11 @@ func (g *Guard) CallerOf(ctx context.Context) Caller {
 	return g.Caller(certs.PeerOfCall(ctx), user, token)
 }
 
-// Unchecked reports whether the caller may do everything, under any policy.
+// Unchecked reports whether the caller may do everything regardless of the policy.
 func (c Caller) Unchecked() bool { return c.fixed != nil && c.fixed.all }
 
-// Rights are those of the caller now. A known caller gets the same pointer until the policy changes.
+// Rights returns the caller's current rights. For an authenticated caller it returns the same
+// pointer until the policy changes.
 func (c Caller) Rights() *Rights {
 	if c.fixed != nil {
 		return c.fixed
@@ -123,23 +130,24 @@ func (c Caller) Rights() *Rights {
 		return r
 	}
 	r := c.unauthenticatedBy(t)
-	r.table = t // for the names of keyspaces
+	r.table = t // for keyspace names in error messages
 	return r
 }
 
-// strangerTo says why a policy does not know the caller.
+// unauthenticatedBy returns the rights of a caller that t does not recognize, with the reason.
 func (c Caller) unauthenticatedBy(t *table) *Rights {
 	const wrongToken = "the token is wrong, was taken away, or is another user's: an admin makes one with kvcli user token"
 	switch {
 	case !c.hasToken:
 		return unauthenticated(c.name, fmt.Sprintf("the cluster has no user %q: an admin adds one with kvcli user add", c.name))
-	case t.users[c.name] == nil: // it may be a token in the wrong place, which no error may show
+	case t.users[c.name] == nil: // the name may be a misplaced token, which errors must not reveal
 		return unauthenticated("", wrongToken)
 	}
 	return unauthenticated(c.name, wrongToken)
 }
 
-// Changed is closed when Rights that are fetched after this call are out of date.
+// Changed returns a channel that is closed at the next policy change. Call it before Rights, so
+// that no change is missed.
 func (c Caller) Changed() <-chan struct{} {
 	if c.fixed != nil {
 		return nil
@@ -147,7 +155,8 @@ func (c Caller) Changed() <-chan struct{} {
 	return c.guard.table.Load().replaced
 }
 
-// Await returns the first error of check, which it calls now and after each change of the policy; nil once ctx has ended.
+// Await calls check now and after each policy change, and returns its first error. It returns nil
+// when ctx is done.
 func (c Caller) Await(ctx context.Context, check func(*Rights) *kv.Error) *kv.Error {
 	for {
 		changed := c.Changed()

@@ -11,13 +11,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Whoever ends a lease deletes its keys, so a lease belongs to the user who asked for it. Its id says who that is: the upper half
-// is a hash of the name. So every node can check it, and the leader stores no owner. Whoever may write the whole keyspace may
-// use all its leases, and gets ids without a tag. The leader checks whatever depends on the keys of a lease: see kv.LeaseScope.
+// Revoking a lease deletes its keys, so a lease belongs to the user that created it. The upper half
+// of a lease ID is a tag: a hash of the owner's name. Every node can therefore check ownership, and
+// the leader stores no owner. A user that may write the whole keyspace may use all its leases, and
+// gets untagged IDs. Checks that depend on the keys of a lease are made by the leader: see
+// kv.LeaseScope.
 
 const leaseTagMask kv.LeaseID = -1 << 32
 
-// leaseTag is the upper half of the ids of a user's leases. It is positive, as etcd's ids are.
+// leaseTag returns the upper half of the IDs of a user's leases. It is positive, like etcd's lease
+// IDs.
 func leaseTag(user string) kv.LeaseID {
 	sum := sha256.Sum256([]byte(user))
 	return kv.LeaseID(max(binary.BigEndian.Uint32(sum[:])>>1, 1)) << 32
@@ -25,9 +28,9 @@ func leaseTag(user string) kv.LeaseID {
 
 func (r *Rights) owns(l kv.LeaseID) bool { return l&leaseTagMask == r.leaseTag }
 
-// NameLease prepares a request of a caller who may not write the whole keyspace, and must come before
-// Request. It chooses the ID of a new lease, so that the ID names the owner. If the leader has to
-// check the keys of a lease, it adds the caller's kv.LeaseScope.
+// NameLease prepares a request from a caller that may not write the whole keyspace, and must be
+// called before Request. It chooses the ID of a new lease, so that the ID identifies the owner. If
+// the leader has to check the keys of a lease, it adds the caller's kv.LeaseScope.
 func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
 	q.Scope = nil
 	switch l := q.Lease; {
@@ -41,7 +44,8 @@ func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
 	}
 }
 
-// attachesToOthers reports whether a transaction may attach a key to a lease that the caller does not own.
+// attachesToOthers reports whether a transaction may attach a key to a lease that the caller does
+// not own.
 func (r *Rights) attachesToOthers(t *kv.Transaction) bool {
 	attaches := func(o kv.Operation) bool {
 		return o.Put != nil && o.Put.Lease != 0 && !r.owns(o.Put.Lease) || o.Transaction != nil && r.attachesToOthers(o.Transaction)
@@ -49,7 +53,8 @@ func (r *Rights) attachesToOthers(t *kv.Transaction) bool {
 	return slices.ContainsFunc(t.Then, attaches) || slices.ContainsFunc(t.Else, attaches)
 }
 
-// Lease checks the use of a lease of a keyspace: to look at it is a read, all else a write.
+// Lease authorizes the use of a lease in a keyspace. Inspecting a lease requires VerbRead; every
+// other use requires VerbWrite.
 func (r *Rights) Lease(v kv.Verb, id kv.KeyspaceID, l kv.LeaseID) *kv.Error {
 	if err := r.checkAnyGrant(v, id); err != nil || r.owns(l) || r.scoped || r.mayWhole(v, id) {
 		return err
@@ -71,16 +76,16 @@ func (r *Rights) leaseRequest(q *kv.LeaseRequest, id kv.KeyspaceID) *kv.Error {
 			return err
 		}
 	}
-	return r.checkAnyGrant(kv.VerbRead, id) // of a list Review leaves out what is not the caller's
+	return r.checkAnyGrant(kv.VerbRead, id) // for a list, Review removes other users' leases
 }
 
-// sharesLeases reports whether a keyspace is kv.KeyspaceLeases, and the caller may have leases there without a grant: whoever
-// may write a key may bind it to one.
+// sharesLeases reports whether id is kv.KeyspaceLeases and the caller may hold leases there without
+// a grant. Any user that may write a key may attach it to such a lease.
 func (r *Rights) sharesLeases(id kv.KeyspaceID) bool {
 	return r.writer && id != 0 && id == r.table.leases
 }
 
-// uses is Some, with the exception of sharesLeases.
+// checkAnyGrant is like Some, but also admits callers for which sharesLeases is true.
 func (r *Rights) checkAnyGrant(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	if r.sharesLeases(id) {
 		return nil
@@ -88,7 +93,7 @@ func (r *Rights) checkAnyGrant(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	return r.Some(v, id)
 }
 
-// ownsMark reports whether a key is the kv.ExpiryMark of one of the caller's leases.
+// ownsMark reports whether k is the kv.ExpiryMark of one of the caller's leases.
 func (r *Rights) ownsMark(k kv.Key) bool {
 	if !r.sharesLeases(k.Keyspace()) {
 		return false

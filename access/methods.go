@@ -11,21 +11,22 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// audience is who may call a gRPC method.
+// audience is the class of callers that may call a gRPC method.
 type audience uint8
 
 const (
-	admins audience = iota // and nodes; also of a method that has no rule
-	users                  // all that are known; Message and Request check what they ask
+	admins audience = iota // admins and nodes; the default for a method without a rule
+	users                  // all authenticated users; Message and Request check the arguments
 	nodes
 )
 
 type rule struct {
 	who     audience
-	changes bool // the cluster: the call is logged
+	changes bool // the method changes the cluster, so calls are logged
 }
 
-// rules are for the methods on a node's port. All of service Peer is for nodes.
+// rules covers the gRPC methods on a node's main port. Service Peer is not listed: all its methods
+// are for nodes only.
 var rules = map[string]rule{
 	"/kvd.v1.KV/Get":           {who: users},
 	"/kvd.v1.KV/GetMany":       {who: users},
@@ -65,7 +66,8 @@ var rules = map[string]rule{
 	"/kvd.console.v1.Console/CoreState": {who: admins},
 }
 
-// ruleOf takes the name as a caller has written it. gRPC may serve one without the first slash.
+// ruleOf returns the rule for a method name as the caller sent it. gRPC may serve a name that lacks
+// the leading slash.
 func ruleOf(method string) (r rule, ok bool) {
 	if r, ok = rules[method]; ok {
 		return r, true
@@ -78,16 +80,16 @@ func ruleOf(method string) (r rule, ok bool) {
 	return r, ok
 }
 
-// ForNodes reports whether only nodes call a method.
+// ForNodes reports whether only nodes may call a method.
 func ForNodes(method string) bool {
 	r, _ := ruleOf(method)
 	return r.who == nodes
 }
 
-// Changes reports whether a method is an admin's way to change the cluster.
+// Changes reports whether a method is an administrative change to the cluster.
 func Changes(method string) bool { return rules[method].changes }
 
-// Method checks a gRPC call by its full name, before its message is read.
+// Method authorizes a gRPC call by its full method name, before its message is read.
 func (r *Rights) Method(method string) *kv.Error {
 	switch rule, _ := ruleOf(method); {
 	case r.node, r.all && rule.who != nodes:
@@ -100,7 +102,8 @@ func (r *Rights) Method(method string) *kv.Error {
 	return r.refuse("act as a node", fmt.Sprintf("the call %.64q needs the certificate of a node", path.Base(method)))
 }
 
-// Message checks the message of a call that Method has allowed, if that is for users only in part.
+// Message authorizes the message of a call that Method has allowed. Some methods are open to
+// ordinary users only with certain arguments.
 func (r *Rights) Message(message any) *kv.Error {
 	switch m := message.(type) {
 	case *kvpb.TopologyRequest:
@@ -115,7 +118,8 @@ func (r *Rights) Message(message any) *kv.Error {
 	return nil
 }
 
-// makesOwnKeyspace reports whether a message is what a client sends when it first needs one of kvd's own keyspaces.
+// createsInternalKeyspace reports whether m is exactly the request that a client sends when it
+// first needs one of kvd's internal keyspaces.
 func createsInternalKeyspace(m *kvpb.CreateKeyspaceRequest) bool {
 	is := func(name string, s kv.Scheme, partitions uint32, splitAt [][]byte) bool {
 		return m.GetName() == name && m.GetScheme() == uint32(s) && m.GetPartitions() == partitions && m.GetRetentionNanos() == 0 &&

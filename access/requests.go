@@ -2,8 +2,8 @@ package access
 
 import "github.com/kvd-db/kvd/kv"
 
-// Request checks all that a request names. revisioned is the keyspace of its partition, and needed for kv.Revised only: some of
-// these name no key.
+// Request authorizes access to everything that q refers to. revisioned is the keyspace of the
+// request's partition. It is needed only for kv.Revised requests, some of which contain no key.
 func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 	switch {
 	case q.UsesWriteID() && !r.node:
@@ -31,7 +31,7 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 
 func (r *Rights) read(q *kv.Read) *kv.Error {
 	v := kv.VerbRead
-	if !q.Claim.IsZero() { // it holds up writers
+	if !q.Claim.IsZero() { // a claim delays writers
 		v = kv.VerbWrite
 	}
 	for _, k := range q.Keys {
@@ -51,7 +51,8 @@ func (r *Rights) commit(q *kv.Commit) *kv.Error {
 	return err
 }
 
-// part checks what a transaction does in one partition. Reads count, since a conflict tells that a key has changed.
+// part authorizes a transaction's reads and writes in one partition. Reads are checked because a
+// conflict reveals that a key has changed.
 func (r *Rights) part(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *kv.Error {
 	for i := range writes {
 		if err := r.write(&writes[i]); err != nil {
@@ -78,7 +79,8 @@ func (r *Rights) write(w *kv.Write) *kv.Error {
 	return r.Key(kv.VerbWrite, w.Key)
 }
 
-// anchor checks the key at which an outcome is decided. Asking for it can abort the commit, so it counts as a write.
+// anchor authorizes a query for the outcome that is decided at key k. The query can abort the
+// commit, so it counts as a write.
 func (r *Rights) anchor(k kv.Key) *kv.Error {
 	if r.writer && r.inExpiryIndex(k) {
 		return nil

@@ -2,7 +2,7 @@ package access
 
 import "github.com/kvd-db/kvd/kv"
 
-// revised checks a question to the partition of a revisioned keyspace.
+// revised authorizes a request to a revisioned keyspace.
 func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 	if q.Scope != nil {
 		scoped := *r
@@ -18,10 +18,10 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 		if err := r.transaction(q.Transaction, id); err != nil {
 			return err
 		}
-		return r.checkAnyGrant(kv.VerbRead, id) // it may name no key
+		return r.checkAnyGrant(kv.VerbRead, id) // the transaction may contain no key
 	case q.Lease != nil:
 		return r.leaseRequest(q.Lease, id)
-	case q.Compact != nil && r.sharesLeases(id): // clients take turns at it, and none of them needs old revisions
+	case q.Compact != nil && r.sharesLeases(id): // clients take turns compacting; none needs old revisions
 		return nil
 	case q.Compact != nil:
 		return r.whole(kv.VerbWrite, id, "a compaction")
@@ -33,7 +33,7 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 	return r.Admin("this request to keyspace " + r.keyspace(id).Name)
 }
 
-// keysIn checks keys that are sent to the partition of a keyspace.
+// keysIn authorizes keys that were sent to the partition of keyspace id.
 func (r *Rights) keysIn(id kv.KeyspaceID, v kv.Verb, k kv.Keys) *kv.Error {
 	switch {
 	case k.Key.Keyspace() != id:
@@ -47,7 +47,7 @@ func (r *Rights) keysIn(id kv.KeyspaceID, v kv.Verb, k kv.Keys) *kv.Error {
 	return r.checkAnyGrant(v, id) // the range may be empty
 }
 
-// transaction checks both branches, whichever is taken.
+// transaction authorizes the comparisons and both branches, regardless of which one is taken.
 func (r *Rights) transaction(q *kv.Transaction, id kv.KeyspaceID) *kv.Error {
 	for _, branch := range [...][]kv.Operation{q.Then, q.Else} {
 		for i := range branch {
@@ -80,7 +80,7 @@ func (r *Rights) operation(o *kv.Operation, id kv.KeyspaceID) *kv.Error {
 
 func (r *Rights) put(p *kv.RevisionPut, id kv.KeyspaceID) *kv.Error {
 	err := r.keysIn(id, kv.VerbWrite, kv.Keys{Key: p.Key})
-	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) { // a mark is no place to store things
+	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) { // a marker must not be used to store data
 		err = r.Key(kv.VerbWrite, p.Key)
 	}
 	if err == nil && p.Lease != 0 {

@@ -8,30 +8,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Rights are what one caller may do under one policy. They never change. Each check returns nil or a refusal: kv.Denied, or
-// kv.Unavailable if this node does not know enough yet.
+// Rights are the immutable permissions of one caller under one policy. Each check returns nil or an
+// error: kv.Denied, or kv.Unavailable if this node's policy is missing or may be out of date.
 type Rights struct {
-	table     *table // nil if they do not depend on a policy
+	table     *table // nil if the rights do not depend on a policy
 	user      string
-	unknown   *kv.Error // why the caller is nobody, who may do nothing
-	all       bool      // everything that a client can do
-	node      bool      // and what nodes ask of each other
-	writer    bool      // it may write some key
+	unknown   *kv.Error // why authentication failed; if set, nothing is allowed
+	all       bool      // all client operations are allowed
+	node      bool      // requests between nodes are allowed too
+	writer    bool      // the caller may write at least one key
 	leaseTag  kv.LeaseID
-	scoped    bool             // the leader checks the use of others' leases, by a kv.LeaseScope
-	keyspaces []keyspaceGrants // by id
+	scoped    bool             // the leader checks the use of other users' leases with a kv.LeaseScope
+	keyspaces []keyspaceGrants // sorted by ID
 }
 
-// User is the caller's name, for the log.
+// User returns the caller's name, for logging.
 func (r *Rights) User() string { return r.user }
 
-// All reports whether the caller may do everything that a client can.
+// All reports whether the caller may perform all client operations.
 func (r *Rights) All() bool { return r.all }
 
-// Node reports whether the caller may be another node. Over a plain connection anybody may be.
+// Node reports whether the caller may act as another node. Every caller on an unencrypted
+// connection may.
 func (r *Rights) Node() bool { return r.node }
 
-// Known refuses a caller who is no user.
+// Known returns an error unless the caller is authenticated.
 func (r *Rights) Known() *kv.Error {
 	if r.unknown == nil {
 		return nil
@@ -39,7 +40,8 @@ func (r *Rights) Known() *kv.Error {
 	return r.refuse("use the cluster", "")
 }
 
-// Admin refuses whoever is no admin; what names the thing that needs one.
+// Admin returns an error unless the caller is an admin. what describes the operation for the error
+// message.
 func (r *Rights) Admin(what string) *kv.Error {
 	if r.all {
 		return nil
@@ -47,7 +49,7 @@ func (r *Rights) Admin(what string) *kv.Error {
 	return r.refuse("act as an admin", what+" needs the grant admin")
 }
 
-// Key checks one full key.
+// Key authorizes access to one full key.
 func (r *Rights) Key(v kv.Verb, k kv.Key) *kv.Error {
 	if r.mayKey(v, k) {
 		return nil
@@ -57,13 +59,13 @@ func (r *Rights) Key(v kv.Verb, k kv.Key) *kv.Error {
 
 func (r *Rights) mayKey(v kv.Verb, k kv.Key) bool { return r.all || r.in(k.Keyspace()).hasKey(v, k) }
 
-// Span checks all keys that a span can have, whether they exist or not.
+// Span authorizes access to every possible key in a span, whether or not it exists.
 func (r *Rights) Span(v kv.Verb, s kv.Span) *kv.Error {
 	if r.all {
 		return nil
 	}
 	id, between := s.Start.Keyspace(), s
-	if s.IsEmpty() { // the check does not count on how a span is read whose ends are swapped
+	if s.IsEmpty() { // do not rely on how readers treat a span whose ends are swapped
 		between = kv.Span{Start: s.End, End: s.Start}
 	}
 	if r.in(between.Start.Keyspace()).hasSpan(v, between) || r.unknown == nil && len(s.End) > 0 && bytes.Equal(s.Start, s.End) {
@@ -76,7 +78,7 @@ func (r *Rights) Span(v kv.Verb, s kv.Span) *kv.Error {
 	return r.refuseIn(id, v, fmt.Sprintf("the keys from %s to %s", r.quote(s.Start), end), "grants must cover the whole range")
 }
 
-// Keys is Key or Span, in the words of a revisioned keyspace.
+// Keys authorizes access to a key or range of a revisioned keyspace.
 func (r *Rights) Keys(v kv.Verb, k kv.Keys) *kv.Error {
 	if len(k.End) == 0 {
 		return r.Key(v, k.Key)
@@ -84,7 +86,7 @@ func (r *Rights) Keys(v kv.Verb, k kv.Keys) *kv.Error {
 	return r.Span(v, k.Span())
 }
 
-// Some refuses whoever has the verb for no key of a keyspace.
+// Some returns an error unless the caller has verb v for at least one key of the keyspace.
 func (r *Rights) Some(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	if r.all || len(r.in(id).spans(v)) > 0 {
 		return nil
@@ -92,12 +94,13 @@ func (r *Rights) Some(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	return r.refuseIn(id, v, "anything", "an admin allows it with kvcli user grant")
 }
 
-// Revoked is the refusal for a watch whose grant is gone. It names no key.
+// Revoked returns the error for a watch whose grant was revoked. It mentions no key.
 func (r *Rights) Revoked(id kv.KeyspaceID) *kv.Error {
 	return r.refuseIn(id, kv.VerbRead, "what it watches", "the grant was taken away")
 }
 
-// whole refuses whoever lacks the verb for any key of a keyspace; what names the thing that needs it.
+// whole returns an error unless the caller has verb v for all keys of the keyspace. what describes
+// the operation for the error message.
 func (r *Rights) whole(v kv.Verb, id kv.KeyspaceID, what string) *kv.Error {
 	if r.mayWhole(v, id) {
 		return nil
@@ -109,7 +112,7 @@ func (r *Rights) mayWhole(v kv.Verb, id kv.KeyspaceID) bool {
 	return r.all || r.in(id).spans(v).whole()
 }
 
-// in is what is granted in a keyspace; nil: nothing.
+// in returns the caller's grants in a keyspace, or nil if it has none.
 func (r *Rights) in(id kv.KeyspaceID) *keyspaceGrants {
 	i := sort.Search(len(r.keyspaces), func(i int) bool { return r.keyspaces[i].id >= id })
 	if i == len(r.keyspaces) || r.keyspaces[i].id != id {
@@ -118,7 +121,7 @@ func (r *Rights) in(id kv.KeyspaceID) *keyspaceGrants {
 	return &r.keyspaces[i]
 }
 
-// keyspace is the zero one if the policy does not have it.
+// keyspace returns the keyspace with an ID, or the zero value if the policy does not have it.
 func (r *Rights) keyspace(id kv.KeyspaceID) kv.Keyspace {
 	if r.table == nil {
 		return kv.Keyspace{}
@@ -126,13 +129,14 @@ func (r *Rights) keyspace(id kv.KeyspaceID) kv.Keyspace {
 	return r.table.keyspaces[id]
 }
 
-// quote is the beginning of a user key, for a refusal.
+// quote returns the quoted start of k's user key, for an error message.
 func (r *Rights) quote(k kv.Key) string {
 	return fmt.Sprintf("%.64q", r.keyspace(k.Keyspace()).UserKey(k))
 }
 
-// refuseIn refuses something in a keyspace. One that the policy lacks is new, or was dropped: a client finds out which when it
-// asks for the map again.
+// refuseIn returns the error for a denied action in a keyspace. A keyspace that is missing from the
+// policy is either new or dropped, so the error is then Unavailable; the client finds out which
+// when it refreshes its map.
 func (r *Rights) refuseIn(id kv.KeyspaceID, v kv.Verb, what, why string) *kv.Error {
 	where := fmt.Sprintf("in keyspace %d", id)
 	switch k := r.keyspace(id); {
@@ -146,7 +150,8 @@ func (r *Rights) refuseIn(id kv.KeyspaceID, v kv.Verb, what, why string) *kv.Err
 	return err
 }
 
-// refuse makes a refusal. Its What is the message without users' keys, for the log.
+// refuse returns the error for a denied action. Its What field is meant for the log; refuseIn keeps
+// user keys out of it.
 func (r *Rights) refuse(action, why string) *kv.Error {
 	who := fmt.Sprintf("user %q", r.user)
 	if r.user == "" {

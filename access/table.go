@@ -9,13 +9,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// table is one policy in the form in which it is looked up. It never changes.
+// table is a policy compiled for fast lookups. It is immutable.
 type table struct {
-	users          map[string]*Rights // nil: there is no policy yet
+	users          map[string]*Rights // nil if there is no policy yet
 	tokens         map[kv.TokenHash]*Rights
 	keyspaces      map[kv.KeyspaceID]kv.Keyspace
-	expiry, leases kv.KeyspaceID // kvd's own; 0: not made yet
-	replaced       chan struct{} // closed when there is a newer table
+	expiry, leases kv.KeyspaceID // kvd's internal keyspaces; 0 if not yet created
+	replaced       chan struct{} // closed when a newer table is installed
 }
 
 func compile(p *kv.Policy) *table {
@@ -50,7 +50,7 @@ func (t *table) rightsOf(u kv.User) *Rights {
 		switch {
 		case g.Verb == kv.VerbAdmin:
 			r.all = true
-		case g.Keyspace == t.expiry: // whoever could write there freely could have any key removed
+		case g.Keyspace == t.expiry: // ignored: free writes to the expiry index could delete any key
 		case exists && (g.Verb == kv.VerbRead || g.Verb == kv.VerbWrite):
 			grants[g.Keyspace] = append(grants[g.Keyspace], g)
 			r.writer = r.writer || g.Verb == kv.VerbWrite
@@ -65,11 +65,11 @@ func (t *table) rightsOf(u kv.User) *Rights {
 	return r
 }
 
-// granted is what a user may do in one keyspace.
+// keyspaceGrants holds a user's permissions in one keyspace.
 type keyspaceGrants struct {
 	id          kv.KeyspaceID
-	prefixBytes int     // of a full key, before the user key
-	span        kv.Span // all full keys
+	prefixBytes int     // length of the prefix of a full key, before the user key
+	span        kv.Span // all full keys of the keyspace
 	read, write spans
 }
 
@@ -88,8 +88,9 @@ func (g *keyspaceGrants) hasKey(v kv.Verb, k kv.Key) bool {
 	return all.whole() || len(all) > 0 && len(k) >= g.prefixBytes && all.nearest(k[g.prefixBytes:]).Contains(k[g.prefixBytes:])
 }
 
-// hasSpan is for a span that begins in the keyspace. With a grant on less than all keys it must stay in its bucket: between a
-// prefix in one bucket and the same prefix in the next lie other keys.
+// hasSpan reports whether the grants cover s, which must start in the keyspace. Unless all keys are
+// granted, s must stay within one bucket, because other keys lie between a prefix in one bucket and
+// the same prefix in the next.
 func (g *keyspaceGrants) hasSpan(v kv.Verb, s kv.Span) bool {
 	all := g.spans(v)
 	switch {
@@ -107,17 +108,18 @@ func (g *keyspaceGrants) hasSpan(v kv.Verb, s kv.Span) bool {
 	return all.nearest(user.Start).ContainsSpan(user)
 }
 
-// spans are of user keys, in order. No two overlap or touch, so a span that they cover lies in one of them.
+// spans is a sorted list of user-key spans. No two overlap or touch, so any span that the list
+// covers lies within a single element.
 type spans []kv.Span
 
-// spansOf are the keys for which grants allow a verb.
+// spansOf returns the keys for which the grants allow verb v.
 func spansOf(grants []kv.Grant, v kv.Verb) (all spans) {
 	slices.SortFunc(grants, func(a, b kv.Grant) int { return bytes.Compare(a.Prefix, b.Prefix) })
 	for _, g := range grants {
 		s, last := kv.Span{Start: g.Prefix, End: kv.PrefixEnd(g.Prefix)}, len(all)-1
 		switch {
 		case g.Verb < v:
-		case last >= 0 && all[last].ContainsSpan(s): // two prefixes overlap only if one is within the other
+		case last >= 0 && all[last].ContainsSpan(s): // two prefixes overlap only if one contains the other
 		case last >= 0 && bytes.Equal(all[last].End, s.Start):
 			all[last].End = s.End
 		default:
@@ -129,7 +131,7 @@ func spansOf(grants []kv.Grant, v kv.Verb) (all spans) {
 
 func (all spans) whole() bool { return len(all) == 1 && len(all[0].Start) == 0 }
 
-// nearest is the only span that can have a key. There is at least one span.
+// nearest returns the only span that can contain k. The list must not be empty.
 func (all spans) nearest(k kv.Key) *kv.Span {
 	return &all[sort.Search(len(all)-1, func(i int) bool { return bytes.Compare(all[i+1].Start, k) > 0 })]
 }
