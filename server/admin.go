@@ -17,13 +17,15 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// local is the backend as the server's router uses it: within the limits, and with questions passed on.
+// localBackend adapts the backend for the server's own router. It enforces the request limits and
+// forwards admin requests to the leader.
 type localBackend struct {
 	router.Backend
 	server *Server
 }
 
-// Version forwards the cluster version of a backend that knows it, as a host does.
+// Version returns the cluster version if the backend knows it, as a host does, and kv.VersionOldest
+// otherwise.
 func (l localBackend) Version() kv.Version {
 	if b, ok := l.Backend.(router.Versioned); ok {
 		return b.Version()
@@ -31,7 +33,7 @@ func (l localBackend) Version() kv.Version {
 	return kv.VersionOldest
 }
 
-// Submit hands over those requests that are within the limits.
+// Submit passes the requests that are within the limits to the backend, and fails the others.
 func (l localBackend) Submit(batch []*kv.Submission) {
 	within := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
@@ -46,13 +48,13 @@ func (l localBackend) Submit(batch []*kv.Submission) {
 	}
 }
 
-// Admin asks whoever leads what the question is about.
+// Admin sends q to the responsible leader.
 func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	return l.server.admin(ctx, q)
 }
 
-// admin asks the backend, and if that does not lead what the question is about, the node
-// that does.
+// admin sends q to the backend. If the backend is not the responsible leader, admin forwards q to
+// that leader, unless q has already been forwarded.
 func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	a, err := s.backend.Admin(ctx, q)
 	if err == nil {
@@ -77,11 +79,11 @@ func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 	return a, nil
 }
 
-// passedOnError is the error of a call that was passed on. A connection that broke may have
-// taken the answer with it.
+// passedOnError converts the error of a forwarded call. If the connection broke, the response may
+// have been lost, so the result is Ambiguous.
 func passedOnError(err error, node kv.NodeID) *kv.Error {
 	e := wire.FromStatus(err)
-	if e.Message == certs.EncryptedOnly { // it is this node that is refused, not its caller
+	if e.Message == certs.EncryptedOnly { // this node was rejected, not its caller
 		return kv.Errorf(kv.Unavailable, "node %d takes encrypted connections only, and the node that was asked has no certificates: start it with --certs", node)
 	}
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {
@@ -90,10 +92,11 @@ func passedOnError(err error, node kv.NodeID) *kv.Error {
 	return e
 }
 
-// addressBook is a backend that knows where other nodes are without a map: only nodes with a replica of the core have one.
+// addressBook is a backend that knows other nodes' addresses without the cluster map, which only
+// nodes with a replica of the core have.
 type addressBook interface{ AddressOf(kv.NodeID) string }
 
-// address is where a node is, as this node believes; "" if it does not know.
+// address returns the last known address of node n, or "" if there is none.
 func (s *Server) address(ctx context.Context, n kv.NodeID) string {
 	if book, ok := s.backend.(addressBook); ok {
 		return book.AddressOf(n)
@@ -110,12 +113,13 @@ func (s *Server) address(ctx context.Context, n kv.NodeID) string {
 	return ""
 }
 
-// AskAdmin asks the node at an address over a plain connection of its own. It is a host.AdminCall.
+// AskAdmin sends q to the node at address over a new, unencrypted connection. It is a
+// host.AdminCall.
 func AskAdmin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	return AskAdminWith(nil)(ctx, address, q)
 }
 
-// AskAdminWith is AskAdmin over connections that a dialer encrypts.
+// AskAdminWith returns a function like AskAdmin whose connections are encrypted by d.
 func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
 	return func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 		conn, err := dialAdmin(address, d)
@@ -131,7 +135,8 @@ func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminReques
 	}
 }
 
-// dialAdmin makes a connection for admin calls, which soon notices that a node has gone, and that it is back.
+// dialAdmin creates a connection for admin calls that quickly detects when a node fails and when it
+// returns.
 func dialAdmin(address string, d *certs.Dialer) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(d.Credentials(address, nil)), grpc.WithNoProxy(),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -139,14 +144,14 @@ func dialAdmin(address string, d *certs.Dialer) (*grpc.ClientConn, error) {
 			MinConnectTimeout: mux.ClientSilenceMax,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: router.SilenceMax}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))) // the status of a node with many partitions is long
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))) // the status of a node with many partitions is large
 }
 
-// peers is the connections over which admin calls are passed on.
+// peers caches the connections over which admin calls are forwarded.
 type peers struct {
 	dialer *certs.Dialer
 	mu     sync.Mutex
-	conns  map[string]*grpc.ClientConn // by address
+	conns  map[string]*grpc.ClientConn // keyed by address
 }
 
 func newPeers(d *certs.Dialer) *peers { return &peers{dialer: d, conns: map[string]*grpc.ClientConn{}} }
@@ -169,7 +174,7 @@ func (p *peers) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.conns {
-		_ = c.Close() // it fails only if it is closed already
+		_ = c.Close() // fails only if already closed
 	}
 	clear(p.conns)
 }

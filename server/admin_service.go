@@ -9,13 +9,14 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// adminService is service Admin.
+// adminService implements the gRPC service Admin.
 type adminService struct {
 	kvpb.UnimplementedAdminServer
 	server *Server
 }
 
-// ask answers one call: pick takes the answer out of an AdminResponse, nil if it is not there.
+// callAdmin serves one admin call. pick extracts the gRPC response from the AdminResponse, and
+// returns nil if it is missing.
 func callAdmin[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest, pick func(*kv.AdminResponse) *T) (*T, error) {
 	a, err := svc.server.admin(ctx, q)
 	if err != nil {
@@ -28,10 +29,10 @@ func callAdmin[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest
 	return m, nil
 }
 
-// done is the pick of a call whose answer is empty.
+// pickEmpty is the pick function for calls with an empty response.
 func pickEmpty[T any](*kv.AdminResponse) *T { return new(T) }
 
-// part is the pick of an answer that has one part.
+// pickField returns a pick function that selects one field with get and converts it with message.
 func pickField[A, M any](get func(*kv.AdminResponse) *A, message func(*A) *M) func(*kv.AdminResponse) *M {
 	return func(r *kv.AdminResponse) *M {
 		if a := get(r); a != nil {
@@ -169,13 +170,14 @@ func (svc *adminService) SetAutoCompaction(ctx context.Context, m *kvpb.SetAutoC
 	return svc.changePolicy(ctx, &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: m.GetKeyspace(), Keep: keep}})
 }
 
-// changePolicy has the core make a change, and all nodes go by it. The core's leader sees to that: it knows them all.
+// changePolicy has the core apply a policy change, and waits for the nodes to enforce it. The
+// core's leader does the propagation, because it knows all nodes.
 func (svc *adminService) changePolicy(ctx context.Context, r *kv.PolicyRequest) (*kvpb.PolicyResponse, error) {
 	a, err := svc.server.admin(ctx, &kv.AdminRequest{Policy: r})
 	if err != nil {
 		return nil, wire.Status(kv.AsError(err))
 	}
-	if a.Topology != nil { // only in the answer of this node's own core
+	if a.Topology != nil { // set only if this node leads the core
 		a.Policy.Behind = svc.server.propagatePolicy(ctx, a.Policy.Policy.Serial, a.Topology.Nodes)
 	}
 	return wire.PolicyMessage(a.Policy), nil

@@ -14,10 +14,12 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// unknownMax is how long a stream lasts whose caller is not known yet, or not any more.
+// unauthenticatedTimeout is how long a stream stays open while its caller is not authenticated,
+// either not yet or no longer.
 const unauthenticatedTimeout = 5 * time.Second
 
-// guardOf is the guard of a backend that has users, as a host does; else nil, which checks nobody.
+// guardOf returns the guard of a backend that has users, as a host does. Otherwise it returns nil,
+// which allows everything.
 func guardOf(b router.Backend) *access.Guard {
 	if g, ok := b.(interface{ Guard() *access.Guard }); ok {
 		return g.Guard()
@@ -25,19 +27,20 @@ func guardOf(b router.Backend) *access.Guard {
 	return nil
 }
 
-// entrance is who has opened a stream.
+// streamOrigin identifies the client that opened a stream.
 type streamOrigin struct {
 	peer   certs.Peer
 	caller access.Caller
-	first  []byte // the first batch, if it had to be read to know the caller
+	first  []byte // the first batch, if it had to be read to authenticate the caller
 }
 
-// admitPipe lets a known caller in. If the certificate does not make it known, the first batch must.
+// admitPipe authenticates a new pipe connection. If the certificate does not identify a user, the
+// first batch must contain a token.
 func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 	e.peer = certs.PeerOfConn(conn)
 	e.caller = s.guard.Caller(e.peer, "", "")
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
-		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close it sooner
+		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close the connection sooner
 		var broken error
 		if e.first, broken = wire.ReadFirstBatch(conn); errors.As(broken, &err) {
 			return e, err
@@ -54,7 +57,7 @@ func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 	return e, err
 }
 
-// callerOfBatch is the caller of a stream after its first batch, which may have a token.
+// callerOfBatch returns the caller of a stream, taking into account a token in its first batch.
 func (s *Server) callerOfBatch(e streamOrigin, batch []byte) (access.Caller, *kv.Error) {
 	user, token, err := wire.TokenOfBatch(batch)
 	if err != nil || token == "" {
@@ -63,7 +66,7 @@ func (s *Server) callerOfBatch(e streamOrigin, batch []byte) (access.Caller, *kv
 	return s.guard.Caller(e.peer, user, token), nil
 }
 
-// permit checks a request. Its answer must pass Rights.Review.
+// permit authorizes a request. The response must then be passed through Rights.Review.
 func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *kv.Error) {
 	p := access.Permit{Rights: rights, Request: q}
 	if rights.Node() || rights.All() && !q.UsesWriteID() {
@@ -78,20 +81,22 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	if err := s.guard.Refused(rights.Request(q, p.Revisioned)); err != nil {
 		return p, err
 	}
-	// The commit goes on without this copy. If the anchor were made up, nobody could ever say what became of the locks (rule H10).
+	// A client's early Prepare is only an optimization (rule H10), so the commit proceeds if it is
+	// rejected. If it named a nonexistent anchor, its locks could never be resolved.
 	if q.Prepare != nil && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
 		return p, kv.Errorf(kv.Unavailable, "this node does not know that partition %d has the anchor's key and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
 	}
 	return p, nil
 }
 
-// permitted is a plain call that was let in.
+// permitted is an authorized gRPC call other than Stream.
 type permitted struct {
 	caller access.Caller
 	permit access.Permit
 }
 
-// permit checks a plain call by the request that does the same. The router then asks as this node, which nobody checks.
+// permit authorizes a gRPC call by checking the equivalent request. The router then sends the
+// request with this node's identity, so no other node checks it again.
 func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, err *kv.Error) {
 	p.caller = svc.server.guard.CallerOf(ctx)
 	p.permit, err = svc.server.permit(p.caller.Rights(), q)
@@ -102,5 +107,5 @@ func (p permitted) review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Erro
 	return p.caller.Rights().Review(p.permit, a, err)
 }
 
-// recheck comes after a read, and before what was found is sent.
+// recheck authorizes a read again. Call it after reading and before sending the result.
 func (p permitted) recheck() *kv.Error { return p.caller.Rights().Recheck(p.permit) }

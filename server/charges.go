@@ -12,17 +12,17 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// portOf describes the port of a backend that has a memory budget, as a host does. Otherwise
-// nothing is charged.
+// portOf returns the admission settings of a backend that has a memory budget, as a host does. For
+// other backends nothing is charged.
 func portOf(b router.Backend) *admission.Port {
 	p := &admission.Port{}
 	if h, ok := b.(interface{ Port() admission.Port }); ok {
 		*p = h.Port()
 	}
 	p.Status = func(err *kv.Error) error { return wire.Status(err) }
-	// A scan reads one page ahead, and encodes a third.
+	// A scan holds the current page, reads one page ahead, and encodes a third.
 	p.Pages = map[string]int64{kvpb.KV_Scan_FullMethodName: 3 * kv.ScanPageBytesMax}
-	// Admin calls are needed most when memory is short, so only long bodies of theirs are charged.
+	// Admin calls are needed most when memory is short, so only their large bodies are charged.
 	p.Exempt = map[string]bool{}
 	for _, m := range kvpb.Admin_ServiceDesc.Methods {
 		p.Exempt["/"+kvpb.Admin_ServiceDesc.ServiceName+"/"+m.MethodName] = true
@@ -30,19 +30,20 @@ func portOf(b router.Backend) *admission.Port {
 	return p
 }
 
-// requestBytes is the memory of a request in flight beside its body. It covers a short response.
+// requestBytes is the memory overhead of an in-flight request, in addition to its body. It also
+// covers a small response.
 const requestBytes = 2 << 10
 
-// charges are what one request of a stream holds until its reply is sent.
+// charges is the memory that one request of a stream holds until its reply is sent.
 type charges struct {
 	body, response memory.Charge
-	held           int64 // the part of stream.held that is for this request
+	held           int64 // this request's share of stream.held
 }
 
-// upload is the long message that the receiver has just read or skipped.
+// upload tracks the large message that the receiver has just read or skipped.
 type upload struct {
 	charge  memory.Charge
-	refusal *kv.Error // not nil: the body was skipped
+	refusal *kv.Error // set if the body was skipped
 }
 
 func (u *upload) admitted() bool { return u.charge != memory.Charge{} }
@@ -52,14 +53,15 @@ func (u *upload) end() {
 	*u = upload{}
 }
 
-// meter admits the long messages of a stream. Only the receiving goroutine uses it.
+// meter admits the large messages of a stream to the memory budget. Only the receiving goroutine
+// uses it.
 type meter struct {
 	stream *stream
 	ended  context.Context
 }
 
-// wait waits for the memory of a long message. Nothing else is read from the stream meanwhile, which
-// is why clients send long requests on a connection of their own.
+// wait blocks until memory for a large message is available. Nothing else is read from the stream
+// in the meantime, which is why clients send large requests on a separate connection.
 func (m meter) wait(ctx context.Context, bytes int) *kv.Error {
 	b, u := m.stream.server.port.Budget, &m.stream.receiver.upload
 	cost := memory.BodyCopies * int64(bytes)
@@ -80,12 +82,12 @@ func (m meter) Stalled(bytes int, took time.Duration) bool {
 	return m.stream.server.port.Budget.Stalled(int64(bytes), took)
 }
 
-// overPipe are the batches of a pipe.
+// pipeTransport carries batches over a pipe connection.
 type pipeTransport struct{ *wire.Pipe }
 
 func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.RecvMetered(memory.LongBodyBytes, m) }
 
-// charge charges a request whose body has n bytes.
+// charge charges the memory budget for a request whose body has n bytes.
 func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	b, c := s.server.port.Budget, &o.charges
 	cost := memory.BodyCopies * int64(n)
@@ -109,8 +111,8 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	return nil
 }
 
-// chargeResponse charges a response that exists already. A long one was charged by the reader that
-// made it, which releases its charge after this.
+// chargeResponse charges the memory budget for a response that is already allocated. A large
+// response was charged by the reader that produced it, which releases its charge afterward.
 func (s *stream) chargeResponse(o *streamRequest, a *kv.Response) {
 	cost := memory.ResponseCost(a)
 	if cost <= requestBytes/2 {
@@ -126,7 +128,7 @@ func (s *stream) chargeResponse(o *streamRequest, a *kv.Response) {
 	c.response.Force(cost)
 }
 
-// release ends the charges of a request; nil stands for a reply that has none.
+// release returns a request's memory to the budget. c is nil for a reply without charges.
 func (s *stream) release(c *charges) {
 	if c != nil {
 		c.body.Release()

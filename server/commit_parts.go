@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// joinParts puts all that a commit reads and writes into its body, for the router to part by the partitions of today: those
-// that the caller knows may have split since.
+// joinParts merges the parts of a commit into its main reads and writes, so that the router can
+// divide them by the current partitions. The partitions that the caller knows may have split since.
 func joinParts(q *kv.Commit) *kv.Error {
 	if len(q.Parts) == 0 {
 		return nil
@@ -31,8 +31,9 @@ func joinParts(q *kv.Commit) *kv.Error {
 	return nil
 }
 
-// sums are the results of a commit's adds. They are read if the keys lie in several partitions: the answer lacks them then. There are
-// none if they cannot be read, since the commit has happened all the same.
+// sums returns the results of a commit's adds. The response of a cross-partition commit lacks them,
+// so they are then read at the commit timestamp. If that read fails, sums returns nil rather than
+// an error, because the commit has succeeded.
 func (svc *kvService) sums(ctx context.Context, writes []kv.Write, a *kv.Response) []int64 {
 	var keys []kv.Key
 	for i := range writes {
@@ -57,8 +58,9 @@ func (svc *kvService) sums(ctx context.Context, writes []kv.Write, a *kv.Respons
 	return sums
 }
 
-// validateApart is a commit without writes whose reads lie in several partitions. Each validates its own up to a timestamp that
-// it draws, so all were valid at the least of these.
+// validateByPartition executes a read-only commit whose reads span several partitions. Each
+// partition validates its reads up to a timestamp that it allocates, so all reads were valid at the
+// lowest of those timestamps.
 func (svc *kvService) validateByPartition(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
 	valid := &kv.Response{}
 	for len(left.Reads)+len(left.Spans) > 0 {
@@ -75,7 +77,7 @@ func (svc *kvService) validateByPartition(ctx context.Context, left kv.Commit) (
 			left, valid.Timestamp = rest, min(a.Timestamp, cmp.Or(valid.Timestamp, a.Timestamp))
 		}
 		c.Release()
-		if err != nil && err.Kind != kv.WrongPartition { // else it was split again, and the map knows
+		if err != nil && err.Kind != kv.WrongPartition { // after another split, retry with the updated map
 			return nil, err
 		}
 	}
@@ -89,7 +91,8 @@ func firstRead(q *kv.Commit) kv.Key {
 	return q.Spans[0].Start
 }
 
-// partReads takes from a commit the keys that lie in a partition, and of the spans that begin there what lies in it.
+// splitReads divides a commit's reads into those within a partition and the rest. A span that
+// starts in the partition is cut at the partition's end.
 func splitReads(q *kv.Commit, partition kv.Span) (here, rest kv.Commit) {
 	here.Start, rest.Start = q.Start, q.Start
 	for _, r := range q.Reads {

@@ -23,12 +23,12 @@ func (svc *kvService) Delete(ctx context.Context, m *kvpb.DeleteRequest) (*kvpb.
 	return svc.commitOne(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WriteDelete})
 }
 
-// Add adds to a number.
+// Add adds a delta to the decimal integer stored at a key.
 func (svc *kvService) Add(ctx context.Context, m *kvpb.AddRequest) (*kvpb.CommitResponse, error) {
 	return svc.commitOne(ctx, m.GetKeyspace(), m.GetName(), m.GetKey(), kv.Write{Kind: kv.WriteAdd, Delta: m.GetDelta()})
 }
 
-// CompareAndSet sets a key that is as expected.
+// CompareAndSet sets a key if the expectation holds.
 func (svc *kvService) CompareAndSet(ctx context.Context, m *kvpb.CompareAndSetRequest) (*kvpb.CommitResponse, error) {
 	e, err := expectOf(m.GetExpect())
 	if err == nil && e.Kind == kv.ExpectNothing {
@@ -56,7 +56,7 @@ func expectOf(m *kvpb.Expectation) (kv.Expect, *kv.Error) {
 	return kv.Expect{}, kv.Errorf(kv.Invalid, "an expectation that is absent must be so")
 }
 
-// one is a transaction of one write.
+// commitOne commits a single write.
 func (svc *kvService) commitOne(ctx context.Context, keyspace string, name *kvpb.CommitName, key []byte, w kv.Write) (*kvpb.CommitResponse, error) {
 	ks, err := svc.keyspace(ctx, keyspace, key)
 	if err != nil {
@@ -66,7 +66,7 @@ func (svc *kvService) commitOne(ctx context.Context, keyspace string, name *kvpb
 	return svc.commit(ctx, []kv.Keyspace{ks}, w.Key, name, &kv.Commit{Writes: []kv.Write{w}})
 }
 
-// Commit is a transaction.
+// Commit commits a transaction.
 func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.CommitResponse, error) {
 	c := &kv.Commit{Start: kv.Timestamp(m.GetReadTimestamp())}
 	ks, err := svc.body(ctx, m, &c.Reads, &c.Spans, &c.Writes)
@@ -99,7 +99,7 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 	return svc.commit(ctx, spaces, anchor, m.GetName(), c)
 }
 
-// bodyMessage is what a commit reads and writes in one partition.
+// bodyMessage is the common part of CommitRequest and CommitPart: a set of reads and writes.
 type bodyMessage interface {
 	GetKeyspace() string
 	GetReads() [][]byte
@@ -121,7 +121,7 @@ func (svc *kvService) body(ctx context.Context, m bodyMessage, reads *[]kv.ReadM
 	return ks, err
 }
 
-// ageOf reads an age; none is the youngest.
+// ageOf parses a transaction's age. An empty age counts as the youngest.
 func ageOf(b []byte, age *kv.Age) *kv.Error {
 	if len(b) != 0 && len(b) != len(age) {
 		return kv.Errorf(kv.Invalid, "the age of a commit has %d bytes, not %d", len(age), len(b))
@@ -183,8 +183,8 @@ func (svc *kvService) write(ks kv.Keyspace, m *kvpb.Write) (w kv.Write, err *kv.
 	return w, nil
 }
 
-// commit brings a commit to its end, under the caller's name or one of its own. Its keys are of the
-// keyspaces given.
+// commit runs a commit to completion, under the caller's CommitName or, if name is nil, under one
+// that the router chooses. spaces are the keyspaces of its keys.
 func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor kv.Key, name *kvpb.CommitName, q *kv.Commit) (*kvpb.CommitResponse, error) {
 	c := svc.server.router.NewCall()
 	defer c.Release()
@@ -206,7 +206,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	}
 	p, err := svc.permit(ctx, &c.Op.Request)
 	switch {
-	case err != nil && name != nil && len(q.Writes) > 0: // the caller may have sent copies before
+	case err != nil && name != nil && len(q.Writes) > 0: // the caller may have sent this commit before
 		return nil, wire.Status(access.Unsure(err), protoadapt.MessageV1Of(name))
 	case err != nil:
 		return nil, wire.Status(err)
@@ -222,7 +222,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	return &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}, nil
 }
 
-// execute does the call of a commit.
+// execute sends the commit in c and, if wantsSums is set, collects the results of its adds.
 func (svc *kvService) execute(ctx context.Context, c *router.ClientCall, wantsSums bool) (*kv.Response, *kv.Error) {
 	q := c.Op.Request.Commit
 	a, err := c.Do(ctx)
@@ -252,7 +252,7 @@ func nameMessage(c *router.ClientCall) *kvpb.CommitName {
 	return &kvpb.CommitName{Id: m.ID[:], Term: uint64(m.Term), AsOf: uint64(m.AsOf), Partition: uint64(anchor)}
 }
 
-// NameCommit draws a name for a commit to the partition of a key.
+// NameCommit allocates a CommitName for a commit whose first write is the given key.
 func (svc *kvService) NameCommit(ctx context.Context, m *kvpb.NameCommitRequest) (*kvpb.CommitName, error) {
 	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetKey())
 	if err != nil {
@@ -272,7 +272,7 @@ func (svc *kvService) NameCommit(ctx context.Context, m *kvpb.NameCommitRequest)
 	}, nil
 }
 
-// Outcome tells what became of a named commit.
+// Outcome returns the outcome of the commit with the given CommitName.
 func (svc *kvService) Outcome(ctx context.Context, m *kvpb.OutcomeRequest) (*kvpb.OutcomeResponse, error) {
 	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetKey())
 	if err != nil {

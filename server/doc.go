@@ -1,4 +1,6 @@
-// Package server is what clients reach of a node: it turns pipes and gRPC into the words of package kv, and back.
+// Package server is the client-facing side of a node. It translates between the network protocols
+// and the types of package kv. The protocols are gRPC and the pipe connection, kvd's own framed
+// client protocol (proto/FORMAT.md).
 //
 //	a pipe,
 //	KV.Stream  ─► decode ─► checks ─► Backend.Submit ─► ... ─► Caller.Answer ─► [ready] ─► encode ─► one message
@@ -9,17 +11,19 @@
 //
 //	Admin.*    ─► Backend.Admin ─ NotLeader ─► the leader's Admin, once
 //
-// A stream, which a pipe or a KV.Stream carries, has one goroutine that receives and one that sends. The sender takes whatever
-// is ready when it comes round, so replies are batched under load and not delayed without.
+// A stream is a sequence of request and reply batches, carried by a pipe connection or a KV.Stream
+// call. It has one receiving and one sending goroutine. Each time the sender wakes, it sends all
+// replies that are ready, so replies are batched under load and not delayed otherwise.
 //
 // Invariants:
-//   - Each request frame is answered by one frame, unless it was canceled or the stream ended.
-//   - A stream has at most OpsInFlightMax requests in its backend, and InFlightBytesMax bytes
-//     in requests and in the answers that they may get.
-//   - What exceeds a limit is answered with Kind Limit before the backend sees it.
-//   - Nor does it see what the caller may not ask; and each answer is checked again before it leaves (admit.go).
-//   - An admin call is passed on once at most.
-//   - Nothing of a stream outlives its handler.
+//   - Each request frame gets exactly one reply, unless it was canceled or the stream ended.
+//   - A stream has at most OpsInFlightMax requests in the backend, and at most InFlightBytesMax
+//     bytes in requests and their potential responses.
+//   - A request that exceeds a limit fails with kv.Limit before it reaches the backend.
+//   - An unauthorized request never reaches the backend, and each response is authorized again
+//     before it is sent (admit.go).
+//   - An admin call is forwarded at most once.
+//   - No state of a stream outlives its handler.
 //
-// It knows nothing of partitions, replicas and disks; and it never retries: the router does.
+// The package knows nothing about partitions, replicas or disks, and leaves retries to the router.
 package server

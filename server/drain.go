@@ -9,15 +9,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// errDraining refuses a request that was not executed, so clients retry it at another node. At the
-// end of a stream it says the same of all requests that crossed it on the way.
+// errDraining rejects a request without executing it, so that the client retries it at another
+// node. As the final error of a stream, it applies to all requests that the client sent before
+// receiving it and that got no reply.
 var errDraining = &kv.Error{Kind: kv.Unavailable, What: router.Drained, Message: "the node is stopping: try another one"}
 
-// lingerMax is how long a drained pipe waits for the client to close it. Closing a socket with
-// unread data resets it, which discards the replies that have not left yet.
+// lingerMax is how long a drained pipe connection waits for the client to close it. Closing a
+// socket with unread data resets it, which discards replies that have not been transmitted yet.
 const lingerMax = time.Second
 
-// drain counts the open pipes, and admits none once it has begun. gRPC waits for its own streams.
+// drain counts the open pipe connections, and admits no new ones once draining has begun. gRPC
+// waits for its own streams.
 type drain struct {
 	begun chan struct{}
 	mu    sync.Mutex // orders pipes.Add before pipes.Wait
@@ -43,9 +45,9 @@ func (d *drain) enter() bool {
 	return true
 }
 
-// Drain makes every stream refuse new requests, end those that wait for a change, and close once the
-// others are answered. It returns when all pipes are closed or ctx ends. Plain gRPC calls go on.
-// Close must follow.
+// Drain makes every stream reject new requests, fail its long polls, and close once its other
+// requests have been served. It returns when all pipe connections are closed or ctx is done. gRPC
+// calls other than Stream are not affected. The caller must call Close afterward.
 func (s *Server) Drain(ctx context.Context) {
 	d := &s.drain
 	d.mu.Lock()
@@ -54,7 +56,7 @@ func (s *Server) Drain(ctx context.Context) {
 	}
 	d.mu.Unlock()
 	closed := make(chan struct{})
-	go func() { // Close ends the pipes, and with them this goroutine
+	go func() { // exits at the latest when Close closes the pipes
 		defer close(closed)
 		d.pipes.Wait()
 	}()

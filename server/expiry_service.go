@@ -8,16 +8,18 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// entriesPage is after how many entries of the index a page is sent, even if it is empty: the caller sees that the scan goes on.
+// entriesPage is the number of expiry index entries examined for each page. The page is sent even
+// if it is empty, so that the caller sees progress.
 const entriesPage = 256
 
-// wholeIndex reports whether a scan is of all entries about keys that expire. Bounds would let a user search for the ids in
-// the entries' keys.
+// wholeIndex reports whether m scans the entire expiry index. Users may not scan with bounds, which
+// would let them search for the transaction IDs in the entries' keys.
 func wholeIndex(m *kvpb.ScanRequest) bool {
 	return m.GetKeyspace() == kv.KeyspaceExpiry && len(m.GetStart())+len(m.GetEnd()) == 0 && m.GetLimit() == 0 && !m.GetCountOnly() && !m.GetKeysOnly()
 }
 
-// sendEntries sends a user the entries about the keys that it may read. An export needs them.
+// sendEntries sends a user the expiry index entries for the keys that it may read. An export needs
+// them.
 func sendEntries(s *router.Scan, index kv.Keyspace, caller access.Caller, out kvpb.KV_ScanServer) error {
 	defer s.Close()
 	for more := true; more; {

@@ -12,23 +12,24 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// kvService is service KV. All but Stream find the right node by themselves.
+// kvService implements the gRPC service KV. All methods except Stream route the request to the
+// right node.
 type kvService struct {
 	kvpb.UnimplementedKVServer
 	server *Server
 }
 
-// Stream is the hot path of clients that speak gRPC.
+// Stream serves batched requests. It is the fast path for clients that connect with gRPC.
 func (svc *kvService) Stream(s kvpb.KV_StreamServer) error {
 	e := streamOrigin{peer: certs.PeerOfCall(s.Context()), caller: svc.server.guard.CallerOf(s.Context())}
-	_, err := serve(svc.server, &grpcTransport{stream: s}, e) // gRPC ends its Recv when this handler has returned
+	_, err := serve(svc.server, &grpcTransport{stream: s}, e) // gRPC unblocks Recv when this handler returns
 	if err != nil {
 		return wire.Status(err)
 	}
-	return s.Context().Err() // a client that has closed its side is no error
+	return s.Context().Err() // nil if the client closed its side
 }
 
-// overGRPC are the batches of a KV.Stream.
+// grpcTransport carries batches over a KV.Stream call.
 type grpcTransport struct {
 	stream kvpb.KV_StreamServer
 	reply  kvpb.ReplyBatch
@@ -41,7 +42,7 @@ func (g *grpcTransport) Recv(m meter) ([]byte, error) {
 		return batch.GetFrames(), err
 	}
 	var batch kvpb.OpBatch
-	var refusal *kv.Error // it ends the stream: gRPC cannot skip a message
+	var refusal *kv.Error // ends the stream, because gRPC cannot skip a message
 	err := port.Receive(g.stream.Context(), &batch, func(bytes int) *kv.Error {
 		if bytes > memory.LongBodyBytes {
 			refusal = port.Queue(m.ended, bytes, func(ctx context.Context) *kv.Error { return m.wait(ctx, bytes) })
@@ -84,7 +85,7 @@ func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetRes
 	return answer, nil
 }
 
-// bounded is a message that says which state it asks for.
+// readOptions is implemented by the messages that select the timestamp and staleness of a read.
 type readOptions interface {
 	GetTimestamp() uint64
 	GetFollower() bool
@@ -98,7 +99,7 @@ func from(m readOptions) router.From {
 	}
 }
 
-// keyspace finds a keyspace, and checks that keys of it may be what they are.
+// keyspace validates the given user keys and looks up the keyspace, which must not be revisioned.
 func (svc *kvService) keyspace(ctx context.Context, name string, keys ...[]byte) (kv.Keyspace, *kv.Error) {
 	for _, k := range keys {
 		if err := checkUserKey(k); err != nil {
@@ -154,7 +155,7 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 	return answer, nil
 }
 
-// Scan goes over a range, or counts it.
+// Scan streams or counts the keys in a range.
 func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	ctx := out.Context()
 	ks, err := svc.keyspace(ctx, m.GetKeyspace())
@@ -186,7 +187,7 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	return sendPages(svc.server.router.Scan(ctx, q), ks, out)
 }
 
-// checkedPages ends a scan whose grant is gone.
+// checkedPages wraps a scan's stream, and fails the scan once its grant is revoked.
 type checkedPages struct {
 	kvpb.KV_ScanServer
 	permitted permitted
@@ -199,7 +200,8 @@ func (c checkedPages) Send(page *kvpb.ScanPage) error {
 	return c.KV_ScanServer.Send(page)
 }
 
-// sendPages sends the rows of a scan in messages of about wire.BatchBytes; at least one.
+// sendPages sends the rows of a scan in messages of about wire.BatchBytes. It always sends at least
+// one message.
 func sendPages(s *router.Scan, ks kv.Keyspace, out kvpb.KV_ScanServer) error {
 	defer s.Close()
 	page, n := &kvpb.ScanPage{}, 0

@@ -9,24 +9,28 @@ import (
 )
 
 const (
-	// trackEvery is the shortest interval at which a node fetches the status and the map.
+	// trackIntervalMin is the shortest interval at which a node fetches the cluster's status and
+	// map.
 	trackIntervalMin = 2 * time.Second
-	// trackPerPartition stretches the interval in large clusters, so that the core's leader lists
-	// at most 1,000 partitions a second for all nodes together.
+	// trackPerPartition lengthens the interval in large clusters, so that the core's leader lists
+	// at most 1,000 partitions per second for all nodes together.
 	trackPerPartition = time.Millisecond
-	// trackFirst is the interval until the first fetch has succeeded.
+	// trackIntervalFirst is the interval until the first fetch has succeeded.
 	trackIntervalFirst = 250 * time.Millisecond
 )
 
-// rememberer is a backend that keeps the last answers of the core's leader for outages.
+// lastKnownStore is a backend that keeps the latest responses of the core's leader, to serve them
+// during an outage.
 type lastKnownStore interface {
 	Remember(*kv.Status, *kv.Topology)
 }
 
-// tracker is a running trackCluster. A function field would make Server incomparable.
+// tracker is the handle of a running trackCluster. A function field in Server would make that type
+// incomparable.
 type tracker struct{ stop func() }
 
-// trackCluster keeps the backend supplied with the status and the map until stop is called.
+// trackCluster periodically passes the cluster's status and map to the backend, until stop is
+// called.
 func (s *Server) trackCluster() *tracker {
 	to, ok := s.backend.(lastKnownStore)
 	if !ok {
@@ -48,7 +52,7 @@ func (s *Server) trackCluster() *tracker {
 	}}
 }
 
-// fetchCluster asks the core's leader once. Both results are nil if it does not answer.
+// fetchCluster queries the core's leader once. Both results are nil if that fails.
 func (s *Server) fetchCluster(ctx context.Context) (*kv.Status, *kv.Topology) {
 	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 	defer cancel()

@@ -8,12 +8,14 @@ import (
 )
 
 const (
-	// wholeBytesMax is the longest response that is sent in one frame. It leaves room for a page.
+	// wholeBytesMax is the largest response that is sent in one frame. It is large enough for a
+	// full scan page.
 	wholeBytesMax = 2 * kv.ScanPageBytesMax
-	// partBytes is the length of a part, and so the most that another reply waits behind.
+	// partBytes is the size of one part of a large response, and so the most data that can delay
+	// another reply.
 	partBytes = 512 << 10
-	// replyBytesMax is the limit for a client that does not accept parts. It leaves room for the
-	// other replies in the batch.
+	// replyBytesMax is the largest response for a client that does not accept parts. It leaves
+	// space for the other replies in the batch.
 	replyBytesMax = wire.MessageBytesMax - 2*wire.BatchBytes
 )
 
@@ -32,7 +34,7 @@ func (s *stream) acceptParts() {
 	s.inFlight.parts = true
 }
 
-// appendLong is appendReply for a response that may be longer than wholeBytesMax.
+// appendLong is like appendReply, for a response that may be larger than wholeBytesMax.
 func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
 	body := wire.NewLongResponse(r.response)
 	s.mu.Lock()
@@ -55,8 +57,8 @@ func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
 	return b, false
 }
 
-// tooLong replaces a response that cannot be sent. The request was executed, so a write must not
-// get Limit, which says that it had no effect.
+// tooLong returns the error that replaces a response too large to send. The request was executed,
+// so a write must not get Limit, which would claim that it had no effect.
 func tooLong(q *kv.Request, limit, length int) *kv.Error {
 	if !q.Writes() || q.IsReadOnlyTransaction() {
 		return kv.LimitError("bytes of one answer", int64(limit), int64(length), "ask for less at once")
@@ -64,8 +66,8 @@ func tooLong(q *kv.Request, limit, length int) *kv.Error {
 	return kv.Errorf(kv.Ambiguous, "the request was executed, but its response has %d bytes and this client takes %d: read what it changed before you repeat it", length, limit)
 }
 
-// sendPart sends one part of the long reply whose turn it is. Taking turns lets every client call
-// see progress, and the sender handles all other replies between two parts.
+// sendPart sends the next part of one long reply, in round-robin order. Every client call thus sees
+// progress, and the sender handles all other replies between two parts.
 func (s *stream) sendPart(buf []byte) (_ []byte, err error) {
 	s.mu.Lock()
 	if len(s.inFlight.long) == 0 {
@@ -95,7 +97,7 @@ func (s *stream) sendPart(buf []byte) (_ []byte, err error) {
 	return buf, err
 }
 
-// cancelLong stops the parts of a reply, if it has any.
+// cancelLong stops sending the parts of the reply to request id, if there is such a reply.
 func (s *stream) cancelLong(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

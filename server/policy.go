@@ -14,25 +14,26 @@ import (
 const (
 	policyInterval = time.Second
 	policyRetry    = 100 * time.Millisecond
-	// spreadTimeout is how long a change waits for nodes that do not answer.
+	// propagateTimeout is how long a policy change waits for unresponsive nodes.
 	propagateTimeout = 3 * time.Second
 )
 
-// enforcer is a backend that goes by users and quotas.
+// enforcer is a backend that enforces grants and quotas.
 type enforcer interface{ Enforce(*kv.PolicyAnswer) }
 
-// policyFollower brings the core's policy and quotas to this node: once a second, and at once if somebody waits (docs/design/users.md).
+// policyFollower fetches the policy and quotas from the core once a second, and immediately when
+// await needs a newer policy (docs/design/users.md).
 type policyFollower struct {
-	wake   chan struct{} // has room for one
+	wake   chan struct{} // capacity 1
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 
 	mu      sync.Mutex
-	serial  uint64        // that the node goes by
-	changed chan struct{} // closed and replaced with the serial
+	serial  uint64        // of the policy that the node enforces
+	changed chan struct{} // closed and replaced whenever serial changes
 }
 
-// followPolicy follows until close.
+// followPolicy starts a policyFollower, which runs until it is closed.
 func (s *Server) followPolicy() *policyFollower {
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &policyFollower{wake: make(chan struct{}, 1), cancel: cancel, changed: make(chan struct{})}
@@ -87,7 +88,7 @@ func (f *policyFollower) current() (serial uint64, changed <-chan struct{}) {
 	return f.serial, f.changed
 }
 
-// await waits until the node goes by a serial, or a higher one.
+// await blocks until the node enforces a policy whose serial is at least wanted.
 func (f *policyFollower) await(ctx context.Context, wanted uint64) *kv.Error {
 	for {
 		serial, changed := f.current()
@@ -106,10 +107,11 @@ func (f *policyFollower) await(ctx context.Context, wanted uint64) *kv.Error {
 	}
 }
 
-// spreadPolicy has all nodes fetch the policy, and returns those that have not confirmed the serial in time (rule U3).
+// propagatePolicy asks all nodes to fetch the policy, and returns the nodes that did not confirm
+// the serial in time (rule U3: a change waits up to 3 s for the nodes).
 func (s *Server) propagatePolicy(ctx context.Context, serial uint64, nodes []kv.NodeInfo) (behind []kv.NodeID) {
 	timeout := propagateTimeout
-	if deadline, ok := ctx.Deadline(); ok { // the caller is to hear that the change is made
+	if deadline, ok := ctx.Deadline(); ok { // leave time to tell the caller that the change was made
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -133,7 +135,7 @@ func (s *Server) confirms(ctx context.Context, n kv.NodeInfo, serial uint64) boo
 		return s.policies.await(ctx, serial) == nil
 	}
 	c, err := s.peers.admin(n.Address)
-	if err == nil { // it waits for a connection: the node may have restarted a moment ago
+	if err == nil { // wait for a connection: the node may have just restarted
 		_, err = wire.CallAdmin(wire.PassOn(ctx), c, &kv.AdminRequest{Policy: &kv.PolicyRequest{Enforce: serial}}, grpc.WaitForReady(true))
 	}
 	return err == nil

@@ -7,21 +7,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ReadReplica has this node's replica of a revisioned keyspace serve a read. Unlike the router it
-// needs no map and never turns to another node, so it works without a majority. q must not be
-// changed afterwards.
+// ReadReplica serves a read from this node's replica of a revisioned keyspace. Unlike the router,
+// it needs no cluster map and never contacts another node, so it works without a majority. q must
+// not be modified afterward.
 func (s *Server) ReadReplica(ctx context.Context, p kv.PartitionID, q *kv.Revised) (*kv.Response, *kv.Error) {
 	read := *q
 	read.Local = true
 	request := &kv.Request{Partition: p, Revised: &read}
 	a, err := s.submit(ctx, request)
-	if err != nil && err.Kind == kv.NotLeader { // it led, and was deposed while the read waited
+	if err != nil && err.Kind == kv.NotLeader { // the replica lost its leadership while the read waited
 		return s.submit(ctx, request)
 	}
 	return a, err
 }
 
-// submit hands one read to the backend and waits for its reply.
+// submit passes one read to the backend and waits for its reply.
 func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.Error) {
 	done := make(replyChannel, 1)
 	call := memory.CallOf(ctx)

@@ -6,9 +6,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// revisedCheck goes over a question to a revisioned keyspace: all its keys lie in one keyspace, and all of it is within the limits.
+// revisedCheck validates a request to a revisioned keyspace: all its keys must be in one keyspace,
+// and the request must be within the limits.
 type revisedCheck struct {
-	keyspace kv.KeyspaceID // of the first key; 0: there was none yet
+	keyspace kv.KeyspaceID // the keyspace of the first key; 0 until a key has been seen
 	totals   totals
 }
 
@@ -65,7 +66,8 @@ func (c *revisedCheck) imported(q *kv.Import) *kv.Error {
 	return c.totals.check()
 }
 
-// key takes the next key: one that is written, or an end of a range, which may be the keyspace's own.
+// key validates a single key, and checks that it is in the same keyspace as the request's other
+// keys.
 func (c *revisedCheck) key(k kv.Key) *kv.Error {
 	if err := checkKey(k); err != nil {
 		return err
@@ -88,7 +90,7 @@ func (c *revisedCheck) keys(k kv.Keys) *kv.Error {
 		return c.key(k.Key)
 	}
 	for _, end := range [...]kv.Key{k.Key, k.End} {
-		if len(end) > fullKeyBytesMax+1 { // the smallest key after the longest one
+		if len(end) > fullKeyBytesMax+1 { // allows for the successor of the longest key
 			return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(end)-kv.KeyspacePrefixBytes), "use a shorter key")
 		}
 	}
@@ -101,7 +103,8 @@ func (c *revisedCheck) keys(k kv.Keys) *kv.Error {
 	return c.in(k.End)
 }
 
-// transaction checks one that is so many deep, and all within it.
+// transaction validates a transaction at the given nesting depth, including its nested
+// transactions.
 func (c *revisedCheck) transaction(q *kv.Transaction, depth int) *kv.Error {
 	if depth > kv.TransactionDepthMax {
 		return kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(depth), "nest them less")
@@ -144,7 +147,8 @@ func (c *revisedCheck) operation(o *kv.Operation, depth int) *kv.Error {
 	return c.key(o.Put.Key)
 }
 
-// answerBytes is what the answer to a request may take, beyond a few keys.
+// responseReservation returns the bytes to reserve for the response to q: the page size for scans,
+// ranges and changes, and 0 for requests that return only a few keys.
 func responseReservation(q *kv.Request) int {
 	page := func(bytes int) int {
 		if bytes > 0 {

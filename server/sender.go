@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// send sends what is ready, whenever it comes round, until the stream ends.
+// send is the loop of the sending goroutine. It sends ready replies and heartbeats, and expires
+// requests, until the stream ends.
 func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -31,7 +32,7 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			return kv.Errorf(kv.Closed, "the node is closing")
 		case <-s.wake:
 			quiet = false
-			runtime.Gosched() // whoever is ready to answer goes first: see router
+			runtime.Gosched() // let other goroutines queue their replies first, as the router does
 			if buf, err = s.flush(buf); err == nil {
 				buf, err = s.sendPart(buf)
 			}
@@ -43,22 +44,22 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 				return unknown
 			}
 			s.expire(now, rights)
-			// Answers that are to go together wait for a late one not longer than this: their
-			// client would take them for lost.
+			// Flush grouped replies that are still waiting for a slow member of their group. If
+			// they waited longer than a tick, the client would consider them lost.
 			if buf, err = s.flush(buf); err == nil && quiet {
 				err = s.heartbeat()
 			}
 			quiet = true
 		}
 	}
-	return nil // the connection has ended
+	return nil // the connection is closed
 }
 
-// heartbeat sends a batch without frames: it carries the newest timestamp, and shows that the
-// node is alive.
+// heartbeat sends a batch without frames. It carries the newest observed timestamp and shows that
+// the node is alive.
 func (s *stream) heartbeat() error { return s.sendBatch(wire.AppendHead(nil, 0)) }
 
-// flush sends all that is ready, in batches of about wire.BatchBytes.
+// flush sends all ready replies, in batches of about wire.BatchBytes.
 func (s *stream) flush(buf []byte) ([]byte, error) {
 	s.mu.Lock()
 	s.inFlight.ready, s.sender.replies = s.sender.replies[:0], s.inFlight.ready
@@ -84,7 +85,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		if buf, whole = s.appendReply(buf, r); whole {
 			sent, reserved = sent+1, reserved+r.reserved
 		} else {
-			r.charges = nil // the long reply has them
+			r.charges = nil // now owned by the longReply
 		}
 	}
 	if err == nil {
@@ -99,13 +100,14 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 	}
 	clear(s.sender.replies)
 	if cap(buf) > 4*wire.BatchBytes {
-		wire.Recycle(buf) // one large answer must not keep its memory for ever
+		wire.Recycle(buf) // do not retain the buffer of one large response forever
 		buf = nil
 	}
 	return buf, err
 }
 
-// appendReply adds the frame of a reply. It reports false if the reply is sent in parts instead.
+// appendReply appends the frame of a reply. whole is false if the reply will be sent in parts
+// instead.
 func (s *stream) appendReply(b []byte, r *reply) (_ []byte, whole bool) {
 	if r.err == nil && wire.ResponseBytes(r.response) > wholeBytesMax {
 		return s.appendLong(b, r)
@@ -116,15 +118,15 @@ func (s *stream) appendReply(b []byte, r *reply) (_ []byte, whole bool) {
 	return wire.AppendResponse(b, r.id, r.response), true
 }
 
-// sendBatch sends one message. What the backend has observed is asked for now, when all
-// replies in it are ready: it is at least as new as any of them.
+// sendBatch sends one batch. It reads the backend's observed timestamp only now, when all replies
+// in the batch are complete, so that the timestamp is at least as new as any of them.
 func (s *stream) sendBatch(frames []byte) error {
 	wire.SetHeard(frames, s.backend.Observed())
 	return s.transport.Send(frames)
 }
 
-// expire answers requests whose time is up, reads that wait though their grant is gone, and
-// long polls during a drain. It tells the backend.
+// expire fails requests that are past their deadline, pending reads whose grant was revoked, and
+// long polls during a drain. It also cancels them in the backend.
 func (s *stream) expire(now time.Time, rights *access.Rights) {
 	over := map[*streamRequest]*kv.Error{}
 	s.mu.Lock()

@@ -22,24 +22,24 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// Limits of one stream, and of their number.
+// Limits on each stream, and on the number of streams.
 const (
 	OpsInFlightMax   = router.OpsInFlightMax
 	InFlightBytesMax = 512 << 20
-	// PipesMax is how many pipes there may be; a client has up to three to each node.
+	// PipesMax is the maximum number of pipe connections. A client opens up to three to each node.
 	PipesMax = 16 << 10
-	// heartbeat is how long a stream is quiet at most: well below router.SilenceMax, after which
-	// a client gives it up. It speaks even if no request waits: the largest ones take a while
-	// to arrive.
+	// heartbeat is the longest time for which a stream sends nothing. It is well below
+	// router.SilenceMax, after which a client abandons the stream. Heartbeats are sent even if no
+	// request is pending, because the largest requests take a while to arrive.
 	heartbeat = time.Second
 )
 
-// Options of a server.
+// Options configures a Server.
 type Options struct {
-	TLS   *tls.Config   // to reach other nodes; nil: none
-	Certs *certs.Dialer // in place of TLS
-	Log   hclog.Logger  // nil: none
-	Dev   bool          // gRPC reflection, for tools that explore
+	TLS   *tls.Config   // for connections to other nodes; nil means unencrypted
+	Certs *certs.Dialer // takes precedence over TLS
+	Log   hclog.Logger  // nil disables logging
+	Dev   bool          // enables gRPC reflection, for tools that discover services
 }
 
 // Server serves the clients of one node.
@@ -49,7 +49,7 @@ type Server struct {
 	guard   *access.Guard
 	port    *admission.Port
 	peers   *peers
-	stop    chan struct{} // closed by Close: streams end
+	stop    chan struct{} // closed by Close to end all streams
 	closing sync.Once
 	drain   drain
 
@@ -57,7 +57,7 @@ type Server struct {
 	tracker  *tracker
 }
 
-// GRPCOptions is what a gRPC server must be made with for Register to keep its promises.
+// GRPCOptions returns the options with which the gRPC server passed to Register must be created.
 func GRPCOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(wire.MessageBytesMax),
@@ -69,7 +69,8 @@ func GRPCOptions() []grpc.ServerOption {
 	}
 }
 
-// Register serves a backend on a gRPC server. Close closes what they hold.
+// Register serves the KV and Admin services for a backend on a gRPC server. Call Close on the
+// result to release its resources.
 func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Certs == nil {
 		o.Certs = certs.DialerOf(o.TLS)
@@ -89,23 +90,24 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	return s
 }
 
-// Router is the way into the cluster from this node: what the node leads itself it is asked without a connection. Close ends it.
+// Router returns this node's router to the cluster. It serves partitions that this node leads
+// without a network connection. Server.Close closes it.
 func (s *Server) Router() *router.Router { return s.router }
 
-// Protocols is what the server serves without gRPC, on the same port.
+// Protocols returns the protocols other than gRPC that the server serves on the same port.
 func (s *Server) Protocols() mux.Protocols {
 	return mux.Protocols{wire.PipeMagic: {Serve: s.servePipe, ConnsMax: PipesMax, Clients: true, Refuse: refusePipe}}
 }
 
-// refusePipe tells a client why it gets no pipe.
+// refusePipe tells a client why its pipe connection is rejected.
 func refusePipe(conn net.Conn, why string) { endPipe(conn, kv.Errorf(kv.Unavailable, "%s", why)) }
 
 func endPipe(conn net.Conn, why *kv.Error) {
-	_ = wire.NewPipe(conn, 0).Send(wire.AppendError(wire.AppendHead(nil, 0), 0, why)) // it may have gone
+	_ = wire.NewPipe(conn, 0).Send(wire.AppendError(wire.AppendHead(nil, 0), 0, why)) // the client may have disconnected
 }
 
-// servePipe serves a pipe until it ends, the server closes or the client says something that cannot be
-// understood: that it is told.
+// servePipe serves a pipe connection until the client disconnects, the server closes, or the client
+// sends malformed data. It reports the error, if any, to the client.
 func (s *Server) servePipe(conn net.Conn) {
 	e, err := s.admitPipe(conn)
 	if err != nil {
@@ -120,7 +122,7 @@ func (s *Server) servePipe(conn net.Conn) {
 	p := wire.NewPipe(conn, wire.ReadSilenceMax)
 	received, err := serve(s, pipeTransport{p}, e)
 	if err != nil {
-		_ = p.Send(wire.AppendError(wire.AppendHead(nil, 0), 0, err)) // whoever has gone needs no reason
+		_ = p.Send(wire.AppendError(wire.AppendHead(nil, 0), 0, err)) // the client may have disconnected
 	}
 	if err == errDraining {
 		select {
@@ -132,20 +134,21 @@ func (s *Server) servePipe(conn net.Conn) {
 	<-received
 }
 
-// Close ends the streams, the plain calls under way and the connections to other nodes.
-// After it the gRPC server, which is its owner's to stop, can stop gracefully.
+// Close ends all streams and in-flight calls, and closes the connections to other nodes. The owner
+// of the gRPC server can then stop it gracefully.
 func (s *Server) Close() error {
 	s.closing.Do(func() {
 		close(s.stop)
 		s.policies.close()
 		s.tracker.stop()
-		_ = s.router.Close() // it never fails
+		_ = s.router.Close() // never fails
 		s.peers.close()
 	})
 	return nil
 }
 
-// checkLimits refuses a request that is beyond the system's limits, before anybody works on it.
+// checkLimits rejects a request that is malformed or exceeds a limit, before any work is done for
+// it.
 func checkLimits(q *kv.Request) *kv.Error {
 	switch {
 	case q.Partition == 0:
@@ -183,7 +186,8 @@ func checkLimits(q *kv.Request) *kv.Error {
 	return nil
 }
 
-// fullKeyBytesMax is the longest full key: in a range keyspace the bucket's bytes are spare.
+// fullKeyBytesMax is the maximum length of a full key. It includes the bucket, which range
+// keyspaces do not use.
 const fullKeyBytesMax = kv.KeyspacePrefixBytes + kv.BucketBytes + kv.KeyBytesMax
 
 func checkKey(k kv.Key) *kv.Error {
@@ -219,7 +223,7 @@ func checkCommit(c *kv.Commit) *kv.Error {
 	return t.check()
 }
 
-// totals are what all parts of a commit take together.
+// totals accumulates the key count and size of a commit over all its parts.
 type totals struct{ keys, bytes int }
 
 func (t *totals) check() *kv.Error {
@@ -232,7 +236,7 @@ func (t *totals) check() *kv.Error {
 	return nil
 }
 
-// add checks and counts what a commit reads and writes in one partition.
+// add validates and counts a commit's reads and writes in one partition.
 func (t *totals) add(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *kv.Error {
 	n := len(writes) + len(reads) + len(spans)
 	if n == 0 {

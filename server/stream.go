@@ -13,41 +13,43 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// requestsSlab is how many requests are allocated at once.
+// requestsSlab is the number of streamRequests in one allocation.
 const requestsSlab = 16
 
-// streamRequest is one request of a stream, from its frame to its answer.
+// streamRequest tracks one request of a stream from its frame to its reply.
 type streamRequest struct {
 	kv.Submission
-	frame     wire.Op
-	permit    access.Permit
-	stream    *stream
-	id        uint64
-	deadline  time.Time
-	reserved  int // bytes
-	charges   charges
-	group     *streamRequest // the first of those that are answered together; nil: it stands alone
-	groupLeft int            // in the first: how many are not answered yet; guarded by the stream's mu
+	frame    wire.Op
+	permit   access.Permit
+	stream   *stream
+	id       uint64
+	deadline time.Time
+	reserved int // bytes counted toward InFlightBytesMax
+	charges  charges
+	group    *streamRequest // the first request of a group whose replies are sent together, or nil
+	// groupLeft counts the pending replies of the group, in its first request. It is guarded by
+	// stream.mu.
+	groupLeft int
 }
 
-// reply is one answer on its way to the sender.
+// reply is a result that is queued for the sending goroutine.
 type reply struct {
 	id       uint64
 	reserved int
 	charges  *charges
-	permit   *access.Permit // nil: the backend has not made this answer
+	permit   *access.Permit // nil if the reply did not come from the backend
 	response *kv.Response
 	err      *kv.Error
 }
 
-// stream is one client's stream.
+// stream serves one client's pipe connection or KV.Stream call.
 type stream struct {
 	server    *Server
 	backend   router.Backend
 	caller    atomic.Pointer[access.Caller] // only the first batch can change it
 	transport transport
-	wake      chan struct{} // of one: something is ready
-	held      atomic.Int64  // bytes charged for its short requests and all its responses
+	wake      chan struct{} // capacity 1; signals that a reply is ready
+	held      atomic.Int64  // bytes charged for the stream's small requests and all its responses
 
 	mu       sync.Mutex
 	inFlight inFlight
@@ -56,40 +58,41 @@ type stream struct {
 	sender   sender
 }
 
-// inFlight is what is under way; guarded by mu.
+// inFlight holds a stream's in-flight requests and replies. It is guarded by stream.mu.
 type inFlight struct {
-	waiting  map[uint64]*streamRequest // those whose answer the client waits for
+	waiting  map[uint64]*streamRequest // requests whose reply the client is waiting for
 	ready    []reply
-	long     []*longReply // being sent in parts, in the order of their turns
-	active   int          // requests that the backend has, and replies not yet sent
-	reserved int          // bytes of all these
+	long     []*longReply // replies being sent in parts, in round-robin order
+	active   int          // requests in the backend plus unsent replies
+	reserved int          // bytes reserved for the active requests
 	ended    bool
 	parts    bool // the client accepts responses in parts
 }
 
-// receiver is what only the receiving goroutine touches.
+// receiver holds the state that only the receiving goroutine accesses.
 type receiver struct {
 	streamOrigin streamOrigin
 	slab         []streamRequest
 	upload       upload
-	now          time.Time      // when the present message came
-	rights       *access.Rights // of the caller then
-	locality     string         // of the client, if it has said
+	now          time.Time      // arrival time of the current batch
+	rights       *access.Rights // the caller's rights at that time
+	locality     string         // the client's locality, if it has sent one
 	in           []*kv.Submission
-	group        *streamRequest // the first of those that are answered together, while more are to come
+	group        *streamRequest // the first request of the group being received, or nil
 }
 
-// sender is what only the sending goroutine touches.
+// sender holds the state that only the sending goroutine accesses.
 type sender struct {
 	replies []reply
-	known   time.Time // when the caller was last found to be a user
+	known   time.Time // when the caller was last found to be authenticated
 }
 
-// transport is what a stream goes over. One goroutine receives, one sends.
+// transport carries the batches of a stream. One goroutine receives while another sends.
 type transport interface {
-	// Recv gives a batch in memory of its own, which requests alias; io.EOF when the client has gone.
+	// Recv returns the next batch in newly allocated memory, which decoded requests alias. It
+	// returns io.EOF when the client has disconnected.
 	Recv(meter) ([]byte, error)
-	// Send is done with the memory when it returns.
+	// Send sends a batch, and does not retain it after returning.
 	Send(batch []byte) error
 }
 
@@ -102,9 +105,9 @@ func newStream(server *Server, over transport, e streamOrigin) *stream {
 	return s
 }
 
-// serve is the life of a stream: this goroutine sends. It ends when the client or the
-// connection does, or the server closes; Recv must end then, and received is closed once it has and all
-// that was left is cancelled.
+// serve runs a stream, using the calling goroutine as the sender. It returns when the client
+// disconnects, the connection fails or the server closes. The caller must then make Recv return.
+// received is closed once Recv has returned and all remaining requests have been canceled.
 func serve(server *Server, over transport, e streamOrigin) (received <-chan struct{}, err *kv.Error) {
 	s := newStream(server, over, e)
 	ended := make(chan *kv.Error, 1)
@@ -115,7 +118,7 @@ func serve(server *Server, over transport, e streamOrigin) (received <-chan stru
 	go func() {
 		defer close(done)
 		ended <- s.receive(meter{s, ctx})
-		for _, o := range <-left { // only now is all of it submitted: before that, nothing could be cancelled
+		for _, o := range <-left { // cancel only now, when all requests have been submitted
 			s.backend.Cancel(&o.Submission)
 		}
 	}()
@@ -124,7 +127,8 @@ func serve(server *Server, over transport, e streamOrigin) (received <-chan stru
 	return done, err
 }
 
-// end makes later answers go nowhere, and returns what is still in the backend.
+// end marks the stream as ended, so that later replies are discarded, and returns the requests that
+// are still in the backend.
 func (s *stream) end() []*streamRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,8 +148,8 @@ func (s *stream) end() []*streamRequest {
 	return left
 }
 
-// receive takes requests in until the client or the connection ends, which is no error, or it
-// says what cannot be understood.
+// receive is the loop of the receiving goroutine. It returns nil when the client disconnects or the
+// connection fails, and an error if the client sends malformed data.
 func (s *stream) receive(meter meter) (bad *kv.Error) {
 	defer s.receiver.upload.end()
 	e := s.receiver.streamOrigin
@@ -169,7 +173,7 @@ func (s *stream) receive(meter meter) (bad *kv.Error) {
 	return bad
 }
 
-// takeBatch handles the frames of a batch, which may be the first of the stream.
+// handleBatch handles the frames of a batch. first is true for the stream's first batch.
 func (s *stream) handleBatch(m []byte, first bool) *kv.Error {
 	b, bad := wire.OpenBatch(m)
 	if bad != nil {
@@ -191,7 +195,7 @@ func (s *stream) handleBatch(m []byte, first bool) *kv.Error {
 	}
 }
 
-// take handles one frame. Requests are gathered for submit.
+// handleFrame handles one frame. It collects requests for the next call of submit.
 func (s *stream) handleFrame(f wire.Frame) {
 	switch f.Type {
 	case wire.FrameRequest, wire.FrameTogether:
@@ -225,7 +229,7 @@ func (s *stream) handleFrame(f wire.Frame) {
 			s.acceptParts()
 			return
 		}
-		s.submit() // it may be in the same batch
+		s.submit() // the canceled request may be in the same batch
 		s.cancelLong(f.ID)
 		if o := s.removeWaiting(f.ID); o != nil {
 			s.backend.Cancel(&o.Submission)
@@ -235,7 +239,8 @@ func (s *stream) handleFrame(f wire.Frame) {
 	}
 }
 
-// joinGroup puts a request among those that are answered together. More follow, or it is the last one.
+// joinGroup adds a request to the current group, whose replies are sent together. more is true if
+// the next request belongs to the group as well.
 func (s *stream) joinGroup(o *streamRequest, more bool) {
 	if o.group = s.receiver.group; o.group == nil && more {
 		o.group = o
@@ -247,7 +252,7 @@ func (s *stream) joinGroup(o *streamRequest, more bool) {
 
 func (s *stream) newRequest(id uint64) *streamRequest {
 	var o *streamRequest
-	if s.receiver.upload.admitted() { // a slab would keep its body in memory after the reply
+	if s.receiver.upload.admitted() { // a slab would keep the large body alive after the reply
 		o = new(streamRequest)
 	} else {
 		if len(s.receiver.slab) == 0 {
@@ -260,7 +265,8 @@ func (s *stream) newRequest(id uint64) *streamRequest {
 	return o
 }
 
-// admit counts a request in, or answers it with the error.
+// admit registers a request as in flight. If bad is set or the stream cannot accept the request, it
+// queues an error reply instead and returns the error.
 func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 	timeout := o.frame.Timeout
 	if timeout == 0 {
@@ -297,7 +303,7 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 	return bad
 }
 
-// submit hands over what was gathered.
+// submit passes the collected requests to the backend.
 func (s *stream) submit() {
 	if len(s.receiver.in) == 0 {
 		return
@@ -307,7 +313,8 @@ func (s *stream) submit() {
 	s.receiver.in = s.receiver.in[:0]
 }
 
-// forget takes a request out of those that the client waits for.
+// removeWaiting removes and returns the waiting request with an ID, or returns nil if there is
+// none.
 func (s *stream) removeWaiting(id uint64) *streamRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -316,8 +323,8 @@ func (s *stream) removeWaiting(id uint64) *streamRequest {
 	return o
 }
 
-// groupComplete reports whether nothing that is answered together with a request is still to come. It runs
-// under mu, once for each that the backend answers.
+// groupComplete counts one reply of the request's group, and reports whether it was the last. It
+// must be called with mu held, once for each reply from the backend.
 func (o *streamRequest) groupComplete() bool {
 	if o.group == nil {
 		return true
@@ -332,7 +339,7 @@ func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 	s.chargeResponse(o, a)
 	s.mu.Lock()
 	wake := o.groupComplete() || err != nil
-	if s.inFlight.waiting[o.id] != o || s.inFlight.ended { // canceled, late, or nobody is there
+	if s.inFlight.waiting[o.id] != o || s.inFlight.ended { // canceled, expired, or the stream has ended
 		s.inFlight.active--
 		s.inFlight.reserved -= o.reserved
 		s.release(&o.charges)
@@ -346,10 +353,10 @@ func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 	}
 }
 
-// answerAt answers a request that the backend never saw.
+// replyWithError queues an error reply that does not come from the backend.
 func (s *stream) replyWithError(id uint64, err *kv.Error) {
 	s.mu.Lock()
-	s.inFlight.active++ // until it is sent
+	s.inFlight.active++ // until the reply is sent
 	s.inFlight.ready = append(s.inFlight.ready, reply{id: id, err: err})
 	s.mu.Unlock()
 	s.wakeSender()
