@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// TopologyMessage is a topology as a message.
+// TopologyMessage converts a kv.Topology to its protobuf message.
 func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m := &kvpb.TopologyResponse{ClusterId: t.ClusterID, Nodes: nodeMessages(t.Nodes), Heard: uint64(t.Heard), CoreLeader: uint64(t.CoreLeader)}
 	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
@@ -83,7 +83,7 @@ func nodeOf(m *kvpb.NodeInfo) kv.NodeInfo {
 	}
 }
 
-// JoinMessage is the answer to a join as a message.
+// JoinMessage converts a kv.JoinAnswer to its protobuf message.
 func JoinMessage(j *kv.JoinAnswer) *kvpb.JoinResponse {
 	return &kvpb.JoinResponse{ClusterId: j.ClusterID, Node: uint64(j.Node), Nodes: nodeMessages(j.Nodes)}
 }
@@ -93,7 +93,7 @@ func JoinOf(m *kvpb.JoinResponse) *kv.JoinAnswer {
 	return &kv.JoinAnswer{ClusterID: m.GetClusterId(), Node: kv.NodeID(m.GetNode()), Nodes: nodesOf(m.GetNodes())}
 }
 
-// StatusMessage is a cluster's state as a message.
+// StatusMessage converts a kv.Status to its protobuf message.
 func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 	m := &kvpb.StatusResponse{
 		ClusterId: s.ClusterID, CoreLeader: uint64(s.CoreLeader), Unhealthy: s.Unhealthy, Held: uint64(s.Held), HeldUntil: uint64(s.HeldUntil),
@@ -146,7 +146,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 	return s
 }
 
-// NodeStatusMessage is a node's state as a message.
+// NodeStatusMessage converts a kv.NodeStatus to its protobuf message.
 func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
 	m := &kvpb.NodeStatusResponse{Info: nodeMessage(s.Info), Faulty: s.Faulty, Draining: s.Draining, Heard: uint64(s.Heard)}
 	for _, r := range s.Replicas {
@@ -185,7 +185,7 @@ func NodeStatusOf(m *kvpb.NodeStatusResponse) *kv.NodeStatus {
 	return s
 }
 
-// CheckMessage is a comparison of replicas as a message.
+// CheckMessage converts a kv.CheckAnswer to its protobuf message.
 func CheckMessage(c *kv.CheckAnswer) *kvpb.CheckResponse {
 	m := &kvpb.CheckResponse{Partition: uint64(c.Partition), Index: uint64(c.Index), Equal: c.Equal}
 	for _, d := range c.Digests {

@@ -13,8 +13,8 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// CallAdmin makes the one call of service Admin that an AdminRequest asks for. Its error
-// is gRPC's: see FromStatus and Answered.
+// CallAdmin calls the method of service Admin that corresponds to q. Errors from gRPC are returned
+// unconverted: see FromStatus and Answered.
 func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts ...grpc.CallOption) (*kv.AdminResponse, error) {
 	switch {
 	case q.CreateKeyspace != nil:
@@ -65,7 +65,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	return a, err
 }
 
-// callSince8 makes the calls that came with version 8.
+// callSince8 calls the methods that were added in version 8.
 func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
 	switch {
 	case q.Split != nil:
@@ -87,7 +87,7 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 	return nil, kv.Errorf(kv.Invalid, "an admin request with no part set")
 }
 
-// CreateKeyspaceMessage is the order for a keyspace as a message.
+// CreateKeyspaceMessage converts a kv.CreateKeyspace to its protobuf message.
 func CreateKeyspaceMessage(q *kv.CreateKeyspace) *kvpb.CreateKeyspaceRequest {
 	return &kvpb.CreateKeyspaceRequest{Name: q.Name, Scheme: uint32(q.Scheme), Partitions: uint32(q.Partitions), SplitAt: q.SplitAt, RetentionNanos: int64(q.Retention)}
 }

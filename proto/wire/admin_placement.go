@@ -9,10 +9,12 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// DutyOf is the duty of a number. One that is too large stays unknown, and does not wrap around to a known one.
+// DutyOf converts a number to a kv.Duty. A number that is too large becomes an unknown duty instead
+// of wrapping around to a known one.
 func DutyOf(n uint32) kv.Duty { return kv.Duty(min(n, math.MaxUint8)) }
 
-// validText is a sentence that can be sent: it may quote a key, or be cut inside of a character.
+// validText replaces invalid UTF-8, which protobuf strings do not allow. The text may quote a key,
+// or be truncated inside a character.
 func validText(s string) string { return strings.ToValidUTF8(s, "?") }
 
 func detailMessage(d *kv.PartitionDetail) *kvpb.PartitionDetail {
@@ -35,7 +37,7 @@ func detailOf(m *kvpb.PartitionDetail) *kv.PartitionDetail {
 	}
 }
 
-// OperatorsMessage is the operators under way as a message.
+// OperatorsMessage converts a kv.OperatorsAnswer to its protobuf message.
 func OperatorsMessage(a *kv.OperatorsAnswer) *kvpb.OperatorsResponse {
 	m := &kvpb.OperatorsResponse{}
 	for _, o := range a.Operators {
@@ -59,7 +61,7 @@ func OperatorsOf(m *kvpb.OperatorsResponse) *kv.OperatorsAnswer {
 	return a
 }
 
-// EventsMessage is events as a message.
+// EventsMessage converts a kv.EventsAnswer to its protobuf message.
 func EventsMessage(a *kv.EventsAnswer) *kvpb.EventsResponse {
 	m := &kvpb.EventsResponse{}
 	for _, e := range a.Events {

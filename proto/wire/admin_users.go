@@ -27,7 +27,7 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 	return c.Policy(ctx, &kvpb.PolicyRequest{Known: q.Known, Enforce: q.Enforce}, opts...)
 }
 
-// UserChangeMessage is the change of a user as a message.
+// UserChangeMessage converts a kv.UserChange to its protobuf message.
 func UserChangeMessage(c *kv.UserChange) *kvpb.ChangeUserRequest {
 	return &kvpb.ChangeUserRequest{
 		Action: uint32(c.Action), Name: c.Name, Verb: uint32(c.Verb), Keyspace: c.Keyspace, Prefix: c.Prefix, TokenHash: c.Token[:], TokenId: c.TokenID,
@@ -44,7 +44,7 @@ func UserChangeOf(m *kvpb.ChangeUserRequest) *kv.UserChange {
 
 func verbOf(v uint32) kv.Verb { return kv.Verb(min(v, math.MaxUint8)) }
 
-// tokenHashOf is zero for what is no hash.
+// tokenHashOf returns b as a TokenHash, or the zero hash if b has the wrong length.
 func tokenHashOf(b []byte) (h kv.TokenHash) {
 	if len(b) == len(h) {
 		copy(h[:], b)
@@ -52,7 +52,7 @@ func tokenHashOf(b []byte) (h kv.TokenHash) {
 	return h
 }
 
-// PolicyMessage is the policy and the quotas as a message.
+// PolicyMessage converts a kv.PolicyAnswer to its protobuf message.
 func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
 	m := &kvpb.PolicyResponse{}
 	if p := a.Policy; p != nil {

@@ -11,65 +11,66 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Version is the first byte of every batch: the version of the frames' layout.
+// Version is the version of the frame layout, and the first byte of every batch.
 const Version = 1
 
 // Lengths in bytes.
 const (
-	// HeadBytes is what AppendHead adds.
+	// HeadBytes is the length of the batch header that AppendHead writes.
 	HeadBytes = 9
-	// BatchBytes is the length from which a sender begins a new batch. One frame may make
-	// a batch longer.
+	// BatchBytes is the length at which a sender starts a new batch. The last frame may make a
+	// batch longer.
 	BatchBytes = 1 << 20
-	// MessageBytesMax is the longest gRPC message: the largest commit, alone in its batch.
-	// Beside keys and values a write takes up to 64 bytes.
+	// MessageBytesMax is the maximum length of a gRPC message or batch. It fits the largest commit,
+	// alone in its batch, with up to 64 bytes of overhead for each write.
 	MessageBytesMax = kv.CommitBytesMax + 64*kv.CommitKeysMax + 1<<20
 	lengthBytes     = 4
-	frameBytesMin   = 2 // type and a short id
+	frameBytesMin   = 2 // the type and a one-byte ID
 )
 
-// TimeoutMax is the longest timeout that a request frame can hold; longer ones are cut.
+// TimeoutMax is the longest timeout that a request frame can hold. Longer timeouts are clamped to
+// it.
 const TimeoutMax = math.MaxUint32 * time.Millisecond
 
-// FrameType says what a frame holds.
+// FrameType identifies the contents of a frame.
 type FrameType uint8
 
-// The types of frames.
+// The frame types.
 const (
 	FrameRequest  FrameType = 1 // client to node
-	FrameCancel   FrameType = 2 // client to node: nobody waits for the request of this id any more
+	FrameCancel   FrameType = 2 // client to node: cancels the request with this ID
 	FrameResponse FrameType = 3 // node to client
 	FrameError    FrameType = 4 // node to client
-	FrameTogether FrameType = 5 // client to node: a request; its answer may wait for that of the next one in the batch
-	FrameToken    FrameType = 6 // client to node, before all others: who the client is
-	FramePart     FrameType = 7 // node to client: some bytes of the body of a long response
+	FrameTogether FrameType = 5 // client to node: a request whose reply may wait for that of the next one
+	FrameToken    FrameType = 6 // client to node, as the first frame: the client's token
+	FramePart     FrameType = 7 // node to client: one part of a large response
 )
 
-// Frame is one frame of a batch, still encoded. Body aliases the batch.
+// Frame is one frame of a batch, with its body still encoded. Body aliases the batch.
 type Frame struct {
 	Type FrameType
-	ID   uint64 // drawn by the client; names one request of one stream
+	ID   uint64 // chosen by the client; identifies a request within its stream
 	Body []byte
 }
 
-// AppendHead begins a batch; heard is the newest timestamp that the sender has heard of.
+// AppendHead starts a batch. heard is the newest timestamp that the sender has observed.
 func AppendHead(b []byte, heard kv.Timestamp) []byte {
 	return appendTimestamp(append(b, Version), heard)
 }
 
-// SetHeard changes the timestamp of a batch that AppendHead began.
+// SetHeard overwrites the timestamp in the header of a batch.
 func SetHeard(batch []byte, heard kv.Timestamp) {
 	binary.BigEndian.PutUint64(batch[1:], uint64(heard))
 }
 
-// Batch walks over the frames of a batch.
+// Batch iterates over the frames of a batch.
 type Batch struct {
 	Heard kv.Timestamp
 	rest  []byte
 	err   *kv.Error
 }
 
-// OpenBatch reads the head of a batch.
+// OpenBatch decodes the header of a batch.
 func OpenBatch(b []byte) (Batch, *kv.Error) {
 	r := newReader(b)
 	if v := r.Byte(); v != Version {
@@ -82,7 +83,8 @@ func OpenBatch(b []byte) (Batch, *kv.Error) {
 	return Batch{Heard: heard, rest: r.Rest()}, nil
 }
 
-// Next takes the next frame; false at the end, or at a frame that is damaged: see Err.
+// Next returns the next frame. It returns false at the end of the batch or at a malformed frame:
+// see Err.
 func (b *Batch) Next() (Frame, bool) {
 	if len(b.rest) == 0 || b.err != nil {
 		return Frame{}, false
@@ -110,14 +112,14 @@ func (b *Batch) broken(format string, args ...any) (Frame, bool) {
 	return Frame{}, false
 }
 
-// Err is why Next stopped before the end; nil if it did not.
+// Err returns the error that stopped Next, or nil if there was none.
 func (b *Batch) Err() *kv.Error { return b.err }
 
 func invalid(format string, args ...any) *kv.Error {
 	return kv.Errorf(kv.Invalid, "wire: %s", fmt.Sprintf(format, args...))
 }
 
-// beginFrame leaves room for the length, which endFrame fills in.
+// beginFrame starts a frame. It reserves space for the length, which endFrame fills in.
 func beginFrame(b []byte, t FrameType, id uint64) []byte {
 	b = append(b, 0, 0, 0, 0, byte(t))
 	return binary.AppendUvarint(b, id)
@@ -128,18 +130,20 @@ func endFrame(b []byte, start int) []byte {
 	return b
 }
 
-// AppendCancel adds a frame that takes back the request of an id.
+// AppendCancel appends a frame that cancels the request with the given ID.
 func AppendCancel(b []byte, id uint64) []byte {
 	return endFrame(beginFrame(b, FrameCancel, id), len(b))
 }
 
-// AppendLocality adds a frame in which a client says where it is, at the beginning of a stream: a cancel that is for no
-// request, since nodes of the first release know no other frame that they would pass over.
+// AppendLocality appends the frame with which a client reports its locality at the start of a
+// stream. It is a cancel frame with ID 0, because that is the only frame that nodes of the first
+// release ignore.
 func AppendLocality(b []byte, locality string) []byte {
 	return endFrame(append(beginFrame(b, FrameCancel, 0), locality...), len(b))
 }
 
-// Locality is what a frame of AppendLocality says, without blanks; "" for any other frame.
+// Locality returns the locality in a frame written by AppendLocality, with spaces removed. It
+// returns "" for any other frame.
 func (f *Frame) Locality() string {
 	if f.Type != FrameCancel || f.ID != 0 || len(f.Body) > kv.LocalityBytesMax || !utf8.Valid(f.Body) {
 		return ""
@@ -147,10 +151,10 @@ func (f *Frame) Locality() string {
 	return strings.ReplaceAll(string(f.Body), " ", "")
 }
 
-// Withdraw makes a request frame at the front of b, which was not sent yet, ask for
-// nothing: a cancel of its own id. What a cancel frame holds behind its id is ignored.
+// Withdraw turns the unsent request frame at the start of b into a cancel frame for the same ID.
+// The receiver ignores the body of a cancel frame.
 func Withdraw(b []byte) { b[lengthBytes] = byte(FrameCancel) }
 
-// Together lets the answer of the request frame at the front of b, which was not sent yet, wait for
-// that of the request which follows it in the batch.
+// Together marks the unsent request frame at the start of b, so that the node may hold its reply
+// until the next request in the batch has completed.
 func Together(b []byte) { b[lengthBytes] = byte(FrameTogether) }

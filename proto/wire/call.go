@@ -9,16 +9,17 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// What the leader of one partition asks that of another travels in the messages between nodes, not in a
-// batch: the same requests, responses and errors, without frames around them.
+// A call is a request from one partition's leader to another. Calls travel in the messages between
+// nodes rather than in batches. They use the same encodings of requests, responses and errors, but
+// without frames.
 
-// The kinds of answer to a call.
+// The first byte of the reply to a call.
 const (
 	answerResponse = 1
 	answerError    = 2
 )
 
-// stageRecover is the flag of a stage.
+// stageRecover is the flag bit for kv.Stage.Recover.
 const stageRecover = 1
 
 func appendPrepare(b []byte, q *kv.Prepare) []byte {
@@ -80,12 +81,12 @@ func decodePrepare(r *reader, part byte) *kv.Prepare {
 	return q
 }
 
-// AppendCall adds the request of one node to another. It must have exactly one part; all parts can
-// travel.
+// AppendCall appends a request from one node to another. Exactly one operation must be set in q.
 func AppendCall(b []byte, q *kv.Request) []byte { return appendRequest(b, q) }
 
-// DecodeCall reads what AppendCall added, and nothing else, from another node: a client's requests go through
-// DecodeRequest, which knows fewer parts. The request aliases b.
+// DecodeCall decodes a request that another node wrote with AppendCall. Trailing bytes are an
+// error. Requests from clients must go through DecodeRequest, which rejects node-only operations.
+// The result aliases b.
 func DecodeCall(b []byte) (*kv.Request, *kv.Error) {
 	op, r := new(Op), newReader(b)
 	if err := op.decode(&r, lastNodePart); err != nil {
@@ -94,8 +95,8 @@ func DecodeCall(b []byte) (*kv.Request, *kv.Error) {
 	return &op.Request, nil
 }
 
-// AppendAnswer adds the answer to a call: a response, or an error if err is not nil. As everywhere on the
-// wire, Response.Heard does not travel in it.
+// AppendAnswer appends the reply to a call: err if it is not nil, and otherwise the response a. As
+// in all encodings of a response, Response.Heard is omitted.
 func AppendAnswer(b []byte, a *kv.Response, err *kv.Error) []byte {
 	if err == nil {
 		return appendResponse(append(b, answerResponse), a, nil)
@@ -103,8 +104,8 @@ func AppendAnswer(b []byte, a *kv.Response, err *kv.Error) []byte {
 	return appendError(append(b, answerError), err)
 }
 
-// DecodeAnswer reads what AppendAnswer added, and nothing else: exactly one of the first two
-// is not nil unless bad says why b is none. The response aliases b.
+// DecodeAnswer decodes a reply written by AppendAnswer. It returns either the response a or the
+// remote error answer. If b is malformed, it returns bad instead. The response aliases b.
 func DecodeAnswer(b []byte) (a *kv.Response, answer, bad *kv.Error) {
 	r := newReader(b)
 	switch kind := r.Byte(); kind {

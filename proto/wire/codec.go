@@ -15,44 +15,46 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ClientOptions and ServerOptions make gRPC use buffers of this package's pool. gRPC's own has
-// none between 32 KiB and 1 MiB and wipes each before use: for a batch of 40 KiB that is 1 MiB
-// of zeros.
+// ClientOptions returns dial options that make gRPC use this package's buffer pool. gRPC's own pool
+// has no sizes between 32 KiB and 1 MiB and zeroes each buffer before use, so a batch of 40 KiB
+// would cost 1 MiB of zeroing.
 func ClientOptions() []grpc.DialOption {
 	return []grpc.DialOption{experimental.WithBufferPool(&buffers), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpcCodec{}))}
 }
 
-// ServerOptions is ClientOptions for the other end.
+// ServerOptions is the server's counterpart of ClientOptions.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{experimental.BufferPool(&buffers), grpc.ForceServerCodecV2(grpcCodec{})}
 }
 
-// Encoder is a message that writes itself as a protocol buffer, for those that are sent to many.
+// Encoder is a message that encodes itself in protobuf format. It is meant for messages that are
+// sent to many receivers.
 type Encoder interface {
 	EncodedLen() int
 	AppendTo(b []byte) []byte
 }
 
-// Pieces is a message that is encoded already. The pieces are sent as they are, and must never change.
+// Pieces is a message that is already encoded. The pieces are sent without copying, and must never
+// be modified.
 type Pieces [][]byte
 
-// grpcCodec is gRPC's codec for protocol buffers, over our own pool.
+// grpcCodec is a protobuf codec for gRPC that uses this package's buffer pool.
 type grpcCodec struct{}
 
 var _ encoding.CodecV2 = grpcCodec{}
 
-// Name is that of gRPC's own: on the wire they are the same.
+// Name returns the name of gRPC's default codec, because both have the same wire format.
 func (grpcCodec) Name() string { return "proto" }
 
-// Tracked is a message whose sender wants to know when gRPC has let go of it.
+// Tracked wraps a message whose sender needs to know when gRPC has released it.
 type Tracked struct {
 	Message any
-	// Sent is called once the last byte is written or the stream is reset. gRPC may not call it if the
-	// connection ends first.
+	// Sent is called once the last byte is written or the stream is reset. gRPC may not call it if
+	// the connection ends first.
 	Sent func()
 }
 
-// trackedPool learns from gRPC that the last byte of a Tracked is free.
+// trackedPool detects when gRPC frees the buffer that holds the last byte of a Tracked message.
 type trackedPool struct {
 	mem.NopBufferPool
 	before mem.Buffer // holds the bytes before the last one
@@ -72,7 +74,7 @@ func (c grpcCodec) marshalTracked(t Tracked) (mem.BufferSlice, error) {
 		t.Sent()
 		return out, err
 	}
-	const pooledBytesMin = 1<<10 + 1 // gRPC does not hand shorter buffers back
+	const pooledBytesMin = 1<<10 + 1 // gRPC does not return shorter buffers to their pool
 	end := out[len(out)-1]
 	last := append(make([]byte, 0, pooledBytesMin), end.ReadOnlyData()[end.Len()-1])
 	out[len(out)-1] = mem.SliceBuffer(end.ReadOnlyData()[:end.Len()-1])
@@ -125,19 +127,19 @@ func (grpcCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return proto.Unmarshal(b.ReadOnlyData(), m)
 }
 
-// pool keeps buffers by size, a sync.Pool for each power of two. What it gives is not wiped.
+// pool caches buffers in one sync.Pool for each power-of-two size. It does not zero them.
 type pool struct {
 	bySize [poolBitsMax + 1]sync.Pool
 }
 
 const (
-	poolBitsMin = 8  // smaller buffers are not worth it
-	poolBitsMax = 23 // room for a page of a range; larger ones are too dear to keep
+	poolBitsMin = 8  // smaller buffers are not worth pooling
+	poolBitsMax = 23 // fits a page of a range; larger buffers cost too much to keep
 )
 
 var buffers pool
 
-// Get returns a buffer of the length; what is in it is anybody's guess.
+// Get returns a buffer of the given length, with undefined contents.
 func (p *pool) Get(length int) *[]byte {
 	n := bits.Len(uint(max(length, 1) - 1))
 	if n > poolBitsMax {
@@ -153,7 +155,9 @@ func (p *pool) Get(length int) *[]byte {
 	return &b
 }
 
-// Reserve gives b room for n more bytes. If that is a lot, the memory comes from the pool: whoever is done with it calls Recycle.
+// Reserve prepares b for appending n more bytes. If n is large and does not fit, it moves b to a
+// pooled buffer, which the caller should pass to Recycle when done. Otherwise it returns b
+// unchanged.
 func Reserve(b []byte, n int) []byte {
 	if n < reserveBytesMin || n <= cap(b)-len(b) {
 		return b
@@ -161,13 +165,14 @@ func Reserve(b []byte, n int) []byte {
 	return kv.AppendInSteps((*buffers.Get(len(b) + n))[:0], b)
 }
 
-// reserveBytesMin is from when on growing step by step costs more than knowing the length first.
+// reserveBytesMin is the size from which reserving in advance is cheaper than growing
+// incrementally.
 const reserveBytesMin = 64 << 10
 
-// Recycle takes memory that nobody uses any more.
+// Recycle returns b to the pool. b must not be used afterward.
 func Recycle(b []byte) { buffers.Put(&b) }
 
-// Put takes a buffer back.
+// Put returns a buffer to the pool.
 func (p *pool) Put(b *[]byte) {
 	n := bits.Len(uint(cap(*b))) - 1 // its capacity is at least 1<<n
 	if n >= poolBitsMin && n <= poolBitsMax {

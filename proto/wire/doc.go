@@ -1,25 +1,26 @@
-// Package wire turns the words of package kv into bytes and messages, and back.
+// Package wire encodes the types of package kv as frames and protobuf messages, and decodes them.
+// Frames travel in batches, over gRPC or over a Pipe, kvd's own framed client connection.
 //
 //	kv.Request ──► request frame ─┐
 //	cancel     ──► cancel frame  ─┼─► one batch = [version 1][heard 8][frame]... ─► Pipe, or kvpb.OpBatch.frames
 //	kv.Response ─► response frame ┐
 //	kv.Error   ──► error frame   ─┴─► the same                                   ─► Pipe, or kvpb.ReplyBatch.frames
 //
-//	the same without frames around them, and what only nodes ask (call.go)  ─► node.RemoteRequest, node.RemoteResponse
+//	the same without frames, plus node-only requests (call.go)  ─► node.RemoteRequest, node.RemoteResponse
 //
 //	kv.Error   <─► kvpb.Error in the details of a gRPC status      (unary calls)
 //	kv.Admin.. <─► the messages of service Admin
 //
-// The frames are laid out by hand, because they are the largest single cost of a small
-// operation: protobuf messages of the same content take three times as long (see
-// proto/FORMAT.md for the layout and the measurement).
+// The frames are encoded by hand, because encoding is the largest single cost of a small operation:
+// equivalent protobuf messages take three times as long. proto/FORMAT.md has the layout and the
+// measurement.
 //
 // Invariants:
-//   - A decoder never reads past its input, never panics, and allocates no more than a fixed
-//     multiple of its input: a count is believed only if the bytes for it are there.
-//   - Decoded slices alias the batch. Who keeps one, copies it.
-//   - What only nodes may ask is decoded by DecodeCall alone.
-//   - An unknown version, frame type, part or kind is refused, never guessed at.
+//   - A decoder never reads past its input, never panics, and allocates at most a fixed multiple of
+//     its input size: it accepts a list length only if enough bytes remain.
+//   - Decoded slices alias the batch. A caller that retains one must copy it.
+//   - Only DecodeCall decodes the requests that are reserved for nodes.
+//   - An unknown version, frame type, part or kind is rejected.
 //
-// The package starts nothing and dials nothing.
+// The package starts no goroutines and opens no connections.
 package wire

@@ -14,10 +14,10 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// What the details of a status may hold: they travel in a header, and many gRPC libraries
-// refuse more than 8 KiB there.
+// Limits on the details of a gRPC status. The details travel in a header, which many gRPC libraries
+// limit to 8 KiB.
 const (
-	detailValueBytesMax  = 1 << 10 // an Actual with a longer value travels without it
+	detailValueBytesMax  = 1 << 10 // a longer value in Error.Actual is omitted
 	detailDescriptorsMax = 4
 )
 
@@ -48,7 +48,7 @@ var codeOf = [kv.KindMax + 1]codes.Code{
 	kv.NoLease:        codes.NotFound,
 }
 
-// Code is the gRPC code of a kind.
+// Code returns the gRPC status code for an error kind.
 func Code(k kv.Kind) codes.Code {
 	if int(k) < len(codeOf) && codeOf[k] != codes.OK {
 		return codeOf[k]
@@ -56,8 +56,8 @@ func Code(k kv.Kind) codes.Code {
 	return codes.Internal
 }
 
-// Status is an error as a unary call returns it: a gRPC status with a kvpb.Error in its
-// details, and further messages behind it.
+// Status converts e to the error of a unary call: a gRPC status whose details are a kvpb.Error
+// followed by the messages in more.
 func Status(e *kv.Error, more ...protoadapt.MessageV1) error {
 	m := ErrorMessage(e)
 	if m.GetActual() != nil && len(m.Actual.Value) > detailValueBytesMax {
@@ -67,15 +67,15 @@ func Status(e *kv.Error, more ...protoadapt.MessageV1) error {
 		m.Descriptors = m.Descriptors[:detailDescriptorsMax]
 	}
 	s := status.New(Code(e.Kind), strings.ToValidUTF8(e.Error(), "?"))
-	// It cannot fail: the code is not OK, and the messages are of known types.
+	// WithDetails cannot fail: the code is not OK, and the messages have known types.
 	if with, err := s.WithDetails(append([]protoadapt.MessageV1{protoadapt.MessageV1Of(m)}, more...)...); err == nil {
 		s = with
 	}
 	return s.Err()
 }
 
-// FromStatus is the kv.Error of what a gRPC call returned. A status without details, which
-// gRPC itself made, gets the kind that fits its code.
+// FromStatus converts the error of a gRPC call to a kv.Error. A status without details, which gRPC
+// itself produced, gets the kind that matches its code.
 func FromStatus(err error) *kv.Error {
 	if err == nil {
 		return nil
@@ -96,13 +96,14 @@ func FromStatus(err error) *kv.Error {
 	return &kv.Error{Kind: kindOf(s.Code()), Message: s.Message()}
 }
 
-// Answered reports whether the error of a gRPC call is a node's answer, and not gRPC's own.
+// Answered reports whether the error of a gRPC call was returned by a node, rather than produced by
+// gRPC itself.
 func Answered(err error) bool {
 	s, ok := status.FromError(err)
 	return ok && slices.ContainsFunc(s.Details(), func(d any) bool { _, ok := d.(*kvpb.Error); return ok })
 }
 
-// contextCause is the context's error in err, if there is one.
+// contextCause returns the context error that err wraps, or err itself if there is none.
 func contextCause(err error) error {
 	for _, c := range []error{context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, c) {
@@ -126,7 +127,7 @@ func kindOf(c codes.Code) kv.Kind {
 		return kv.Exists
 	case codes.PermissionDenied, codes.Unauthenticated:
 		return kv.Denied
-	case codes.ResourceExhausted: // gRPC's own answer to a message that is too long
+	case codes.ResourceExhausted: // gRPC's error for a message that is too large
 		return kv.Limit
 	case codes.Unavailable:
 		return kv.Unavailable
@@ -136,7 +137,7 @@ func kindOf(c codes.Code) kv.Kind {
 	return kv.Internal
 }
 
-// ErrorMessage is an error as a message.
+// ErrorMessage converts a kv.Error to its protobuf message.
 func ErrorMessage(e *kv.Error) *kvpb.Error {
 	m := &kvpb.Error{
 		Kind: uint32(e.Kind), Message: strings.ToValidUTF8(e.Message, "?"), Key: e.Key, Leader: uint64(e.Leader),
@@ -158,7 +159,7 @@ func ErrorMessage(e *kv.Error) *kvpb.Error {
 	return m
 }
 
-// ErrorOf is the inverse of ErrorMessage. A kind that this side does not know becomes Internal.
+// ErrorOf is the inverse of ErrorMessage. An unknown kind becomes Internal.
 func ErrorOf(m *kvpb.Error) *kv.Error {
 	e := &kv.Error{
 		Kind: kv.Kind(m.GetKind()), Message: m.GetMessage(), Key: m.GetKey(), Leader: kv.NodeID(m.GetLeader()),
@@ -180,7 +181,7 @@ func ErrorOf(m *kvpb.Error) *kv.Error {
 	if len(m.GetTiming()) > 0 {
 		r := newReader(m.GetTiming())
 		if t := decodeTiming(&r); r.Done() {
-			e.Timing = t // else it is lost: the error matters more
+			e.Timing = t // malformed timing is dropped, because the error matters more
 		}
 	}
 	return e

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The flags of a scan of changes.
+// The flags of a scan with a kv.Feed.
 const (
 	feedPrevious = 1
 	feedFollower = 2

@@ -8,10 +8,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Meter decides whether a long frame is read.
+// Meter decides whether a large frame is read into memory.
 type Meter interface {
-	// Admit gets the length of a frame before memory is allocated for it, and may wait. If it
-	// reports false, the frame's body is skipped.
+	// Admit is called with the length of a frame before memory is allocated for it, and may block.
+	// If it returns false, the frame's body is skipped.
 	Admit(bytes int) bool
 	// Stalled reports whether the sender of an admitted frame has taken too long.
 	Stalled(bytes int, took time.Duration) bool
@@ -19,18 +19,18 @@ type Meter interface {
 
 var errStalled = kv.Errorf(kv.Unavailable, "a long request arrives too slowly while others wait for its memory: retry it")
 
-// frameHeadMax is the longest head of a frame: its length, type and id.
+// frameHeadMax is the maximum length of a frame header: the length, type and ID.
 const frameHeadMax = lengthBytes + 1 + binary.MaxVarintLen64
 
-// split is the part of a long batch that RecvMetered has not returned yet.
+// split tracks the part of a large batch that RecvMetered has not returned yet.
 type split struct {
 	head [HeadBytes]byte
 	left int
 }
 
-// RecvMetered is Recv for a node that limits its memory. A batch longer than long bytes comes in
-// several batches: runs of short frames, and each frame longer than long in a batch of its own,
-// once the meter has admitted it. A frame that is not admitted comes without its body.
+// RecvMetered is like Recv, for a node that limits its memory. It returns a batch of more than long
+// bytes as several batches: runs of small frames, and each frame of more than long bytes alone,
+// once m has admitted it. A frame that is not admitted is returned without its body.
 func (p *Pipe) RecvMetered(long int, m Meter) ([]byte, error) {
 	if p.split.left == 0 {
 		n, err := p.length()
@@ -69,7 +69,7 @@ func (p *Pipe) RecvMetered(long int, m Meter) ([]byte, error) {
 	return batch, nil
 }
 
-// frameLength is the length of the next frame of a long batch, with its length field.
+// frameLength returns the length of the next frame of a large batch, including its length field.
 func (p *Pipe) frameLength() (int, error) {
 	if p.split.left < lengthBytes {
 		return 0, invalid("a batch ends inside the length of a frame")
@@ -104,7 +104,7 @@ func (p *Pipe) longFrame(n int, m Meter) ([]byte, error) {
 	return batch, nil
 }
 
-// skipFrame returns a batch with the type and id of the next frame, and discards its body.
+// skipFrame returns a batch with the type and ID of the next frame, and discards the frame's body.
 func (p *Pipe) skipFrame(n int) ([]byte, error) {
 	var head [frameHeadMax]byte
 	if err := p.fill(head[:]); err != nil {
@@ -128,7 +128,7 @@ func (p *Pipe) skipFrame(n int) ([]byte, error) {
 	return endFrame(beginFrame(batch, FrameType(head[lengthBytes]), id), HeadBytes), nil
 }
 
-// fill reads the next bytes of a long batch.
+// fill reads the next len(b) bytes of a large batch.
 func (p *Pipe) fill(b []byte) error {
 	if err := p.renew(); err != nil {
 		return err
@@ -138,7 +138,7 @@ func (p *Pipe) fill(b []byte) error {
 	return unexpected(err)
 }
 
-// unexpected is the error of a read inside a batch.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF, for reads in the middle of a batch.
 func unexpected(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF

@@ -7,35 +7,36 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ResponseBytesMax is the longest body of a response in parts. gRPC has the same limit.
+// ResponseBytesMax is the maximum length of a response that is sent in parts. gRPC has the same
+// limit.
 const ResponseBytesMax = math.MaxInt32
 
-// acceptsParts is not UTF-8, so earlier releases do not take it for a locality.
+// acceptsParts is invalid UTF-8, so that earlier releases do not mistake it for a locality.
 const acceptsParts = "\xff\x01"
 
-// AppendAcceptParts adds the frame with which a client allows responses in parts. Like that of
-// AppendLocality, it is a cancel for no request.
+// AppendAcceptParts appends the frame with which a client announces that it accepts responses in
+// parts. Like the frame of AppendLocality, it is a cancel frame with ID 0.
 func AppendAcceptParts(b []byte) []byte {
 	return endFrame(append(beginFrame(b, FrameCancel, 0), acceptsParts...), len(b))
 }
 
-// AcceptsParts reports whether a frame is that of AppendAcceptParts.
+// AcceptsParts reports whether the frame was written by AppendAcceptParts.
 func (f *Frame) AcceptsParts() bool {
 	return f.Type == FrameCancel && f.ID == 0 && string(f.Body) == acceptsParts
 }
 
-// ResponseBytes estimates the encoded length of a response from its lists, without encoding it.
-// The result is too low by no more than the fields outside of lists.
+// ResponseBytes estimates the encoded length of a response from its lists, without encoding it. It
+// underestimates by at most the size of the fields outside the lists.
 func ResponseBytes(a *kv.Response) int {
 	var n sizes
 	n.response(a)
 	return n.copied + n.aliased
 }
 
-// sizes are upper bounds for the two kinds of bytes in a LongResponse.
+// sizes holds upper bounds for the bytes that a LongResponse copies and the bytes that it aliases.
 type sizes struct{ copied, aliased int }
 
-// aroundItem bounds the lengths and numbers that accompany one key.
+// itemOverheadBytes is an upper bound for the lengths and numbers that are encoded with one key.
 const itemOverheadBytes = 6 * binary.MaxVarintLen64
 
 func (n *sizes) add(key, value []byte) {
@@ -94,15 +95,15 @@ func (n *sizes) result(r *kv.Result) {
 	}
 }
 
-// aliasBytesMin is the shortest value that a LongResponse refers to instead of copying it.
+// aliasBytesMin is the length from which a LongResponse aliases a value instead of copying it.
 const aliasBytesMin = 256
 
-// LongResponse is the encoded body of a response that is sent in parts. It refers to the long
-// values of the response, which must not change until it is sent.
+// LongResponse is the encoded body of a response that is sent in parts. It aliases the large values
+// of the response, which must not be modified until it has been sent.
 type LongResponse struct {
 	pieces [][]byte
-	cut    int // how much of the encoder's buffer is in pieces
-	left   int // bytes in pieces
+	cut    int // length of the prefix of the encoder's buffer that is already in pieces
+	left   int // total bytes in pieces
 }
 
 // NewLongResponse encodes a response.
@@ -119,7 +120,8 @@ func (l *LongResponse) add(piece []byte) {
 	l.pieces, l.left = append(l.pieces, piece), l.left+len(piece)
 }
 
-// appendValue is kv.AppendBytes, except that a long value becomes a piece of l, if l is not nil.
+// appendValue is like kv.AppendBytes, but if l is not nil, a large value becomes a piece of l
+// instead of being copied.
 func (l *LongResponse) appendValue(b, value []byte) []byte {
 	if l == nil || len(value) < aliasBytesMin {
 		return kv.AppendBytes(b, value)
@@ -131,17 +133,18 @@ func (l *LongResponse) appendValue(b, value []byte) []byte {
 	return b
 }
 
-// Left is the number of bytes that are not sent yet.
+// Left returns the number of bytes that remain to be sent.
 func (l *LongResponse) Left() int { return l.left }
 
-// AppendPart adds a frame with the next n bytes, or with the rest if that is shorter.
+// AppendPart appends a part frame with the next n bytes, or with all remaining bytes if there are
+// fewer.
 func (l *LongResponse) AppendPart(b []byte, id uint64, n int) []byte {
 	start := len(b)
 	b = binary.AppendUvarint(beginFrame(b, FramePart, id), uint64(l.left))
 	return endFrame(l.take(b, min(n, l.left)), start)
 }
 
-// AppendWhole adds an ordinary response frame, for a client that does not accept parts.
+// AppendWhole appends an ordinary response frame, for a client that does not accept parts.
 func (l *LongResponse) AppendWhole(b []byte, id uint64) []byte {
 	start := len(b)
 	return endFrame(l.take(Reserve(beginFrame(b, FrameResponse, id), l.left), l.left), start)
@@ -162,12 +165,13 @@ func (l *LongResponse) take(b []byte, n int) []byte {
 
 // Part is a decoded part frame.
 type Part struct {
-	// Left counts Bytes and the bytes of all later parts. In the first part it is the whole length.
+	// Left is the length of Bytes plus that of all later parts. In the first part it is the length
+	// of the whole response.
 	Left  int
 	Bytes []byte
 }
 
-// DecodePart reads the body of a part frame.
+// DecodePart decodes the body of a part frame.
 func DecodePart(body []byte) (Part, *kv.Error) {
 	r := newReader(body)
 	left, rest := r.Uvarint(), r.Rest()
@@ -177,17 +181,19 @@ func DecodePart(body []byte) (Part, *kv.Error) {
 	return Part{Left: int(left), Bytes: rest}, nil
 }
 
-// Last reports whether the part ends its response.
+// Last reports whether p is the last part of its response.
 func (p Part) Last() bool { return p.Left == len(p.Bytes) }
 
 // Assembly collects the parts of one response.
 type Assembly struct{ body []byte }
 
-// NewAssembly allocates the whole body at once, so that each byte is copied only once. Unlike the
-// decoders it trusts the length, which is the Left of the first part: only nodes send parts.
+// NewAssembly allocates the whole body up front, so that each byte is copied only once. length is
+// the Left of the first part. Unlike the decoders, NewAssembly trusts that length, because only
+// nodes send parts.
 func NewAssembly(length int) *Assembly { return &Assembly{body: make([]byte, 0, length)} }
 
-// Add takes the next part. After the last one it returns the body, for DecodeResponse.
+// Add appends the next part. After the last part it returns the complete body, to be passed to
+// DecodeResponse.
 func (a *Assembly) Add(p Part) ([]byte, *kv.Error) {
 	if missing := cap(a.body) - len(a.body); p.Left != missing {
 		return nil, invalid("a part says that %d bytes of its response are left, but %d are missing", p.Left, missing)

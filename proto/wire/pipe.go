@@ -10,48 +10,52 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// PipeMagic opens a connection that carries batches without gRPC around them: docs/adr/0009.
+// PipeMagic is the preamble of a pipe connection, which carries batches without gRPC
+// (docs/adr/0009).
 const PipeMagic = "KVDC"
 
-// Times of a pipe.
+// Timeouts of a pipe connection.
 const (
-	// PulseEvery is after how long a client that has nothing to say sends an empty batch.
+	// PulseEvery is the interval at which an idle client sends an empty batch.
 	PulseEvery = 5 * time.Second
-	// ReadSilenceMax is after how long without any batch a node closes a pipe.
+	// ReadSilenceMax is how long a node waits for a batch before it closes the connection.
 	ReadSilenceMax = 4 * PulseEvery
-	// WriteStallMax is how long the other side may take nothing of what is sent to it.
+	// WriteStallMax is how long sending one batch may block.
 	WriteStallMax = 30 * time.Second
 )
 
-// pipeBufferBytes is what is read at once; larger batches go to their own memory directly.
+// pipeBufferBytes is the size of the read buffer. Larger batches are read directly into their own
+// memory.
 const pipeBufferBytes = 32 << 10
 
-// Pipe is one end of a connection on which batches follow each other, each as
-// [length 4, big-endian][batch]. One goroutine may send, another one receive.
+// Pipe is one end of a connection that carries a sequence of batches, each encoded as [length 4,
+// big-endian][batch]. One goroutine may send while another receives.
 type Pipe struct {
 	conn    net.Conn
 	in      *bufio.Reader
-	silence time.Duration // 0 = the other side may be silent for ever: it is a node
-	renewed time.Time     // when the deadline of reads was set
+	silence time.Duration // read timeout; 0 (none) if the other end is a node
+	renewed time.Time     // when the read deadline was last set
 	head    [lengthBytes]byte
 	out     [2][]byte
-	pairs   pairWriter // conn, if it is one
+	pairs   pairWriter // conn, if it implements pairWriter
 	split   split
 }
 
-// pairWriter is an encrypted connection. It has no writev, and two writes would be two records and two system calls.
+// pairWriter is implemented by encrypted connections. They have no writev, and two separate writes
+// would cost two TLS records and two system calls.
 type pairWriter interface {
 	WritePair(head, body []byte) error
 }
 
-// NewPipe is an end of conn, from whose beginning PipeMagic has been read or written. Without
-// any batch for silenceMax (0 = for ever) Recv fails.
+// NewPipe returns a Pipe for conn, on which PipeMagic has already been read or written. Recv fails
+// if no batch arrives for silenceMax; 0 means no timeout.
 func NewPipe(conn net.Conn, silenceMax time.Duration) *Pipe {
 	pairs, _ := conn.(pairWriter)
 	return &Pipe{conn: conn, pairs: pairs, in: bufio.NewReaderSize(conn, pipeBufferBytes), silence: silenceMax}
 }
 
-// Await waits until the other side has said something, which a node does at once.
+// Await waits up to longest for the first byte from the other end. A node sends a batch as soon as
+// it has accepted the connection.
 func (p *Pipe) Await(longest time.Duration) error {
 	if err := p.conn.SetReadDeadline(time.Now().Add(longest)); err != nil {
 		return err
@@ -62,7 +66,7 @@ func (p *Pipe) Await(longest time.Duration) error {
 	return p.conn.SetReadDeadline(time.Time{})
 }
 
-// Send sends a batch. Its memory is the caller's again afterwards.
+// Send sends a batch, and does not retain it after returning.
 func (p *Pipe) Send(batch []byte) error {
 	binary.BigEndian.PutUint32(p.head[:], uint32(len(batch)))
 	if err := p.conn.SetWriteDeadline(time.Now().Add(WriteStallMax)); err != nil {
@@ -77,7 +81,8 @@ func (p *Pipe) Send(batch []byte) error {
 	return err
 }
 
-// Recv waits for a batch, in memory of its own. At the end of the connection it is io.EOF.
+// Recv waits for the next batch and returns it in newly allocated memory. It returns io.EOF when
+// the connection has ended.
 func (p *Pipe) Recv() ([]byte, error) {
 	n, err := p.length()
 	if err != nil {
@@ -86,7 +91,7 @@ func (p *Pipe) Recv() ([]byte, error) {
 	return p.body(n)
 }
 
-// length waits for the length of the next batch.
+// length reads the length of the next batch.
 func (p *Pipe) length() (int, error) {
 	if err := p.renew(); err != nil {
 		return 0, err
@@ -99,19 +104,20 @@ func (p *Pipe) length() (int, error) {
 	if n > MessageBytesMax {
 		return 0, kv.LimitError("bytes of one batch", MessageBytesMax, int64(n), "send smaller ones")
 	}
-	_, _ = p.in.Discard(lengthBytes) // they are there
+	_, _ = p.in.Discard(lengthBytes) // cannot fail after Peek
 	return int(n), nil
 }
 
-// How much memory a length is believed for before that much has come: that of a client, and that of a node, which has room for a
-// page of a range.
+// A batch's declared length is not trusted, so memory is allocated in steps as the data arrives.
+// The step for batches from a node is larger, so that a page of a range fits in one.
 const (
 	bodyStepBytes       = 1 << 20
 	answerBodyStepBytes = kv.ScanPageBytesMax + bodyStepBytes
 )
 
-// body reads n bytes. What is large is put together at the end: a buffer that grows would copy tens of MiB at once, and
-// the whole process may have to wait for that (kv.AppendInSteps).
+// body reads n bytes. A large body is read in steps and joined at the end, because a growing buffer
+// would copy tens of MiB in one operation, which can stall the whole process (see
+// kv.AppendInSteps).
 func (p *Pipe) body(n int) ([]byte, error) {
 	var steps [][]byte
 	step := bodyStepBytes
@@ -142,7 +148,8 @@ func (p *Pipe) body(n int) ([]byte, error) {
 	return whole, nil
 }
 
-// renew moves the deadline of reads, at most once a second: that is a call into the runtime's timers.
+// renew extends the read deadline. It does so at most once a second, because each update is a call
+// into the runtime's timers.
 func (p *Pipe) renew() error {
 	if p.silence == 0 {
 		return nil
@@ -155,5 +162,5 @@ func (p *Pipe) renew() error {
 	return p.conn.SetReadDeadline(now.Add(p.silence))
 }
 
-// Close ends the connection, and with it what waits in Send and Recv.
+// Close closes the connection, which unblocks Send and Recv.
 func (p *Pipe) Close() error { return p.conn.Close() }

@@ -7,17 +7,18 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// reader takes values off the front of what came over a connection.
+// reader decodes values from data received over a connection.
 type reader struct{ codec.Reader }
 
-// newReader reads b. Clients may be written in any language: their numbers may be longer than they need to be.
+// newReader returns a reader for b. It accepts varints that are not in their shortest form, because
+// clients may be written in any language.
 func newReader(b []byte) reader {
 	r := reader{codec.NewReader(b)}
 	r.Padded = true
 	return r
 }
 
-// malformed is why a reader fails whose values make no sense.
+// malformed is the failure of a reader that has decoded an invalid value.
 const malformed = "malformed"
 
 func (r *reader) fail() { r.Fail(malformed) }
@@ -29,7 +30,7 @@ func (r *reader) varint() int64 {
 
 func (r *reader) timestamp() kv.Timestamp { return kv.Timestamp(r.Uint64()) }
 
-// count takes a number of things that follow, each of which takes at least one byte.
+// count reads the length of a list whose elements take at least one byte each.
 func (r *reader) count() int { return r.Count(1) }
 
 func (r *reader) id() (id kv.TxID) {

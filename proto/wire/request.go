@@ -8,29 +8,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The parts of a request frame. What is rare has a part of its own, so that what is frequent is short.
+// The part number of a request frame selects the operation and its layout. Rarely used options have
+// their own numbers, so that common requests stay short.
 const (
 	partRead        = 1
 	partScan        = 2
-	partCommit      = 3 // without Age and Parts
-	partOutcome     = 4 // as AskFinal
+	partCommit      = 3 // a commit without Age and Parts
+	partOutcome     = 4 // an outcome query with AskFinal
 	partReadStamped = 5
 	partTransaction = 6 // a commit with Age, Parts or both
-	partReadStale   = 7 // a read with a claim or anything of kv.Stale
+	partReadStale   = 7 // a read with Claim, Newest, Unchanged or kv.Stale
 	lastSharedPart  = partReadStale
-	partAsk         = 8 // the parts from here on come from nodes only
+	partAsk         = 8 // parts 8 to 12 are sent only by nodes
 	partPrepare     = 9
 	partResolve     = 10
-	partLock        = 11 // a Prepare in memory
+	partLock        = 11 // a Prepare with InMemory
 	partStage       = 12
 	lastNodePart    = partStage
-	// The parts from here on come from clients only. The first release does not know them, and refuses the request.
-	partAhead          = 13 // a copy of a Prepare
+	// The remaining parts are sent only by clients. The first release does not know them, and
+	// rejects the request.
+	partAhead          = 13 // a Prepare with Ahead
 	partRevised        = 14
-	partFeed           = 15 // a scan of changes
+	partFeed           = 15 // a scan with a Feed
 	lastClientOnlyPart = partFeed
 
-	partTraced = 0x80 // beside any part: the answer is to have its timing
+	partTraced = 0x80 // added to any part number to request timing
 )
 
 // The flags of a scan.
@@ -40,26 +42,27 @@ const (
 	scanCountOnly = 4
 	scanFollower  = 8
 	scanNotBefore = 16 // a timestamp follows
-	scanNewest    = 32 // as readNewest
-	scanAfter     = 64 // a timestamp follows; the first release refuses it, too
+	scanNewest    = 32 // like readNewest
+	scanAfter     = 64 // a timestamp follows; rejected by the first release
 	scanFlagsAll  = scanReverse | scanKeysOnly | scanCountOnly | scanFollower | scanNotBefore | scanNewest | scanAfter
 )
 
-// The flags of a stale read.
+// The flags of partReadStale.
 const (
 	readStamped  = 1
 	readFollower = 2
 	readClaim    = 4 // an age follows
-	// The first release does not know these, and refuses the request.
+	// The first release does not know the following flags, and rejects the request.
 	readNewest    = 8
 	readUnchanged = 16 // a timestamp follows
 	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged
 )
 
-// Op is a decoded request with room for its parts, so that a read or write of one key takes
-// a single allocation, or none in a slab. It must not be copied once decoded: Request points into it.
+// Op is a decoded request with inline storage for its operation, so that a single-key read or write
+// takes one allocation, or none if the Op is in a slab. It must not be copied after decoding,
+// because Request points into it.
 type Op struct {
-	Timeout time.Duration // from arrival; 0 = kv.RequestTimeoutDefault
+	Timeout time.Duration // counted from arrival; 0 means kv.RequestTimeoutDefault
 	Request kv.Request
 
 	read   kv.Read
@@ -68,7 +71,7 @@ type Op struct {
 	write  [1]kv.Write
 }
 
-// AppendRequest adds a request frame. The request must have exactly one part.
+// AppendRequest appends a request frame. Exactly one operation must be set in q.
 func AppendRequest(b []byte, id uint64, timeout time.Duration, q *kv.Request) []byte {
 	start := len(b)
 	b = beginFrame(b, FrameRequest, id)
@@ -85,7 +88,7 @@ func appendRequest(b []byte, q *kv.Request) []byte {
 	return b
 }
 
-// appendPart begins with the number of the part.
+// appendPart appends the part number and the operation of q.
 func appendPart(b []byte, q *kv.Request) []byte {
 	switch {
 	case q.Read != nil:
@@ -182,7 +185,7 @@ func appendCommit(b []byte, q *kv.Commit) []byte {
 	return b
 }
 
-// appendBody lays out what a transaction reads and writes in one partition.
+// appendBody appends a transaction's reads and writes in one partition.
 func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) []byte {
 	b = binary.AppendUvarint(b, uint64(len(reads)))
 	for i := range reads {
@@ -193,7 +196,8 @@ func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Writ
 		b = appendSpan(b, s)
 	}
 	b = binary.AppendUvarint(b, uint64(len(writes)))
-	// Growing with each write would allocate a large commit several times over.
+	// Grow the buffer once. Growing it for each write would reallocate a large commit several
+	// times.
 	size := 0
 	for i := range writes {
 		size += len(writes[i].Key) + len(writes[i].Value) + 2*binary.MaxVarintLen32
@@ -205,7 +209,8 @@ func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Writ
 	return b
 }
 
-// appendWrite lays out a write: its first byte holds both kinds, 4 bits each.
+// appendWrite appends a write. Its first byte holds the WriteKind in the low 4 bits and the
+// ExpectKind in the high 4.
 func appendWrite(b []byte, w *kv.Write) []byte {
 	b = append(b, byte(w.Kind)|byte(w.Expect.Kind)<<4)
 	b = kv.AppendBytes(b, w.Key)
@@ -236,15 +241,16 @@ func appendOutcome(b []byte, q *kv.OutcomeOf) []byte {
 	return kv.AppendBytes(b, q.Anchor)
 }
 
-// DecodeRequest reads the body of a client's request frame into an Op that is zero. What only nodes
-// ask of each other is refused: see DecodeCall.
+// DecodeRequest decodes the body of a client's request frame into op, which must be zero. It
+// rejects operations that are reserved for nodes: see DecodeCall.
 func DecodeRequest(body []byte, op *Op) *kv.Error {
 	r := newReader(body)
 	op.Timeout = time.Duration(min(r.Uvarint(), uint64(TimeoutMax/time.Millisecond))) * time.Millisecond
 	return op.decode(&r, lastSharedPart)
 }
 
-// decode reads a request whose part is one of the first so many.
+// decode decodes a request. parts is lastSharedPart for a client's request, which also admits the
+// client-only parts, or lastNodePart for a node's.
 func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	op.Request.Partition = kv.PartitionID(r.Uvarint())
 	op.Request.Generation = kv.Generation(r.Uvarint())
@@ -365,7 +371,7 @@ func (op *Op) decodeTransaction(r *reader) {
 	op.commit.Parts = parts
 }
 
-// decodeBody reads what appendBody wrote; the writes go to room if there is enough of it.
+// decodeBody decodes the output of appendBody. It stores the writes in prealloc if they fit.
 func decodeBody(r *reader, prealloc []kv.Write) (reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) {
 	if n := r.count(); n > 0 {
 		reads = make([]kv.ReadMark, 0, n)

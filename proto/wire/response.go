@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// The flags of a response frame: which fields follow, in this order.
+// The flags of a response frame indicate which fields follow, in this order.
 const (
 	hasRows    = 1
 	hasFound   = 2
@@ -21,15 +21,16 @@ const (
 	hasSince   = 128
 )
 
-// The flags of what an answer has beyond these, behind all of them: which fields follow, in this order. Most answers end before
-// this byte. Only who asks for such a field gets one: the first release knows none.
+// A second flags byte follows all of those fields and announces further ones, in this order. Most
+// responses end before this byte. The fields are sent only to clients that request them, because
+// the first release does not know them.
 const (
 	moreRevised  = 1
 	moreChanges  = 2
 	moreFlagsAll = moreRevised | moreChanges
 )
 
-// AppendResponse adds a response frame. Heard does not travel in it but in the batch's head.
+// AppendResponse appends a response frame. Response.Heard is sent in the batch header instead.
 func AppendResponse(b []byte, id uint64, a *kv.Response) []byte {
 	start := len(b)
 	return endFrame(appendResponse(beginFrame(b, FrameResponse, id), a, nil), start)
@@ -71,7 +72,7 @@ func appendResponse(b []byte, a *kv.Response, long *LongResponse) []byte {
 	return appendMore(b, a, long)
 }
 
-// appendMore lays out what the flags of a response have no room for, if there is any of it.
+// appendMore appends the second flags byte and its fields, if the response has any.
 func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	more := flag(a.Revised != nil, moreRevised) | flag(len(a.Changes) > 0, moreChanges)
 	if more == 0 {
@@ -90,7 +91,7 @@ func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 func decodeMore(r *reader, a *kv.Response) {
 	more := r.flags(moreFlagsAll)
 	if more == 0 {
-		r.fail() // it would be no byte at all
+		r.fail() // a zero byte must be omitted
 	}
 	if more&moreRevised != 0 {
 		a.Revised = decodeRevisedAnswer(r)
@@ -110,7 +111,7 @@ func appendRows(b []byte, rows []kv.Row, long *LongResponse) []byte {
 	return b
 }
 
-// appendBits packs eight answers into a byte, the first one into bit 0.
+// appendBits appends a count and the bits, eight to a byte, starting at the lowest bit.
 func appendBits(b []byte, bits []bool) []byte {
 	b = binary.AppendUvarint(b, uint64(len(bits)))
 	for i := 0; i < len(bits); i += 8 {
@@ -123,15 +124,15 @@ func appendBits(b []byte, bits []bool) []byte {
 	return b
 }
 
-// Reply is a decoded response with room for one row, so that the answer to a Get takes no
-// further allocation. It must not be copied once decoded.
+// Reply is a decoded response with inline storage for one row, so that the response to a Get needs
+// no further allocation. It must not be copied after decoding.
 type Reply struct {
 	Response kv.Response
 	row      [1]kv.Row
 	found    [1]bool
 }
 
-// DecodeResponse reads the body of a response frame into a Reply that is zero.
+// DecodeResponse decodes the body of a response frame into p, which must be zero.
 func DecodeResponse(body []byte, p *Reply) *kv.Error {
 	r := newReader(body)
 	a := &p.Response
@@ -207,19 +208,20 @@ func (p *Reply) decodeBits(r *reader) []bool {
 	return bits
 }
 
-// AppendError adds an error frame: a kvpb.Error, since errors are rare and have many fields.
+// AppendError appends an error frame. Its body is a protobuf kvpb.Error, because errors are rare
+// and have many fields.
 func AppendError(b []byte, id uint64, e *kv.Error) []byte {
 	start := len(b)
 	return endFrame(appendError(beginFrame(b, FrameError, id), e), start)
 }
 
 func appendError(b []byte, e *kv.Error) []byte {
-	// It cannot fail: ErrorMessage leaves no string that is not UTF-8.
+	// Marshaling cannot fail, because ErrorMessage makes all strings valid UTF-8.
 	b, _ = proto.MarshalOptions{}.MarshalAppend(b, ErrorMessage(e))
 	return b
 }
 
-// DecodeError reads the body of an error frame. What it returns aliases nothing.
+// DecodeError decodes the body of an error frame. The result does not alias body.
 func DecodeError(body []byte) *kv.Error {
 	var m kvpb.Error
 	if err := proto.Unmarshal(body, &m); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What a question to a revisioned keyspace is about.
+// The operation codes of a request to a revisioned keyspace.
 const (
 	revisedRange       = 1
 	revisedTransaction = 2
@@ -19,14 +19,14 @@ const (
 	revisedState       = 7
 	revisedImport      = 8
 	revisedWithID      = 9  // a write ID, then the write
-	revisedReceipt     = 10 // the same, as a query for its outcome
-	revisedScoped      = 11 // a lease scope, then a transaction or a lease request; it follows the ID
+	revisedReceipt     = 10 // the same layout, as a query for the write's outcome
+	revisedScoped      = 11 // a lease scope, then a transaction or lease request; follows any ID
 	revisedJump        = 12
 
-	revisedLocal = 0x80 // beside any but 9 to 11
+	revisedLocal = 0x80 // kv.Revised.Local; added to any code except 9 to 11
 )
 
-// The flags of a question for the state.
+// The flags of a state query.
 const (
 	stateAnnounce = 1 // an endpoint follows
 	statePause    = 2
@@ -35,17 +35,18 @@ const (
 	stateHold     = 16
 )
 
-// The flags of an import, and of the state in an answer.
+// The flags of an import, and of the state in a response.
 const (
 	importFirst    = 1
 	stateImporting = 1
 	flagGaps       = 2 // a list of gaps comes last
 )
 
-// changesBefore is a flag of a question for changes, beside flagPrevious: a timestamp comes last.
+// changesBefore is a flag of a request for changes, in the same byte as flagPrevious. It means that
+// a timestamp comes last.
 const changesBefore = 2
 
-// Further flags of a request for changes. Nothing follows.
+// Further flags of a request for changes. They add no fields.
 const (
 	changesBounded = 4
 	changesPiece   = 8
@@ -69,7 +70,7 @@ const (
 	operationTransaction = 4
 )
 
-// The flags of a put. Those of a delete and of changes have the first one only.
+// The flags of a put. Deletes and requests for changes share flagPrevious.
 const (
 	flagPrevious = 1
 	putKeepValue = 2
@@ -77,13 +78,13 @@ const (
 	putFlagsAll  = flagPrevious | putKeepValue | putKeepLease
 )
 
-// The least that a comparison and an operation take, in bytes.
+// The minimum encoded sizes of a comparison and an operation, in bytes.
 const (
 	compareBytesMin   = 5
 	operationBytesMin = 4
 )
 
-// The kinds of question about leases.
+// The kinds of lease request.
 const (
 	leaseGrant  = 1
 	leaseRevoke = 2
@@ -141,7 +142,8 @@ func appendImport(b []byte, q *kv.Import) []byte {
 	return appendGaps(binary.AppendUvarint(binary.AppendUvarint(b, uint64(q.Newest)), uint64(q.Compacted)), q.Gaps)
 }
 
-// appendGaps appends nothing for an empty list, which flagGaps tells apart.
+// appendGaps appends a list of gaps, or nothing if it is empty. flagGaps tells the decoder whether
+// the list is present.
 func appendGaps(b []byte, gaps kv.RevisionGaps) []byte {
 	if len(gaps) > 0 {
 		b = binary.AppendUvarint(b, uint64(len(gaps)))
@@ -255,13 +257,13 @@ func appendEndpoint(b []byte, e kv.Endpoint) []byte {
 	return kv.AppendString(binary.AppendUvarint(b, uint64(e.Node)), e.URL)
 }
 
-// appendDuration lays out a duration in nanoseconds; a negative one is 0.
+// appendDuration appends a duration in nanoseconds. A negative duration is encoded as 0.
 func appendDuration(b []byte, d time.Duration) []byte {
 	return binary.AppendUvarint(b, uint64(max(d, 0)))
 }
 
-// smallRange and smallTransaction are questions with room for their parts: a range, and a transaction of one comparison and
-// one put, take a single allocation.
+// smallRange and smallTransaction are requests with inline storage, so that decoding a range, or a
+// transaction of one comparison and one put, takes a single allocation.
 type smallRange struct {
 	revised kv.Revised
 	keys    kv.Range
@@ -343,7 +345,7 @@ func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 	return nil
 }
 
-// flags takes a byte of flags. Those that are not known are refused.
+// flags reads a flags byte, and fails if it has a bit that is not in known.
 func (r *reader) flags(known byte) byte {
 	f := r.Byte()
 	if f&^known != 0 {
@@ -358,7 +360,7 @@ func (r *reader) lease() kv.LeaseID { return kv.LeaseID(r.Uvarint()) }
 
 func (r *reader) keys() kv.Keys { return kv.Keys{Key: r.Bytes(), End: r.Bytes()} }
 
-// int63 takes a number that is not negative; a larger one than there is becomes the largest.
+// int63 reads a non-negative number, and clamps it to math.MaxInt64.
 func (r *reader) int63() int64 { return int64(min(r.Uvarint(), math.MaxInt64)) }
 
 func (r *reader) duration() time.Duration { return time.Duration(r.int63()) }
@@ -382,7 +384,8 @@ func (r *reader) keyRange(q *kv.Range) {
 	}
 }
 
-// transaction takes a transaction that is so many deep. room, if it is not nil, is used for its parts.
+// transaction decodes a transaction at the given nesting depth, using the storage in prealloc if
+// that is not nil.
 func (r *reader) transaction(q *kv.Transaction, prealloc *smallTransaction, depth int) {
 	if depth > kv.TransactionDepthMax {
 		r.fail()

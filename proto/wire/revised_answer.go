@@ -6,7 +6,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The flags of the answer of a revisioned keyspace: which fields follow, in this order.
+// The flags of a response from a revisioned keyspace indicate which fields follow, in this order.
 const (
 	answerResult    = 1
 	answerResults   = 2
@@ -14,30 +14,30 @@ const (
 	answerLeases    = 8
 	answerDigest    = 16
 	answerState     = 32
-	answerSucceeded = 64 // nothing follows
+	answerSucceeded = 64 // adds no field
 	answerOmitted   = 128
 	answerFlagsAll  = answerOmitted | answerResult | answerResults | answerChanges | answerLeases | answerDigest | answerState | answerSucceeded
 )
 
-// The flags of a result: which fields follow, in this order.
+// The flags of a result indicate which fields follow, in this order.
 const (
 	resultRows        = 1
 	resultCount       = 2
 	resultResume      = 4
 	resultTransaction = 8
-	resultMore        = 16 // nothing follows
+	resultMore        = 16 // adds no field
 	resultFlagsAll    = resultRows | resultCount | resultResume | resultTransaction | resultMore
 )
 
 // The flags of a change.
 const (
 	changeDeleted  = 1
-	changePrevious = 2 // what was there follows
-	changePosition = 4 // it comes last
+	changePrevious = 2 // the previous row follows
+	changePosition = 4 // the position comes last
 	changeFlagsAll = changeDeleted | changePrevious | changePosition
 )
 
-// The least that these take, in bytes.
+// Minimum encoded sizes, in bytes.
 const (
 	keyValueBytesMin   = 6
 	changeBytesMin     = 3
@@ -107,7 +107,7 @@ func appendResult(b []byte, a *kv.Result, long *LongResponse) []byte {
 	return b
 }
 
-// keyValuesBytes is how long keys and values are at most.
+// keyValuesBytes returns an upper bound for the encoded length of the rows.
 func keyValuesBytes(all []kv.KeyValue) (n int) {
 	for i := range all {
 		n += len(all[i].Key) + len(all[i].Value) + 6*binary.MaxVarintLen64
@@ -174,8 +174,8 @@ func appendState(b []byte, a *kv.KeyspaceState) []byte {
 	return appendGaps(append(b, flag(a.Importing, stateImporting)|flag(len(a.Gaps) > 0, flagGaps)), a.Gaps)
 }
 
-// smallAnswer is an answer with room for one result of one row: that to a range of one key, or to a put, takes a single
-// allocation.
+// smallAnswer is a response with inline storage for one result and one row, so that decoding the
+// response to a single-key range or a put takes a single allocation.
 type smallAnswer struct {
 	answer kv.RevisedAnswer
 	result [1]kv.Result
@@ -248,7 +248,8 @@ func (r *reader) state() *kv.KeyspaceState {
 	return a
 }
 
-// results takes the results of a transaction that is so many deep. room, if it is not nil, is used for a single one.
+// results decodes the results of a transaction at the given nesting depth. A single result is
+// stored in prealloc if that is not nil.
 func (r *reader) results(prealloc *smallAnswer, depth int) []kv.Result {
 	n := r.count()
 	if n == 0 {

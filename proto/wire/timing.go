@@ -52,7 +52,7 @@ func decodeSpent(r *reader) kv.Spent {
 	return kv.Spent{LockWait: r.micros(), Draw: r.micros(), Consensus: r.micros(), Storage: r.micros()}
 }
 
-// micros takes a duration in microseconds; one that does not fit is refused.
+// micros reads a duration in microseconds, and fails if it overflows a time.Duration.
 func (r *reader) micros() time.Duration {
 	v := r.Uvarint()
 	if v > math.MaxInt64/uint64(time.Microsecond) {

@@ -13,15 +13,17 @@ import (
 )
 
 const (
-	// FirstBatchBytesMax is the longest first batch of a client that its certificate does not make known.
+	// FirstBatchBytesMax is the maximum length of the first batch from a client whose certificate
+	// does not identify a user.
 	FirstBatchBytesMax = 2 << 10
-	// TokenHeader is where a gRPC call has its token.
+	// TokenHeader is the gRPC metadata key that carries a token.
 	TokenHeader = "authorization"
 
 	tokenBytesMax = 512
 )
 
-// CheckToken refuses what cannot be a token and its user, who may be empty. The error shows neither.
+// CheckToken returns an error if the token or the optional user name is malformed. The error
+// reveals neither.
 func CheckToken(user, token string) *kv.Error {
 	switch {
 	case token == "":
@@ -41,19 +43,20 @@ func joinToken(user, token string) string {
 	return user + ":" + token
 }
 
-// splitToken reads [USER:]TOKEN. A name may have colons, as those of Kubernetes do.
+// splitToken parses [USER:]TOKEN. A user name may contain colons, as Kubernetes user names do.
 func splitToken(s string) (user, token string, err *kv.Error) {
 	i := strings.LastIndexByte(s, ':')
 	user, token = s[:max(i, 0)], s[i+1:]
 	return user, token, CheckToken(user, token)
 }
 
-// AppendToken adds a frame of type FrameToken.
+// AppendToken appends a frame of type FrameToken.
 func AppendToken(b []byte, user, token string) []byte {
 	return endFrame(append(beginFrame(b, FrameToken, 0), joinToken(user, token)...), len(b))
 }
 
-// TokenOfBatch is what the first frame of a batch says, if that is a FrameToken; else the token is empty.
+// TokenOfBatch returns the credentials in the first frame of a batch. The token is empty if that
+// frame is not a FrameToken.
 func TokenOfBatch(batch []byte) (user, token string, err *kv.Error) {
 	b, err := OpenBatch(batch)
 	if err != nil {
@@ -65,7 +68,8 @@ func TokenOfBatch(batch []byte) (user, token string, err *kv.Error) {
 	return "", "", nil
 }
 
-// ReadFirstBatch reads one batch of at most FirstBatchBytesMax from the beginning of a pipe, and nothing behind it.
+// ReadFirstBatch reads the first batch of a pipe connection, which is limited to
+// FirstBatchBytesMax. It does not read beyond that batch.
 func ReadFirstBatch(from io.Reader) ([]byte, error) {
 	var head [lengthBytes]byte
 	if _, err := io.ReadFull(from, head[:]); err != nil {
@@ -80,12 +84,14 @@ func ReadFirstBatch(from io.Reader) ([]byte, error) {
 	return batch, err
 }
 
-// Authorization is a value for TokenHeader. Its scheme is Basic, since a name need not be ASCII.
+// Authorization returns a value for TokenHeader. It uses the Basic scheme, because a user name need
+// not be ASCII.
 func Authorization(user, token string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(joinToken(user, token)))
 }
 
-// TokenOfCall is what came with the gRPC call that a context belongs to; the token is empty if nothing did.
+// TokenOfCall returns the credentials of the incoming gRPC call of ctx. The token is empty if the
+// call has none.
 func TokenOfCall(ctx context.Context) (user, token string, err *kv.Error) {
 	values := metadata.ValueFromIncomingContext(ctx, TokenHeader)
 	if len(values) == 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// TransactionsMessage is a list of transactions as a message.
+// TransactionsMessage converts a kv.TransactionsAnswer to its protobuf message.
 func TransactionsMessage(a *kv.TransactionsAnswer) *kvpb.TransactionsResponse {
 	m := &kvpb.TransactionsResponse{Partition: uint64(a.Partition), Node: uint64(a.Node), More: int64(a.More)}
 	for i := range a.Transactions {
