@@ -1,17 +1,17 @@
-// Package proto is the root of the wire formats; it holds no code of its own.
+// Package proto is the parent directory of the wire formats. It contains no code.
 //
-//	kvpb/    generated: services KV and Admin, for clients in any language
-//	peerpb/  generated: service Peer, the envelope of what nodes say to each other
-//	consolepb/  generated: service Console, what the console asks each node
-//	wire/    by hand: the batches of pipes and of KV.Stream, and kv <-> kvpb
-//	FORMAT.md  the frames, byte by byte
+//	kvpb/       generated: services KV and Admin, for clients in any language
+//	peerpb/     generated: service Peer, for occasional calls between nodes
+//	consolepb/  generated: service Console, which the web console calls on each node
+//	wire/       hand-written: the batches of pipe connections and KV.Stream, and kv <-> kvpb
+//	FORMAT.md   the byte layout of the batches
 //
-// Generated code is committed. To generate it again after a change of a .proto file, from
-// the root of the repository (no protoc is needed):
+// Generated code is committed. After changing a .proto file, regenerate it from the root of the
+// repository (protoc is not needed):
 //
 //	go run -C tools ./protogen
 //
-// With -check it writes nothing and fails if a committed file differs.
+// With -check, the command writes nothing and fails if a committed file differs.
 package proto
 
 //go:generate go run -C ../tools ./protogen

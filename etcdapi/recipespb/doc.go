@@ -1,3 +1,3 @@
-// Package recipespb has the messages of etcd's services Lock and Election, which its module for others leaves out. It is generated
-// from recipes.proto: see package proto.
+// Package recipespb defines etcd's Lock and Election services, which etcd's public API module does
+// not include. It is generated from recipes.proto; package proto explains how.
 package recipespb

@@ -4,8 +4,9 @@
 // 	protoc        (unknown)
 // source: etcdapi/recipespb/recipes.proto
 
-// The numbers of fields are those of etcd's v3lock.proto and v3election.proto, so that its clients understand them. The package has a
-// name of its own: a program may know etcd's as well.
+// etcd's lock and election services. The field numbers match etcd's v3lock.proto and
+// v3election.proto, so etcd clients can use them. The package name differs, so that a program can
+// link both these definitions and etcd's.
 
 package recipespb
 
@@ -179,7 +180,7 @@ func (x *KeyValue) GetLease() int64 {
 type LockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Lease         int64                  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"` // the lock goes with it; 0: one of a minute
+	Lease         int64                  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"` // the lock is released when this lease ends; 0 creates a one-minute lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,7 +232,7 @@ func (x *LockRequest) GetLease() int64 {
 type LockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *Header                `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // it is there for as long as the caller has the lock
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // exists for as long as the caller holds the lock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -372,7 +373,7 @@ type LeaderKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Rev           int64                  `protobuf:"varint,3,opt,name=rev,proto3" json:"rev,omitempty"` // at which the key was made
+	Rev           int64                  `protobuf:"varint,3,opt,name=rev,proto3" json:"rev,omitempty"` // the revision at which the key was created
 	Lease         int64                  `protobuf:"varint,4,opt,name=lease,proto3" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,8 +4,9 @@
 // - protoc             (unknown)
 // source: etcdapi/recipespb/recipes.proto
 
-// The numbers of fields are those of etcd's v3lock.proto and v3election.proto, so that its clients understand them. The package has a
-// name of its own: a program may know etcd's as well.
+// etcd's lock and election services. The field numbers match etcd's v3lock.proto and
+// v3election.proto, so etcd clients can use them. The package name differs, so that a program can
+// link both these definitions and etcd's.
 
 package recipespb
 
@@ -32,8 +33,9 @@ const (
 //
 // Lock is served as v3lockpb.Lock.
 type LockClient interface {
-	// Lock answers once the caller has the lock.
+	// Lock returns once the caller holds the lock.
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
+	// Unlock releases the lock that a key represents.
 	Unlock(ctx context.Context, in *UnlockRequest, opts ...grpc.CallOption) (*UnlockResponse, error)
 }
 
@@ -71,8 +73,9 @@ func (c *lockClient) Unlock(ctx context.Context, in *UnlockRequest, opts ...grpc
 //
 // Lock is served as v3lockpb.Lock.
 type LockServer interface {
-	// Lock answers once the caller has the lock.
+	// Lock returns once the caller holds the lock.
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
+	// Unlock releases the lock that a key represents.
 	Unlock(context.Context, *UnlockRequest) (*UnlockResponse, error)
 	mustEmbedUnimplementedLockServer()
 }
@@ -181,13 +184,15 @@ const (
 //
 // Election is served as v3electionpb.Election.
 type ElectionClient interface {
-	// Campaign answers once the caller is elected.
+	// Campaign returns once the caller is elected.
 	Campaign(ctx context.Context, in *CampaignRequest, opts ...grpc.CallOption) (*CampaignResponse, error)
-	// Proclaim changes the value of the one who is elected.
+	// Proclaim changes the value of the elected leader.
 	Proclaim(ctx context.Context, in *ProclaimRequest, opts ...grpc.CallOption) (*ProclaimResponse, error)
+	// Leader returns the current leader's key and value.
 	Leader(ctx context.Context, in *LeaderRequest, opts ...grpc.CallOption) (*LeaderResponse, error)
-	// Observe tells who is elected, with each value, from now on.
+	// Observe streams the current leader and each later change of the leader or its value.
 	Observe(ctx context.Context, in *LeaderRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LeaderResponse], error)
+	// Resign gives up the leadership.
 	Resign(ctx context.Context, in *ResignRequest, opts ...grpc.CallOption) (*ResignResponse, error)
 }
 
@@ -264,13 +269,15 @@ func (c *electionClient) Resign(ctx context.Context, in *ResignRequest, opts ...
 //
 // Election is served as v3electionpb.Election.
 type ElectionServer interface {
-	// Campaign answers once the caller is elected.
+	// Campaign returns once the caller is elected.
 	Campaign(context.Context, *CampaignRequest) (*CampaignResponse, error)
-	// Proclaim changes the value of the one who is elected.
+	// Proclaim changes the value of the elected leader.
 	Proclaim(context.Context, *ProclaimRequest) (*ProclaimResponse, error)
+	// Leader returns the current leader's key and value.
 	Leader(context.Context, *LeaderRequest) (*LeaderResponse, error)
-	// Observe tells who is elected, with each value, from now on.
+	// Observe streams the current leader and each later change of the leader or its value.
 	Observe(*LeaderRequest, grpc.ServerStreamingServer[LeaderResponse]) error
+	// Resign gives up the leadership.
 	Resign(context.Context, *ResignRequest) (*ResignResponse, error)
 	mustEmbedUnimplementedElectionServer()
 }

@@ -59,17 +59,20 @@ func (*ActivityRequest) Descriptor() ([]byte, []int) {
 }
 
 type ActivityResponse struct {
-	state              protoimpl.MessageState       `protogen:"open.v1"`
-	Status             *kvpb.NodeStatusResponse     `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`   // of replicas only the leaders, of slow requests only the newest
-	Trouble            string                       `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"` // why the status has no replicas; empty: it has them
-	Replicas           int64                        `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	Version            string                       `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	UptimeNanos        int64                        `protobuf:"varint,5,opt,name=uptime_nanos,json=uptimeNanos,proto3" json:"uptime_nanos,omitempty"`
-	ReadsPerSecond     float64                      `protobuf:"fixed64,6,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
-	WritesPerSecond    float64                      `protobuf:"fixed64,7,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
-	Transactions       []*kvpb.TransactionsResponse `protobuf:"bytes,8,rep,name=transactions,proto3" json:"transactions,omitempty"`                                         // those that have been here longest, one in each
-	MoreTransactions   int64                        `protobuf:"varint,9,opt,name=more_transactions,json=moreTransactions,proto3" json:"more_transactions,omitempty"`        // that are left out
-	UnlistedPartitions int64                        `protobuf:"varint,10,opt,name=unlisted_partitions,json=unlistedPartitions,proto3" json:"unlisted_partitions,omitempty"` // that the node leads, and that did not tell their transactions
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Includes only the replicas that are leaders, and only the newest slow requests.
+	Status          *kvpb.NodeStatusResponse `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
+	Trouble         string                   `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"` // why status lacks the replicas; empty if it has them
+	Replicas        int64                    `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Version         string                   `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	UptimeNanos     int64                    `protobuf:"varint,5,opt,name=uptime_nanos,json=uptimeNanos,proto3" json:"uptime_nanos,omitempty"`
+	ReadsPerSecond  float64                  `protobuf:"fixed64,6,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
+	WritesPerSecond float64                  `protobuf:"fixed64,7,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
+	// The longest-running transactions on this node, one in each message.
+	Transactions     []*kvpb.TransactionsResponse `protobuf:"bytes,8,rep,name=transactions,proto3" json:"transactions,omitempty"`
+	MoreTransactions int64                        `protobuf:"varint,9,opt,name=more_transactions,json=moreTransactions,proto3" json:"more_transactions,omitempty"` // the number of omitted transactions
+	// The number of partitions that the node leads and that did not report their transactions.
+	UnlistedPartitions int64 `protobuf:"varint,10,opt,name=unlisted_partitions,json=unlistedPartitions,proto3" json:"unlisted_partitions,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -176,8 +179,8 @@ func (x *ActivityResponse) GetUnlistedPartitions() int64 {
 
 type SamplesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Resolution    uint32                 `protobuf:"varint,1,opt,name=resolution,proto3" json:"resolution,omitempty"`          // numbers of heat.Resolution
-	KeysMax       uint32                 `protobuf:"varint,2,opt,name=keys_max,json=keysMax,proto3" json:"keys_max,omitempty"` // in one sample
+	Resolution    uint32                 `protobuf:"varint,1,opt,name=resolution,proto3" json:"resolution,omitempty"`          // a heat.Resolution: 0 for intervals of 5 seconds, 1 for one minute
+	KeysMax       uint32                 `protobuf:"varint,2,opt,name=keys_max,json=keysMax,proto3" json:"keys_max,omitempty"` // the maximum number of keys in one sample
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,7 +231,7 @@ func (x *SamplesRequest) GetKeysMax() uint32 {
 
 type SamplesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NowUnixNanos  int64                  `protobuf:"varint,1,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"` // by the clock that numbers the intervals
+	NowUnixNanos  int64                  `protobuf:"varint,1,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"` // the current time, by the clock that numbers the intervals
 	Samples       []*Sample              `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -278,13 +281,13 @@ func (x *SamplesResponse) GetSamples() []*Sample {
 	return nil
 }
 
-// The reads, or the writes, of one interval.
+// The reads or the writes of one interval.
 type Sample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        int64                  `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // of the interval, from the Unix epoch
+	Number        int64                  `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // the index of the interval, counted from the Unix epoch
 	Write         bool                   `protobuf:"varint,2,opt,name=write,proto3" json:"write,omitempty"`
 	PerSecond     float64                `protobuf:"fixed64,3,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
-	Keys          [][]byte               `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"` // beginnings of full keys
+	Keys          [][]byte               `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"` // prefixes of full keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

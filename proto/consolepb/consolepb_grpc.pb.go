@@ -28,12 +28,15 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// What a node knows by itself, for nodes and admins. No call is passed on, and none needs a leader.
+// Console reports a node's local state to other nodes and to admins. Its calls are never forwarded,
+// and none needs a leader.
 type ConsoleClient interface {
+	// Activity returns the node's status, load and longest-running transactions.
 	Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivityResponse, error)
-	// The keys that the node has sampled.
+	// Samples returns the keys that the node has sampled from requests.
 	Samples(ctx context.Context, in *SamplesRequest, opts ...grpc.CallOption) (*SamplesResponse, error)
-	// What the node's replica of the core has applied. NOT_FOUND if it holds none.
+	// CoreState returns the state that the node's replica of the core has applied. It fails with
+	// NOT_FOUND if the node has no such replica.
 	CoreState(ctx context.Context, in *CoreStateRequest, opts ...grpc.CallOption) (*CoreStateResponse, error)
 }
 
@@ -79,12 +82,15 @@ func (c *consoleClient) CoreState(ctx context.Context, in *CoreStateRequest, opt
 // All implementations must embed UnimplementedConsoleServer
 // for forward compatibility.
 //
-// What a node knows by itself, for nodes and admins. No call is passed on, and none needs a leader.
+// Console reports a node's local state to other nodes and to admins. Its calls are never forwarded,
+// and none needs a leader.
 type ConsoleServer interface {
+	// Activity returns the node's status, load and longest-running transactions.
 	Activity(context.Context, *ActivityRequest) (*ActivityResponse, error)
-	// The keys that the node has sampled.
+	// Samples returns the keys that the node has sampled from requests.
 	Samples(context.Context, *SamplesRequest) (*SamplesResponse, error)
-	// What the node's replica of the core has applied. NOT_FOUND if it holds none.
+	// CoreState returns the state that the node's replica of the core has applied. It fails with
+	// NOT_FOUND if the node has no such replica.
 	CoreState(context.Context, *CoreStateRequest) (*CoreStateResponse, error)
 	mustEmbedUnimplementedConsoleServer()
 }

@@ -1,3 +1,4 @@
-// Package consolepb is generated from consolepb.proto: the service Console, which the node that serves the console calls on the
-// others. Package proto says how to generate it again.
+// Package consolepb is generated from consolepb.proto. It defines the service Console, which the
+// node that serves the web console calls on the other nodes. Package proto explains how to
+// regenerate it.
 package consolepb

@@ -1,6 +1,6 @@
-// Package kvpb is generated from kvpb.proto: the services KV and Admin, through which
-// clients of any language reach a cluster. Package proto says how to generate it again.
+// Package kvpb is generated from kvpb.proto. It defines the gRPC services KV and Admin, through
+// which clients in any language use a cluster. Package proto explains how to regenerate it.
 //
-// It never leaves the doors: server and client turn its messages into the words of
-// package kv at once, with package wire.
+// Inside kvd, these messages are used only at the network boundary: packages server and client
+// immediately convert them to the types of package kv, using package wire.
 package kvpb

@@ -4,11 +4,21 @@
 // 	protoc        (unknown)
 // source: proto/kvpb/kvpb.proto
 
-// The door for clients. Keys here are user keys, without keyspace or bucket; each call
-// may go to any node of the cluster, which finds the right one by itself.
+// The gRPC API of kvd for clients in any language. A call may be sent to any node, which routes it
+// to the responsible leader.
 //
-// An error is a gRPC status whose details hold one Error; a commit whose outcome is not
-// known adds its CommitName.
+// A keyspace is a named set of keys, divided into partitions. Keys in service KV are user keys of 1
+// byte to 8 KiB; values are limited to 8 MiB. Fields described as full keys have a prefix: the
+// keyspace ID (4 bytes, big-endian) and, in a hash keyspace, the bucket (2 bytes).
+//
+// A timestamp is (milliseconds since the Unix epoch) * 2^18 + counter; 0 means none. Timestamps
+// order all commits and reads. They are allocated by the leader of the core, the replicated group
+// that stores the cluster's metadata.
+//
+// A failed call returns a gRPC status whose details contain one Error. If the outcome of a commit
+// is unknown, the details also contain its CommitName, to be passed to KV.Outcome.
+//
+// To authenticate with a token, use TLS and send the header "authorization: Bearer TOKEN".
 
 package kvpb
 
@@ -30,7 +40,7 @@ const (
 type OutcomeResponse_Outcome int32
 
 const (
-	OutcomeResponse_UNKNOWN   OutcomeResponse_Outcome = 0 // cannot be had now
+	OutcomeResponse_UNKNOWN   OutcomeResponse_Outcome = 0 // the outcome cannot be determined at the moment
 	OutcomeResponse_COMMITTED OutcomeResponse_Outcome = 1
 	OutcomeResponse_ABORTED   OutcomeResponse_Outcome = 2
 )
@@ -76,7 +86,7 @@ func (OutcomeResponse_Outcome) EnumDescriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{22, 0}
 }
 
-// Frames of requests, laid out as proto/FORMAT.md says.
+// A batch of request frames, in the layout of proto/FORMAT.md.
 type OpBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []byte                 `protobuf:"bytes,1,opt,name=frames,proto3" json:"frames,omitempty"`
@@ -121,7 +131,7 @@ func (x *OpBatch) GetFrames() []byte {
 	return nil
 }
 
-// Frames of replies, laid out as proto/FORMAT.md says.
+// A batch of reply frames, in the layout of proto/FORMAT.md.
 type ReplyBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []byte                 `protobuf:"bytes,1,opt,name=frames,proto3" json:"frames,omitempty"`
@@ -166,11 +176,12 @@ func (x *ReplyBatch) GetFrames() []byte {
 	return nil
 }
 
+// One version of a key.
 type Pair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // timestamp of the commit that wrote it
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // the timestamp of the commit that wrote it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,13 +238,18 @@ func (x *Pair) GetVersion() uint64 {
 }
 
 type GetRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // 0: the newest value
-	Stamped       bool                   `protobuf:"varint,4,opt,name=stamped,proto3" json:"stamped,omitempty"`                      // without a timestamp: read at one that is drawn, so that more can be read at it
-	Follower      bool                   `protobuf:"varint,5,opt,name=follower,proto3" json:"follower,omitempty"`                    // any replica that has all up to the timestamp may answer
-	NotBefore     uint64                 `protobuf:"varint,6,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // instead of a timestamp: any replica may answer, at one of its choice that is not below this one
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace  string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key       []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Timestamp uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the timestamp to read at; 0 reads the newest value
+	// If timestamp is 0, allocate a timestamp and read at it, so that further reads can use the same
+	// one.
+	Stamped bool `protobuf:"varint,4,opt,name=stamped,proto3" json:"stamped,omitempty"`
+	// Let any replica serve the read if it has all data up to the timestamp.
+	Follower bool `protobuf:"varint,5,opt,name=follower,proto3" json:"follower,omitempty"`
+	// An alternative to timestamp. Any replica may serve the read, at a timestamp of its choice that
+	// is at least this one.
+	NotBefore     uint64 `protobuf:"varint,6,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,10 +327,12 @@ func (x *GetRequest) GetNotBefore() uint64 {
 }
 
 type GetResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
-	Pair          *Pair                  `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // at which the key was read; of a newest value: that of its version, 0 if there is none
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Found bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	Pair  *Pair                  `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"` // set if found
+	// The timestamp at which the key was read. For a read of the newest value, it is the version of
+	// that value, or 0 if there is none.
+	Timestamp     uint64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,7 +392,7 @@ type GetManyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Keys          [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // 0: one is drawn
+	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // the timestamp to read at; 0 allocates a new one
 	Follower      bool                   `protobuf:"varint,4,opt,name=follower,proto3" json:"follower,omitempty"`                    // as in GetRequest
 	NotBefore     uint64                 `protobuf:"varint,5,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
@@ -447,9 +465,10 @@ func (x *GetManyRequest) GetNotBefore() uint64 {
 }
 
 type GetManyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*GetResponse         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"` // one for each key, in the order of the keys; without timestamps of their own
-	Timestamp     uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One entry for each key, in the order of the request. Their timestamp fields are not set.
+	Answers       []*GetResponse `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	Timestamp     uint64         `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the timestamp at which all keys were read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -501,13 +520,13 @@ func (x *GetManyResponse) GetTimestamp() uint64 {
 type ScanRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`              // exclusive; empty: no upper bound
-	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // 0: one is drawn
-	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	CountOnly     bool                   `protobuf:"varint,7,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`  // pages carry counts and no pairs
-	Limit         int64                  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                           // 0: none
+	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                            // inclusive
+	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                // exclusive; empty means no upper bound
+	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                   // the timestamp to read at; 0 allocates a new one
+	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                       // scan in descending key order
+	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`     // omit the values
+	CountOnly     bool                   `protobuf:"varint,7,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`  // return counts instead of pairs
+	Limit         int64                  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                           // the maximum number of keys; 0 means no limit
 	Follower      bool                   `protobuf:"varint,9,opt,name=follower,proto3" json:"follower,omitempty"`                     // as in GetRequest
 	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
@@ -617,8 +636,8 @@ func (x *ScanRequest) GetNotBefore() uint64 {
 type ScanPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pairs         []*Pair                `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // count_only: keys counted in this page
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`         // with count_only, the number of keys counted in this page
+	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the timestamp of the scan
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -674,14 +693,14 @@ func (x *ScanPage) GetTimestamp() uint64 {
 	return 0
 }
 
-// One attempt of a commit. Every copy of it carries the same name, and is executed once
-// at most.
+// Identifies one attempt of a commit. A commit is executed at most once, however often it is sent
+// with the same name. Obtain a name from KV.NameCommit and pass it on unchanged.
 type CommitName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 random bytes
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	AsOf          uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
-	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // that it was drawn for
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                  // the transaction ID, 16 random bytes
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`             // the Raft term of the partition's leader
+	AsOf          uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // the newest timestamp that the node had observed
+	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`   // the partition for which the name was allocated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -745,11 +764,13 @@ func (x *CommitName) GetPartition() uint64 {
 }
 
 type PutRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	Name          *CommitName            `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"` // absent: the node names it, and sends it again by itself
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value    []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// If name is absent, the node chooses one and handles resending itself. The same applies to the
+	// other write requests.
+	Name          *CommitName `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1016,6 +1037,7 @@ func (x *AddRequest) GetName() *CommitName {
 	return nil
 }
 
+// A condition on the newest version of a key.
 type Expectation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Is:
@@ -1097,15 +1119,15 @@ type isExpectation_Is interface {
 }
 
 type Expectation_Absent struct {
-	Absent bool `protobuf:"varint,1,opt,name=absent,proto3,oneof"` // true
+	Absent bool `protobuf:"varint,1,opt,name=absent,proto3,oneof"` // the key does not exist; must be true if set
 }
 
 type Expectation_Version struct {
-	Version uint64 `protobuf:"varint,2,opt,name=version,proto3,oneof"`
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3,oneof"` // the key has this version
 }
 
 type Expectation_Value struct {
-	Value []byte `protobuf:"bytes,3,opt,name=value,proto3,oneof"`
+	Value []byte `protobuf:"bytes,3,opt,name=value,proto3,oneof"` // the key has this value
 }
 
 func (*Expectation_Absent) isExpectation_Is() {}
@@ -1114,6 +1136,7 @@ func (*Expectation_Version) isExpectation_Is() {}
 
 func (*Expectation_Value) isExpectation_Is() {}
 
+// One write of a transaction.
 type Write struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1123,7 +1146,7 @@ type Write struct {
 	//	*Write_Delete
 	//	*Write_Add
 	Op            isWrite_Op   `protobuf_oneof:"op"`
-	Expect        *Expectation `protobuf:"bytes,5,opt,name=expect,proto3" json:"expect,omitempty"`
+	Expect        *Expectation `protobuf:"bytes,5,opt,name=expect,proto3" json:"expect,omitempty"` // optional; the commit fails unless it holds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1211,15 +1234,15 @@ type isWrite_Op interface {
 }
 
 type Write_Put struct {
-	Put []byte `protobuf:"bytes,2,opt,name=put,proto3,oneof"`
+	Put []byte `protobuf:"bytes,2,opt,name=put,proto3,oneof"` // the new value
 }
 
 type Write_Delete struct {
-	Delete bool `protobuf:"varint,3,opt,name=delete,proto3,oneof"` // true
+	Delete bool `protobuf:"varint,3,opt,name=delete,proto3,oneof"` // set it to true
 }
 
 type Write_Add struct {
-	Add int64 `protobuf:"varint,4,opt,name=add,proto3,oneof"`
+	Add int64 `protobuf:"varint,4,opt,name=add,proto3,oneof"` // the delta to add, as in KV.Add
 }
 
 func (*Write_Put) isWrite_Op() {}
@@ -1230,8 +1253,8 @@ func (*Write_Add) isWrite_Op() {}
 
 type KeyRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
-	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"` // exclusive; empty: no upper bound
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // inclusive
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty means no upper bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1280,15 +1303,16 @@ func (x *KeyRange) GetEnd() []byte {
 	return nil
 }
 
-// What a commit reads and writes in one partition beside that of its anchor.
+// The reads and writes of a commit in one partition other than that of its anchor, which is the
+// first of CommitRequest.writes.
 type CommitPart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // the newest that the caller knows of the partition; 0: none
+	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // the newest generation of the partition that the caller knows, or 0
 	Keyspace      string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Reads         [][]byte               `protobuf:"bytes,4,rep,name=reads,proto3" json:"reads,omitempty"`
 	Ranges        []*KeyRange            `protobuf:"bytes,5,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Writes        []*Write               `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"` // each key once
+	Writes        []*Write               `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"` // each key at most once
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1365,17 +1389,22 @@ func (x *CommitPart) GetWrites() []*Write {
 	return nil
 }
 
+// A transaction. Read at one timestamp, then send the keys and ranges that were read together with
+// the writes. The commit fails with the kind "conflict" if any of them has changed since. A commit
+// without writes only validates its reads.
 type CommitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // at which reads and ranges were read; 0 if there are none
-	Reads         [][]byte               `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
-	Ranges        []*KeyRange            `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Writes        []*Write               `protobuf:"bytes,5,rep,name=writes,proto3" json:"writes,omitempty"` // each key once
+	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // the timestamp of the reads and ranges; 0 if there are none
+	Reads         [][]byte               `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`                                       // the keys that were read
+	Ranges        []*KeyRange            `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`                                     // the ranges that were read; not allowed in a hash keyspace
+	Writes        []*Write               `protobuf:"bytes,5,rep,name=writes,proto3" json:"writes,omitempty"`                                     // each key at most once
 	Name          *CommitName            `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
-	Parts         []*CommitPart          `protobuf:"bytes,7,rep,name=parts,proto3" json:"parts,omitempty"` // each partition once; then writes must not be empty
-	// 16 bytes that order transactions which wait for each other, smaller ones first: drawn for the first
-	// attempt (8 bytes of time, big-endian, and 8 random ones) and kept when it is run again. Absent: the youngest.
+	// At most one part for each partition. If there are parts, writes must not be empty.
+	Parts []*CommitPart `protobuf:"bytes,7,rep,name=parts,proto3" json:"parts,omitempty"`
+	// The priority of the transaction when transactions wait for each other; a smaller age wins. It
+	// has 16 bytes: 8 bytes of time, big-endian, and 8 random bytes. Choose it for the first attempt
+	// and keep it for retries. An absent age counts as the youngest.
 	Age           []byte `protobuf:"bytes,8,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1469,9 +1498,9 @@ func (x *CommitRequest) GetAge() []byte {
 
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	Name          *CommitName            `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`         // the one that was executed
-	Sums          []int64                `protobuf:"varint,3,rep,packed,name=sums,proto3" json:"sums,omitempty"` // results of the adds, in order; none of a commit with parts
+	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp
+	Name          *CommitName            `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`            // the name under which the commit was executed
+	Sums          []int64                `protobuf:"varint,3,rep,packed,name=sums,proto3" json:"sums,omitempty"`    // the results of the adds, in order; empty for a commit with parts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1530,7 +1559,7 @@ func (x *CommitResponse) GetSums() []int64 {
 type NameCommitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first key to be written
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first key that the commit will write
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1582,7 +1611,7 @@ func (x *NameCommitRequest) GetKey() []byte {
 type OutcomeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first write of the commit
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first key that the commit writes
 	Name          *CommitName            `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1642,7 +1671,7 @@ func (x *OutcomeRequest) GetName() *CommitName {
 type OutcomeResponse struct {
 	state         protoimpl.MessageState  `protogen:"open.v1"`
 	Outcome       OutcomeResponse_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=kvd.v1.OutcomeResponse_Outcome" json:"outcome,omitempty"`
-	Timestamp     uint64                  `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // of a commit
+	Timestamp     uint64                  `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp, if committed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1691,24 +1720,37 @@ func (x *OutcomeResponse) GetTimestamp() uint64 {
 	return 0
 }
 
-// Error is kv.Error. Fields beyond kind and message are set where kind asks for them.
+// The details of a failed call; it corresponds to kv.Error in Go. The fields after message are set
+// only for the kinds that their comments name.
 type Error struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"` // numbers of kv.Kind
-	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"` // full key
-	Leader        uint64                 `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
-	Partition     uint64                 `protobuf:"varint,5,opt,name=partition,proto3" json:"partition,omitempty"`
-	Term          uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
-	Descriptors   []*Descriptor          `protobuf:"bytes,7,rep,name=descriptors,proto3" json:"descriptors,omitempty"`
-	What          string                 `protobuf:"bytes,8,opt,name=what,proto3" json:"what,omitempty"`
-	LimitValue    int64                  `protobuf:"varint,9,opt,name=limit_value,json=limitValue,proto3" json:"limit_value,omitempty"`
-	Got           int64                  `protobuf:"varint,10,opt,name=got,proto3" json:"got,omitempty"`
-	Actual        *Pair                  `protobuf:"bytes,11,opt,name=actual,proto3" json:"actual,omitempty"` // its key is a full key
-	Id            []byte                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`
-	Timing        []byte                 `protobuf:"bytes,13,opt,name=timing,proto3" json:"timing,omitempty"`  // laid out as in FORMAT.md, if the request asked for it
-	Oldest        uint64                 `protobuf:"varint,14,opt,name=oldest,proto3" json:"oldest,omitempty"` // timestamp
-	Closed        uint64                 `protobuf:"varint,15,opt,name=closed,proto3" json:"closed,omitempty"` // timestamp up to which this replica answers the reads that any may; 0 = none
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of a kv.Kind: 1 internal, 2 invalid, 3 not found, 4 exists, 5 limit, 6 not leader, 7
+	// wrong partition, 8 stale term, 9 conflict, 10 expectation failed, 11 expired, 12 aborted, 13
+	// unavailable, 14 ambiguous, 15 too old, 16 future, 17 corruption, 18 timeout, 19 canceled, 20
+	// denied, 21 disk full, 22 closed, 23 too new, 24 no lease.
+	//
+	// After "unavailable", the request had no effect and can be retried. After "conflict", read again
+	// and retry. After "ambiguous", call KV.Outcome. kv/error.go explains all kinds.
+	Kind    uint32 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// For conflict, expectation failed and wrong partition: the affected key. It is a user key in the
+	// errors of KV's write calls, and a full key otherwise.
+	Key         []byte        `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	Leader      uint64        `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`                           // for not leader, the node to retry at; 0 if unknown
+	Partition   uint64        `protobuf:"varint,5,opt,name=partition,proto3" json:"partition,omitempty"`                     // the partition that returned the error; 0 if none
+	Term        uint64        `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`                               // for stale term and not leader, the newest known term
+	Descriptors []*Descriptor `protobuf:"bytes,7,rep,name=descriptors,proto3" json:"descriptors,omitempty"`                  // for wrong partition, the partitions known to the node
+	What        string        `protobuf:"bytes,8,opt,name=what,proto3" json:"what,omitempty"`                                // for limit, the name of the limit
+	LimitValue  int64         `protobuf:"varint,9,opt,name=limit_value,json=limitValue,proto3" json:"limit_value,omitempty"` // for limit, the maximum allowed
+	Got         int64         `protobuf:"varint,10,opt,name=got,proto3" json:"got,omitempty"`                                // for limit, the request's actual size or count
+	// For expectation failed: the key's current version, or absent if the key does not exist. Its key
+	// has the same form as the field key. In a gRPC status, a value longer than 1 KiB is omitted.
+	Actual *Pair  `protobuf:"bytes,11,opt,name=actual,proto3" json:"actual,omitempty"`
+	Id     []byte `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`          // for ambiguous, the commit's transaction ID; for conflict, the other one, if known
+	Timing []byte `protobuf:"bytes,13,opt,name=timing,proto3" json:"timing,omitempty"`  // in the layout of FORMAT.md, if the request asked for timing
+	Oldest uint64 `protobuf:"varint,14,opt,name=oldest,proto3" json:"oldest,omitempty"` // for too old, the oldest readable timestamp
+	// For not leader: the timestamp up to which this replica can serve follower reads, or 0.
+	Closed        uint64 `protobuf:"varint,15,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1848,11 +1890,12 @@ func (x *Error) GetClosed() uint64 {
 	return 0
 }
 
+// The copy of a partition on one node.
 type Replica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`
-	Role          uint32                 `protobuf:"varint,3,opt,name=role,proto3" json:"role,omitempty"`
+	Role          uint32                 `protobuf:"varint,3,opt,name=role,proto3" json:"role,omitempty"` // 1 voter, 2 learner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1908,15 +1951,16 @@ func (x *Replica) GetRole() uint32 {
 	return 0
 }
 
+// The key range of a partition and the locations of its replicas.
 type Descriptor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Keyspace      uint32                 `protobuf:"varint,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"` // full keys
-	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
-	Generation    uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	Keyspace      uint32                 `protobuf:"varint,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`     // the keyspace ID
+	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`            // a full key, inclusive
+	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`                // a full key, exclusive
+	Generation    uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"` // increases with each change of the range or the replicas
 	Replicas      []*Replica             `protobuf:"bytes,6,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	NextReplica   uint64                 `protobuf:"varint,7,opt,name=next_replica,json=nextReplica,proto3" json:"next_replica,omitempty"`
+	NextReplica   uint64                 `protobuf:"varint,7,opt,name=next_replica,json=nextReplica,proto3" json:"next_replica,omitempty"` // the ID for the next replica to be added
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2001,12 +2045,14 @@ func (x *Descriptor) GetNextReplica() uint64 {
 }
 
 type CreateKeyspaceRequest struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Scheme         uint32                 `protobuf:"varint,2,opt,name=scheme,proto3" json:"scheme,omitempty"` // numbers of kv.Scheme
-	Partitions     uint32                 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	SplitAt        [][]byte               `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"`                       // user keys
-	RetentionNanos int64                  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"` // how long overwritten versions can be read at least; 0: as the nodes are configured
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Scheme     uint32                 `protobuf:"varint,2,opt,name=scheme,proto3" json:"scheme,omitempty"`                 // the number of a kv.Scheme: 1 range, 2 hash, 3 revisioned
+	Partitions uint32                 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`         // for a hash keyspace, the number of buckets
+	SplitAt    [][]byte               `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"` // for a range keyspace, the partition boundaries: user keys, ascending
+	// The minimum time for which overwritten versions stay readable, at least 10 minutes. 0 means the
+	// nodes' configured default.
+	RetentionNanos int64 `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2115,10 +2161,11 @@ func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
 // Exactly one field is set.
 type DropKeyspaceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The name of a keyspace whose drop still waits for transactions: it is deleted without waiting any longer.
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the keyspace to drop
+	// The name of a keyspace whose drop is still waiting for transactions. It is deleted without
+	// waiting any longer.
 	Force string `protobuf:"bytes,2,opt,name=force,proto3" json:"force,omitempty"`
-	// Deletes the lost writes (see TransactionsRequest) up to and including this seq.
+	// Deletes the LostWrite records up to and including this seq.
 	DismissThrough uint64 `protobuf:"varint,3,opt,name=dismiss_through,json=dismissThrough,proto3" json:"dismiss_through,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2345,7 +2392,7 @@ func (x *HoldRequest) GetTimestamp() uint64 {
 
 type HoldResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Oldest        uint64                 `protobuf:"varint,1,opt,name=oldest,proto3" json:"oldest,omitempty"` // what is older than this is not held
+	Oldest        uint64                 `protobuf:"varint,1,opt,name=oldest,proto3" json:"oldest,omitempty"` // timestamps older than this are not protected
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2389,10 +2436,10 @@ func (x *HoldResponse) GetOldest() uint64 {
 
 type TopologyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty: all
-	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`      // take the answer of this node, which may be old
-	Detail        bool                   `protobuf:"varint,3,opt,name=detail,proto3" json:"detail,omitempty"`    // with the detail of each partition
-	Time          bool                   `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`        // only the time is wanted; older releases answer as if this were not set
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty selects all keyspaces
+	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`      // accept this node's own, possibly outdated, state
+	Detail        bool                   `protobuf:"varint,3,opt,name=detail,proto3" json:"detail,omitempty"`    // include PartitionInfo.detail; requires admin rights
+	Time          bool                   `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`        // return only the cluster time; older releases ignore this field
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2461,11 +2508,11 @@ type TopologyResponse struct {
 	Keyspaces     []*Keyspace            `protobuf:"bytes,2,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	Partitions    []*PartitionInfo       `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"` // in key order
 	Nodes         []*NodeInfo            `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"`                             // the newest timestamp that the answering node has heard of
-	CoreLeader    uint64                 `protobuf:"varint,6,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"` // who leads the core, as the answering node believes; 0: not known
-	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                             // the answer does not come from the core's leader
-	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`       // if stale: the time since the leader last confirmed it; 0: not known
-	Time          *ClusterTime           `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`                                // if it was asked for
+	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"`                             // the newest timestamp that the responding node has observed
+	CoreLeader    uint64                 `protobuf:"varint,6,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"` // the core's leader, as known to the responding node; 0 if unknown
+	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                             // the response does not come from the core's leader
+	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`       // if stale, the time since the leader last confirmed it; 0 if unknown
+	Time          *ClusterTime           `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`                                // set if requested
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2563,14 +2610,15 @@ func (x *TopologyResponse) GetTime() *ClusterTime {
 	return nil
 }
 
-// The clock from which timestamps are drawn; see docs/design/time.md.
+// The clock from which timestamps are allocated; see docs/design/time.md.
 type ClusterTime struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Now           uint64                 `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"`                                    // 0: not established yet
-	OffsetNanos   int64                  `protobuf:"varint,2,opt,name=offset_nanos,json=offsetNanos,proto3" json:"offset_nanos,omitempty"` // timestamps ahead of the majority of the wall clocks; negative: behind
-	Verified      bool                   `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`                          // timestamps are within a second of the wall clocks
-	Steps         []*TimeStep            `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`                                 // forward jumps while the cluster ran, oldest first
-	Unverified    []*TimeRange           `protobuf:"bytes,5,rep,name=unverified,proto3" json:"unverified,omitempty"`                       // oldest first
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Now   uint64                 `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"` // a timestamp; 0 if the clock is not established yet
+	// How far timestamps are ahead of the majority of the wall clocks, or behind if negative.
+	OffsetNanos   int64        `protobuf:"varint,2,opt,name=offset_nanos,json=offsetNanos,proto3" json:"offset_nanos,omitempty"`
+	Verified      bool         `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`    // timestamps are within a second of the wall clocks
+	Steps         []*TimeStep  `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`           // forward jumps while the cluster was running, oldest first
+	Unverified    []*TimeRange `protobuf:"bytes,5,rep,name=unverified,proto3" json:"unverified,omitempty"` // periods in which verified was false, oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2640,6 +2688,7 @@ func (x *ClusterTime) GetUnverified() []*TimeRange {
 	return nil
 }
 
+// A forward jump of cluster time, during which no real time passed.
 type TimeStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bound         uint64                 `protobuf:"varint,1,opt,name=bound,proto3" json:"bound,omitempty"` // all timestamps from before the jump are below it
@@ -2692,10 +2741,11 @@ func (x *TimeStep) GetByNanos() int64 {
 	return 0
 }
 
+// A period between two timestamps.
 type TimeRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
-	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // 0: it has not ended
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // 0 if the period has not ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2744,6 +2794,7 @@ func (x *TimeRange) GetTo() uint64 {
 	return 0
 }
 
+// A named set of keys. The other fields are as in CreateKeyspaceRequest.
 type Keyspace struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2820,16 +2871,17 @@ func (x *Keyspace) GetRetentionNanos() int64 {
 	return 0
 }
 
+// A partition with its last known leader and size.
 type PartitionInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     *Descriptor            `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Leader        uint64                 `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"` // 0: not known
-	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	Keys          int64                  `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
-	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Applied       uint64                 `protobuf:"varint,6,opt,name=applied,proto3" json:"applied,omitempty"`
-	Garbage       int64                  `protobuf:"varint,7,opt,name=garbage,proto3" json:"garbage,omitempty"` // old versions that go sooner or later
-	Detail        *PartitionDetail       `protobuf:"bytes,8,opt,name=detail,proto3" json:"detail,omitempty"`    // if it was asked for
+	Leader        uint64                 `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"`   // a node ID; 0 if unknown
+	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`       // the leader's Raft term
+	Keys          int64                  `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`       // the estimated number of live keys
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`     // the estimated size of the live keys and their newest values
+	Applied       uint64                 `protobuf:"varint,6,opt,name=applied,proto3" json:"applied,omitempty"` // the applied index of the Raft log
+	Garbage       int64                  `protobuf:"varint,7,opt,name=garbage,proto3" json:"garbage,omitempty"` // the estimated number of old versions that will be garbage-collected
+	Detail        *PartitionDetail       `protobuf:"bytes,8,opt,name=detail,proto3" json:"detail,omitempty"`    // set if requested
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2920,14 +2972,17 @@ func (x *PartitionInfo) GetDetail() *PartitionDetail {
 	return nil
 }
 
+// The load and placement of a partition.
 type PartitionDetail struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Requests      int64                  `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`             // a second
-	Written       int64                  `protobuf:"varint,2,opt,name=written,proto3" json:"written,omitempty"`               // bytes a second
-	Skew          uint32                 `protobuf:"varint,3,opt,name=skew,proto3" json:"skew,omitempty"`                     // numbers of kv.Skew
-	SkewKey       []byte                 `protobuf:"bytes,4,opt,name=skew_key,json=skewKey,proto3" json:"skew_key,omitempty"` // full key
-	Trouble       string                 `protobuf:"bytes,5,opt,name=trouble,proto3" json:"trouble,omitempty"`                // empty: none
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                  // why it is where it is
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Requests int64                  `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"` // recent requests per second
+	Written  int64                  `protobuf:"varint,2,opt,name=written,proto3" json:"written,omitempty"`   // recent bytes written per second
+	// Why a split would not help, as the number of a kv.Skew: 0 none, 1 hot key, 2 sequential
+	// inserts, 3 one large key.
+	Skew          uint32 `protobuf:"varint,3,opt,name=skew,proto3" json:"skew,omitempty"`
+	SkewKey       []byte `protobuf:"bytes,4,opt,name=skew_key,json=skewKey,proto3" json:"skew_key,omitempty"` // the full key to which skew refers
+	Trouble       string `protobuf:"bytes,5,opt,name=trouble,proto3" json:"trouble,omitempty"`                // the partition's current problem; empty if there is none
+	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`                  // the reason for the latest placement decision
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3004,14 +3059,15 @@ func (x *PartitionDetail) GetReason() string {
 	return ""
 }
 
+// An entry of the node registry.
 type NodeInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	Locality      string                 `protobuf:"bytes,3,opt,name=locality,proto3" json:"locality,omitempty"`
-	Nonce         uint64                 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Core          bool                   `protobuf:"varint,5,opt,name=core,proto3" json:"core,omitempty"`
-	Replaced      bool                   `protobuf:"varint,6,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`    // host:port
+	Locality      string                 `protobuf:"bytes,3,opt,name=locality,proto3" json:"locality,omitempty"`  // such as "region=x,zone=y"; may be empty
+	Nonce         uint64                 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`       // a random number chosen when the node's store was created
+	Core          bool                   `protobuf:"varint,5,opt,name=core,proto3" json:"core,omitempty"`         // the node is a voter of the core
+	Replaced      bool                   `protobuf:"varint,6,opt,name=replaced,proto3" json:"replaced,omitempty"` // a new node has taken over its address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3088,6 +3144,7 @@ func (x *NodeInfo) GetReplaced() bool {
 	return false
 }
 
+// The fields are as in NodeInfo. Repeating a request with the same nonce has no further effect.
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
@@ -3151,7 +3208,7 @@ func (x *JoinRequest) GetNonce() uint64 {
 type JoinResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`
+	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"` // the ID assigned to the joining node
 	Nodes         []*NodeInfo            `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3210,7 +3267,7 @@ func (x *JoinResponse) GetNodes() []*NodeInfo {
 
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Local         bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"` // take the last status that this node received from the core's leader
+	Local         bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"` // return the last status that this node received from the core's leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3253,21 +3310,23 @@ func (x *StatusRequest) GetLocal() bool {
 }
 
 type StatusResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	CoreLeader    uint64                 `protobuf:"varint,2,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"`
-	Nodes         []*NodeReport          `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Partitions    *PartitionCounts       `protobuf:"bytes,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	Unhealthy     []string               `protobuf:"bytes,5,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
-	Held          uint64                 `protobuf:"varint,6,opt,name=held,proto3" json:"held,omitempty"`                            // the oldest timestamp that open snapshots hold
-	HeldUntil     uint64                 `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"` // it stands while no timestamp above this may be granted, if nobody renews it; 0 = nothing is held
-	Version       uint32                 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`                      // of the cluster
-	Upgrade       string                 `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`                       // what the next version waits for; empty: none is to come
-	Stale         bool                   `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`                         // as in TopologyResponse
-	AgeNanos      int64                  `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
-	Problems      []*ProblemCount        `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
-	Losses        []*Losses              `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
-	Time          *ClusterTime           `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId  uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	CoreLeader uint64                 `protobuf:"varint,2,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"`
+	Nodes      []*NodeReport          `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Partitions *PartitionCounts       `protobuf:"bytes,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Unhealthy  []string               `protobuf:"bytes,5,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"` // one sentence for each problem
+	Held       uint64                 `protobuf:"varint,6,opt,name=held,proto3" json:"held,omitempty"`          // the oldest timestamp that open snapshots protect from garbage collection
+	// Unless it is renewed, that protection lasts until a timestamp above this one may be allocated.
+	// It is 0 if nothing is held.
+	HeldUntil     uint64          `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	Version       uint32          `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // the cluster version
+	Upgrade       string          `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`  // the condition that the next version is waiting for; empty if none is pending
+	Stale         bool            `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`    // stale and age_nanos are as in TopologyResponse
+	AgeNanos      int64           `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	Problems      []*ProblemCount `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	Losses        []*Losses       `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
+	Time          *ClusterTime    `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3400,7 +3459,7 @@ func (x *StatusResponse) GetTime() *ClusterTime {
 	return nil
 }
 
-// The number of problems of one sort, such as "stalled feeds".
+// The number of problems in one category (sort), such as "stalled feeds".
 type ProblemCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sort          string                 `protobuf:"bytes,1,opt,name=sort,proto3" json:"sort,omitempty"`
@@ -3453,12 +3512,13 @@ func (x *ProblemCount) GetCount() int64 {
 	return 0
 }
 
-// The failure domains of one tier, by whether every partition would keep a quorum without them.
+// The failure domains of one tier, classified by whether every partition would keep a quorum if the
+// domain failed now.
 type Losses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tier          string                 `protobuf:"bytes,1,opt,name=tier,proto3" json:"tier,omitempty"` // "node", or a name in the nodes' localities
-	Survived      []string               `protobuf:"bytes,2,rep,name=survived,proto3" json:"survived,omitempty"`
-	Fatal         []string               `protobuf:"bytes,3,rep,name=fatal,proto3" json:"fatal,omitempty"`
+	Tier          string                 `protobuf:"bytes,1,opt,name=tier,proto3" json:"tier,omitempty"`         // "node", or a key in the nodes' localities, such as "zone"
+	Survived      []string               `protobuf:"bytes,2,rep,name=survived,proto3" json:"survived,omitempty"` // domains whose loss the cluster would survive
+	Fatal         []string               `protobuf:"bytes,3,rep,name=fatal,proto3" json:"fatal,omitempty"`       // domains whose loss it would not survive
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3514,19 +3574,20 @@ func (x *Losses) GetFatal() []string {
 	return nil
 }
 
+// One node, as the core's leader sees it.
 type NodeReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Info           *NodeInfo              `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
-	Liveness       uint32                 `protobuf:"varint,2,opt,name=liveness,proto3" json:"liveness,omitempty"` // numbers of kv.Liveness
-	LastHeardNanos int64                  `protobuf:"varint,3,opt,name=last_heard_nanos,json=lastHeardNanos,proto3" json:"last_heard_nanos,omitempty"`
-	Leaders        int64                  `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`
+	Liveness       uint32                 `protobuf:"varint,2,opt,name=liveness,proto3" json:"liveness,omitempty"`                                     // a kv.Liveness: 1 live, 2 suspected, 3 dead, 4 replaced, 5 removed
+	LastHeardNanos int64                  `protobuf:"varint,3,opt,name=last_heard_nanos,json=lastHeardNanos,proto3" json:"last_heard_nanos,omitempty"` // the time since the last contact with the node
+	Leaders        int64                  `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`                                       // the number of partitions that it leads
 	Replicas       int64                  `protobuf:"varint,5,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Bytes          int64                  `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Duty           uint32                 `protobuf:"varint,7,opt,name=duty,proto3" json:"duty,omitempty"`                             // as in SetDutyRequest
-	Left           []string               `protobuf:"bytes,8,rep,name=left,proto3" json:"left,omitempty"`                              // what keeps it from being drained, or from leaving
-	DiskFree       int64                  `protobuf:"varint,9,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`     // bytes
-	DiskTotal      int64                  `protobuf:"varint,10,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"` // 0: not known
-	Cpu            int64                  `protobuf:"varint,11,opt,name=cpu,proto3" json:"cpu,omitempty"`                              // in use, in thousandths
+	Left           []string               `protobuf:"bytes,8,rep,name=left,proto3" json:"left,omitempty"`                              // reasons why the node is not yet drained or cannot yet leave
+	DiskFree       int64                  `protobuf:"varint,9,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`     // in bytes
+	DiskTotal      int64                  `protobuf:"varint,10,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"` // in bytes; 0 if unknown
+	Cpu            int64                  `protobuf:"varint,11,opt,name=cpu,proto3" json:"cpu,omitempty"`                              // CPU usage, in thousandths of the node's allowance
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3638,6 +3699,7 @@ func (x *NodeReport) GetCpu() int64 {
 	return 0
 }
 
+// The number of partitions, by health.
 type PartitionCounts struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Total           int64                  `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
@@ -3708,7 +3770,7 @@ func (x *PartitionCounts) GetUnknown() int64 {
 
 type NodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slow          bool                   `protobuf:"varint,1,opt,name=slow,proto3" json:"slow,omitempty"` // only info and slow are wanted
+	Slow          bool                   `protobuf:"varint,1,opt,name=slow,proto3" json:"slow,omitempty"` // return only the fields info and slow
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3754,11 +3816,11 @@ type NodeStatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Info          *NodeInfo              `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
 	Replicas      []*ReplicaStatus       `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	Faulty        []string               `protobuf:"bytes,3,rep,name=faulty,proto3" json:"faulty,omitempty"`
+	Faulty        []string               `protobuf:"bytes,3,rep,name=faulty,proto3" json:"faulty,omitempty"` // damaged replicas, each with the reason
 	Draining      bool                   `protobuf:"varint,4,opt,name=draining,proto3" json:"draining,omitempty"`
-	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"` // the newest timestamp that the node has heard of
+	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"` // the newest timestamp that the node has observed
 	Peers         []*PeerStatus          `protobuf:"bytes,6,rep,name=peers,proto3" json:"peers,omitempty"`
-	Slow          []*SlowRequest         `protobuf:"bytes,7,rep,name=slow,proto3" json:"slow,omitempty"` // the oldest first
+	Slow          []*SlowRequest         `protobuf:"bytes,7,rep,name=slow,proto3" json:"slow,omitempty"` // recent slow requests, oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3842,19 +3904,20 @@ func (x *NodeStatusResponse) GetSlow() []*SlowRequest {
 	return nil
 }
 
+// A request that took a long time, with a breakdown of that time.
 type SlowRequest struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
-	AtUnixNanos       int64                  `protobuf:"varint,1,opt,name=at_unix_nanos,json=atUnixNanos,proto3" json:"at_unix_nanos,omitempty"`
-	Request           string                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	AtUnixNanos       int64                  `protobuf:"varint,1,opt,name=at_unix_nanos,json=atUnixNanos,proto3" json:"at_unix_nanos,omitempty"` // the time of the response, by the node's wall clock
+	Request           string                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`                               // the kind of request
 	Partition         uint64                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	Key               []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"` // the beginning of a full key
+	Key               []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"` // a prefix of the request's first full key
 	ElapsedNanos      int64                  `protobuf:"varint,5,opt,name=elapsed_nanos,json=elapsedNanos,proto3" json:"elapsed_nanos,omitempty"`
 	LockWaitNanos     int64                  `protobuf:"varint,6,opt,name=lock_wait_nanos,json=lockWaitNanos,proto3" json:"lock_wait_nanos,omitempty"`
-	DrawNanos         int64                  `protobuf:"varint,7,opt,name=draw_nanos,json=drawNanos,proto3" json:"draw_nanos,omitempty"`
+	DrawNanos         int64                  `protobuf:"varint,7,opt,name=draw_nanos,json=drawNanos,proto3" json:"draw_nanos,omitempty"` // waiting for a timestamp
 	ConsensusNanos    int64                  `protobuf:"varint,8,opt,name=consensus_nanos,json=consensusNanos,proto3" json:"consensus_nanos,omitempty"`
 	StorageNanos      int64                  `protobuf:"varint,9,opt,name=storage_nanos,json=storageNanos,proto3" json:"storage_nanos,omitempty"`
-	ParticipantsNanos int64                  `protobuf:"varint,10,opt,name=participants_nanos,json=participantsNanos,proto3" json:"participants_nanos,omitempty"`
-	Error             uint32                 `protobuf:"varint,11,opt,name=error,proto3" json:"error,omitempty"` // numbers of kv.Kind; 0: none
+	ParticipantsNanos int64                  `protobuf:"varint,10,opt,name=participants_nanos,json=participantsNanos,proto3" json:"participants_nanos,omitempty"` // the slowest other partition, concurrent with the other phases
+	Error             uint32                 `protobuf:"varint,11,opt,name=error,proto3" json:"error,omitempty"`                                                  // as Error.kind; 0 if the request succeeded
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3969,7 +4032,7 @@ func (x *SlowRequest) GetError() uint32 {
 type PeerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
-	Reached       bool                   `protobuf:"varint,2,opt,name=reached,proto3" json:"reached,omitempty"`
+	Reached       bool                   `protobuf:"varint,2,opt,name=reached,proto3" json:"reached,omitempty"` // the peer is connected and responding
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4018,19 +4081,20 @@ func (x *PeerStatus) GetReached() bool {
 	return false
 }
 
+// One replica on the responding node.
 type ReplicaStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	Replica        uint64                 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
-	Role           string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
+	Role           string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"` // "leader", "follower", "candidate" or "learner"
 	Term           uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	Leader         uint64                 `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"`
-	Commit         uint64                 `protobuf:"varint,6,opt,name=commit,proto3" json:"commit,omitempty"`
+	Leader         uint64                 `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"` // a node ID
+	Commit         uint64                 `protobuf:"varint,6,opt,name=commit,proto3" json:"commit,omitempty"` // commit, applied and last_index are Raft log indexes
 	Applied        uint64                 `protobuf:"varint,7,opt,name=applied,proto3" json:"applied,omitempty"`
 	LastIndex      uint64                 `protobuf:"varint,8,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	LeaseLeftNanos int64                  `protobuf:"varint,9,opt,name=lease_left_nanos,json=leaseLeftNanos,proto3" json:"lease_left_nanos,omitempty"`
-	Asleep         bool                   `protobuf:"varint,10,opt,name=asleep,proto3" json:"asleep,omitempty"`
-	Closed         uint64                 `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"` // reads at or below this timestamp any replica may answer, and this one does; 0: none
+	LeaseLeftNanos int64                  `protobuf:"varint,9,opt,name=lease_left_nanos,json=leaseLeftNanos,proto3" json:"lease_left_nanos,omitempty"` // the remaining time of the leader's lease; 0 if there is none
+	Asleep         bool                   `protobuf:"varint,10,opt,name=asleep,proto3" json:"asleep,omitempty"`                                        // the replica is an idle leader that does no periodic work
+	Closed         uint64                 `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"`                                        // the timestamp up to which this replica serves follower reads; 0 if none
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4145,7 +4209,7 @@ func (x *ReplicaStatus) GetClosed() uint64 {
 type MoveLeaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // 0: to any
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // the node of the new leader; 0 lets the current leader choose
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4277,9 +4341,9 @@ func (x *CheckRequest) GetPartition() uint64 {
 type CheckResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // the log index at which the replicas were compared
 	Digests       []*ReplicaDigest       `protobuf:"bytes,3,rep,name=digests,proto3" json:"digests,omitempty"`
-	Equal         bool                   `protobuf:"varint,4,opt,name=equal,proto3" json:"equal,omitempty"`
+	Equal         bool                   `protobuf:"varint,4,opt,name=equal,proto3" json:"equal,omitempty"` // all replicas responded, with the same digest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4342,13 +4406,14 @@ func (x *CheckResponse) GetEqual() bool {
 	return false
 }
 
+// A summary of all versions that one replica stores.
 type ReplicaDigest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
 	Hash          uint64                 `protobuf:"fixed64,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	Keys          int64                  `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
 	Versions      int64                  `protobuf:"varint,4,opt,name=versions,proto3" json:"versions,omitempty"`
-	Missing       bool                   `protobuf:"varint,5,opt,name=missing,proto3" json:"missing,omitempty"`
+	Missing       bool                   `protobuf:"varint,5,opt,name=missing,proto3" json:"missing,omitempty"` // the node did not respond in time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4421,8 +4486,8 @@ func (x *ReplicaDigest) GetMissing() bool {
 type ChangeReplicasRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Add           uint64                 `protobuf:"varint,2,opt,name=add,proto3" json:"add,omitempty"`
-	Remove        uint64                 `protobuf:"varint,3,opt,name=remove,proto3" json:"remove,omitempty"`
+	Add           uint64                 `protobuf:"varint,2,opt,name=add,proto3" json:"add,omitempty"`       // the node that gets a replica; 0 for none
+	Remove        uint64                 `protobuf:"varint,3,opt,name=remove,proto3" json:"remove,omitempty"` // the node whose replica is removed; 0 for none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4514,13 +4579,14 @@ func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
-// Which transactions over several partitions concern a partition, and what they lock there.
+// Requests the cross-partition transactions that involve a partition, and their locks there.
 type TransactionsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Asks the core instead for a page of the writes whose outcome was lost with a dropped keyspace.
+	// Requests a page of LostWrite records from the core instead. Set partition to 1, the core's
+	// partition.
 	Lost          bool   `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
-	LostAfter     uint64 `protobuf:"varint,3,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"` // the seq after which the page begins
+	LostAfter     uint64 `protobuf:"varint,3,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"` // the page starts after this seq
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4579,10 +4645,10 @@ func (x *TransactionsRequest) GetLostAfter() uint64 {
 type TransactionsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`                // who leads it
+	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`                // the partition's leader
 	Transactions  []*TransactionStatus   `protobuf:"bytes,3,rep,name=transactions,proto3" json:"transactions,omitempty"` // oldest first
-	More          int64                  `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                // transactions that are left out
-	Lost          []*LostWrite           `protobuf:"bytes,5,rep,name=lost,proto3" json:"lost,omitempty"`                 // by seq; an empty page is the last
+	More          int64                  `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                // the number of omitted transactions
+	Lost          []*LostWrite           `protobuf:"bytes,5,rep,name=lost,proto3" json:"lost,omitempty"`                 // ordered by seq; an empty page marks the end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4652,14 +4718,18 @@ func (x *TransactionsResponse) GetLost() []*LostWrite {
 	return nil
 }
 
+// A write of a transaction whose outcome was lost, because a keyspace that the transaction involved
+// was dropped without waiting for it.
 type LostWrite struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Seq     uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	Id      []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`                  // of the transaction, 16 bytes
-	AsOf    uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // about when it began to commit
-	Dropped uint32                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"`       // the id of the keyspace that knew its outcome
+	Id      []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`                  // the transaction ID, 16 bytes
+	AsOf    uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // a timestamp close to the start of the commit
+	Dropped uint32                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"`       // the ID of the dropped keyspace that stored the outcome
 	Key     []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                // a full key
-	// Numbers of kv.WriteKind, for a write that was not applied. 0: the transaction was applied, although it may have aborted.
+	// The number of a kv.WriteKind (1 put, 2 delete) for a write that was not applied, although its
+	// transaction may have committed. 0 means that the transaction was applied, although it may have
+	// aborted.
 	Kind          uint32 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`
 	Value         []byte `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4745,19 +4815,20 @@ func (x *LostWrite) GetValue() []byte {
 	return nil
 }
 
+// A cross-partition transaction, from the point of view of one partition.
 type TransactionStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"` // coordinator, participant, resolver
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	Id            []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`                                // 16 bytes
-	Age           []byte                 `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`                              // 16 bytes; its first 8 are a timestamp
-	Anchor        uint64                 `protobuf:"varint,5,opt,name=anchor,proto3" json:"anchor,omitempty"`                       // partition
-	AnchorKey     []byte                 `protobuf:"bytes,6,opt,name=anchor_key,json=anchorKey,proto3" json:"anchor_key,omitempty"` // full key
-	SinceNanos    int64                  `protobuf:"varint,7,opt,name=since_nanos,json=sinceNanos,proto3" json:"since_nanos,omitempty"`
-	Waiters       int64                  `protobuf:"varint,8,opt,name=waiters,proto3" json:"waiters,omitempty"`
-	Missing       []uint64               `protobuf:"varint,9,rep,packed,name=missing,proto3" json:"missing,omitempty"` // partitions
+	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`                                // "coordinator", "participant" or "resolver"
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`                              // see kv.TransactionStatus
+	Id            []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`                                    // the transaction ID, 16 bytes
+	Age           []byte                 `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`                                  // 16 bytes, of which the first 8 are a timestamp
+	Anchor        uint64                 `protobuf:"varint,5,opt,name=anchor,proto3" json:"anchor,omitempty"`                           // the partition that decides the outcome
+	AnchorKey     []byte                 `protobuf:"bytes,6,opt,name=anchor_key,json=anchorKey,proto3" json:"anchor_key,omitempty"`     // the full key of the first write
+	SinceNanos    int64                  `protobuf:"varint,7,opt,name=since_nanos,json=sinceNanos,proto3" json:"since_nanos,omitempty"` // how long the transaction has been in this partition
+	Waiters       int64                  `protobuf:"varint,8,opt,name=waiters,proto3" json:"waiters,omitempty"`                         // the number of requests that wait for its locks
+	Missing       []uint64               `protobuf:"varint,9,rep,packed,name=missing,proto3" json:"missing,omitempty"`                  // the partitions whose response the anchor is waiting for
 	Locks         []*LockStatus          `protobuf:"bytes,10,rep,name=locks,proto3" json:"locks,omitempty"`
-	MoreLocks     int64                  `protobuf:"varint,11,opt,name=more_locks,json=moreLocks,proto3" json:"more_locks,omitempty"` // locks that are left out
+	MoreLocks     int64                  `protobuf:"varint,11,opt,name=more_locks,json=moreLocks,proto3" json:"more_locks,omitempty"` // the number of omitted locks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4869,12 +4940,13 @@ func (x *TransactionStatus) GetMoreLocks() int64 {
 	return 0
 }
 
+// A lock on a key or a range.
 type LockStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // full keys
-	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // empty: the key start alone
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // a full key
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // a full key, exclusive; empty for a lock on the single key start
 	Exclusive     bool                   `protobuf:"varint,3,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	Waiters       int64                  `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	Waiters       int64                  `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"` // the number of requests for which this is the first blocking lock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4992,7 +5064,7 @@ func (x *SplitRequest) GetKey() []byte {
 type SetDutyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
-	Duty          uint32                 `protobuf:"varint,2,opt,name=duty,proto3" json:"duty,omitempty"` // numbers of kv.Duty: 0 active, 1 drained, 2 leaving, 3 removed
+	Duty          uint32                 `protobuf:"varint,2,opt,name=duty,proto3" json:"duty,omitempty"` // the number of a kv.Duty: 0 active, 1 drained, 2 leaving, 3 removed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5115,7 +5187,7 @@ func (*OperatorsRequest) Descriptor() ([]byte, []int) {
 
 type OperatorsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Operators     []*OperatorStatus      `protobuf:"bytes,1,rep,name=operators,proto3" json:"operators,omitempty"` // the oldest first
+	Operators     []*OperatorStatus      `protobuf:"bytes,1,rep,name=operators,proto3" json:"operators,omitempty"` // oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5157,14 +5229,15 @@ func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
 	return nil
 }
 
+// One step of repair or balancing that the core is carrying out on a partition.
 type OperatorStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"` // nodes; 0: none
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`  // add-replica, move-replica, remove-replica, move-leader or split
+	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"` // from and to are node IDs; 0 if not applicable
 	To            uint64                 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	Step          string                 `protobuf:"bytes,6,opt,name=step,proto3" json:"step,omitempty"` // what it waits for now
+	Step          string                 `protobuf:"bytes,6,opt,name=step,proto3" json:"step,omitempty"` // the condition that the operator is currently waiting for
 	AgeNanos      int64                  `protobuf:"varint,7,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5250,9 +5323,11 @@ func (x *OperatorStatus) GetAgeNanos() int64 {
 }
 
 type EventsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // only events with a higher seq
-	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // 0: all that are kept. With after the oldest of them, without it the newest
+	state protoimpl.MessageState `protogen:"open.v1"`
+	After uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // return only events with a higher seq
+	// The maximum number of events, or 0 for all retained events. It selects the oldest events if
+	// after is set, and the newest otherwise.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5303,7 +5378,7 @@ func (x *EventsRequest) GetLimit() uint32 {
 
 type EventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"` // the oldest first
+	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"` // oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5345,14 +5420,15 @@ func (x *EventsResponse) GetEvents() []*Event {
 	return nil
 }
 
+// One entry of the cluster's event history.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // dense, from 1
-	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`   // timestamp
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
-	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // 0: none
-	Node          uint64                 `protobuf:"varint,5,opt,name=node,proto3" json:"node,omitempty"`           // 0: none
-	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
+	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`             // consecutive, starting at 1
+	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`               // a timestamp
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`            // see kv.Event
+	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // 0 if not applicable
+	Node          uint64                 `protobuf:"varint,5,opt,name=node,proto3" json:"node,omitempty"`           // 0 if not applicable
+	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`            // a sentence that describes the event and its cause
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5430,9 +5506,11 @@ func (x *Event) GetText() string {
 }
 
 type PolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Known         uint64                 `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"`     // the serial of a policy that the caller has: the answer has only a newer one
-	Enforce       uint64                 `protobuf:"varint,2,opt,name=enforce,proto3" json:"enforce,omitempty"` // if set: the asked node answers, with nothing, once it goes by this serial or a higher one
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Known uint64                 `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"` // the serial of the caller's copy of the policy; only a newer policy is returned
+	// If set, the receiving node sends an empty response once it enforces a policy with at least this
+	// serial.
+	Enforce       uint64 `protobuf:"varint,2,opt,name=enforce,proto3" json:"enforce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5482,14 +5560,16 @@ func (x *PolicyRequest) GetEnforce() uint64 {
 }
 
 type ChangeUserRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Action        uint32                 `protobuf:"varint,1,opt,name=action,proto3" json:"action,omitempty"` // 1 add, 2 drop, 3 grant, 4 revoke, 5 add a token, 6 revoke a token
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Verb          uint32                 `protobuf:"varint,3,opt,name=verb,proto3" json:"verb,omitempty"` // 1 read, 2 write, 3 admin
-	Keyspace      string                 `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,5,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	TokenHash     []byte                 `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"` // SHA-256 of the token that is added
-	TokenId       string                 `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`       // the first 4 bytes of that, in hex, of the one that is revoked; empty: all
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Action    uint32                 `protobuf:"varint,1,opt,name=action,proto3" json:"action,omitempty"` // 1 add, 2 drop, 3 grant, 4 revoke, 5 add a token, 6 revoke a token
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Verb      uint32                 `protobuf:"varint,3,opt,name=verb,proto3" json:"verb,omitempty"`                           // for grant and revoke: 1 read, 2 write, 3 admin
+	Keyspace  string                 `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                    // for grant and revoke
+	Prefix    []byte                 `protobuf:"bytes,5,opt,name=prefix,proto3" json:"prefix,omitempty"`                        // for grant and revoke, a prefix of user keys; empty means all keys
+	TokenHash []byte                 `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"` // the SHA-256 hash of the token to add
+	// The token to revoke, as the first 4 bytes of its hash in hexadecimal. If it is empty, all
+	// tokens are revoked.
+	TokenId       string `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5576,7 +5656,7 @@ func (x *ChangeUserRequest) GetTokenId() string {
 type SetQuotaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	BytesMax      int64                  `protobuf:"varint,2,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"` // 0: no bound
+	BytesMax      int64                  `protobuf:"varint,2,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"` // 0 removes the limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5625,11 +5705,13 @@ func (x *SetQuotaRequest) GetBytesMax() int64 {
 	return 0
 }
 
+// If both limits are 0, automatic compaction is disabled. If both are set, the keyspace retains the
+// revisions within the age, plus that number of older ones.
 type SetAutoCompactionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	AgeNanos      int64                  `protobuf:"varint,2,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"` // of the history that is kept
-	Revisions     int64                  `protobuf:"varint,3,opt,name=revisions,proto3" json:"revisions,omitempty"`               // that are kept; both 0: off
+	AgeNanos      int64                  `protobuf:"varint,2,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"` // the age of the history to retain
+	Revisions     int64                  `protobuf:"varint,3,opt,name=revisions,proto3" json:"revisions,omitempty"`               // the number of revisions to retain
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5685,6 +5767,7 @@ func (x *SetAutoCompactionRequest) GetRevisions() int64 {
 	return 0
 }
 
+// The automatic compaction setting of the keyspace with this ID.
 type AutoCompaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      uint32                 `protobuf:"varint,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -5746,13 +5829,15 @@ func (x *AutoCompaction) GetRevisions() int64 {
 }
 
 type PolicyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Serial        uint64                 `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`      // 0: the known policy holds, and users and keyspaces are left out
-	Users         []*User                `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`         // by name
-	Keyspaces     []*Keyspace            `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // by id
-	Quotas        []*Quota               `protobuf:"bytes,4,rep,name=quotas,proto3" json:"quotas,omitempty"`
-	Behind        []uint64               `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change: the nodes that have not confirmed it
-	Compactions   []*AutoCompaction      `protobuf:"bytes,6,rep,name=compactions,proto3" json:"compactions,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number of the policy. 0 means that the caller's policy is current, and that users
+	// and keyspaces are omitted.
+	Serial        uint64            `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	Users         []*User           `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`         // sorted by name
+	Keyspaces     []*Keyspace       `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // sorted by ID
+	Quotas        []*Quota          `protobuf:"bytes,4,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	Behind        []uint64          `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change, the nodes that have not confirmed it
+	Compactions   []*AutoCompaction `protobuf:"bytes,6,rep,name=compactions,proto3" json:"compactions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5833,7 +5918,7 @@ type User struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Grants        []*Grant               `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
-	TokenHashes   [][]byte               `protobuf:"bytes,3,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"`
+	TokenHashes   [][]byte               `protobuf:"bytes,3,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"` // SHA-256 hashes, oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5889,11 +5974,12 @@ func (x *User) GetTokenHashes() [][]byte {
 	return nil
 }
 
+// A permission of a user.
 type Grant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Verb          uint32                 `protobuf:"varint,1,opt,name=verb,proto3" json:"verb,omitempty"`
-	Keyspace      uint32                 `protobuf:"varint,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Verb          uint32                 `protobuf:"varint,1,opt,name=verb,proto3" json:"verb,omitempty"`         // 1 read, 2 write, 3 admin
+	Keyspace      uint32                 `protobuf:"varint,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the keyspace ID; 0 for admin
+	Prefix        []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`      // a prefix of user keys; empty means all keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5949,12 +6035,13 @@ func (x *Grant) GetPrefix() []byte {
 	return nil
 }
 
+// The size limit of a keyspace.
 type Quota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      uint32                 `protobuf:"varint,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace      uint32                 `protobuf:"varint,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the keyspace ID
 	BytesMax      int64                  `protobuf:"varint,2,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`         // in use, old versions included
-	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // of a revisioned keyspace
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`         // the estimated usage, including old versions
+	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"` // the partition of a revisioned keyspace; otherwise 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

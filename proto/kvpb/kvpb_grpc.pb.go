@@ -4,11 +4,21 @@
 // - protoc             (unknown)
 // source: proto/kvpb/kvpb.proto
 
-// The door for clients. Keys here are user keys, without keyspace or bucket; each call
-// may go to any node of the cluster, which finds the right one by itself.
+// The gRPC API of kvd for clients in any language. A call may be sent to any node, which routes it
+// to the responsible leader.
 //
-// An error is a gRPC status whose details hold one Error; a commit whose outcome is not
-// known adds its CommitName.
+// A keyspace is a named set of keys, divided into partitions. Keys in service KV are user keys of 1
+// byte to 8 KiB; values are limited to 8 MiB. Fields described as full keys have a prefix: the
+// keyspace ID (4 bytes, big-endian) and, in a hash keyspace, the bucket (2 bytes).
+//
+// A timestamp is (milliseconds since the Unix epoch) * 2^18 + counter; 0 means none. Timestamps
+// order all commits and reads. They are allocated by the leader of the core, the replicated group
+// that stores the cluster's metadata.
+//
+// A failed call returns a gRPC status whose details contain one Error. If the outcome of a commit
+// is unknown, the details also contain its CommitName, to be passed to KV.Outcome.
+//
+// To authenticate with a token, use TLS and send the header "authorization: Bearer TOKEN".
 
 package kvpb
 
@@ -41,23 +51,37 @@ const (
 // KVClient is the client API for KV service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// KV reads and writes keys in range and hash keyspaces. Revisioned keyspaces are accessed through
+// the etcd API instead.
 type KVClient interface {
+	// Get reads one key.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
-	// All keys are read at one timestamp.
+	// GetMany reads several keys at one timestamp.
 	GetMany(ctx context.Context, in *GetManyRequest, opts ...grpc.CallOption) (*GetManyResponse, error)
-	// Pages in key order, all at one timestamp, which every page names.
+	// Scan streams a range in pages, in key order. All pages are read at the same timestamp, which
+	// each page reports.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanPage], error)
+	// Put sets a key.
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// Delete removes a key.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// CompareAndSet sets a key if an expectation holds. Otherwise it fails with the kind "expectation
+	// failed", and Error.actual has the current value.
 	CompareAndSet(ctx context.Context, in *CompareAndSetRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// Add atomically adds a delta to the decimal integer stored at a key. An absent key counts as 0.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// A transaction. Its keys may lie in any partitions: parts are needed for other keyspaces only.
+	// Commit validates a transaction's reads and applies its writes atomically. The keys may be in
+	// any partitions; parts are needed only for keys in other keyspaces.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Draws a name with which a commit can be sent again until its outcome is known.
+	// NameCommit allocates a CommitName, with which a commit can be resent safely until its outcome
+	// is known.
 	NameCommit(ctx context.Context, in *NameCommitRequest, opts ...grpc.CallOption) (*CommitName, error)
-	// What became of a named commit. Asking makes it final.
+	// Outcome returns the outcome of a named commit, and makes it final: a commit that has not been
+	// proposed yet is aborted. Outcomes are kept for at least 10 minutes.
 	Outcome(ctx context.Context, in *OutcomeRequest, opts ...grpc.CallOption) (*OutcomeResponse, error)
-	// The hot path of kvd's own client: many operations in one message, to this node only.
+	// Stream is the fast path of kvd's Go client. Each message carries many operations, which are
+	// served by this node only and are not routed. Other clients do not need it.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[OpBatch, ReplyBatch], error)
 }
 
@@ -194,23 +218,37 @@ type KV_StreamClient = grpc.BidiStreamingClient[OpBatch, ReplyBatch]
 // KVServer is the server API for KV service.
 // All implementations must embed UnimplementedKVServer
 // for forward compatibility.
+//
+// KV reads and writes keys in range and hash keyspaces. Revisioned keyspaces are accessed through
+// the etcd API instead.
 type KVServer interface {
+	// Get reads one key.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
-	// All keys are read at one timestamp.
+	// GetMany reads several keys at one timestamp.
 	GetMany(context.Context, *GetManyRequest) (*GetManyResponse, error)
-	// Pages in key order, all at one timestamp, which every page names.
+	// Scan streams a range in pages, in key order. All pages are read at the same timestamp, which
+	// each page reports.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanPage]) error
+	// Put sets a key.
 	Put(context.Context, *PutRequest) (*CommitResponse, error)
+	// Delete removes a key.
 	Delete(context.Context, *DeleteRequest) (*CommitResponse, error)
+	// CompareAndSet sets a key if an expectation holds. Otherwise it fails with the kind "expectation
+	// failed", and Error.actual has the current value.
 	CompareAndSet(context.Context, *CompareAndSetRequest) (*CommitResponse, error)
+	// Add atomically adds a delta to the decimal integer stored at a key. An absent key counts as 0.
 	Add(context.Context, *AddRequest) (*CommitResponse, error)
-	// A transaction. Its keys may lie in any partitions: parts are needed for other keyspaces only.
+	// Commit validates a transaction's reads and applies its writes atomically. The keys may be in
+	// any partitions; parts are needed only for keys in other keyspaces.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
-	// Draws a name with which a commit can be sent again until its outcome is known.
+	// NameCommit allocates a CommitName, with which a commit can be resent safely until its outcome
+	// is known.
 	NameCommit(context.Context, *NameCommitRequest) (*CommitName, error)
-	// What became of a named commit. Asking makes it final.
+	// Outcome returns the outcome of a named commit, and makes it final: a commit that has not been
+	// proposed yet is aborted. Outcomes are kept for at least 10 minutes.
 	Outcome(context.Context, *OutcomeRequest) (*OutcomeResponse, error)
-	// The hot path of kvd's own client: many operations in one message, to this node only.
+	// Stream is the fast path of kvd's Go client. Each message carries many operations, which are
+	// served by this node only and are not routed. Other clients do not need it.
 	Stream(grpc.BidiStreamingServer[OpBatch, ReplyBatch]) error
 	mustEmbedUnimplementedKVServer()
 }
@@ -543,36 +581,55 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Questions about the cluster. A node that does not lead what a call is about passes it on.
+// Admin inspects and manages the cluster. A node that is not the responsible leader forwards the
+// call. Ordinary users may call Topology and Hold; managing the cluster requires admin rights.
 type AdminClient interface {
+	// CreateKeyspace creates a keyspace, and returns once all its partitions have a leader.
 	CreateKeyspace(ctx context.Context, in *CreateKeyspaceRequest, opts ...grpc.CallOption) (*CreateKeyspaceResponse, error)
+	// DropKeyspace deletes a keyspace with all its data, or cleans up after an earlier drop.
 	DropKeyspace(ctx context.Context, in *DropKeyspaceRequest, opts ...grpc.CallOption) (*DropKeyspaceResponse, error)
+	// SetKeyspace changes how long a keyspace retains old versions.
 	SetKeyspace(ctx context.Context, in *SetKeyspaceRequest, opts ...grpc.CallOption) (*SetKeyspaceResponse, error)
+	// Topology returns the keyspaces, partitions and nodes.
 	Topology(ctx context.Context, in *TopologyRequest, opts ...grpc.CallOption) (*TopologyResponse, error)
+	// Join registers a node. Only nodes may call it.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
+	// Status returns the health of the cluster.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	// NodeStatus returns the state of the node that receives the call.
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
+	// MoveLeader transfers the leadership of a partition.
 	MoveLeader(ctx context.Context, in *MoveLeaderRequest, opts ...grpc.CallOption) (*MoveLeaderResponse, error)
+	// Check compares the data of all replicas of a partition.
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
+	// ChangeReplicas adds or removes a replica of a partition, or both. It is not idempotent.
 	ChangeReplicas(ctx context.Context, in *ChangeReplicasRequest, opts ...grpc.CallOption) (*ChangeReplicasResponse, error)
+	// Transactions lists the cross-partition transactions in progress in a partition.
 	Transactions(ctx context.Context, in *TransactionsRequest, opts ...grpc.CallOption) (*TransactionsResponse, error)
-	// Lets no partition collect what a read at a timestamp needs, for a while. Whoever reads at one timestamp for longer
-	// than a minute calls it every five seconds, with the oldest one; it is answered within some seconds, or not at all.
+	// Hold prevents, for a limited time, the garbage collection of versions that a read at a
+	// timestamp needs. A client that reads at one timestamp for more than a minute should call it
+	// every five seconds, with its oldest timestamp. The response arrives within a few seconds or not
+	// at all.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
-	// Cuts the partition that has a key in two. The answer has the partitions on both sides of the cut.
+	// Split divides the partition that contains a key in two, and returns both partitions.
 	Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*TopologyResponse, error)
-	// Drains a node, takes it out, or undoes that. It does not wait: Status says what is left to do.
+	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
+	// reports the work that remains.
 	SetDuty(ctx context.Context, in *SetDutyRequest, opts ...grpc.CallOption) (*SetDutyResponse, error)
-	// What the core is doing to partitions now.
+	// Operators lists the repair and balancing steps that the core has in progress.
 	Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error)
-	// What the core has decided and seen.
+	// Events returns the history of the core's decisions and observations.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsResponse, error)
-	// Users, their grants, and the quotas of keyspaces.
+	// Policy returns the users, their grants, and the quotas of the keyspaces.
 	Policy(ctx context.Context, in *PolicyRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
-	// These two answer once each node that can be reached goes by the change.
+	// ChangeUser adds, drops or modifies a user. It returns once every reachable node enforces the
+	// change.
 	ChangeUser(ctx context.Context, in *ChangeUserRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
+	// SetQuota limits the size of a keyspace. It returns once every reachable node enforces the
+	// change.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
-	// Has a revisioned keyspace compact itself. It takes effect within some seconds.
+	// SetAutoCompaction configures the automatic compaction of a revisioned keyspace. The change
+	// takes effect within a few seconds.
 	SetAutoCompaction(ctx context.Context, in *SetAutoCompactionRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
 }
 
@@ -788,36 +845,55 @@ func (c *adminClient) SetAutoCompaction(ctx context.Context, in *SetAutoCompacti
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
 //
-// Questions about the cluster. A node that does not lead what a call is about passes it on.
+// Admin inspects and manages the cluster. A node that is not the responsible leader forwards the
+// call. Ordinary users may call Topology and Hold; managing the cluster requires admin rights.
 type AdminServer interface {
+	// CreateKeyspace creates a keyspace, and returns once all its partitions have a leader.
 	CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error)
+	// DropKeyspace deletes a keyspace with all its data, or cleans up after an earlier drop.
 	DropKeyspace(context.Context, *DropKeyspaceRequest) (*DropKeyspaceResponse, error)
+	// SetKeyspace changes how long a keyspace retains old versions.
 	SetKeyspace(context.Context, *SetKeyspaceRequest) (*SetKeyspaceResponse, error)
+	// Topology returns the keyspaces, partitions and nodes.
 	Topology(context.Context, *TopologyRequest) (*TopologyResponse, error)
+	// Join registers a node. Only nodes may call it.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
+	// Status returns the health of the cluster.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	// NodeStatus returns the state of the node that receives the call.
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
+	// MoveLeader transfers the leadership of a partition.
 	MoveLeader(context.Context, *MoveLeaderRequest) (*MoveLeaderResponse, error)
+	// Check compares the data of all replicas of a partition.
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
+	// ChangeReplicas adds or removes a replica of a partition, or both. It is not idempotent.
 	ChangeReplicas(context.Context, *ChangeReplicasRequest) (*ChangeReplicasResponse, error)
+	// Transactions lists the cross-partition transactions in progress in a partition.
 	Transactions(context.Context, *TransactionsRequest) (*TransactionsResponse, error)
-	// Lets no partition collect what a read at a timestamp needs, for a while. Whoever reads at one timestamp for longer
-	// than a minute calls it every five seconds, with the oldest one; it is answered within some seconds, or not at all.
+	// Hold prevents, for a limited time, the garbage collection of versions that a read at a
+	// timestamp needs. A client that reads at one timestamp for more than a minute should call it
+	// every five seconds, with its oldest timestamp. The response arrives within a few seconds or not
+	// at all.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
-	// Cuts the partition that has a key in two. The answer has the partitions on both sides of the cut.
+	// Split divides the partition that contains a key in two, and returns both partitions.
 	Split(context.Context, *SplitRequest) (*TopologyResponse, error)
-	// Drains a node, takes it out, or undoes that. It does not wait: Status says what is left to do.
+	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
+	// reports the work that remains.
 	SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error)
-	// What the core is doing to partitions now.
+	// Operators lists the repair and balancing steps that the core has in progress.
 	Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error)
-	// What the core has decided and seen.
+	// Events returns the history of the core's decisions and observations.
 	Events(context.Context, *EventsRequest) (*EventsResponse, error)
-	// Users, their grants, and the quotas of keyspaces.
+	// Policy returns the users, their grants, and the quotas of the keyspaces.
 	Policy(context.Context, *PolicyRequest) (*PolicyResponse, error)
-	// These two answer once each node that can be reached goes by the change.
+	// ChangeUser adds, drops or modifies a user. It returns once every reachable node enforces the
+	// change.
 	ChangeUser(context.Context, *ChangeUserRequest) (*PolicyResponse, error)
+	// SetQuota limits the size of a keyspace. It returns once every reachable node enforces the
+	// change.
 	SetQuota(context.Context, *SetQuotaRequest) (*PolicyResponse, error)
-	// Has a revisioned keyspace compact itself. It takes effect within some seconds.
+	// SetAutoCompaction configures the automatic compaction of a revisioned keyspace. The change
+	// takes effect within a few seconds.
 	SetAutoCompaction(context.Context, *SetAutoCompactionRequest) (*PolicyResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }

@@ -1,5 +1,6 @@
-// Package peerpb is generated from peerpb.proto: the service Peer, the envelope of what
-// nodes say to each other. Package proto says how to generate it again.
+// Package peerpb is generated from peerpb.proto. It defines the service Peer, with which nodes
+// discover each other, form a cluster and transfer replica snapshots. Package proto explains how to
+// regenerate it.
 //
-// What the frames of a PeerBatch and the header of a Chunk mean is the host's business.
+// Package host defines the contents of a Chunk's header.
 package peerpb

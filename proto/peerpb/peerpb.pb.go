@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: proto/peerpb/peerpb.proto
 
-// The door for peers: what nodes ask each other now and then. Their messages travel over plain
-// connections to the same port (host/link.go).
+// The occasional calls between nodes. Their regular messages do not use gRPC: they travel over
+// separate framed connections to the same port (docs/adr/0009).
 
 package peerpb
 
@@ -28,7 +28,7 @@ type StoreState int32
 
 const (
 	StoreState_STORE_UNSPECIFIED StoreState = 0
-	StoreState_STORE_EMPTY       StoreState = 1 // belongs to no cluster yet
+	StoreState_STORE_EMPTY       StoreState = 1 // the store does not belong to a cluster yet
 	StoreState_STORE_INITIALISED StoreState = 2
 )
 
@@ -73,12 +73,13 @@ func (StoreState) EnumDescriptor() ([]byte, []int) {
 	return file_proto_peerpb_peerpb_proto_rawDescGZIP(), []int{0}
 }
 
+// One piece of a replica snapshot.
 type Chunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`  // first chunk only: what is sent, in the sender's own layout
-	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // of data in the whole
+	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`  // describes the snapshot, in the sender's own layout; first chunk only
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // the position of data in the whole transfer
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	Crc32C        uint32                 `protobuf:"fixed32,4,opt,name=crc32c,proto3" json:"crc32c,omitempty"` // of data, Castagnoli
+	Crc32C        uint32                 `protobuf:"fixed32,4,opt,name=crc32c,proto3" json:"crc32c,omitempty"` // the checksum of data, with the Castagnoli polynomial
 	Last          bool                   `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -151,8 +152,8 @@ func (x *Chunk) GetLast() bool {
 
 type BulkAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`    // taken in and durable
-	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // why it was not taken; empty: it was
+	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`    // the number of bytes ingested durably
+	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // the reason for rejecting the snapshot; empty if it was accepted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,19 +202,21 @@ func (x *BulkAck) GetRefused() string {
 	return ""
 }
 
-// What a node says of itself.
+// A node's description of itself.
 type Introduction struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         StoreState             `protobuf:"varint,1,opt,name=state,proto3,enum=kvd.peer.v1.StoreState" json:"state,omitempty"`
-	ClusterId     uint64                 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // 0 while empty
-	NodeId        uint64                 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`          // 0 while empty
-	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
-	Nonce         uint64                 `protobuf:"fixed64,5,opt,name=nonce,proto3" json:"nonce,omitempty"`                                  // drawn when the store was made
-	SupportNanos  int64                  `protobuf:"varint,6,opt,name=support_nanos,json=supportNanos,proto3" json:"support_nanos,omitempty"` // the support duration D of its liveness; must be the same everywhere
-	Format        uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                                 // always 2
-	Protocol      uint32                 `protobuf:"varint,8,opt,name=protocol,proto3" json:"protocol,omitempty"`                             // the oldest version of the peers' frames that it accepts: that of its cluster
-	Locality      string                 `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
-	Speaks        uint32                 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its program speaks; 0 before version 9
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	State     StoreState             `protobuf:"varint,1,opt,name=state,proto3,enum=kvd.peer.v1.StoreState" json:"state,omitempty"`
+	ClusterId uint64                 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // 0 while the store is empty
+	NodeId    uint64                 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`          // 0 while the store is empty
+	Address   string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	Nonce     uint64                 `protobuf:"fixed64,5,opt,name=nonce,proto3" json:"nonce,omitempty"` // a random number chosen when the store was created
+	// How long the node promises not to help elect another leader: the support duration D of
+	// docs/design/liveness.md. It must be the same on all nodes.
+	SupportNanos  int64  `protobuf:"varint,6,opt,name=support_nanos,json=supportNanos,proto3" json:"support_nanos,omitempty"`
+	Format        uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`     // always 2
+	Protocol      uint32 `protobuf:"varint,8,opt,name=protocol,proto3" json:"protocol,omitempty"` // the oldest peer protocol version that it accepts, which is its cluster's version
+	Locality      string `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
+	Speaks        uint32 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its binary supports; 0 before version 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,9 +366,11 @@ func (x *HelloRequest) GetFrom() *Introduction {
 }
 
 type HelloReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          *Introduction          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	Others        []*Whereabouts         `protobuf:"bytes,2,rep,name=others,proto3" json:"others,omitempty"` // for a node of the same cluster; a node of the first release sends none
+	state protoimpl.MessageState `protogen:"open.v1"`
+	From  *Introduction          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The addresses of other nodes, sent only to a member of the same cluster. Nodes of the first
+	// release send none.
+	Others        []*Whereabouts `protobuf:"bytes,2,rep,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,7 +419,7 @@ func (x *HelloReply) GetOthers() []*Whereabouts {
 	return nil
 }
 
-// Where a node is, as another one believes.
+// The last known address of a node.
 type Whereabouts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -467,6 +472,7 @@ func (x *Whereabouts) GetAddress() string {
 	return ""
 }
 
+// A founding member of a cluster.
 type Founder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -538,8 +544,8 @@ func (x *Founder) GetLocality() string {
 type FormRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Founders      []*Founder             `protobuf:"bytes,2,rep,name=founders,proto3" json:"founders,omitempty"` // sorted by node id
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`  // at which the cluster is founded; 0: the first one
+	Founders      []*Founder             `protobuf:"bytes,2,rep,name=founders,proto3" json:"founders,omitempty"` // sorted by node ID
+	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`  // the initial cluster version; 0 means the first version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,8 +603,8 @@ func (x *FormRequest) GetVersion() uint32 {
 
 type FormReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          *Introduction          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`       // as it is now
-	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // why not; empty: it is a member
+	From          *Introduction          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`       // the node's state after the request
+	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // the reason for the rejection; empty if the node is now a member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: proto/peerpb/peerpb.proto
 
-// The door for peers: what nodes ask each other now and then. Their messages travel over plain
-// connections to the same port (host/link.go).
+// The occasional calls between nodes. Their regular messages do not use gRPC: they travel over
+// separate framed connections to the same port (docs/adr/0009).
 
 package peerpb
 
@@ -30,12 +30,16 @@ const (
 // PeerClient is the client API for Peer service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Peer may be called only by nodes.
 type PeerClient interface {
-	// One snapshot, in chunks.
+	// Bulk transfers one replica snapshot, in chunks.
 	Bulk(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, BulkAck], error)
-	// Who is there? Asked by a node that starts, or misses another one, of every address it was told to join.
+	// Hello asks a node to identify itself. A node sends it to each of its join addresses when it
+	// starts, or when it cannot reach another node.
 	Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloReply, error)
-	// Makes an empty store a founding member of a new cluster. Idempotent by cluster id.
+	// Form makes an empty store a founding member of a new cluster. Repeating it with the same
+	// cluster ID has no further effect.
 	Form(ctx context.Context, in *FormRequest, opts ...grpc.CallOption) (*FormReply, error)
 }
 
@@ -83,12 +87,16 @@ func (c *peerClient) Form(ctx context.Context, in *FormRequest, opts ...grpc.Cal
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
+//
+// Peer may be called only by nodes.
 type PeerServer interface {
-	// One snapshot, in chunks.
+	// Bulk transfers one replica snapshot, in chunks.
 	Bulk(grpc.ClientStreamingServer[Chunk, BulkAck]) error
-	// Who is there? Asked by a node that starts, or misses another one, of every address it was told to join.
+	// Hello asks a node to identify itself. A node sends it to each of its join addresses when it
+	// starts, or when it cannot reach another node.
 	Hello(context.Context, *HelloRequest) (*HelloReply, error)
-	// Makes an empty store a founding member of a new cluster. Idempotent by cluster id.
+	// Form makes an empty store a founding member of a new cluster. Repeating it with the same
+	// cluster ID has no further effect.
 	Form(context.Context, *FormRequest) (*FormReply, error)
 	mustEmbedUnimplementedPeerServer()
 }
