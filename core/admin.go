@@ -18,17 +18,17 @@ type adminRequests struct {
 	policies   *policies
 	operators  *operators
 
-	waiting    map[RequestID]*waiting
-	proposals  map[uint64]*waiting // by number, until the command is applied
-	lastNumber uint64              // number of the last proposal
+	waiting    map[RequestID]*pendingRequest
+	proposals  map[uint64]*pendingRequest // by number, until the command is applied
+	lastNumber uint64                     // number of the last proposal
 	// awaitingLeader holds the CreateKeyspace request that waits for each new partition to be led.
-	awaitingLeader map[kv.PartitionID]*waiting
+	awaitingLeader map[kv.PartitionID]*pendingRequest
 }
 
 // waiting is an admin request that is not answered yet.
-type waiting struct {
+type pendingRequest struct {
 	id     RequestID
-	what   string // for people
+	label  string // for people
 	number uint64 // of its proposal while that is not applied; else 0
 
 	keyspace string                      // CreateKeyspace: its name
@@ -125,18 +125,18 @@ func (ar *adminRequests) cancel(id RequestID) {
 	case w.operator != nil:
 		why = "the change is ordered, but not done yet"
 	case w.splitAt != nil:
-		ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s", w.what, w.delay))
+		ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s", w.label, w.delay))
 		return
 	case w.holds:
 		why = "the core has not shown yet that it can write to its log"
 	case w.number == 0:
 		why = fmt.Sprintf("it is committed, but %d of its partitions have no leader yet", len(w.leaders))
 	}
-	ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s, and goes on", w.what, why))
+	ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s, and goes on", w.label, why))
 }
 
 // reply ends the waiting of a request.
-func (ar *adminRequests) reply(w *waiting, resp *kv.AdminResponse, err *kv.Error) {
+func (ar *adminRequests) reply(w *pendingRequest, resp *kv.AdminResponse, err *kv.Error) {
 	delete(ar.waiting, w.id)
 	if w.number != 0 {
 		delete(ar.proposals, w.number)
@@ -150,7 +150,7 @@ func (ar *adminRequests) reply(w *waiting, resp *kv.AdminResponse, err *kv.Error
 	ar.env.sink.Reply(w.id, resp, err)
 }
 
-func (ar *adminRequests) await(w *waiting) *waiting {
+func (ar *adminRequests) await(w *pendingRequest) *pendingRequest {
 	ar.waiting[w.id] = w
 	return w
 }
@@ -161,7 +161,7 @@ func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := ar.await(&waiting{id: id, what: fmt.Sprintf("create keyspace %q", r.Name), keyspace: r.Name})
+	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("create keyspace %q", r.Name), keyspace: r.Name})
 	ar.proposeFor(w, c)
 }
 
@@ -180,7 +180,7 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	if err := checkName(r.Name, r.Scheme); err != nil {
 		return nil, err
 	}
-	if err := ar.state.mayCreate(r.Name, count); err != nil {
+	if err := ar.state.checkCreatable(r.Name, count); err != nil {
 		return nil, err
 	}
 	nodes, live := ar.members.candidates()
@@ -269,7 +269,7 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 			occupant.ID, r.Address, ar.env.opts.SuspectAfter))
 		return
 	}
-	w := ar.await(&waiting{id: id, what: "join of " + r.Address})
+	w := ar.await(&pendingRequest{id: id, label: "join of " + r.Address})
 	ar.proposeFor(w, &join{Address: r.Address, Locality: r.Locality, Nonce: r.Nonce})
 }
 
@@ -293,7 +293,7 @@ func (ar *adminRequests) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := ar.await(&waiting{id: id, what: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
+	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
 	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, cause: placement.ForBalance, reason: reasonAdministrator, waiter: w}
 	ar.operators.start(w.operator)
 }
@@ -327,12 +327,12 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 // partitionDropped answers a CreateKeyspace whose keyspace was dropped meanwhile.
 func (ar *adminRequests) partitionDropped(p kv.PartitionID) {
 	if w := ar.awaitingLeader[p]; w != nil {
-		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: it was dropped before its partitions had leaders", w.what))
+		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: it was dropped before its partitions had leaders", w.label))
 	}
 }
 
 // proposeFor sends a command whose result w waits for.
-func (ar *adminRequests) proposeFor(w *waiting, c command) {
+func (ar *adminRequests) proposeFor(w *pendingRequest, c command) {
 	ar.lastNumber++
 	w.number = ar.lastNumber
 	ar.proposals[w.number] = w

@@ -118,7 +118,7 @@ func (c *createKeyspace) apply(s *state) result {
 	if err := c.check(); err != nil {
 		return result{err: err}
 	}
-	if err := s.mayCreate(c.Name, len(c.Placement)); err != nil {
+	if err := s.checkCreatable(c.Name, len(c.Placement)); err != nil {
 		return result{err: err}
 	}
 	ids := s.ids
@@ -143,7 +143,7 @@ func (c *createKeyspace) apply(s *state) result {
 }
 
 // mayCreate checks what depends on the state.
-func (s *state) mayCreate(name string, partitions int) *kv.Error {
+func (s *state) checkCreatable(name string, partitions int) *kv.Error {
 	if _, taken := s.names[name]; taken {
 		return kv.Errorf(kv.Exists, "keyspace %q exists", name)
 	}

@@ -18,7 +18,7 @@ import (
 type clock struct {
 	sink ClockSink // nil: this node's wall clock is the only one
 	readings
-	course course
+	cluster clusterClock
 	// granted is the offset of the newest timestamp that this node received, if hasGranted. It is
 	// the only trace of cluster time that a leader of an older release leaves.
 	granted    int64
@@ -26,9 +26,9 @@ type clock struct {
 }
 
 // course is cluster time as a leader last kept it.
-type course struct {
-	term   kv.Term // of that leader; 0: cluster time is not known
-	keptAt kv.Instant
+type clusterClock struct {
+	term      kv.Term // of that leader; 0: cluster time is not known
+	updatedAt kv.Instant
 	// offset is from the monotonic clock to cluster time without its recorded steps. Steps come
 	// through the log, so each counts exactly once, whichever copy a new leader has.
 	offset int64
@@ -56,7 +56,7 @@ const (
 	monotonicError = 100
 	// standstillMax is the largest lead of the bound, in ms, that the clock is left to make up while
 	// timestamps only count on. With more, keys would not expire for too long.
-	standstillMax = 15_000
+	boundLeadMax = 15_000
 )
 
 // Granted tells a machine that its node received a timestamp at some time.
@@ -66,14 +66,14 @@ func (m *Machine) Granted(at kv.Instant, t kv.Timestamp) {
 
 // clusterMillis returns cluster time. The course must be known, and the state up to date.
 func (m *Machine) clusterMillis() int64 {
-	return millis(m.clock.now) + m.clock.course.offset + m.state.time.stepped
+	return millis(m.clock.now) + m.clock.cluster.offset + m.state.time.stepped
 }
 
-func (m *Machine) setClusterMillis(t int64) { m.clock.course.offset += t - m.clusterMillis() }
+func (m *Machine) setClusterMillis(t int64) { m.clock.cluster.offset += t - m.clusterMillis() }
 
 // startClock lets a new leader grant without waiting for a tick.
 func (m *Machine) startClock() {
-	if c := m.clock; c.course.term == 0 {
+	if c := m.clock; c.cluster.term == 0 {
 		c.queryAt = c.now
 		m.queryClocks()
 	}
@@ -88,17 +88,17 @@ func (m *Machine) keepTime() {
 	}
 	var buf [CoreVotersMax + 1]int64
 	walls, voters := m.voterClocks(buf[:0])
-	if c.course.term == 0 && !m.establish(walls, voters) {
+	if c.cluster.term == 0 && !m.establish(walls, voters) {
 		return
 	}
-	if last := o.last.UnixMillis(); !o.running && last > m.clusterMillis()+standstillMax {
+	if last := o.last.UnixMillis(); !o.running && last > m.clusterMillis()+boundLeadMax {
 		m.setClusterMillis(last - windowUsualMax) // no later than the previous leader's clock
-		c.course.trust = min(c.course.trust, timeUnverified)
+		c.cluster.trust = min(c.cluster.trust, timeUnverified)
 	}
 	m.correct(walls, voters)
 	o.clock, o.clockAt = min(max(m.clusterMillis(), 1), wallMax), c.now
 	if !o.running {
-		o.start(c.course.trust == timeVerified && m.state.version >= kv.VersionClocks)
+		o.start(c.cluster.trust == timeVerified && m.state.version >= kv.VersionClocks)
 		if !m.lead.time.founder { // else no snapshot exists
 			m.lead.holds.restart(o.now())
 		}
@@ -117,9 +117,9 @@ func (m *Machine) establish(walls []int64, voters int) bool {
 		}
 		at = m.guess(walls)
 	}
-	c.course = course{term: m.lead.env.term, keptAt: c.now}
+	c.cluster = clusterClock{term: m.lead.env.term, updatedAt: c.now}
 	if agreed {
-		c.course.trust = timeVerified
+		c.cluster.trust = timeVerified
 	}
 	m.setClusterMillis(at)
 	return true
@@ -142,13 +142,13 @@ func (m *Machine) agreementWait() time.Duration {
 func (m *Machine) guess(walls []int64) int64 {
 	c := m.clock
 	at, _ := m.wallOf(m.opts.Self)
-	floor := m.state.bound.UnixMillis() - standstillMax
+	floor := m.state.bound.UnixMillis() - boundLeadMax
 	for _, wall := range walls {
 		if wall >= floor && (wall < at || at < floor) {
 			at = wall
 		}
 	}
-	if granted := millis(c.now) + c.granted; c.hasGranted && at > granted+standstillMax {
+	if granted := millis(c.now) + c.granted; c.hasGranted && at > granted+boundLeadMax {
 		return granted
 	}
 	return at
@@ -156,9 +156,9 @@ func (m *Machine) guess(walls []int64) int64 {
 
 // correct compares cluster time with the wall clocks (rules T4 and T5).
 func (m *Machine) correct(walls []int64, voters int) {
-	c, k := m.clock, &m.clock.course
-	elapsed := millis(c.now) - millis(k.keptAt)
-	k.term, k.keptAt = m.lead.env.term, c.now
+	c, k := m.clock, &m.clock.cluster
+	elapsed := millis(c.now) - millis(k.updatedAt)
+	k.term, k.updatedAt = m.lead.env.term, c.now
 	now, tolerance := m.clusterMillis(), driftMax+elapsed/monotonicError
 	at, agreed := majorityTime(walls, voters)
 	ahead := at - now
@@ -190,7 +190,7 @@ func (m *Machine) correct(walls []int64, voters int) {
 // holdOver keeps time while no majority agrees. The clocks that still confirm cluster time correct
 // the drift of the monotonic clock; they cannot make an unverified time verified.
 func (m *Machine) holdOver(walls []int64, tolerance int64) {
-	k, now := &m.clock.course, m.clusterMillis()
+	k, now := &m.clock.cluster, m.clusterMillis()
 	for len(walls) > 0 && walls[0] < now-tolerance {
 		walls = walls[1:]
 	}

@@ -146,7 +146,7 @@ func TestStepForward(t *testing.T) {
 	if told.SteppedSince(before) != by || told.SteppedSince(after) != 0 {
 		t.Errorf("the steps are %+v", told.Steps)
 	}
-	earlier, during := later(before, -time.Second), later(before, time.Minute)
+	earlier, during := addDuration(before, -time.Second), addDuration(before, time.Minute)
 	if !told.Verifies(earlier, earlier) || told.Verifies(during, during) || told.Verifies(earlier, after) || !told.Verifies(after, after) {
 		t.Errorf("the unverified periods are %+v", told.Unverified)
 	}

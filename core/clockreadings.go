@@ -158,7 +158,7 @@ func (m *Machine) queryClocks() {
 	if _, member := d.ReplicaOn(m.opts.Self); !member && m.lead == nil {
 		return
 	}
-	if c.queryAt = c.now.Add(queryEvery); c.course.term == 0 && m.state.version >= kv.VersionClocks {
+	if c.queryAt = c.now.Add(queryEvery); c.cluster.term == 0 && m.state.version >= kv.VersionClocks {
 		c.queryAt = c.now.Add(queryAgainAfter)
 	}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -181,8 +181,8 @@ func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 		return
 	}
 	r := ClockReply{Query: q, Wall: millis(now) + c.own}
-	if k := &c.course; k.term != 0 {
-		r.Term, r.Age, r.Steady = k.term, time.Duration(now-k.keptAt), millis(now)+k.offset
+	if k := &c.cluster; k.term != 0 {
+		r.Term, r.Age, r.Steady = k.term, time.Duration(now-k.updatedAt), millis(now)+k.offset
 		r.Trust, r.Jump, r.JumpAge = uint8(k.trust), k.jump, time.Duration(now-k.jumpAt)
 	}
 	c.sink.ReplyClock(from, r)
@@ -199,11 +199,11 @@ func (m *Machine) ClockReply(now kv.Instant, from kv.NodeID, r ClockReply) {
 	c.peers[from] = reading{measured(min(max(r.Wall, 1), wallMax), sent, now, old.offset, known), now}
 
 	// Rule T3: the newest word of the newest leader counts.
-	k, keptAt := &c.course, sent.Add(-r.Age)
+	k, updatedAt := &c.cluster, sent.Add(-r.Age)
 	leads := m.lead != nil && k.term == m.lead.env.term
-	if r.Term != 0 && !leads && (r.Term > k.term || r.Term == k.term && keptAt > k.keptAt) {
-		*k = course{
-			term: r.Term, keptAt: keptAt, offset: measured(r.Steady, sent, now, k.offset, k.term != 0),
+	if r.Term != 0 && !leads && (r.Term > k.term || r.Term == k.term && updatedAt > k.updatedAt) {
+		*k = clusterClock{
+			term: r.Term, updatedAt: updatedAt, offset: measured(r.Steady, sent, now, k.offset, k.term != 0),
 			trust: trust(r.Trust), jump: r.Jump, jumpAt: now.Add(-r.JumpAge),
 		}
 	}

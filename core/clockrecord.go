@@ -125,7 +125,7 @@ type timeKeeping struct {
 	proposed bool // a recordTime is in flight
 	founder  bool // no timestamp was granted before this leadership
 	// doubtAt is when this leader found cluster time unverified, if that is not recorded yet.
-	doubtAt kv.Timestamp
+	unverifiedSince kv.Timestamp
 }
 
 func (m *Machine) proposeTime(c recordTime) {
@@ -138,7 +138,7 @@ func (m *Machine) proposeTime(c recordTime) {
 func (m *Machine) stepForward(ms int64) {
 	switch {
 	case m.state.version < kv.VersionClocks:
-		m.clock.course.offset += ms
+		m.clock.cluster.offset += ms
 		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
 	case !m.lead.time.proposed:
 		m.proposeTime(recordTime{Step: ms})
@@ -159,7 +159,7 @@ func roughly(ms int64) time.Duration { return duration(abs(ms)).Round(100 * time
 // timeVerified reports whether the timestamps that are granted now are close to the wall clocks.
 func (m *Machine) timeVerified() bool {
 	o := m.lead.oracle
-	return o.running && m.clock.course.trust == timeVerified && (o.waitsOut || o.lead() <= leadMax)
+	return o.running && m.clock.cluster.trust == timeVerified && (o.waitsForClock || o.lead() <= leadMax)
 }
 
 // recordTrust brings the record of unverified periods in line with the present.
@@ -167,11 +167,11 @@ func (m *Machine) recordTrust() {
 	k, o, r := &m.lead.time, m.lead.oracle, &m.state.time
 	verified, open := m.timeVerified(), r.open()
 	from := o.now()
-	if c := m.clock; c.course.jump < 0 && c.now >= c.course.jumpAt.Add(jumpWait) {
-		from = later(from, duration(c.course.jump)) // the majority was right: its times are affected
+	if c := m.clock; c.cluster.jump < 0 && c.now >= c.cluster.jumpAt.Add(jumpWait) {
+		from = addDuration(from, duration(c.cluster.jump)) // the majority was right: its times are affected
 	}
-	if !verified && open == nil && k.doubtAt == 0 {
-		k.doubtAt = max(min(from, o.last), 1)
+	if !verified && open == nil && k.unverifiedSince == 0 {
+		k.unverifiedSince = max(min(from, o.last), 1)
 	}
 	if m.state.version < kv.VersionClocks || k.proposed {
 		return
@@ -184,13 +184,13 @@ func (m *Machine) recordTrust() {
 		p.From = max(from, 1)
 	case verified && open != nil:
 		p.From = open.From
-	case k.doubtAt != 0:
-		p.From = k.doubtAt
+	case k.unverifiedSince != 0:
+		p.From = k.unverifiedSince
 	case r.exists:
 		return
 	}
-	if k.doubtAt != 0 {
-		p.From, k.doubtAt = min(p.From, k.doubtAt), 0
+	if k.unverifiedSince != 0 {
+		p.From, k.unverifiedSince = min(p.From, k.unverifiedSince), 0
 	}
 	if verified && p.From != 0 {
 		p.To = max(o.now(), o.last) + 1

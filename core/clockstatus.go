@@ -14,7 +14,7 @@ func (m *Machine) clusterTime() *kv.ClusterTime {
 	if !o.running {
 		return t
 	}
-	t.Now, t.Verified = o.now(), m.timeVerified() && r.exists && m.lead.time.doubtAt == 0
+	t.Now, t.Verified = o.now(), m.timeVerified() && r.exists && m.lead.time.unverifiedSince == 0
 	if at, agreed := majorityTime(m.voterClocks(nil)); agreed {
 		t.Offset = duration(max(o.clock, o.last.UnixMillis()) - at)
 	}
@@ -27,7 +27,7 @@ func (m *Machine) timeStatus(problems *problemList) {
 	if !m.lead.oracle.running {
 		return
 	}
-	c, k := m.clock, &m.clock.course
+	c, k := m.clock, &m.clock.cluster
 	right, agreed := majorityTime(m.voterClocks(nil))
 	reference := "the other clocks"
 	if !agreed {

@@ -82,7 +82,7 @@ func (c *mayhem) placementEvent(n kv.NodeID) {
 	case 2:
 		c.parts[2].bytes = PartitionBytesDefault + 1
 	case 3:
-		if duty := kv.Duty(c.rng.IntN(3)); duty != kv.DutyLeaving || c.m.state.staying() > 5 {
+		if duty := kv.Duty(c.rng.IntN(3)); duty != kv.DutyLeaving || c.m.state.remainingNodes() > 5 {
 			c.setDuty(n, duty)
 		}
 	}
@@ -264,7 +264,7 @@ func (c *mayhem) checkWhole(t *testing.T) {
 	if s := m.status(); len(s.Unhealthy) != 0 || s.Partitions.UnderReplicated+s.Partitions.Unavailable+s.Partitions.Unknown != 0 {
 		t.Errorf("status: %s", statusString(s))
 	}
-	if len(m.state.splits.newborn) != 0 || m.state.staying() != m.state.registered() {
+	if len(m.state.splits.newborn) != 0 || m.state.remainingNodes() != m.state.registered() {
 		t.Errorf("newborn %v, duties %v", m.state.splits.newborn, m.state.duties)
 	}
 	checkCovered(t, m.state)

@@ -92,7 +92,7 @@ type dropRecords struct {
 	lastLost  uint64          // the Seq that was assigned last
 	lost      []kv.LostWrite  // by Seq
 	lostBytes int
-	isLost    map[lostName]bool
+	isLost    map[lostWriteID]bool
 }
 
 func appendDrops(b []byte, r *dropRecords) []byte {
@@ -116,14 +116,14 @@ type drops struct {
 	orders     *orders
 
 	sealing    map[kv.KeyspaceID]*sealing
-	unresolved map[kv.PartitionID]unresolvedAt
+	unresolved map[kv.PartitionID]unresolvedReport
 }
 
 // sealing is the leader's progress with one keyspace. A new leader asks all partitions again.
 type sealing struct {
 	since   kv.Instant // on the listened clock
 	drained map[kv.PartitionID]bool
-	unasked []kv.PartitionID // of the present round of orders
+	unsent  []kv.PartitionID // of the present round of orders
 }
 
 func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
@@ -149,7 +149,7 @@ func (ar *adminRequests) beginDrop(id RequestID, name string) {
 	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() { // no transaction includes a revisioned keyspace
 		c = &dropKeyspace{Keyspace: k.ID}
 	}
-	ar.proposeFor(ar.await(&waiting{id: id, what: fmt.Sprintf("drop keyspace %q", name)}), c)
+	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("drop keyspace %q", name)}), c)
 }
 
 func (ar *adminRequests) forceDrop(id RequestID, name string) {
@@ -164,7 +164,7 @@ func (ar *adminRequests) forceDrop(id RequestID, name string) {
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is waiting: it has finished, or was not begun with kvcli keyspace drop", name))
 		return
 	}
-	ar.proposeFor(ar.await(&waiting{id: id, what: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
+	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
 }
 
 // driveSealing begins a round of orders to the partitions of a sealing keyspace that have not
@@ -175,10 +175,10 @@ func (dr *drops) driveSealing(k keyspaceRecord) {
 		x = &sealing{since: dr.env.listened, drained: map[kv.PartitionID]bool{}}
 		dr.sealing[k.ID] = x
 	}
-	if len(x.unasked) > 0 {
+	if len(x.unsent) > 0 {
 		return
 	}
-	if x.unasked = dr.undrained(k, x); len(x.unasked) == 0 {
+	if x.unsent = dr.undrained(k, x); len(x.unsent) == 0 {
 		dr.env.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
 	}
 }
@@ -194,8 +194,8 @@ func (dr *drops) sendSeals() {
 			delete(dr.sealing, id)
 			continue
 		}
-		for x := dr.sealing[id]; len(x.unasked) > 0 && dr.orders.sendLeft > 0; x.unasked = x.unasked[1:] {
-			p, _ := dr.state.partition(x.unasked[0])
+		for x := dr.sealing[id]; len(x.unsent) > 0 && dr.orders.sendLeft > 0; x.unsent = x.unsent[1:] {
+			p, _ := dr.state.partition(x.unsent[0])
 			if leader := dr.partitions.peek(p.Partition).leader; leader != 0 {
 				dr.env.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
 				dr.orders.sendLeft--

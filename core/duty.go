@@ -48,14 +48,14 @@ func (c *setDuty) apply(s *state) result {
 		s.putDuty(n.ID, kv.DutyRemoved)
 		return result{}
 	case c.Duty == kv.DutyRemoved:
-		if err := s.mayLose(n.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
+		if err := s.checkRemovable(n.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
 			return result{err: err}
 		}
 		s.removeNode(n)
 	default:
 		s.putDuty(n.ID, c.Duty)
 	}
-	if cluster := *s.cluster; out && cluster.Voters > max(s.staying(), coreVotersKept) {
+	if cluster := *s.cluster; out && cluster.Voters > max(s.remainingNodes(), coreVotersKept) {
 		cluster.Voters = coreVotersKept
 		s.putCluster(&cluster)
 	}
@@ -100,7 +100,7 @@ func (s *state) removeNode(n kv.NodeInfo) {
 }
 
 // mayLose refuses to give up a node without which a partition could never have a quorum again.
-func (s *state) mayLose(n kv.NodeID, damaged func(kv.PartitionID) []kv.ReplicaID) (err *kv.Error) {
+func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.ReplicaID) (err *kv.Error) {
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if r, _ := d.ReplicaOn(n); r.Role != kv.RoleVoter || s.phase(d) == phaseDropping {
 			return true
@@ -153,7 +153,7 @@ func (s *state) registeredNodes() (all []placement.Node) {
 }
 
 // staying counts the registered nodes that are not leaving.
-func (s *state) staying() int {
+func (s *state) remainingNodes() int {
 	n := s.registered()
 	for _, duty := range s.duties {
 		if duty == kv.DutyLeaving {
@@ -201,7 +201,7 @@ func (ar *adminRequests) setDuty(id RequestID, r *kv.SetDuty) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := ar.await(&waiting{id: id, what: fmt.Sprintf("mark node %d as %v", r.Node, r.Duty)})
+	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("mark node %d as %v", r.Node, r.Duty)})
 	ar.proposeFor(w, &setDuty{Node: r.Node, Duty: r.Duty})
 }
 
@@ -219,7 +219,7 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if ar.members.liveness(r.Node) == kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, ar.env.opts.SuspectAfter)
 	}
-	return ar.state.mayLose(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
+	return ar.state.checkRemovable(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
 }
 
 // draining reports whether a node is to lead nothing and to get nothing: by its duty, or since it is about to stop.

@@ -30,7 +30,7 @@ func (m *members) forgetReplaced() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Replaced {
 			ns := m.node(n.ID)
-			since := max(m.state.replaced[n.ID], ns.heardBound)
+			since := max(m.state.replaced[n.ID], ns.boundAtLastReport)
 			age := m.state.bound.UnixMillis() - since.UnixMillis()
 			if age >= m.env.opts.ReplacedKeep.Milliseconds() && m.silence(n.ID) >= m.env.opts.DeadAfter && m.env.now >= ns.forgetAt {
 				old = append(old, n.ID)

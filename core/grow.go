@@ -28,7 +28,7 @@ func (c *setVoters) apply(s *state) result {
 		return result{}
 	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < kv.VersionDomains):
 		return result{}
-	case len(s.duties) > 0 && c.Voters > s.staying(): // a node was taken out since this was proposed
+	case len(s.duties) > 0 && c.Voters > s.remainingNodes(): // a node was taken out since this was proposed
 		return result{}
 	}
 	cluster := *s.cluster

@@ -38,14 +38,14 @@ type hold struct {
 // waitingHold is answered when an extension is applied that was proposed after it came: this leader
 // still led when it came.
 type waitingHold struct {
-	request *waiting
+	request *pendingRequest
 	above   kv.Timestamp // the newest bound asked for before
 }
 
 const (
 	// holdLapse is in the oracle's time. Clients renew every five seconds; the rest is for finding
 	// the core's leader.
-	holdLapse = 5 * time.Minute
+	holdTTL = 5 * time.Minute
 	// holdSlack is how young a snapshot may be and need no hold. Nothing is collected sooner anyway.
 	holdSlack = kv.RetentionMin
 )
@@ -60,7 +60,7 @@ func (h *holds) restart(now kv.Timestamp) {
 }
 
 // later is d after t in the oracle's time, never before 0.
-func later(t kv.Timestamp, d time.Duration) kv.Timestamp {
+func addDuration(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return kv.MakeTimestamp(max(t.UnixMillis()+d.Milliseconds(), 0), 0)
 }
 
@@ -78,7 +78,7 @@ func (h *holds) add(from, at kv.Timestamp) {
 // lowest is the lowest timestamp of all holds, 0 if there is none.
 func (h *holds) lowest(limit kv.Timestamp) kv.Timestamp {
 	n := 0
-	for n < len(h.open) && later(h.open[n].from, holdLapse) < limit {
+	for n < len(h.open) && addDuration(h.open[n].from, holdTTL) < limit {
 		n++
 	}
 	h.open = append(h.open[:0], h.open[n:]...)
@@ -93,19 +93,19 @@ func (h *holds) until(limit kv.Timestamp) kv.Timestamp {
 	if h.lowest(limit) == 0 {
 		return 0
 	}
-	return later(h.open[0].from, holdLapse)
+	return addDuration(h.open[0].from, holdTTL)
 }
 
 // advanceCeiling is up to where partitions may collect.
 func (h *holds) advanceCeiling() kv.Timestamp {
 	limit := h.oracle.limit
-	if limit == 0 || limit < later(h.since, holdLapse) {
+	if limit == 0 || limit < addDuration(h.since, holdTTL) {
 		return 0
 	}
-	c := later(limit, -holdSlack)
+	c := addDuration(limit, -holdSlack)
 	if at := h.lowest(limit); at != 0 {
 		stepped := (&kv.ClusterTime{Steps: h.state.time.steps}).SteppedSince(at)
-		c = min(c, max(at, later(later(limit, -stepped), -h.env.opts.HoldMax)))
+		c = min(c, max(at, addDuration(addDuration(limit, -stepped), -h.env.opts.HoldMax)))
 	}
 	h.ceiling = max(h.ceiling, c)
 	return h.ceiling
@@ -126,7 +126,7 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 	if len(h.waiting) >= AdminWaitingMax { // there are fewer requests than that: some were given up
 		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
 	}
-	w := h.admin.await(&waiting{id: id, what: "hold of " + r.Timestamp.String(), holds: true})
+	w := h.admin.await(&pendingRequest{id: id, label: "hold of " + r.Timestamp.String(), holds: true})
 	h.waiting = append(h.waiting, waitingHold{request: w, above: max(o.limit, o.asked)})
 	h.add(max(o.limit, h.since), max(r.Timestamp, h.ceiling))
 }

@@ -49,7 +49,7 @@ func (h *holder) age() time.Duration {
 	return time.Duration(h.m.Bound().UnixMillis()-h.retained[1].Ceiling.UnixMillis()) * time.Millisecond
 }
 
-func (h *holder) ago(d time.Duration) kv.Timestamp { return later(h.m.Bound(), -d) }
+func (h *holder) ago(d time.Duration) kv.Timestamp { return addDuration(h.m.Bound(), -d) }
 
 func TestHoldsKeepTheCeilingDown(t *testing.T) {
 	h := newHolder(t, Options{})
@@ -62,12 +62,12 @@ func TestHoldsKeepTheCeilingDown(t *testing.T) {
 		t.Errorf("while %v is held the ceiling is %v; answered %v", h.at, c, h.oldest)
 	}
 	s := h.m.status()
-	if s.Held != h.at || s.HeldUntil > h.ago(-holdLapse) || s.HeldUntil < h.ago(10*time.Second-holdLapse) {
+	if s.Held != h.at || s.HeldUntil > h.ago(-holdTTL) || s.HeldUntil < h.ago(10*time.Second-holdTTL) {
 		t.Errorf("at %v the status says that %v is held until %v", h.m.Bound(), s.Held, s.HeldUntil)
 	}
 	held, until := h.at, s.HeldUntil
 	h.at = 0
-	h.live(holdLapse - 10*time.Second)
+	h.live(holdTTL - 10*time.Second)
 	if s := h.m.status(); h.retained[1].Ceiling != held || s.Held != held || s.HeldUntil != until {
 		t.Errorf("the hold lapses too soon: the ceiling is %v, not %v; the status says that %v is held until %v", h.retained[1].Ceiling, held, s.Held, s.HeldUntil)
 	}
@@ -97,7 +97,7 @@ func TestHoldsSurviveTheCoresLeader(t *testing.T) {
 			if !renewed {
 				h.at = 0
 			}
-			h.live(holdLapse - 20*time.Second)
+			h.live(holdTTL - 20*time.Second)
 			if c := h.retained[1].Ceiling; c != 0 {
 				t.Errorf("%s: a new leader says %v at once", name, c)
 			}
@@ -159,7 +159,7 @@ func TestHoldsAreFew(t *testing.T) {
 		h.add(now, now+kv.Timestamp(i*7%10))
 		h.lowest(now)
 	}
-	if n := len(h.open); n > int(holdLapse/(1500*time.Millisecond))+2 {
+	if n := len(h.open); n > int(holdTTL/(1500*time.Millisecond))+2 {
 		t.Errorf("%d holds are kept", n)
 	}
 }

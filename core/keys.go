@@ -172,7 +172,7 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 		s.indexPartition(p)
 		found = uint64(p.Partition)
 	default:
-		s.loadNote(key[:slash], id, d)
+		s.loadAuxRecord(key[:slash], id, d)
 	}
 	if err := d.Finish(); err != nil {
 		return err
@@ -184,7 +184,7 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 }
 
 // loadNote reads a value whose id is in its key alone.
-func (s *state) loadNote(prefix string, id uint64, d *kv.Decoder) {
+func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 	d.Format(valueFormat)
 	switch prefix {
 	case prefixReplaced:

@@ -68,7 +68,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.drops = drops{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, orders: &l.orders,
-		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedAt{},
+		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedReport{},
 	}
 	l.operators = operators{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
@@ -94,8 +94,8 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.admin = adminRequests{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
 		policies: &l.policies, operators: &l.operators,
-		waiting: map[RequestID]*waiting{}, proposals: map[uint64]*waiting{},
-		awaitingLeader: map[kv.PartitionID]*waiting{},
+		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
+		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
 	}
 	return l
 }
@@ -106,7 +106,7 @@ const (
 )
 
 // startDriver orders what was under way when leadership changed. Silence counts from here.
-func (m *Machine) startDriver() {
+func (m *Machine) startLeadership() {
 	m.lead.versions.founding = m.state.cluster == nil
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.node(n.ID)

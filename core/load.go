@@ -32,15 +32,15 @@ type PartitionLoad struct {
 type LeaderMoved struct{ Partition kv.PartitionID }
 
 const (
-	leaderRest    = kv.Instant(time.Minute)             // for so long a leader stays that was moved, unless its node is to stop
-	drewLately    = kv.Instant(5 * time.Minute)         // for so long after its last draw a partition is not moved away from the oracle for an even number of leaders
-	demandLasts   = kv.Instant(1500 * time.Millisecond) // three reports
-	drawsPause    = kv.Instant(3 * time.Second)
-	drawsSteadily = kv.Instant(2 * time.Second)
-	workSettles   = kv.Instant(5 * time.Second)  // then nodes report the work that came or went with a leader
-	cpuHigh       = 750                          // thousandths: a node that uses more all the time is overloaded
-	cpuLow        = 600                          // until it uses less
-	cpuHighFor    = kv.Instant(10 * time.Second) // all the time
+	leaderCooldown   = kv.Instant(time.Minute)             // for so long a leader stays that was moved, unless its node is to stop
+	recentDrawWindow = kv.Instant(5 * time.Minute)         // for so long after its last draw a partition is not moved away from the oracle for an even number of leaders
+	demandTTL        = kv.Instant(1500 * time.Millisecond) // three reports
+	drawGapMax       = kv.Instant(3 * time.Second)
+	drawSteadyMin    = kv.Instant(2 * time.Second)
+	workMoveTTL      = kv.Instant(5 * time.Second)  // then nodes report the work that came or went with a leader
+	cpuHigh          = 750                          // thousandths: a node that uses more all the time is overloaded
+	cpuLow           = 600                          // until it uses less
+	cpuHighFor       = kv.Instant(10 * time.Second) // all the time
 )
 
 // overload is whether a node has too much to do.
@@ -50,13 +50,13 @@ type overload struct {
 }
 
 // leaderPlace is what keeps the leader of a partition where it is.
-type leaderPlace struct {
-	demand    demand
-	refused   []refusedNode
-	drewAt    kv.Instant             // when it was last reported to draw timestamps; 0 = never
-	drawsFrom kv.Instant             // when it began to, without a pause
-	writers   []placement.WriteShare // where its writes came from then
-	restUntil kv.Instant
+type leaderPlacement struct {
+	demand        demand
+	refused       []refusedNode
+	lastDrawAt    kv.Instant             // when it was last reported to draw timestamps; 0 = never
+	drawingSince  kv.Instant             // when it began to, without a pause
+	writers       []placement.WriteShare // where its writes came from then
+	cooldownUntil kv.Instant
 }
 
 // demand is a partition's last PartitionLoad.
@@ -100,16 +100,16 @@ func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
 		}
 		m.partitions.edit(x.Partition).size.stored = x.Stored
 		p := &m.partitions.edit(x.Partition).place
-		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.env.now + demandLasts}
+		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.env.now + demandTTL}
 		if x.Draws > 0 {
-			p.draws(max(m.env.now, 1))
+			p.recordDraw(max(m.env.now, 1))
 			p.writers = x.Writers
 		}
 	}
 }
 
 // refuse leaves a node alone for a pause, which doubles if it has failed not long ago.
-func (p *leaderPlace) refuse(n kv.NodeID, now kv.Instant, pause time.Duration) {
+func (p *leaderPlacement) refuse(n kv.NodeID, now kv.Instant, pause time.Duration) {
 	var kept []refusedNode // a plan may be reading the old list
 	count := 0
 	for _, x := range p.refused {
@@ -125,7 +125,7 @@ func (p *leaderPlace) refuse(n kv.NodeID, now kv.Instant, pause time.Duration) {
 }
 
 // refusedBy are the nodes that are left alone still.
-func (p *leaderPlace) refusedBy(now kv.Instant) (nodes []kv.NodeID) {
+func (p *leaderPlacement) refusedBy(now kv.Instant) (nodes []kv.NodeID) {
 	for _, x := range p.refused {
 		if now < x.until {
 			nodes = append(nodes, x.node)
@@ -134,17 +134,17 @@ func (p *leaderPlace) refusedBy(now kv.Instant) (nodes []kv.NodeID) {
 	return nodes
 }
 
-func (p *leaderPlace) draws(now kv.Instant) {
-	if p.drewAt == 0 || now-p.drewAt > drawsPause {
-		p.drawsFrom = now
+func (p *leaderPlacement) recordDraw(now kv.Instant) {
+	if p.lastDrawAt == 0 || now-p.lastDrawAt > drawGapMax {
+		p.drawingSince = now
 	}
-	p.drewAt = now
+	p.lastDrawAt = now
 }
 
 // drawing reports whether a partition has drawn timestamps for a while. What is over sooner is not worth a move, and nodes
 // do not show yet how much work it is.
-func (p *leaderPlace) drawing(now kv.Instant) bool {
-	return p.drewAt != 0 && now-p.drewAt <= drawsPause && now-p.drawsFrom >= drawsSteadily
+func (p *leaderPlacement) drawing(now kv.Instant) bool {
+	return p.lastDrawAt != 0 && now-p.lastDrawAt <= drawGapMax && now-p.drawingSince >= drawSteadyMin
 }
 
 // LeaderMoved learns that an administrator has moved a leader: it stays there for a while.
@@ -153,7 +153,7 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 		return
 	}
 	if _, ok := m.state.partition(x.Partition); ok {
-		m.lead.partitions.edit(x.Partition).place.restUntil = m.lead.env.now + leaderRest
+		m.lead.partitions.edit(x.Partition).place.cooldownUntil = m.lead.env.now + leaderCooldown
 	}
 }
 
@@ -203,7 +203,7 @@ func (m *members) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 }
 
 // asked is what a partition is asked for now: reports leave idle ones out.
-func (p *leaderPlace) asked(now kv.Instant) demand {
+func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 	if now >= p.demand.until {
 		return demand{}
 	}
@@ -211,12 +211,12 @@ func (p *leaderPlace) asked(now kv.Instant) demand {
 }
 
 // load is that of a partition for the planner.
-func (p *leaderPlace) load(now kv.Instant) placement.PartitionLoad {
-	load := placement.PartitionLoad{Requests: p.asked(now).requests, Rests: now < p.restUntil}
+func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
+	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Rests: now < p.cooldownUntil}
 	if p.drawing(now) {
-		load.Draws = p.asked(now).draws
+		load.Draws = p.currentDemand(now).draws
 	}
-	if load.Drew = p.drewAt != 0 && now-p.drewAt < drewLately; load.Drew {
+	if load.Drew = p.lastDrawAt != 0 && now-p.lastDrawAt < recentDrawWindow; load.Drew {
 		load.Writers = p.writers
 	}
 	return load
@@ -225,7 +225,7 @@ func (p *leaderPlace) load(now kv.Instant) placement.PartitionLoad {
 // addWorkMove notes what an operator moves along with a leader.
 func (m *members) addWorkMove(x *placement.Operator) {
 	if x.Work > 0 {
-		m.workMoves = append(m.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.env.now + workSettles})
+		m.workMoves = append(m.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.env.now + workMoveTTL})
 	}
 }
 

@@ -14,17 +14,17 @@ import (
 const LostBytesMax = kv.CommitBytesMax
 
 // lostName identifies a lost write.
-type lostName struct {
+type lostWriteID struct {
 	id  kv.TxID
 	key string
 }
 
-func nameOf(w *kv.LostWrite) lostName { return lostName{w.ID, string(w.Key)} }
+func lostWriteIDOf(w *kv.LostWrite) lostWriteID { return lostWriteID{w.ID, string(w.Key)} }
 
 func (r *dropRecords) full() bool { return r.lostBytes >= LostBytesMax }
 
 func (r *dropRecords) addLost(w kv.LostWrite) {
-	r.lost, r.lostBytes, r.isLost[nameOf(&w)] = append(r.lost, w), r.lostBytes+w.Bytes(), true
+	r.lost, r.lostBytes, r.isLost[lostWriteIDOf(&w)] = append(r.lost, w), r.lostBytes+w.Bytes(), true
 }
 
 // after is the index of the first lost write whose Seq is above seq.
@@ -51,7 +51,7 @@ func (c *saveLost) apply(s *state) result {
 	r := &s.drops
 	before := r.lastLost
 	for _, w := range c.Writes {
-		if !r.isLost[nameOf(&w)] && !r.full() {
+		if !r.isLost[lostWriteIDOf(&w)] && !r.full() {
 			r.lastLost++
 			w.Seq = r.lastLost
 			r.addLost(w)
@@ -78,7 +78,7 @@ func (c *dismissLost) apply(s *state) result {
 	for i := range r.lost[:n] {
 		w := &r.lost[i]
 		r.lostBytes -= w.Bytes()
-		delete(r.isLost, nameOf(w))
+		delete(r.isLost, lostWriteIDOf(w))
 		s.del(idKey(prefixLost, w.Seq))
 	}
 	r.lost = slices.Delete(r.lost, 0, n)
@@ -92,7 +92,7 @@ func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no lost write has the number %d: kvcli keyspace lost-writes lists them", through))
 		return
 	}
-	w := ar.await(&waiting{id: id, what: fmt.Sprintf("dismiss the lost writes through %d", through)})
+	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("dismiss the lost writes through %d", through)})
 	ar.proposeFor(w, &dismissLost{Through: through})
 }
 

@@ -89,7 +89,7 @@ func (m *Machine) Lead(term kv.Term) {
 	invariant.Check(m.lead == nil, "leadership of term %d begins, but that of the term before has not ended", term)
 	m.lead = m.newLeadership(term)
 	m.startClock()
-	m.startDriver()
+	m.startLeadership()
 }
 
 // Unlead ends leadership: all that wait are answered, and what is volatile is forgotten.
@@ -100,7 +100,7 @@ func (m *Machine) Unlead() {
 	l := m.lead
 	m.lead = nil
 	for _, id := range sortedKeys(l.admin.waiting) {
-		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed meanwhile; look whether it is done", l.admin.waiting[id].what))
+		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed meanwhile; look whether it is done", l.admin.waiting[id].label))
 	}
 }
 

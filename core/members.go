@@ -35,10 +35,10 @@ type nodeState struct {
 	reportsWithoutAbility int     // since the last Ability
 
 	// These decide whether the node counts for the size of the core, or may be forgotten.
-	steady      bool         // it was live whenever growCore looked
-	steadySince kv.Instant   // on the listened clock
-	heardBound  kv.Timestamp // of a replaced node: the oracle's bound at its last report; 0 = none
-	forgetAt    kv.Instant   // of a replaced node: when its forgetting may be proposed again
+	steady            bool         // it was live whenever growCore looked
+	steadySince       kv.Instant   // on the listened clock
+	boundAtLastReport kv.Timestamp // of a replaced node: the oracle's bound at its last report; 0 = none
+	forgetAt          kv.Instant   // of a replaced node: when its forgetting may be proposed again
 }
 
 func (m *members) node(n kv.NodeID) *nodeState {
@@ -67,7 +67,7 @@ func (m *members) liveness(n kv.NodeID) kv.Liveness {
 }
 
 func (m *members) silence(n kv.NodeID) time.Duration {
-	return time.Duration(m.env.listened - m.node(n).heard())
+	return time.Duration(m.env.listened - m.node(n).lastReportAt())
 }
 
 // candidates are the nodes that may take the replicas of a new keyspace, with their loads,

@@ -32,16 +32,16 @@ type operator struct {
 	moveTo    kv.NodeID
 	split     *splitStep
 	cause     placement.Cause
-	rests     bool // moveTo: the leader stays there for a while
+	coolsDown bool // moveTo: the leader stays there for a while
 	planned   bool // by placement, not by an administrator
 	reason    string
-	waiter    *waiting // the admin request that asked for it, or nil
+	waiter    *pendingRequest // the admin request that asked for it, or nil
 
 	generation kv.Generation // of the descriptor when it last changed
 	progressAt kv.Instant
 	startedAt  kv.Instant
 	sent       sentOrder
-	setbacks   int // errors that it has outlasted
+	retries    int // errors that it has outlasted
 }
 
 // sentOrder is the last order of an operator.
@@ -98,10 +98,10 @@ func (o *operator) done(d *kv.Descriptor, leader kv.NodeID) bool {
 }
 
 const (
-	operatorRetry = kv.Instant(2 * time.Second)
-	leaderMoveMax = kv.Instant(10 * time.Second)
-	replicaRest   = kv.Instant(time.Hour) // for so long balance leaves a partition alone whose replica an administrator has moved
-	setbacksMax   = 3
+	operatorRetry      = kv.Instant(2 * time.Second)
+	leaderMoveTimeout  = kv.Instant(10 * time.Second)
+	manualMovePin      = kv.Instant(time.Hour) // for so long balance leaves a partition alone whose replica an administrator has moved
+	operatorRetriesMax = 3
 	// A pause doubles with each failure in a row, so often; less often where somebody waits for the step.
 	doublingsMax, doublingsUrgentMax = 5, 3
 )
@@ -163,9 +163,9 @@ func (ops *operators) drive(o *operator) {
 func (ops *operators) timeout(o *operator) kv.Instant {
 	switch {
 	case o.moveTo != 0:
-		return leaderMoveMax
+		return leaderMoveTimeout
 	case o.split != nil:
-		return splitMax
+		return splitTimeout
 	}
 	return kv.Instant(ops.env.opts.OperatorMax)
 }
@@ -194,8 +194,8 @@ func (ops *operators) orderOf(o *operator) Order {
 // orderFailed learns of an error from the leader that had the order. A leader ends its change of replicas with one when it hands
 // over, as it must if its own replica goes. The next leader goes on with the copy that is there.
 func (ops *operators) orderFailed(o *operator, why string) {
-	if (o.planned && o.add != 0 || o.sent.to == o.remove) && o.setbacks < setbacksMax {
-		o.setbacks++
+	if (o.planned && o.add != 0 || o.sent.to == o.remove) && o.retries < operatorRetriesMax {
+		o.retries++
 		return
 	}
 	ops.fail(o, why)
@@ -229,10 +229,10 @@ func (ops *operators) complete(o *operator) {
 		ps.failure = failure{}
 	}
 	if !o.planned {
-		ps.pinnedUntil = ops.env.now + replicaRest
+		ps.pinnedUntil = ops.env.now + manualMovePin
 	}
-	if o.rests {
-		ps.place.restUntil = ops.env.now + leaderRest
+	if o.coolsDown {
+		ps.place.cooldownUntil = ops.env.now + leaderCooldown
 	}
 	ops.events.addDecision(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
 	ops.end(o, nil)
@@ -277,7 +277,7 @@ func (ops *operators) describeStep(o *operator) string {
 	switch added, has := d.ReplicaOn(o.add); {
 	case o.split != nil && ops.state.splits.next[o.partition] == 0:
 		return "reserving an id"
-	case o.split != nil && o.split.turnUntil == 0:
+	case o.split != nil && o.split.slotUntil == 0:
 		return "waiting for other splits"
 	case o.split != nil:
 		return "cutting"

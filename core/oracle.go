@@ -22,10 +22,10 @@ type oracle struct {
 	last  kv.Timestamp // Invariant: nothing above it was granted, by this leader or any before
 	limit kv.Timestamp // Invariant: <= the applied bound; 0 until this term's first extension is applied
 
-	running  bool  // cluster time is established
-	waitsOut bool  // nothing is granted until the clock is close to the inherited bound
-	clock    int64 // ms since the epoch
-	clockAt  kv.Instant
+	running       bool  // cluster time is established
+	waitsForClock bool  // nothing is granted until the clock is close to the inherited bound
+	clock         int64 // ms since the epoch
+	clockAt       kv.Instant
 
 	asked kv.Timestamp // the newest bound that was proposed
 	// timed is an extension in flight whose commit latency is measured; 0 = none.
@@ -76,7 +76,7 @@ func (o *oracle) lead() int64 { return o.last.UnixMillis() - o.clock }
 // start follows the first setting of the clock. Waiting out an inherited window is of use only if
 // the clock is verified.
 func (o *oracle) start(verified bool) {
-	o.running, o.waitsOut = true, verified && o.lead() <= windowUsualMax
+	o.running, o.waitsForClock = true, verified && o.lead() <= windowUsualMax
 	for i := range o.waiting {
 		o.waiting[i].floor = o.now()
 	}
@@ -93,7 +93,7 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 		return 0, false
 	case o.asked < o.last+reserve:
 		bound = max(bound, o.last+2*reserve)
-	case bound < later(o.asked, extendEvery*time.Millisecond):
+	case bound < addDuration(o.asked, extendEvery*time.Millisecond):
 		return 0, false
 	}
 	if o.asked = bound; o.timed == 0 {
@@ -114,14 +114,14 @@ func (o *oracle) extended(bound kv.Timestamp) {
 	// A single stall widens nothing: it is over, and the next leader would pay for it.
 	const seconds, times = 20, 2
 	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
-	o.widening = min(max(latency-latencyFree, 0), standstillMax-2*windowMin)
+	o.widening = min(max(latency-latencyFree, 0), boundLeadMax-2*windowMin)
 }
 
 // draw takes count timestamps that are not below floor, if the limit allows it.
 func (o *oracle) draw(count uint32, floor kv.Timestamp) (first kv.Timestamp, ok bool) {
 	n := kv.Timestamp(count)
 	first = max(o.last+1, floor)
-	if first+n > o.limit || o.waitsOut {
+	if first+n > o.limit || o.waitsForClock {
 		return 0, false
 	}
 	o.last = first + n - 1
@@ -177,7 +177,7 @@ func (m *Machine) boundApplied() {
 // before it, however long it took to commit.
 func (m *Machine) serve() {
 	o := m.lead.oracle
-	o.waitsOut = o.waitsOut && o.lead() > windowMin+clockAgeMax
+	o.waitsForClock = o.waitsForClock && o.lead() > windowMin+clockAgeMax
 	for len(o.waiting) > 0 {
 		w := o.waiting[0]
 		first, ok := o.draw(w.draw.Count, w.floor)

@@ -45,7 +45,7 @@ func (ord *orders) forgetPartition(p kv.PartitionID) {
 // phase ask for. An order that was sent already and is still right goes on.
 func (ord *orders) sync(d *kv.Descriptor) {
 	wanted := ord.wanted(d, ord.partitions.peek(d.Partition))
-	if len(wanted) == 0 && ord.partitions.peek(d.Partition) == &unheard {
+	if len(wanted) == 0 && ord.partitions.peek(d.Partition) == &unreported {
 		return
 	}
 	ps := ord.partitions.edit(d.Partition)
@@ -221,7 +221,7 @@ func (ord *orders) outstanding(k keyspaceRecord) bool {
 	left := false
 	ord.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {
 		ps := ord.partitions.peek(d.Partition)
-		if ps == &unheard {
+		if ps == &unreported {
 			left = true
 			return false
 		}

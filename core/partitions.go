@@ -36,11 +36,11 @@ func (t *partitionTable) delete(ps *partitionState) {
 }
 
 // unheard is a partition of which nothing is known. It is never changed.
-var unheard partitionState
+var unreported partitionState
 
 // peek is a partition's state for reading.
 func (t *partitionTable) peek(p kv.PartitionID) *partitionState {
-	return cmp.Or(t.byID[p], &unheard)
+	return cmp.Or(t.byID[p], &unreported)
 }
 
 // edit is a partition's state for changing, until the next snapshot.
@@ -71,7 +71,7 @@ type partitionState struct {
 	operator          *operator
 	failure           failure
 	pendingDescriptor pendingDescriptor
-	place             leaderPlace
+	place             leaderPlacement
 	pinnedUntil       kv.Instant // no replica moves for balance before
 	split             splitHistory
 	reason            string // the newest decision about it

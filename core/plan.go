@@ -127,7 +127,7 @@ func (t *PlanTask) wholeView() *placement.View {
 	v.Partitions = make([]placement.Partition, 0, t.descriptors.Len())
 	var k keyspaceRecord // the system partition, which comes first, has none
 	t.descriptors.Ascend(func(d *kv.Descriptor) bool {
-		ps := &unheard
+		ps := &unreported
 		for ; len(known) > 0 && known[0].id <= d.Partition; known = known[1:] {
 			ps = known[0]
 		}
@@ -226,7 +226,7 @@ func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]
 	was, _ := t.parts.Get(is) // it had a leader
 	old, _ := t.descriptors.Get(d)
 	return d == old && !is.busy(d, pl.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
-		is.place.restUntil == was.place.restUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
+		is.place.cooldownUntil == was.place.cooldownUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
 }
 
 func (pl *plans) startStep(x *placement.Operator) {
@@ -237,7 +237,7 @@ func (pl *plans) startStep(x *placement.Operator) {
 	case placement.RemoveReplica:
 		o.remove = x.Node
 	case placement.MoveLeader:
-		o.moveTo, o.rests = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
+		o.moveTo, o.coolsDown = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
 		pl.members.addWorkMove(x)
 	case placement.Split:
 		o.split = &splitStep{}

@@ -75,7 +75,7 @@ func TestOnePartitionBecomesHundreds(t *testing.T) {
 	f := newest(t, 3, Options{PartitionBytes: 1 << 20})
 	f.parts[2].bytes = 512 << 20
 	t.Log(f.until(time.Minute, "512 partitions", func() bool {
-		if n := f.m.state.partitions.Len(); n < partitionsPerCut && f.m.lead.splits.active() > 1 {
+		if n := f.m.state.partitions.Len(); n < partitionsPerSplit && f.m.lead.splits.active() > 1 {
 			t.Fatalf("%d of %d partitions are cut at once", f.m.lead.splits.active(), n)
 		}
 		return len(f.parts) == 513

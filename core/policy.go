@@ -53,7 +53,7 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	ar.proposeFor(ar.await(&waiting{id: id, what: "the change of a user, a quota or a compaction", policy: true}), c)
+	ar.proposeFor(ar.await(&pendingRequest{id: id, label: "the change of a user, a quota or a compaction", policy: true}), c)
 }
 
 // response has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).

@@ -36,7 +36,7 @@ func (rp *reports) handle(from kv.NodeID, r *Report) {
 	}
 	ns := rp.members.node(from)
 	if info.Replaced {
-		ns.heardBound = rp.state.bound
+		ns.boundAtLastReport = rp.state.bound
 	}
 	was := ns.damaged()
 	ns.report(rp.env.listened, r)
@@ -118,7 +118,7 @@ func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
 	if time.Duration(rp.env.listened) < rp.env.opts.SuspectAfter {
 		return // the leader before this one may have ordered it
 	}
-	ps.pinnedUntil = rp.env.now + replicaRest
+	ps.pinnedUntil = rp.env.now + manualMovePin
 	ps.failure = failure{optional: true, until: rp.env.now.Add(rp.env.opts.OperatorPause)}
 	rp.events.addDecision(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
 }

@@ -8,22 +8,22 @@ import (
 
 // loopState is one event loop of a node by its last report.
 type loopState struct {
-	heard    kv.Instant // on the listened clock
-	replicas int
-	bytes    int64
-	damaged  []ReplicaRef
-	draining bool
-	full     bool // the node's disk
-	slow     bool // the node's disk
-	resting  bool
-	known    bool       // a complete report has come
-	load     LoadReport // without its partitions
+	lastReportAt kv.Instant // on the listened clock
+	replicas     int
+	bytes        int64
+	damaged      []ReplicaRef
+	draining     bool
+	full         bool // the node's disk
+	slow         bool // the node's disk
+	resting      bool
+	known        bool       // a complete report has come
+	load         LoadReport // without its partitions
 }
 
-func newLoops(n int, heard kv.Instant) []loopState {
+func newLoops(n int, lastReportAt kv.Instant) []loopState {
 	loops := make([]loopState, n)
 	for i := range loops {
-		loops[i].heard = heard
+		loops[i].lastReportAt = lastReportAt
 	}
 	return loops
 }
@@ -36,17 +36,17 @@ func (ns *nodeState) report(now kv.Instant, r *Report) {
 		ns.loops = newLoops(n, now)
 	}
 	l := &ns.loops[r.Loop]
-	*l = loopState{heard: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, known: l.known || r.Complete, load: l.load}
+	*l = loopState{lastReportAt: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, known: l.known || r.Complete, load: l.load}
 }
 
 // heard is the time of the last report of the loop that is silent for longest: a loop that hangs makes its whole node
 // silent.
-func (ns *nodeState) heard() kv.Instant {
-	heard := ns.loops[0].heard
+func (ns *nodeState) lastReportAt() kv.Instant {
+	lastReportAt := ns.loops[0].lastReportAt
 	for i := range ns.loops {
-		heard = min(heard, ns.loops[i].heard)
+		lastReportAt = min(lastReportAt, ns.loops[i].lastReportAt)
 	}
-	return heard
+	return lastReportAt
 }
 
 func (ns *nodeState) replicas() (n int) {

@@ -57,7 +57,7 @@ func (ar *adminRequests) setKeyspace(id RequestID, r *kv.SetKeyspace) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	w := ar.await(&waiting{id: id, what: fmt.Sprintf("set keyspace %q", r.Name)})
+	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("set keyspace %q", r.Name)})
 	ar.proposeFor(w, &setKeyspace{Keyspace: k.ID, Retention: r.Retention})
 }
 

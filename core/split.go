@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	splitMax    = kv.Instant(30 * time.Second) // then a split without an answer is given up
-	splitTurn   = kv.Instant(2 * time.Second)  // for so long a split keeps others waiting
-	splitPause  = kv.Instant(30 * time.Second) // before a leader is asked for a key again
-	sampleTakes = kv.Instant(5 * time.Second)  // at most, for a leader to sample its requests
-	skewLasts   = 2 * splitPause               // unless the leader names it again
-	sizeSettles = kv.Instant(10 * time.Second) // then both halves have been measured
+	splitTimeout      = kv.Instant(30 * time.Second) // then a split without an answer is given up
+	splitSlotDuration = kv.Instant(2 * time.Second)  // for so long a split keeps others waiting
+	splitPause        = kv.Instant(30 * time.Second) // before a leader is asked for a key again
+	sampleTimeout     = kv.Instant(5 * time.Second)  // at most, for a leader to sample its requests
+	skewTTL           = 2 * splitPause               // unless the leader names it again
+	sizeSettleTime    = kv.Instant(10 * time.Second) // then both halves have been measured
 	// partitionsPerCut is how many partitions a cluster needs for each planned split that runs beside the first one. Two splits
 	// stall each other if a transaction has keys in both partitions, which is likely only where there are few.
-	partitionsPerCut = 128
+	partitionsPerSplit = 128
 )
 
 // splits handles split requests, and the steps that precede and follow the order of a split
@@ -35,7 +35,7 @@ type splits struct {
 	reports    *reports
 	admin      *adminRequests
 
-	requests []*waiting                     // admin requests, oldest first
+	requests []*pendingRequest              // admin requests, oldest first
 	early    map[kv.PartitionID]earlyReport // by reserved partition ID
 }
 
@@ -49,20 +49,20 @@ type earlyReport struct {
 type splitStep struct {
 	at        kv.Key     // empty: the leader chooses
 	reserveAt kv.Instant // when the id may be proposed again
-	turnUntil kv.Instant // 0 = not ordered yet
+	slotUntil kv.Instant // 0 = not ordered yet
 }
 
 // splitHistory is what came of the last splits of one partition.
 type splitHistory struct {
-	cutAt     kv.Instant // 0 = not in this term
-	whole     int64      // bytes before the cut, while the size is half of that by estimation; else 0
-	sizeAfter kv.Instant // no split for its size before
-	loadAfter kv.Instant // nor for its load
-	sampleEnd kv.Instant // until then the answer to a sample is expected
-	sampleAt  kv.Instant // no sample before
-	skew      kv.Skew
-	skewKey   kv.Key
-	skewUntil kv.Instant
+	lastSplitAt kv.Instant // 0 = not in this term
+	whole       int64      // bytes before the cut, while the size is half of that by estimation; else 0
+	sizeAfter   kv.Instant // no split for its size before
+	loadAfter   kv.Instant // nor for its load
+	sampleEnd   kv.Instant // until then the answer to a sample is expected
+	sampleAt    kv.Instant // no sample before
+	skew        kv.Skew
+	skewKey     kv.Key
+	skewUntil   kv.Instant
 }
 
 func (sp *splits) request(id RequestID, r *kv.Split) {
@@ -85,7 +85,7 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 		return
 	}
 	at := k.FullKey(r.Key)
-	w := sp.admin.await(&waiting{id: id, what: fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)), splitAt: at})
+	w := sp.admin.await(&pendingRequest{id: id, label: fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)), splitAt: at})
 	sp.requests = append(sp.requests, w)
 	sp.driveRequest(w)
 }
@@ -102,17 +102,17 @@ func (s *state) quoteKey(key kv.Key) string {
 }
 
 func (sp *splits) tick() {
-	sp.requests = slices.DeleteFunc(sp.requests, func(w *waiting) bool { return sp.admin.waiting[w.id] != w })
+	sp.requests = slices.DeleteFunc(sp.requests, func(w *pendingRequest) bool { return sp.admin.waiting[w.id] != w })
 	for _, w := range sp.requests {
 		sp.driveRequest(w)
 	}
 }
 
 // driveRequest looks the key up anew each time: other splits may have come first.
-func (sp *splits) driveRequest(w *waiting) {
+func (sp *splits) driveRequest(w *pendingRequest) {
 	k, ok := sp.state.keyspace(w.splitAt.Keyspace())
 	if !ok || k.dropped() {
-		sp.admin.reply(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.what))
+		sp.admin.reply(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped", w.label))
 		return
 	}
 	before, d := sp.state.around(w.splitAt)
@@ -155,7 +155,7 @@ func hasLearner(d *kv.Descriptor) bool {
 // prepare does what comes before the order, and reports whether that may be sent.
 func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 	now := sp.env.now
-	switch err := sp.state.roomForSplit(o.partition); {
+	switch err := sp.state.checkSplitLimit(o.partition); {
 	case err != nil:
 		sp.operators.end(o, err)
 	case hasLearner(d): // the partition is free for the operator that ends this change
@@ -165,12 +165,12 @@ func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 			o.split.reserveAt = now + proposalRetry
 			sp.env.propose(&reserveSplit{Partition: o.partition})
 		}
-	case o.split.turnUntil != 0:
+	case o.split.slotUntil != 0:
 		return true
-	case o.planned && sp.active() > sp.state.partitions.Len()/partitionsPerCut:
+	case o.planned && sp.active() > sp.state.partitions.Len()/partitionsPerSplit:
 		o.progressAt = now
 	default:
-		o.split.turnUntil = now + splitTurn
+		o.split.slotUntil = now + splitSlotDuration
 		return true
 	}
 	return false
@@ -179,7 +179,7 @@ func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 // active counts the splits whose turn it is.
 func (sp *splits) active() (n int) {
 	for _, o := range sp.operators.running {
-		if o.split != nil && sp.env.now < o.split.turnUntil {
+		if o.split != nil && sp.env.now < o.split.slotUntil {
 			n++
 		}
 	}
@@ -189,10 +189,10 @@ func (sp *splits) active() (n int) {
 // applied follows the command that has written the records of both halves.
 func (sp *splits) applied(p, born kv.PartitionID) {
 	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(born)
-	lower.split = splitHistory{cutAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
+	lower.split = splitHistory{lastSplitAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
-	upper.place = leaderPlace{drewAt: lower.place.drewAt, drawsFrom: now, writers: lower.place.writers} // its leader is as well placed
+	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers} // its leader is as well placed
 	reason := "it was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
@@ -217,7 +217,7 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 
 // measured takes a reported size, unless it looks like one from before the last split.
 func (ps *partitionState) measured(s size, now kv.Instant) {
-	if h := &ps.split; h.whole == 0 || now >= h.cutAt+sizeSettles || s.bytes != 0 && s.bytes != h.whole {
+	if h := &ps.split; h.whole == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.whole {
 		ps.size, h.whole = s, 0
 	}
 }
@@ -241,7 +241,7 @@ func (sp *splits) finish() {
 func (sp *splits) sample(p kv.PartitionID) {
 	d, _ := sp.state.partition(p)
 	ps := sp.partitions.edit(p)
-	ps.split.sampleEnd, ps.split.sampleAt = sp.env.now+sampleTakes, sp.env.now+splitPause
+	ps.split.sampleEnd, ps.split.sampleAt = sp.env.now+sampleTimeout, sp.env.now+splitPause
 	sp.env.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
 }
 
@@ -265,7 +265,7 @@ func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
 		case o.cause == placement.ForLoad:
 			h.loadAfter, h.sampleAt = now+splitPause, now+splitPause
 		case x.Skew == kv.SkewNone: // the size was out of date
-			h.sizeAfter = now + sizeSettles
+			h.sizeAfter = now + sizeSettleTime
 		default:
 			h.sizeAfter = now + splitPause
 		}
@@ -274,5 +274,5 @@ func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
 		sp.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, sp.state.quoteKey(x.Key))})
 	}
-	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewLasts
+	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewTTL
 }

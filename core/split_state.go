@@ -37,7 +37,7 @@ func (c *reserveSplit) decodeBody(d *kv.Decoder) { c.Partition = kv.PartitionID(
 
 func (c *reserveSplit) apply(s *state) result {
 	d, ok := s.partition(c.Partition)
-	if !ok || s.splits.next[c.Partition] != 0 || s.roomForSplit(c.Partition) != nil {
+	if !ok || s.splits.next[c.Partition] != 0 || s.checkSplitLimit(c.Partition) != nil {
 		return result{}
 	}
 	if k, ok := s.keyspace(d.Keyspace); !ok || !k.splittable(s.version) {
@@ -65,7 +65,7 @@ func (k keyspaceRecord) splittable(v kv.Version) bool {
 // partitionCount includes the reserved ids: a split that has happened cannot be refused.
 func (s *state) partitionCount() int { return s.partitions.Len() + len(s.splits.reserved) }
 
-func (s *state) roomForSplit(p kv.PartitionID) *kv.Error {
+func (s *state) checkSplitLimit(p kv.PartitionID) *kv.Error {
 	if n := s.partitionCount(); n >= PartitionsMax && s.splits.next[p] == 0 {
 		return kv.LimitError("the number of partitions of the cluster", PartitionsMax, int64(n)+1, "drop a keyspace first")
 	}

@@ -103,7 +103,7 @@ func newState() *state {
 		ids:           idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
 		version:       kv.VersionOldest,
 		splits:        newSplitRecords(),
-		drops:         dropRecords{isLost: map[lostName]bool{}},
+		drops:         dropRecords{isLost: map[lostWriteID]bool{}},
 		departures:    departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}},
 		policyRecords: newPolicyRecords(),
 	}

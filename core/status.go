@@ -83,7 +83,7 @@ func (m *Machine) status() *kv.Status {
 	survey, sizes := m.survey(), map[kv.KeyspaceID]size{}
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		ps := m.lead.partitions.peek(d.Partition)
-		survey.noteLeft(d, ps)
+		survey.addBlockers(d, ps)
 		if !m.state.dropped(d) {
 			survey.partitionStatus(d, ps, problems)
 			sum := sizes[d.Keyspace]
@@ -94,7 +94,7 @@ func (m *Machine) status() *kv.Status {
 	s.Losses = survey.exposure.Losses()
 	m.historyStatus(sizes, problems)
 	for i := range s.Nodes {
-		s.Nodes[i].Left = survey.leftOf(s.Nodes[i].Info.ID)
+		s.Nodes[i].Left = survey.blockersOf(s.Nodes[i].Info.ID)
 	}
 	m.lead.policies.quotaStatus(problems)
 	m.timeStatus(problems)
@@ -137,7 +137,7 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 	counts, now := &problems.status.Partitions, s.env.now
 	counts.Total++
 	// The first election of a new half is part of the split.
-	led := s.live(ps.leader) || ps.term == 0 && ps.split.cutAt != 0 && now < ps.split.cutAt.Add(s.env.opts.SuspectAfter)
+	led := s.live(ps.leader) || ps.term == 0 && ps.split.lastSplitAt != 0 && now < ps.split.lastSplitAt.Add(s.env.opts.SuspectAfter)
 	sound := 0
 	for _, r := range d.Replicas {
 		if s.sound(ps, r) {
@@ -167,8 +167,8 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 	ps, now := s.partitions.peek(d.Partition), s.env.now
 	var own kv.Status
 	s.partitionStatus(d, ps, &problemList{status: &own})
-	asked := ps.place.asked(now)
-	x := &kv.PartitionDetail{Requests: asked.requests, Written: asked.written, Trouble: strings.Join(own.Unhealthy, "; "), Reason: ps.reason}
+	rate := ps.place.currentDemand(now)
+	x := &kv.PartitionDetail{Requests: rate.requests, Written: rate.written, Trouble: strings.Join(own.Unhealthy, "; "), Reason: ps.reason}
 	if now < ps.split.skewUntil && ps.split.skew != kv.SkewNone {
 		x.Skew, x.SkewKey = ps.split.skew, ps.split.skewKey
 	}

@@ -20,12 +20,12 @@ type survey struct {
 	alive     []bool            // indexed by id: a status looks up every replica, and timestamps wait meanwhile
 	data      int               // wanted voters
 	repairing bool
-	left      map[kv.NodeID][]leftover
+	left      map[kv.NodeID][]blocker
 	exposure  *placement.Exposure
 }
 
 // leftover are the partitions that keep a node from its duty for one reason.
-type leftover struct {
+type blocker struct {
 	why   string
 	first kv.PartitionID
 	count int
@@ -34,7 +34,7 @@ type leftover struct {
 func (m *Machine) survey() *survey {
 	s := &survey{
 		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, members: &m.lead.members,
-		nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]leftover{},
+		nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]blocker{},
 	}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
@@ -65,26 +65,26 @@ func (s *survey) wanted(d *kv.Descriptor) int {
 }
 
 // noteLeft notes what a partition has on nodes that should be rid of it.
-func (s *survey) noteLeft(d *kv.Descriptor, ps *partitionState) {
+func (s *survey) addBlockers(d *kv.Descriptor, ps *partitionState) {
 	for _, r := range d.Replicas {
 		var why string
 		switch duty := s.state.duties[r.Node]; {
 		case duty == kv.DutyLeaving || duty == kv.DutyRemoved:
-			why = s.whyHeld(d, ps, r.Node)
+			why = s.replicaBlocker(d, ps, r.Node)
 		case duty == kv.DutyDrained && ps.leader == r.Node && s.live(r.Node):
-			why = s.whyLed(d, ps)
+			why = s.leaderBlocker(d, ps)
 		default:
 			continue
 		}
-		if i := slices.IndexFunc(s.left[r.Node], func(l leftover) bool { return l.why == why }); i >= 0 {
+		if i := slices.IndexFunc(s.left[r.Node], func(l blocker) bool { return l.why == why }); i >= 0 {
 			s.left[r.Node][i].count++
 		} else {
-			s.left[r.Node] = append(s.left[r.Node], leftover{why, d.Partition, 1})
+			s.left[r.Node] = append(s.left[r.Node], blocker{why, d.Partition, 1})
 		}
 	}
 }
 
-func (s *survey) whyLed(d *kv.Descriptor, ps *partitionState) string {
+func (s *survey) leaderBlocker(d *kv.Descriptor, ps *partitionState) string {
 	mayLead := func(r kv.Replica) bool { return s.sound(ps, r) && !s.nodes[r.Node].Draining && !s.nodes[r.Node].Full }
 	switch {
 	case !slices.ContainsFunc(d.Replicas, mayLead):
@@ -97,7 +97,7 @@ func (s *survey) whyLed(d *kv.Descriptor, ps *partitionState) string {
 	return "its leader is moving"
 }
 
-func (s *survey) whyHeld(d *kv.Descriptor, ps *partitionState, n kv.NodeID) string {
+func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeID) string {
 	part := &placement.Partition{Descriptor: d, Bytes: ps.size.bytes}
 	lost := s.nodes[n].Liveness == kv.NodeDead
 	switch {
@@ -123,7 +123,7 @@ func (s *survey) whyHeld(d *kv.Descriptor, ps *partitionState, n kv.NodeID) stri
 }
 
 // leftOf is NodeReport.Left, once all partitions are noted.
-func (s *survey) leftOf(n kv.NodeID) (all []string) {
+func (s *survey) blockersOf(n kv.NodeID) (all []string) {
 	for _, l := range s.left[n] {
 		if l.count == 1 {
 			all = append(all, fmt.Sprintf("partition %d: %s", l.first, l.why))

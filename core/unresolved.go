@@ -14,7 +14,7 @@ const (
 	// requests that wait for the same locks have failed with the default timeout.
 	unresolvedMax = kv.RequestTimeoutDefault
 	// unresolvedLasts is how long a TransactionReport counts unless it is repeated: four reports.
-	unresolvedLasts = kv.Instant(2 * time.Second)
+	unresolvedTTL = kv.Instant(2 * time.Second)
 )
 
 // TransactionReport is what one loop of a node tells the core's leader about the transactions of
@@ -25,7 +25,7 @@ type TransactionReport struct {
 }
 
 // unresolvedAt is the last report about a partition's unresolved transactions.
-type unresolvedAt struct {
+type unresolvedReport struct {
 	count int
 	age   time.Duration
 	until kv.Instant
@@ -46,7 +46,7 @@ func (dr *drops) handleReport(from kv.NodeID, r *TransactionReport) {
 	for i := range r.Unresolved {
 		u := &r.Unresolved[i]
 		if d, ok := dr.state.partition(u.Partition); ok && dr.state.phase(d) != phaseDropping {
-			dr.unresolved[u.Partition] = unresolvedAt{u.Count, u.Age, dr.env.now + unresolvedLasts}
+			dr.unresolved[u.Partition] = unresolvedReport{u.Count, u.Age, dr.env.now + unresolvedTTL}
 			dr.settle(from, u)
 		}
 	}
@@ -67,7 +67,7 @@ func (dr *drops) settle(leader kv.NodeID, u *kv.Unresolved) {
 	}
 	var unsaved []kv.LostWrite
 	for _, w := range u.Lost {
-		if dr.state.drops.isLost[nameOf(&w)] || dr.state.harmless(&w) {
+		if dr.state.drops.isLost[lostWriteIDOf(&w)] || dr.state.harmless(&w) {
 			s.Saved = append(s.Saved, kv.LostWrite{ID: w.ID, Key: w.Key})
 		} else {
 			unsaved = append(unsaved, w)
@@ -83,7 +83,7 @@ func (dr *drops) settle(leader kv.NodeID, u *kv.Unresolved) {
 
 // expireReports drops the reports that were not repeated.
 func (dr *drops) expireReports() {
-	maps.DeleteFunc(dr.unresolved, func(_ kv.PartitionID, u unresolvedAt) bool { return dr.env.now >= u.until })
+	maps.DeleteFunc(dr.unresolved, func(_ kv.PartitionID, u unresolvedReport) bool { return dr.env.now >= u.until })
 }
 
 // transactionStatus reports lost writes, and the drops and transactions that take too long.

@@ -13,7 +13,7 @@ import (
 
 const (
 	// one is a replica, or the bytes of a mean partition, in fixed point.
-	one = 256
+	fixedOne = 256
 	// meanBytesMin keeps the bytes of nearly empty partitions from counting.
 	meanBytesMin = 1 << 20
 	// Two nodes are even unless one lacks a 20th of the other's replicas or leaders, or a 10th of its bytes.
@@ -24,19 +24,19 @@ const (
 	pairsMax = 4096
 )
 
-func (p *planner) scaled(bytes int64) int64 { return bytes / (p.meanBytes / one) }
+func (p *planner) scaled(bytes int64) int64 { return bytes / (p.meanBytes / fixedOne) }
 
-func (p *planner) weight(n *Node) int64 { return int64(n.Replicas)*one + p.scaled(n.Bytes) }
+func (p *planner) weight(n *Node) int64 { return int64(n.Replicas)*fixedOne + p.scaled(n.Bytes) }
 
 // balanceReplicas fills the lightest nodes from the heaviest ones.
 func (p *planner) balanceReplicas() {
-	var givers, takers []*Node
+	var sources, targets []*Node
 	var sum int64
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.eligible() {
-			givers, sum = append(givers, n), sum+p.weight(n)
+			sources, sum = append(sources, n), sum+p.weight(n)
 			if !n.Unsteady && !n.Full {
-				takers, n.refused = append(takers, n), map[*Node]bool{}
+				targets, n.refused = append(targets, n), map[*Node]bool{}
 			}
 		}
 	}
@@ -44,16 +44,16 @@ func (p *planner) balanceReplicas() {
 		return cmp.Or(cmp.Compare(p.weight(a), p.weight(b)), cmp.Compare(a.Node, b.Node))
 	}
 	filling := false // a lighter node has more to get than it can take now
-	for pairs := max(pairsMax/max(len(takers), 1), 2); len(takers) > 0 && p.mayMove(); {
-		to := slices.MinFunc(takers, lighter)
-		if filling && (p.weight(to)+one)*int64(len(givers)) > sum {
+	for pairs := max(pairsMax/max(len(targets), 1), 2); len(targets) > 0 && p.mayMove(); {
+		to := slices.MinFunc(targets, lighter)
+		if filling && (p.weight(to)+fixedOne)*int64(len(sources)) > sum {
 			return // what this node got now it would have to pass on
 		}
-		slices.SortFunc(givers, lighter)
-		part, from := p.bestGiver(givers, to, pairs)
+		slices.SortFunc(sources, lighter)
+		part, from := p.bestSource(sources, to, pairs)
 		if part == nil || p.saturated(to, ForBalance) {
 			filling = filling || part != nil
-			takers = slices.DeleteFunc(takers, func(n *Node) bool { return n == to })
+			targets = slices.DeleteFunc(targets, func(n *Node) bool { return n == to })
 			continue
 		}
 		p.moveReplica(part, from, to, fmt.Sprintf("node %d holds %d replicas with %s, node %d holds %d with %s",
@@ -63,7 +63,7 @@ func (p *planner) balanceReplicas() {
 
 // bestGiver is the heaviest node that has a replica for another one, and that replica. Of the nodes in other failure domains,
 // which often have none, it asks about as many as pairs: the heaviest ones, and others in turn.
-func (p *planner) bestGiver(lightestFirst []*Node, to *Node, pairs int) (*partition, *Node) {
+func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*partition, *Node) {
 	asked, stride := 0, 1+2*len(lightestFirst)/pairs
 	for i, from := range slices.Backward(lightestFirst) {
 		if from.Replicas-to.Replicas <= max(1, from.Replicas/numberTolerance) && from.Bytes-to.Bytes <= from.Bytes/bytesTolerance {
@@ -86,13 +86,13 @@ func (p *planner) bestGiver(lightestFirst []*Node, to *Node, pairs int) (*partit
 // bestReplica is the replica whose move evens two nodes out most for its size; nil if none helps clearly. That of a leader goes last:
 // the leader may be there for a reason, and requests wait while it moves.
 func (p *planner) bestReplica(from, to *Node) (best *partition) {
-	number, bytes := int64(from.Replicas-to.Replicas)*one, p.scaled(from.Bytes-to.Bytes)
+	number, bytes := int64(from.Replicas-to.Replicas)*fixedOne, p.scaled(from.Bytes-to.Bytes)
 	most := 0.0
 	for part := range window(from.holds, p.view.Round+from.outgoing+int(to.Node), sampleMax) {
 		size := p.scaled(part.Bytes)
-		step := one*one + size*size
-		gain := one*number + size*bytes - step // half of what the sum of squares loses
-		if 2*gain < step || !part.keepsSpread(from, to) || !part.free() || part.Pinned || !to.Takes(part.Partition, ForBalance) {
+		step := fixedOne*fixedOne + size*size
+		gain := fixedOne*number + size*bytes - step // half of what the sum of squares loses
+		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) {
 			continue
 		}
 		score := float64(gain) / math.Sqrt(float64(step))

@@ -198,7 +198,7 @@ func (c *chooser) beforeByLoad(i, j int) int {
 }
 
 // loaded puts a node whose load has grown to its new place in the order, which holds for all others.
-func (c *chooser) loaded(i int) {
+func (c *chooser) reposition(i int) {
 	at := slices.Index(c.order, i)
 	behind := c.order[at+1:]
 	n, _ := slices.BinarySearchFunc(behind, i, c.beforeByLoad)
@@ -270,7 +270,7 @@ func Place(nodes []Candidate, count, voters int) [][]kv.NodeID {
 				c.nodes[n].Leaders++
 			}
 			c.nodes[n].Replicas++
-			c.loaded(n)
+			c.reposition(n)
 		}
 		chosen := ids[from:len(ids):len(ids)]
 		if len(chosen) > 0 {

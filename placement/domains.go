@@ -70,7 +70,7 @@ func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 	}
 	var best [][]int
 	for depth := 1; !suffices(best...); depth++ {
-		domains, most := domainsAt(nodes, depth), claim{}
+		domains, most := domainsAt(nodes, depth), homeScore{}
 		if domains == nil { // With fewer than three usable nodes there is nothing to choose.
 			for i := range nodes {
 				nodes[i].home = len(nodes[i].place)
@@ -78,7 +78,7 @@ func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 			return
 		}
 		for _, d := range domains {
-			c := claimOf(nodes, d)
+			c := homeScoreOf(nodes, d)
 			switch order := cmp.Or(cmp.Compare(c.core, most.core), cmp.Compare(c.replicas, most.replicas)); {
 			case order < 0 || !suffices(d):
 			case order > 0:
@@ -103,9 +103,9 @@ func domainsAt(nodes []choice, depth int) (all [][]int) {
 
 // claim is what speaks for a domain as the home: its voters of the core, and then its replicas,
 // which decide while the core has an even number of voters.
-type claim struct{ core, replicas int }
+type homeScore struct{ core, replicas int }
 
-func claimOf(nodes []choice, domain []int) (c claim) {
+func homeScoreOf(nodes []choice, domain []int) (c homeScore) {
 	for i := range nodes {
 		if n := &nodes[i]; n.shares(domain) == len(domain) {
 			if c.replicas += n.Replicas; n.Core {
@@ -114,7 +114,7 @@ func claimOf(nodes []choice, domain []int) (c claim) {
 		}
 	}
 	if c.core == 0 {
-		return claim{}
+		return homeScore{}
 	}
 	return c
 }

@@ -33,7 +33,7 @@ func NewExposure(nodes []Node, voters int) *Exposure {
 // Add takes a partition into account. It returns the coarsest failure domain that holds a majority
 // of the voters although the nodes allow a better placement, or "".
 func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string) {
-	present, sound := make([]int, 0, 8), make([]int, 0, 8) // on the stack
+	present, liveVoters := make([]int, 0, 8), make([]int, 0, 8) // on the stack
 	voters := 0
 	for _, r := range d.Replicas {
 		if r.Role != kv.RoleVoter {
@@ -43,17 +43,17 @@ func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string
 		if i, ok := e.index[r.Node]; ok && !e.nodes[i].lost() {
 			present = append(present, i)
 			if e.nodes[i].Liveness == kv.NodeLive && !slices.Contains(damaged, r.ID) {
-				sound = append(sound, i)
+				liveVoters = append(liveVoters, i)
 			}
 		}
 	}
-	spare := len(sound) - (voters/2 + 1)
+	spare := len(liveVoters) - (voters/2 + 1)
 	e.stopped = e.stopped || spare < 0
-	for _, i := range sound {
+	for _, i := range liveVoters {
 		e.needed[i] = e.needed[i] || spare == 0
 	}
-	e.above(sound, spare, func(n *Node, tier int) { e.fatal[n.place[tier]] = true })
-	e.above(present, minority(voters), func(n *Node, tier int) {
+	e.visitAbove(liveVoters, spare, func(n *Node, tier int) { e.fatal[n.place[tier]] = true })
+	e.visitAbove(present, minority(voters), func(n *Node, tier int) {
 		if crowded == "" && tier >= n.home {
 			crowded = n.domain(tier)
 		}
@@ -62,7 +62,7 @@ func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string
 }
 
 // above visits the domains that hold more than limit of some nodes.
-func (e *Exposure) above(nodes []int, limit int, visit func(n *Node, tier int)) {
+func (e *Exposure) visitAbove(nodes []int, limit int, visit func(n *Node, tier int)) {
 	for _, i := range nodes {
 		for tier, p := range e.nodes[i].place {
 			if e.domains[p]++; e.domains[p] > limit {

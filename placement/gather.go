@@ -41,7 +41,7 @@ const (
 	drawFar = 5 * time.Millisecond
 	// waitsGain is how many round trips between regions a move must spare each request, in thousandths. So a leader stays
 	// where it is if two regions write about equally.
-	waitsGain = 250
+	roundTripGainMin = 250
 	// Leaders come to a node while it uses less than cpuRoom, and as many as it has cpuFull for. One that is
 	// overloaded gives leaders away until it is below cpuFull, or nobody else has clearly less to do.
 	cpuRoom, cpuFull = 500, 600
@@ -71,13 +71,13 @@ func (p *planner) gather() {
 		}
 		from := part.leader
 		to, why := p.nearWriters(part, from), "its clients wait for fewer round trips between regions then"
-		if to == nil && !from.far() {
-			if to = p.quickest(part, from); to != nil {
+		if to == nil && !from.farFromOracle() {
+			if to = p.closestToOracle(part, from); to != nil {
 				why = fmt.Sprintf("it draws %d timestamps a second, which take %v on node %d and %v on node %d",
 					part.Load.Draws, from.Load.Draw.Round(10*time.Microsecond), from.Node, to.Load.Draw.Round(10*time.Microsecond), to.Node)
 			}
 		}
-		if to != nil && p.isReady(to, part) {
+		if to != nil && p.acceptsMoreWork(to, part) {
 			p.moveLeader(part, to, ForLoad, why)
 		}
 	}
@@ -88,7 +88,7 @@ func (p *planner) gather() {
 func (p *planner) relieve() {
 	for i := range p.nodes {
 		from := &p.nodes[i]
-		if !from.Load.Overloaded || from.far() {
+		if !from.Load.Overloaded || from.farFromOracle() {
 			continue
 		}
 		var leads []*partition
@@ -104,8 +104,8 @@ func (p *planner) relieve() {
 			if from.Load.CPU < cpuFull || p.used.loadMoves >= p.view.LoadMovesMax {
 				break
 			}
-			to := p.best(part, func(n *Node) bool { return p.relieves(n, from, part) && !n.far() }, func(a, b *Node) int {
-				if p.hasRoom(a, part) && p.hasRoom(b, part) && from.quicker(a) != from.quicker(b) {
+			to := p.best(part, func(n *Node) bool { return p.relieves(n, from, part) && !n.farFromOracle() }, func(a, b *Node) int {
+				if p.hasSpareCPU(a, part) && p.hasSpareCPU(b, part) && from.closerToOracle(a) != from.closerToOracle(b) {
 					return cmp.Compare(a.Load.Draw, b.Load.Draw)
 				}
 				return cmp.Compare(a.Load.CPU, b.Load.CPU)
@@ -119,8 +119,8 @@ func (p *planner) relieve() {
 
 // quickest is where the timestamps for a partition come quickest, of the nodes that have room; nil if that would not be worth
 // a move from a node.
-func (p *planner) quickest(part *partition, from *Node) *Node {
-	return p.best(part, func(n *Node) bool { return p.hasRoom(n, part) && n.quicker(from) }, func(a, b *Node) int {
+func (p *planner) closestToOracle(part *partition, from *Node) *Node {
+	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && n.closerToOracle(from) }, func(a, b *Node) int {
 		return cmp.Compare(a.Load.Draw, b.Load.Draw)
 	})
 }
@@ -132,14 +132,14 @@ func (p *planner) nearWriters(part *partition, from *Node) *Node {
 	if writers == nil {
 		return nil
 	}
-	to := p.best(part, func(n *Node) bool { return p.hasRoom(n, part) }, func(a, b *Node) int {
-		return cmp.Or(cmp.Compare(p.waits(part, writers, a), p.waits(part, writers, b)), cmp.Compare(sharedWith(writers, b), sharedWith(writers, a)), cmp.Compare(a.Load.Draw, b.Load.Draw))
+	to := p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) }, func(a, b *Node) int {
+		return cmp.Or(cmp.Compare(p.roundTrips(part, writers, a), p.roundTrips(part, writers, b)), cmp.Compare(sharedWith(writers, b), sharedWith(writers, a)), cmp.Compare(a.Load.Draw, b.Load.Draw))
 	})
-	if to == nil || p.waits(part, writers, from)-p.waits(part, writers, to) <= waitsGain*part.Load.Requests {
+	if to == nil || p.roundTrips(part, writers, from)-p.roundTrips(part, writers, to) <= roundTripGainMin*part.Load.Requests {
 		return nil
 	}
-	if !to.far() {
-		return cmp.Or(p.quickest(part, to), to)
+	if !to.farFromOracle() {
+		return cmp.Or(p.closestToOracle(part, to), to)
 	}
 	return to
 }
@@ -190,14 +190,14 @@ func (p *planner) writers(part *partition) (all []writer) {
 // waits counts the round trips between regions for which the requests of a second wait if a node leads the partition, in
 // thousandths. All have the way from the client to the leader; those that draw also have that to the oracle, and that to a
 // majority. Reads are taken to come from where the writes come from.
-func (p *planner) waits(part *partition, writers []writer, leader *Node) int {
+func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) int {
 	clients, write := 0, 0
 	for _, w := range writers {
 		if !leader.sameRegion(w.nearest) {
 			clients += w.share
 		}
 	}
-	if leader.far() {
+	if leader.farFromOracle() {
 		write++
 	}
 	near, voters := 0, 0
@@ -235,11 +235,11 @@ func sharedTiers(a, b []string) (count int) {
 
 // sameRegion reports whether two nodes are in one region: that of the oracle, or one with the same name.
 func (n *Node) sameRegion(o *Node) bool {
-	return n.far() == o.far() && (!n.far() || n.Node == o.Node || sharedTiers(tiers(n.Candidate), tiers(o.Candidate)) > 0)
+	return n.farFromOracle() == o.farFromOracle() && (!n.farFromOracle() || n.Node == o.Node || sharedTiers(tiers(n.Candidate), tiers(o.Candidate)) > 0)
 }
 
 // far reports whether a node is in another region than the oracle.
-func (n *Node) far() bool { return n.Load.Draw > drawFar }
+func (n *Node) farFromOracle() bool { return n.Load.Draw > drawFar }
 
 // movable reports whether the leader of a partition may go for its load.
 func (p *planner) movable(part *partition) bool {
@@ -260,15 +260,15 @@ func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a,
 }
 
 // quicker reports whether timestamps come so much sooner on a node than on another that it is worth a move.
-func (n *Node) quicker(than *Node) bool { return n.Load.Draw+drawGain <= than.Load.Draw }
+func (n *Node) closerToOracle(than *Node) bool { return n.Load.Draw+drawGain <= than.Load.Draw }
 
 // gathersAt reports whether leaders come to a node for its timestamps.
 func (p *planner) gathersAt(n *Node) bool {
-	return n.Load.Draw != 0 && slices.ContainsFunc(p.nodes, func(o Node) bool { return n.quicker(&o) })
+	return n.Load.Draw != 0 && slices.ContainsFunc(p.nodes, func(o Node) bool { return n.closerToOracle(&o) })
 }
 
 // hasRoom reports whether a node has CPUs to spare for the work of a partition's leader.
-func (p *planner) hasRoom(n *Node, part *partition) bool {
+func (p *planner) hasSpareCPU(n *Node, part *partition) bool {
 	return n.Load.CPU < cpuRoom && n.Load.CPU+p.work(part) <= cpuFull
 }
 
@@ -279,7 +279,7 @@ func (p *planner) relieves(n, from *Node, part *partition) bool {
 }
 
 // isReady reports whether a node has seen enough of the work that came last to get that of a partition's leader.
-func (p *planner) isReady(n *Node, part *partition) bool {
+func (p *planner) acceptsMoreWork(n *Node, part *partition) bool {
 	return n.Load.Coming == 0 || n.Load.Coming+p.work(part) <= comingMax
 }
 
@@ -295,7 +295,7 @@ func (p *planner) work(part *partition) int {
 
 // undoes reports whether a move that evens out numbers goes against what an administrator, or the load, has decided or is
 // about to.
-func (p *planner) undoes(part *partition, from, to *Node) bool {
+func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 	switch {
 	case part.Load.Rests:
 		return true
@@ -303,14 +303,14 @@ func (p *planner) undoes(part *partition, from, to *Node) bool {
 		return false
 	case part.Load.Drew && p.movesAway(part, from, to):
 		return true
-	case part.Load.Drew && !to.far() && (from.quicker(to) || p.quickest(part, to) != nil):
+	case part.Load.Drew && !to.farFromOracle() && (from.closerToOracle(to) || p.closestToOracle(part, to) != nil):
 		return true
 	}
-	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasRoom(to, part) && !p.relieves(to, from, part)
+	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasSpareCPU(to, part) && !p.relieves(to, from, part)
 }
 
 // movesAway reports whether requests would wait for more round trips between regions after a move.
 func (p *planner) movesAway(part *partition, from, to *Node) bool {
 	writers := p.writers(part)
-	return writers != nil && p.waits(part, writers, to) > p.waits(part, writers, from)
+	return writers != nil && p.roundTrips(part, writers, to) > p.roundTrips(part, writers, from)
 }

@@ -26,16 +26,16 @@ func (p *planner) drain() {
 // with the fewest, as long as that makes two nodes more equal. The core's own leader stays:
 // every write of the cluster waits while it moves.
 func (p *planner) balanceLeaders() {
-	var givers []*Node
+	var sources []*Node
 	for i := range p.nodes {
-		givers = append(givers, &p.nodes[i])
+		sources = append(sources, &p.nodes[i])
 	}
-	for len(givers) > 0 && p.used.leaderMoves < p.view.LeaderMovesMax {
-		from := slices.MaxFunc(givers, func(a, b *Node) int { return cmp.Compare(a.Leaders, b.Leaders) })
+	for len(sources) > 0 && p.used.leaderMoves < p.view.LeaderMovesMax {
+		from := slices.MaxFunc(sources, func(a, b *Node) int { return cmp.Compare(a.Leaders, b.Leaders) })
 		if part, to := p.bestMoveFrom(from); part != nil {
 			p.moveLeader(part, to, ForBalance, fmt.Sprintf("node %d leads %d partitions, node %d %d", from.Node, from.Leaders, to.Node, to.Leaders))
 		} else {
-			givers = slices.DeleteFunc(givers, func(n *Node) bool { return n == from })
+			sources = slices.DeleteFunc(sources, func(n *Node) bool { return n == from })
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) || to != nil && next.Leaders >= to.Leaders {
 			continue
 		}
-		if !p.undoes(part, from, next) {
+		if !p.conflictsWithLoad(part, from, next) {
 			best, to = part, next
 		}
 	}

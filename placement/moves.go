@@ -15,7 +15,7 @@ const triesMax = 1024
 func (p *planner) evacuate() {
 	var all []*partition
 	for _, part := range p.parts {
-		if part.leaving() != nil && part.healthy && part.free() && (!part.leader.Leaving || part.successor(part.canLead) == nil) {
+		if part.leaving() != nil && part.healthy && part.changeable() && (!part.leader.Leaving || part.successor(part.canLead) == nil) {
 			all = append(all, part)
 		}
 	}
@@ -61,7 +61,7 @@ func (p *planner) freeDisks() {
 		}
 		largestFirst := func(a, b *partition) int { return cmp.Compare(b.Bytes, a.Bytes) }
 		for _, part := range slices.SortedStableFunc(window(from.holds, p.view.Round, sampleMax), largestFirst) {
-			if !part.free() || part.Bytes == 0 {
+			if !part.changeable() || part.Bytes == 0 {
 				continue
 			}
 			if to := p.target(part, from, ForBalance); to != nil && !p.saturated(to, ForBalance) && part.keepsSpread(from, to) {
@@ -108,7 +108,7 @@ func (p *planner) crowded() (all []*partition) {
 	best := map[int]uint64{} // by the number of voters
 	for _, part := range p.parts {
 		c := totalCrowding(part.voters)
-		if c == 0 || !part.healthy || !part.free() || part.Pinned {
+		if c == 0 || !part.healthy || !part.changeable() || part.Pinned {
 			continue
 		}
 		if _, known := best[part.Want]; !known {

@@ -49,31 +49,31 @@ type usage struct{ repairs, surplus, evacuations, replicaMoves, leaderMoves, dra
 // tally is what a plan works out about a node.
 type tally struct {
 	position
-	requests  int          // a second, of all that it leads
-	leads     []*partition // of planner.parts
-	holds     []*partition // likewise, but only healthy ones of data
-	copies    int          // on their way to it
-	copyBytes int64
-	outgoing  int            // replicas that are about to leave it
-	refused   map[*Node]bool // nodes that had no replica for it
+	requests      int          // a second, of all that it leads
+	leads         []*partition // of planner.parts
+	holds         []*partition // likewise, but only healthy ones of data
+	incoming      int          // on their way to it
+	incomingBytes int64
+	outgoing      int            // replicas that are about to leave it
+	refused       map[*Node]bool // nodes that had no replica for it
 }
 
 // partition is a Partition with what a plan works out about it.
 type partition struct {
 	*Partition
-	id       kv.PartitionID
-	leader   *Node
-	voters   []*Node // but for lost ones
-	sound    int     // of them, those on live nodes
-	learners int
-	healthy  bool // as many voters as wanted, all sound, and no learner
-	touched  bool // has an operator in this plan
+	id         kv.PartitionID
+	leader     *Node
+	voters     []*Node // but for lost ones
+	liveVoters int     // of them, those on live nodes
+	learners   int
+	healthy    bool // as many voters as wanted, all sound, and no learner
+	touched    bool // has an operator in this plan
 }
 
 func (part *partition) system() bool { return part.id == kv.SystemPartition }
 
 // free reports whether a partition may be split, or a sound replica of it moved.
-func (part *partition) free() bool { return !part.touched && !part.Paused }
+func (part *partition) changeable() bool { return !part.touched && !part.Paused }
 
 func newPlanner(v *View) *planner {
 	p := &planner{view: v, places: map[string]*place{}}
@@ -136,11 +136,11 @@ func (p *planner) addPartition(part *partition) {
 		case !part.lost(r, n):
 			part.voters = append(part.voters, n)
 			if n.Liveness == kv.NodeLive {
-				part.sound++
+				part.liveVoters++
 			}
 		}
 	}
-	part.healthy = part.sound == part.Want && len(part.Descriptor.Replicas) == part.Want
+	part.healthy = part.liveVoters == part.Want && len(part.Descriptor.Replicas) == part.Want
 	p.parts, part.leader.leads = append(p.parts, part), append(part.leader.leads, part)
 	if part.healthy && !part.system() {
 		for _, n := range part.voters {
@@ -164,10 +164,10 @@ func (p *planner) account(part *partition, o Operator) {
 	p.used.add(o)
 	switch n := p.node(o.Node); o.Kind {
 	case AddReplica, ReplaceReplica:
-		part.comesTo(n)
-		part.goesFrom(p.node(o.Old))
+		part.addIncoming(n)
+		part.addOutgoing(p.node(o.Old))
 	case RemoveReplica:
-		part.goesFrom(n)
+		part.addOutgoing(n)
 	case MoveLeader:
 		if n != nil && part.leader != nil {
 			n.Leaders++
@@ -176,17 +176,17 @@ func (p *planner) account(part *partition, o Operator) {
 	}
 }
 
-func (part *partition) comesTo(n *Node) {
+func (part *partition) addIncoming(n *Node) {
 	if n == nil {
 		return
 	}
-	n.copies, n.copyBytes = n.copies+1, n.copyBytes+part.Bytes
+	n.incoming, n.incomingBytes = n.incoming+1, n.incomingBytes+part.Bytes
 	if _, has := part.Descriptor.ReplicaOn(n.Node); !has {
 		n.Replicas, n.Bytes = n.Replicas+1, n.Bytes+part.Bytes
 	}
 }
 
-func (part *partition) goesFrom(n *Node) {
+func (part *partition) addOutgoing(n *Node) {
 	if n == nil {
 		return
 	}

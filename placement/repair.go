@@ -34,7 +34,7 @@ func (p *planner) repair() {
 		}
 	}
 	slices.SortFunc(unhealthy, func(a, b *partition) int {
-		return cmp.Or(cmp.Compare(a.sound-a.members()/2, b.sound-b.members()/2), cmp.Compare(a.id, b.id))
+		return cmp.Or(cmp.Compare(a.liveVoters-a.members()/2, b.liveVoters-b.members()/2), cmp.Compare(a.id, b.id))
 	})
 	waiting := 0
 	for _, part := range unhealthy {
@@ -64,7 +64,7 @@ func (p *planner) repairStep(part *partition) (Operator, bool) {
 	case present < part.members():
 		r := p.lostVoters(part)[0]
 		return remove(r.Node, ForRepair, p.whyLost(part, r)), true
-	case present > part.Want && part.sound == present:
+	case present > part.Want && part.liveVoters == present:
 		return p.shrinkStep(part)
 	}
 	return Operator{}, false
@@ -84,7 +84,7 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 		case n.Liveness != kv.NodeLive:
 		case present < part.Want:
 			return p.add(part, r.Node, fmt.Sprintf("replica %d is a learner still, and %d of %d voters are there", r.ID, present, part.Want)), true
-		case part.leaving() != nil && part.sound == part.members() && part.free() && n.eligible() && !n.Full:
+		case part.leaving() != nil && part.liveVoters == part.members() && part.changeable() && n.eligible() && !n.Full:
 			return evacuation(part.leaving(), r.Node), true
 		default:
 			return remove(r.Node, ForSurplus, fmt.Sprintf("replica %d is a learner that is not needed any more", r.ID)), true
@@ -106,7 +106,7 @@ func (p *planner) add(part *partition, n kv.NodeID, why string) Operator {
 // the only way when no other node is free. What is left must have a quorum of sound voters.
 func (p *planner) makeRoom(part *partition) (Operator, bool) {
 	left := part.members() - 1
-	if left < 1 || part.sound < left/2+1 {
+	if left < 1 || part.liveVoters < left/2+1 {
 		return Operator{}, false
 	}
 	for _, r := range p.lostVoters(part) {

@@ -18,7 +18,7 @@ func (part *partition) hot() bool {
 
 // splits reports whether a partition can be split now. A voter may be silent: partitions grow while a node is down, too.
 func (p *planner) splits(part *partition) bool {
-	return p.view.PartitionBytes > 0 && p.used.splits < p.view.SplitsMax && part.free() && part.learners == 0
+	return p.view.PartitionBytes > 0 && p.used.splits < p.view.SplitsMax && part.changeable() && part.learners == 0
 }
 
 // splitBySize begins with the largest partitions.

@@ -24,7 +24,7 @@ func (n *Node) spare(part *Partition) int64 {
 	if n.Disk.Total == 0 {
 		return 0
 	}
-	return n.Disk.Free - n.copyBytes - part.Bytes - reserve(n.Disk)
+	return n.Disk.Free - n.incomingBytes - part.Bytes - reserve(n.Disk)
 }
 
 // Takes reports whether a node may get a replica of a partition. What must move may use half of the disk's reserve, and a node
@@ -106,9 +106,9 @@ func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 func (p *planner) saturated(n *Node, cause Cause) bool {
 	copiesMax := cmp.Or(p.view.CopiesMax, copiesDefault)
 	if cause == ForRepair {
-		return n.copies >= 2*copiesMax
+		return n.incoming >= 2*copiesMax
 	}
-	return n.copies >= copiesMax
+	return n.incoming >= copiesMax
 }
 
 // compareFlags orders false before true.
