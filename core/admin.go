@@ -25,23 +25,24 @@ type adminRequests struct {
 	awaitingLeader map[kv.PartitionID]*pendingRequest
 }
 
-// waiting is an admin request that is not answered yet.
+// pendingRequest is an admin request that has no reply yet.
 type pendingRequest struct {
 	id     RequestID
-	label  string // for people
-	number uint64 // of its proposal while that is not applied; else 0
+	label  string // describes the request in error messages
+	number uint64 // proposal number until the command is applied, otherwise 0
 
-	keyspace string                      // CreateKeyspace: its name
-	leaders  map[kv.PartitionID]struct{} // CreateKeyspace: partitions that nobody leads yet
-	operator *operator                   // ChangeReplicas, Split
-	splitAt  kv.Key                      // Split
-	delay    string                      // Split: what it waits for while it has no operator
-	policy   bool                        // Policy
-	holds    bool                        // Hold
+	keyspace string                      // CreateKeyspace: name of the keyspace
+	leaders  map[kv.PartitionID]struct{} // CreateKeyspace: partitions without a leader yet
+	operator *operator                   // ChangeReplicas, Split: the running operator
+	splitAt  kv.Key                      // Split: the split key
+	delay    string                      // Split: timeout message that describes the progress
+	policy   bool                        // set for a Policy request
+	holds    bool                        // set for a Hold request
 }
 
-// Admin answers an admin request, at once or later, and exactly once. While not leading it
-// answers NotLeader to all but a Topology with Local.
+// Admin handles an admin request. It replies through Sink.Reply exactly once, either immediately or
+// later. A machine that is not the leader replies NotLeader to every request except a Topology
+// query with Local set.
 func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	if t := req.Topology; t != nil && (t.Local || m.lead != nil) {
 		m.answerTopology(id, t)
@@ -99,7 +100,8 @@ func (ar *adminRequests) admit(id RequestID) *kv.Error {
 	return nil
 }
 
-// Waiting counts the admin requests without an answer, and the draws that wait for the next bound.
+// Waiting returns the number of admin requests without a reply, and the number of timestamp
+// requests that wait for the oracle's bound to be extended.
 func (m *Machine) Waiting() (requests, draws int) {
 	if m.lead == nil {
 		return 0, 0
@@ -107,8 +109,8 @@ func (m *Machine) Waiting() (requests, draws int) {
 	return len(m.lead.admin.waiting), len(m.lead.oracle.waiting)
 }
 
-// Cancel gives up a waiting admin request: it is answered with Timeout, which says what is missing.
-// What it has begun goes on.
+// Cancel abandons a pending admin request, and replies with a Timeout error that describes its
+// progress. Work that the request has started continues.
 func (m *Machine) Cancel(id RequestID) {
 	if m.lead != nil {
 		m.lead.admin.cancel(id)
@@ -135,7 +137,7 @@ func (ar *adminRequests) cancel(id RequestID) {
 	ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s, and goes on", w.label, why))
 }
 
-// reply ends the waiting of a request.
+// reply sends the response to a pending request, and removes all references to the request.
 func (ar *adminRequests) reply(w *pendingRequest, resp *kv.AdminResponse, err *kv.Error) {
 	delete(ar.waiting, w.id)
 	if w.number != 0 {
@@ -165,7 +167,7 @@ func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
 	ar.proposeFor(w, c)
 }
 
-// planKeyspace decides where the partitions of a new keyspace go.
+// planKeyspace validates a request and returns a command that assigns the new partitions to nodes.
 func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *kv.Error) {
 	count := r.Partitions
 	switch r.Scheme {
@@ -201,7 +203,7 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	return c, nil
 }
 
-// commandApplied goes on with a request whose command is applied.
+// commandApplied resumes the request, if any, that waits for the proposal with the given number.
 func (ar *adminRequests) commandApplied(number uint64, res result) {
 	w := ar.proposals[number]
 	if w == nil || number == 0 {
@@ -220,7 +222,7 @@ func (ar *adminRequests) commandApplied(number uint64, res result) {
 		}
 	case w.policy:
 		a := ar.policies.response(0)
-		a.Topology = &kv.Topology{Nodes: ar.state.nodeList()} // who is to be told
+		a.Topology = &kv.Topology{Nodes: ar.state.nodeList()} // the nodes to notify of the new policy
 		ar.reply(w, a, nil)
 	case res.node != 0:
 		ar.reply(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: ar.state.cluster.ID, Node: res.node, Nodes: ar.state.nodeList()}}, nil)
@@ -229,7 +231,8 @@ func (ar *adminRequests) commandApplied(number uint64, res result) {
 	}
 }
 
-// leaderReported goes on with a CreateKeyspace that waits for the partition to be led.
+// leaderReported records that a partition has a leader. It completes a pending CreateKeyspace
+// request once all of its partitions have one.
 func (ar *adminRequests) leaderReported(p kv.PartitionID) {
 	w := ar.awaitingLeader[p]
 	if w == nil {
@@ -242,9 +245,9 @@ func (ar *adminRequests) leaderReported(p kv.PartitionID) {
 	}
 }
 
-// join registers a node. A new nonce at the address of a node that is heard right now is more
-// likely a wrong address than a wiped disk: that has to wait until the other falls silent. While nodes
-// change places several may be listed at one address.
+// join registers a node. An unknown nonce at the address of a live node is more likely a
+// misconfigured address than a wiped disk, so the request is refused until that node stops
+// responding. Several nodes can be listed at one address while they exchange addresses.
 func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 	if err := checkJoin(r); err != nil {
 		ar.env.sink.Reply(id, nil, err)
@@ -287,7 +290,7 @@ func checkJoin(r *kv.JoinCluster) *kv.Error {
 	return nil
 }
 
-// changeReplicas makes an operator of an administrator's wish.
+// changeReplicas starts an operator for an administrator's request.
 func (ar *adminRequests) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 	if err := ar.checkChange(r); err != nil {
 		ar.env.sink.Reply(id, nil, err)
@@ -324,14 +327,15 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 	return nil
 }
 
-// partitionDropped answers a CreateKeyspace whose keyspace was dropped meanwhile.
+// partitionDropped fails a pending CreateKeyspace request whose keyspace has been dropped in the
+// meantime.
 func (ar *adminRequests) partitionDropped(p kv.PartitionID) {
 	if w := ar.awaitingLeader[p]; w != nil {
 		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: it was dropped before its partitions had leaders", w.label))
 	}
 }
 
-// proposeFor sends a command whose result w waits for.
+// proposeFor proposes a command whose result the request w waits for.
 func (ar *adminRequests) proposeFor(w *pendingRequest, c command) {
 	ar.lastNumber++
 	w.number = ar.lastNumber

@@ -45,9 +45,10 @@ func (c *initCluster) check() *kv.Error {
 	return c.Default.check()
 }
 
-// apply knows a node by its nonce. An unknown nonce at a known address is a wiped node: it
-// gets a new id, and the old one will not return. An entry without nonce is that of a founder who was
-// not asked for it: the first to come from its address is the one.
+// apply identifies a node by its nonce. An unknown nonce at a known address means that the node's
+// disk was wiped: the node gets a new ID, and the old ID can never return. A registry entry without
+// a nonce belongs to a founder whose nonce was not collected; the first node to join from that
+// address takes the entry.
 func (c *join) apply(s *state) result {
 	if s.cluster == nil {
 		return result{err: notInitialized()}
@@ -82,7 +83,8 @@ func (c *join) apply(s *state) result {
 	return c.register(s, sameAddress)
 }
 
-// register makes a new node, in the place of the one at its address, if any.
+// register adds a new node to the registry. It marks the previous node at the same address, if any,
+// as replaced.
 func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	if s.nodes.Len() >= NodesMax {
 		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1, "this cluster takes no further node")}
@@ -142,7 +144,8 @@ func (c *createKeyspace) apply(s *state) result {
 	return res
 }
 
-// mayCreate checks what depends on the state.
+// checkCreatable checks that the name is free, and that the cluster's limits allow another keyspace
+// with the given number of partitions.
 func (s *state) checkCreatable(name string, partitions int) *kv.Error {
 	if _, taken := s.names[name]; taken {
 		return kv.Errorf(kv.Exists, "keyspace %q exists", name)
@@ -156,7 +159,7 @@ func (s *state) checkCreatable(name string, partitions int) *kv.Error {
 	return nil
 }
 
-// check does not depend on the state.
+// check performs the validation that does not depend on the applied state.
 func (c *createKeyspace) check() *kv.Error {
 	if err := checkName(c.Name, c.Scheme); err != nil {
 		return err
@@ -215,7 +218,8 @@ func checkSplitAt(keys [][]byte) *kv.Error {
 	return nil
 }
 
-// checkName: letters, digits, '.', '_' and '-', the first one a letter or a digit, but for kvd's own keyspaces.
+// checkName validates a keyspace name. A name consists of letters, digits, '.', '_' and '-', and
+// starts with a letter or a digit. The names of kvd's internal keyspaces are exempt.
 func checkName(name string, scheme kv.Scheme) *kv.Error {
 	if (kv.Keyspace{Name: name, Scheme: scheme}).Own() {
 		return nil
@@ -236,7 +240,7 @@ func checkName(name string, scheme kv.Scheme) *kv.Error {
 	return nil
 }
 
-// spans cuts a keyspace; together they are its whole span.
+// spans returns the spans of a new keyspace's partitions, which together cover the keyspace.
 func spans(k kv.Keyspace, splitAt [][]byte) []kv.Span {
 	all := make([]kv.Span, k.Partitions)
 	whole := k.Span()
@@ -289,7 +293,7 @@ func (c *forgetKeyspace) apply(s *state) result {
 	return res
 }
 
-// apply takes the descriptor only if it is newer than the one of the partition's record.
+// apply stores the descriptor only if its generation is newer than that of the partition's record.
 func (c *putDescriptor) apply(s *state) result {
 	d := c.Descriptor
 	if err := d.Validate(); err != nil {
@@ -316,7 +320,7 @@ func (c *putDescriptor) apply(s *state) result {
 	return result{touched: []kv.PartitionID{d.Partition}}
 }
 
-// markCore keeps NodeInfo.Core true to the system partition's descriptor.
+// markCore updates NodeInfo.Core to match the voters in the system partition's descriptor.
 func (s *state) markCore(system *kv.Descriptor) {
 	var changed []kv.NodeInfo
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {

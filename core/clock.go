@@ -6,72 +6,83 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file keeps cluster time, the clock from which the oracle draws (docs/design/time.md).
+// This file keeps cluster time, the clock on which the oracle bases timestamps
+// (docs/design/time.md).
 //
-// Cluster time runs on the monotonic clock of the core's leader, and the wall clocks of the voters
-// correct it. The other members of the core copy it, so it survives a change of leader and ends
-// only when no running node has it.
+// Cluster time advances with the monotonic clock of the core's leader, and is corrected by the wall
+// clocks of the voters. The other members of the core keep a copy, so cluster time survives a
+// change of leader. It is lost only when no running node has a copy.
 //
-// Invariant: the order of timestamps depends on nothing in this file.
+// Invariant: the order of timestamps does not depend on anything in this file.
 
-// clock is one node's knowledge of time. It outlives leaderships, but not the process.
+// clock holds one node's clock readings and its copy of cluster time. It survives leadership
+// changes, but not a restart.
 type clock struct {
-	sink ClockSink // nil: this node's wall clock is the only one
+	sink ClockSink // if nil, only the local wall clock is used
 	readings
 	cluster clusterClock
-	// granted is the offset of the newest timestamp that this node received, if hasGranted. It is
-	// the only trace of cluster time that a leader of an older release leaves.
+	// granted is the offset from the monotonic clock of the last timestamp that this node received,
+	// in ms. It is valid if hasGranted is set. A leader of an older release provides no other
+	// information about cluster time.
 	granted    int64
 	hasGranted bool
 }
 
-// course is cluster time as a leader last kept it.
+// clusterClock is the state of cluster time as a leader last updated it.
 type clusterClock struct {
-	term      kv.Term // of that leader; 0: cluster time is not known
+	term      kv.Term // term of that leader; 0 if cluster time is unknown
 	updatedAt kv.Instant
-	// offset is from the monotonic clock to cluster time without its recorded steps. Steps come
-	// through the log, so each counts exactly once, whichever copy a new leader has.
+	// offset converts the monotonic clock to cluster time, excluding the recorded steps. Steps are
+	// replicated through the log, so each is counted exactly once, whichever copy of the clock a
+	// new leader starts from.
 	offset int64
 	trust  trust
-	jump   int64      // ms by which the majority is ahead of cluster time; 0: it agrees
-	jumpAt kv.Instant // since when it has been
+	jump   int64      // lead of the majority's time in ms; 0 if it agrees
+	jumpAt kv.Instant // when the current jump was first observed
 }
 
-// trust says what the wall clocks have confirmed. Numbers cross the wire.
+// trust is the degree to which the wall clocks confirm cluster time. The values are part of the
+// peer protocol.
 type trust uint8
 
 const (
-	timeGuessed    trust = 0 // no majority has agreed on any time since the outage
+	timeGuessed    trust = 0 // no majority has agreed on a time since the outage
 	timeUnverified trust = 1 // the wall clocks contradict cluster time
 	timeVerified   trust = 2
 )
 
 const (
-	// jumpWait is how long the majority must keep a jump before cluster time follows it. Timestamps
-	// cannot go back, so following a wrong jump cannot be undone.
+	// jumpWait is how long a jump of the majority's time must persist before cluster time follows
+	// it. Timestamps cannot go back, so following a wrong jump cannot be undone.
 	jumpWait = 5 * time.Minute
-	// While cluster time is ahead of the majority, it loses one part in slowdown.
+	// slowdown sets the rate of a backward correction: while cluster time is ahead of the
+	// majority's time, it runs slow by 1/slowdown.
 	slowdown = 10
-	// monotonicError: a monotonic clock may be wrong by one part in so many (rule L3).
+	// monotonicError bounds the rate error of a monotonic clock to 1/monotonicError (rule L3:
+	// clocks may be off by 1%).
 	monotonicError = 100
-	// standstillMax is the largest lead of the bound, in ms, that the clock is left to make up while
-	// timestamps only count on. With more, keys would not expire for too long.
+	// boundLeadMax is the largest lead of the stored bound over cluster time, in ms, that a new
+	// leader tolerates. Until the clock catches up, only the counter of the timestamps advances. A
+	// larger lead would delay the expiry of keys for too long, so the leader sets cluster time
+	// forward instead.
 	boundLeadMax = 15_000
 )
 
-// Granted tells a machine that its node received a timestamp at some time.
+// Granted records that this node received timestamp t at the given time of its monotonic clock.
 func (m *Machine) Granted(at kv.Instant, t kv.Timestamp) {
 	m.clock.granted, m.clock.hasGranted = t.UnixMillis()-millis(at), true
 }
 
-// clusterMillis returns cluster time. The course must be known, and the state up to date.
+// clusterMillis returns cluster time in ms since the Unix epoch. Cluster time must be established,
+// and the applied state must be up to date.
 func (m *Machine) clusterMillis() int64 {
 	return millis(m.clock.now) + m.clock.cluster.offset + m.state.time.stepped
 }
 
 func (m *Machine) setClusterMillis(t int64) { m.clock.cluster.offset += t - m.clusterMillis() }
 
-// startClock lets a new leader grant without waiting for a tick.
+// startClock starts cluster time on a new leader, so that it can grant timestamps before the next
+// tick.
 func (m *Machine) startClock() {
 	if c := m.clock; c.cluster.term == 0 {
 		c.queryAt = c.now
@@ -80,7 +91,7 @@ func (m *Machine) startClock() {
 	m.keepTime()
 }
 
-// keepTime brings cluster time up to date on the leader, and lets the oracle go on.
+// keepTime updates cluster time on the leader, and serves the waiting timestamp requests.
 func (m *Machine) keepTime() {
 	c, o := m.clock, m.lead.oracle
 	if !c.ticked || m.state.cluster == nil {
@@ -92,14 +103,14 @@ func (m *Machine) keepTime() {
 		return
 	}
 	if last := o.last.UnixMillis(); !o.running && last > m.clusterMillis()+boundLeadMax {
-		m.setClusterMillis(last - windowUsualMax) // no later than the previous leader's clock
+		m.setClusterMillis(last - windowUsualMax) // not after the previous leader's clock
 		c.cluster.trust = min(c.cluster.trust, timeUnverified)
 	}
 	m.correct(walls, voters)
 	o.clock, o.clockAt = min(max(m.clusterMillis(), 1), wallMax), c.now
 	if !o.running {
 		o.start(c.cluster.trust == timeVerified && m.state.version >= kv.VersionClocks)
-		if !m.lead.time.founder { // else no snapshot exists
+		if !m.lead.time.founder { // a new cluster has no snapshots to hold
 			m.lead.holds.restart(o.now())
 		}
 	}
@@ -107,7 +118,8 @@ func (m *Machine) keepTime() {
 	m.serve()
 }
 
-// establish sets cluster time after an outage (rule T2). It returns false if it is too early to.
+// establish sets cluster time to the majority's time after an outage (rule T2), or to a guess if no
+// majority agrees. It returns false if the leader should wait for more clock readings.
 func (m *Machine) establish(walls []int64, voters int) bool {
 	c := m.clock
 	at, agreed := majorityTime(walls, voters)
@@ -125,20 +137,21 @@ func (m *Machine) establish(walls []int64, voters int) bool {
 	return true
 }
 
-// agreementWait returns how long a leader waits for more clocks. The voters that elected it are
-// running, so one round trip is enough unless a clock is wrong. Older releases never answer.
+// agreementWait returns how long a new leader waits for more clock readings. The voters that
+// elected it are running, so one round trip is enough unless a clock is wrong. Nodes of older
+// releases never reply.
 func (m *Machine) agreementWait() time.Duration {
 	switch {
 	case m.state.version >= kv.VersionClocks:
 		return 2 * roundTripMax
-	case m.clock.hasGranted: // a failover, which must not wait
+	case m.clock.hasGranted: // a failover, which must not be delayed
 		return 0
 	}
 	return queryAgainAfter
 }
 
-// guess returns the earliest clock that the stored bound does not refute. A time that is too early
-// can be corrected later, and ends no TTL.
+// guess returns the earliest wall clock that is consistent with the stored bound. A time that is
+// too early is the safer error: it can be corrected later, and expires no keys.
 func (m *Machine) guess(walls []int64) int64 {
 	c := m.clock
 	at, _ := m.wallOf(m.opts.Self)
@@ -154,7 +167,8 @@ func (m *Machine) guess(walls []int64) int64 {
 	return at
 }
 
-// correct compares cluster time with the wall clocks (rules T4 and T5).
+// correct compares cluster time with the wall clocks. It follows drift immediately (rule T4), and a
+// jump only after jumpWait (rule T5).
 func (m *Machine) correct(walls []int64, voters int) {
 	c, k := m.clock, &m.clock.cluster
 	elapsed := millis(c.now) - millis(k.updatedAt)
@@ -187,8 +201,9 @@ func (m *Machine) correct(walls []int64, voters int) {
 	}
 }
 
-// holdOver keeps time while no majority agrees. The clocks that still confirm cluster time correct
-// the drift of the monotonic clock; they cannot make an unverified time verified.
+// holdOver keeps time while no majority of the wall clocks agrees. The clocks that still confirm
+// cluster time correct the drift of the monotonic clock, but they cannot change an unverified time
+// to verified.
 func (m *Machine) holdOver(walls []int64, tolerance int64) {
 	k, now := &m.clock.cluster, m.clusterMillis()
 	for len(walls) > 0 && walls[0] < now-tolerance {

@@ -7,31 +7,32 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file measures the wall clocks of the nodes (rule T1). All times are in milliseconds. Each
-// clock is kept as its offset from this node's monotonic clock, so that a reading does not age.
+// This file measures the wall clocks of the nodes, whose majority determines the time (rule T1).
+// All times are in milliseconds. Each clock is stored as an offset from this node's monotonic
+// clock, so a reading stays valid as time passes.
 
-// ClockSink is a Sink that carries the messages by which nodes compare their clocks. With any other
-// Sink the machine takes its own wall clock for the majority.
+// ClockSink is a Sink that also carries the messages with which nodes compare their clocks. With
+// any other Sink, the machine treats its own wall clock as the majority's time.
 type ClockSink interface {
 	Sink
 	QueryClock(to kv.NodeID, q ClockQuery)
 	ReplyClock(to kv.NodeID, r ClockReply)
 }
 
-// ClockQuery asks a node for its clocks.
+// ClockQuery requests a node's wall clock and its copy of cluster time.
 type ClockQuery struct {
-	Incarnation uint64     // of the sender, set and checked by its node
-	Sent        kv.Instant // on the sender's monotonic clock
+	Incarnation uint64     // sender's incarnation, set and checked by its node
+	Sent        kv.Instant // send time on the sender's monotonic clock
 }
 
-// ClockReply answers a ClockQuery.
+// ClockReply is the response to a ClockQuery.
 type ClockReply struct {
 	Query ClockQuery
 	Wall  int64 // ms since the Unix epoch
-	// Term is that of the core's leader from which the sender has its cluster time. If it is 0, the
-	// sender has none, and the remaining fields are unset.
+	// Term is the term of the core leader from which the sender's copy of cluster time originates.
+	// If it is 0, the sender has no copy, and the remaining fields are unset.
 	Term    kv.Term
-	Age     time.Duration // since that leader last updated it
+	Age     time.Duration // time since that leader last updated the copy
 	Steady  int64         // cluster time without its recorded steps, in ms
 	Trust   uint8
 	Jump    int64 // ms by which the majority of the wall clocks is ahead of cluster time
@@ -40,23 +41,25 @@ type ClockReply struct {
 
 const (
 	queryEvery = time.Second
-	// queryAgainAfter replaces queryEvery while a voter knows no cluster time: draws may be waiting.
+	// queryAgainAfter replaces queryEvery while a voter has no cluster time, because timestamp
+	// requests may be waiting.
 	queryAgainAfter = 100 * time.Millisecond
-	// roundTripMax is the longest round trip that still measures a clock. It allows for voters on
-	// different continents.
+	// roundTripMax is the longest round trip that still yields a valid reading. It allows for
+	// voters on different continents.
 	roundTripMax = 500 * time.Millisecond
 	readingKeep  = 10 * time.Second
 	driftMax     = int64(kv.ClockDriftMax / time.Millisecond)
-	// wallMax, in the year 2198, keeps every difference of two times within a time.Duration.
+	// wallMax caps wall clock readings at the year 2198, so that the difference of any two times
+	// fits in a time.Duration.
 	wallMax = 7_200_000_000_000
 )
 
-// readings are the wall clocks that this node knows.
+// readings holds this node's latest measurements of the wall clocks.
 type readings struct {
-	now      kv.Instant // of the last tick or reply
+	now      kv.Instant // time of the last tick or reply
 	ticked   bool
 	own      int64 // offset of this node's wall clock
-	previous int64 // its offset at the last tick
+	previous int64 // raw offset at the last tick
 	peers    map[kv.NodeID]reading
 	queryAt  kv.Instant
 }
@@ -72,8 +75,8 @@ func duration(ms int64) time.Duration { return time.Duration(ms) * time.Millisec
 
 func abs(x int64) int64 { return max(x, -x) }
 
-// tick reads this node's wall clock. A pause between the reads of the two clocks looks like a
-// forward jump, so the lower offset of two ticks counts.
+// tick records a reading of this node's wall clock. A pause between reading the monotonic clock and
+// the wall clock looks like a forward jump, so tick uses the lower offset of the last two ticks.
 func (r *readings) tick(now kv.Instant, wallMillis int64) {
 	offset := min(max(wallMillis, 1), wallMax) - millis(now)
 	own := min(offset, r.previous)
@@ -86,8 +89,9 @@ func (r *readings) tick(now kv.Instant, wallMillis int64) {
 	r.now, r.ticked, r.own, r.previous = now, true, own, offset
 }
 
-// measured returns the offset of a clock that was read at some moment of a round trip. It keeps
-// the previous estimate as far as the round trip allows, so that a delayed message moves nothing.
+// measured returns the offset of a remote clock that was read at an unknown moment during a round
+// trip. It stays as close to the previous estimate as the round trip allows, so that a delayed
+// message does not shift the estimate.
 func measured(clock int64, sent, received kv.Instant, previous int64, known bool) int64 {
 	low, high := clock-millis(received), clock-millis(sent)
 	if !known || previous < low-driftMax || previous > high+driftMax {
@@ -96,7 +100,7 @@ func measured(clock int64, sent, received kv.Instant, previous int64, known bool
 	return min(max(previous, low), high)
 }
 
-// wallOf returns the wall clock of a node, if it was measured lately.
+// wallOf returns the wall clock of a node, and whether the reading is recent.
 func (m *Machine) wallOf(n kv.NodeID) (int64, bool) {
 	r := &m.clock.readings
 	if n == m.opts.Self {
@@ -130,7 +134,8 @@ func (m *Machine) voterClocks(buf []int64) (walls []int64, voters int) {
 func median(sorted []int64) int64 { return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2 }
 
 // majorityTime returns the median of the largest group of clocks that agree with each other, if
-// that group is a majority of the voters. Of two such groups the closer one counts.
+// that group is a majority of the voters. Among groups of equal size, it uses the group with the
+// smallest spread.
 func majorityTime(walls []int64, voters int) (int64, bool) {
 	for size := len(walls); size > voters/2; size-- {
 		var best []int64
@@ -147,8 +152,8 @@ func majorityTime(walls []int64, voters int) (int64, bool) {
 	return 0, false
 }
 
-// queryClocks asks the other nodes for their clocks when that is due. Members of the core ask each
-// other. The leader asks all nodes, so that the status can name any wrong clock.
+// queryClocks sends clock queries when they are due. Members of the core query each other. The
+// leader queries all nodes, so that the status can report any wrong clock.
 func (m *Machine) queryClocks() {
 	c := m.clock
 	d, ok := m.state.partition(kv.SystemPartition)
@@ -174,7 +179,7 @@ func (m *Machine) queryClocks() {
 	}
 }
 
-// ClockQuery answers another node's query.
+// ClockQuery replies to another node's clock query.
 func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 	c := m.clock
 	if c.sink == nil || !c.ticked {
@@ -188,7 +193,7 @@ func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 	c.sink.ReplyClock(from, r)
 }
 
-// ClockReply takes the answer to a query of this process.
+// ClockReply handles the reply to a clock query that this process sent.
 func (m *Machine) ClockReply(now kv.Instant, from kv.NodeID, r ClockReply) {
 	c, sent := m.clock, r.Query.Sent
 	if !c.ticked || now < sent || now > sent.Add(roundTripMax) {
@@ -198,7 +203,7 @@ func (m *Machine) ClockReply(now kv.Instant, from kv.NodeID, r ClockReply) {
 	old, known := c.peers[from]
 	c.peers[from] = reading{measured(min(max(r.Wall, 1), wallMax), sent, now, old.offset, known), now}
 
-	// Rule T3: the newest word of the newest leader counts.
+	// Keep the newest copy of cluster time from the newest leader (rule T3).
 	k, updatedAt := &c.cluster, sent.Add(-r.Age)
 	leads := m.lead != nil && k.term == m.lead.env.term
 	if r.Term != 0 && !leads && (r.Term > k.term || r.Term == k.term && updatedAt > k.updatedAt) {

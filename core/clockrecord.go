@@ -8,18 +8,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file keeps the durable record of cluster time: its forward steps, which TTLs must leave out,
-// and the periods in which reads by time are not exact (rules T6 and T7).
+// This file keeps the durable record of cluster time. The record lists the forward steps, which do
+// not count toward TTLs (rule T6), and the unverified periods, in which reads by time are not exact
+// (rule T7).
 
 const keyTime = "oracle/time"
 
-// timeRecordsMax bounds each list. Beyond it the two oldest entries are merged, which only makes old
-// keys expire later and more reads count as unverified.
+// timeRecordsMax limits the length of each list. Beyond it the two oldest entries are merged, which
+// is safe: old keys expire later, and more reads count as unverified.
 const timeRecordsMax = 32
 
 type timeRecord struct {
 	steps      []kv.TimeStep
-	unverified []kv.TimeRange // only the last one may be open
+	unverified []kv.TimeRange // only the last period may be open
 	stepped    int64          // the sum of the steps, in ms
 	exists     bool
 }
@@ -90,9 +91,9 @@ func decodeTimeRange(d *kv.Decoder) kv.TimeRange {
 	return kv.TimeRange{From: kv.Timestamp(d.Uvarint(maxUint64)), To: kv.Timestamp(d.Uvarint(maxUint64))}
 }
 
-// recordTime changes the record, and creates it if there is none.
+// recordTime is the command that updates the time record, and creates it if necessary.
 type recordTime struct {
-	Step       int64        // ms by which cluster time jumps forward now; 0: none
+	Step       int64        // forward step of cluster time in ms; 0 if none
 	Unverified kv.TimeRange // From is 0 if there is none
 }
 
@@ -120,11 +121,12 @@ func (c *recordTime) apply(s *state) result {
 	return result{}
 }
 
-// timeKeeping is the leader's part of the record.
+// timeKeeping is the leader's state for maintaining the time record.
 type timeKeeping struct {
 	proposed bool // a recordTime is in flight
 	founder  bool // no timestamp was granted before this leadership
-	// doubtAt is when this leader found cluster time unverified, if that is not recorded yet.
+	// unverifiedSince is the start of an unverified period that this leader has observed but not
+	// yet recorded, or 0.
 	unverifiedSince kv.Timestamp
 }
 
@@ -134,7 +136,7 @@ func (m *Machine) proposeTime(c recordTime) {
 }
 
 // stepForward moves cluster time forward. The step takes effect when its record is applied, so no
-// timestamp from after it exists without the record.
+// timestamp can reflect a step that is not recorded.
 func (m *Machine) stepForward(ms int64) {
 	switch {
 	case m.state.version < kv.VersionClocks:
@@ -145,7 +147,7 @@ func (m *Machine) stepForward(ms int64) {
 	}
 }
 
-// timeRecorded follows the application of a recordTime that this leader proposed.
+// timeRecorded is called when a recordTime command from this leader has been applied.
 func (m *Machine) timeRecorded(c *recordTime) {
 	m.lead.time.proposed = false
 	if c.Step != 0 {
@@ -156,19 +158,21 @@ func (m *Machine) timeRecorded(c *recordTime) {
 
 func roughly(ms int64) time.Duration { return duration(abs(ms)).Round(100 * time.Millisecond) }
 
-// timeVerified reports whether the timestamps that are granted now are close to the wall clocks.
+// timeVerified reports whether newly granted timestamps are close to the wall clocks.
 func (m *Machine) timeVerified() bool {
 	o := m.lead.oracle
 	return o.running && m.clock.cluster.trust == timeVerified && (o.waitsForClock || o.lead() <= leadMax)
 }
 
-// recordTrust brings the record of unverified periods in line with the present.
+// recordTrust proposes to open, extend or close an unverified period if the record no longer
+// matches the current state.
 func (m *Machine) recordTrust() {
 	k, o, r := &m.lead.time, m.lead.oracle, &m.state.time
 	verified, open := m.timeVerified(), r.open()
 	from := o.now()
 	if c := m.clock; c.cluster.jump < 0 && c.now >= c.cluster.jumpAt.Add(jumpWait) {
-		from = addDuration(from, duration(c.cluster.jump)) // the majority was right: its times are affected
+		// The majority was right, so the period starts at its earlier time.
+		from = addDuration(from, duration(c.cluster.jump))
 	}
 	if !verified && open == nil && k.unverifiedSince == 0 {
 		k.unverifiedSince = max(min(from, o.last), 1)
@@ -178,7 +182,7 @@ func (m *Machine) recordTrust() {
 	}
 	var p kv.TimeRange
 	switch {
-	case !r.exists && !k.founder: // nothing is known of the time before the upgrade
+	case !r.exists && !k.founder: // the time before the upgrade is unverified
 		p.From = 1
 	case !verified && (open == nil || from < open.From):
 		p.From = max(from, 1)

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// clusterTime describes cluster time. The machine must be leading.
+// clusterTime returns a description of cluster time. The machine must be the leader.
 func (m *Machine) clusterTime() *kv.ClusterTime {
 	o, r := m.lead.oracle, &m.state.time
 	t := &kv.ClusterTime{Steps: slices.Clone(r.steps), Unverified: slices.Clone(r.unverified)}
@@ -21,7 +21,8 @@ func (m *Machine) clusterTime() *kv.ClusterTime {
 	return t
 }
 
-// timeStatus reports cluster time that the wall clocks do not confirm, and names wrong clocks.
+// timeStatus adds a problem if the wall clocks do not confirm cluster time, and a problem for each
+// node whose clock is wrong.
 func (m *Machine) timeStatus(problems *problemList) {
 	problems.status.Time = m.clusterTime()
 	if !m.lead.oracle.running {

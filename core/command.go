@@ -7,10 +7,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// entryFormat begins the data of every entry of the system partition.
+// entryFormat is the format byte at the start of every log entry of the system partition.
 const entryFormat = 1
 
-// kind of a command. Numbers are durable.
+// kind identifies the type of a command. The values are stored in the log and must not change.
 type kind byte
 
 const (
@@ -26,7 +26,7 @@ const (
 	kindForgetNode     kind = 10
 	kindSetVoters      kind = 11
 	kindSetKeyspace    kind = 12
-	kindRaiseVersion   kind = 13 // since version 8, as all that follow
+	kindRaiseVersion   kind = 13 // this and the following kinds: since version 8
 	kindPartitionBorn  kind = 14
 	kindAddEvents      kind = 15
 	kindSetDuty        kind = 16
@@ -41,25 +41,26 @@ const (
 	kindSetCompaction  kind = 25
 )
 
-// command is one change of the applied state.
+// command is a replicated change to the applied state.
 type command interface {
 	kind() kind
 	appendBody(b []byte) []byte
 	decodeBody(d *kv.Decoder)
-	// apply is deterministic. It changes nothing if it refuses.
+	// apply executes the command deterministically. If it returns an error, the state is unchanged.
 	apply(s *state) result
 }
 
-// result is what the proposer wants to know of an applied command.
+// result is the outcome of an applied command, for use by the leader.
 type result struct {
 	err      *kv.Error
 	node     kv.NodeID
 	keyspace kv.KeyspaceID
-	touched  []kv.PartitionID // their orders may have changed
-	born     kv.PartitionID   // by a split of touched[0]
+	touched  []kv.PartitionID // partitions whose orders may have changed
+	born     kv.PartitionID   // partition created by a split of touched[0]
 }
 
-// proposed is a command with the number under which its leader waits for it; 0 = nobody does.
+// proposed is a command with the number by which its leader finds the pending request. The number
+// is 0 if no request waits for the command.
 type proposed struct {
 	number  uint64
 	command command
@@ -138,7 +139,7 @@ func newCommand(k kind) command {
 	return nil
 }
 
-// PackCommands makes the data of one entry.
+// PackCommands combines encoded commands into the data of one log entry.
 func PackCommands(cmds [][]byte) []byte {
 	n := 1
 	for _, c := range cmds {
@@ -169,8 +170,8 @@ func unpackCommands(data []byte) ([]proposed, error) {
 	return all, d.Finish()
 }
 
-// initCluster makes the cluster: its founders, the system partition as they made it, and the
-// default keyspace.
+// initCluster creates the cluster. It registers the founders, the system partition that they
+// formed, and the default keyspace.
 type initCluster struct {
 	ClusterID uint64
 	Replicas  int
@@ -202,10 +203,10 @@ func (c *initCluster) decodeBody(d *kv.Decoder) {
 	c.Default.decodeBody(d)
 }
 
-// nodeInfoBytesMin is the shortest encoding of a kv.NodeInfo.
+// nodeInfoBytesMin is the minimum encoded size of a kv.NodeInfo.
 const nodeInfoBytesMin = 13
 
-// join registers a node, or a node's new address.
+// join registers a node, or updates a node's address and locality.
 type join struct {
 	Address  string
 	Locality string
@@ -224,12 +225,15 @@ func (c *join) decodeBody(d *kv.Decoder) {
 	c.Address, c.Locality, c.Nonce = d.String(kv.AddressBytesMax), d.String(kv.LocalityBytesMax), d.Uint64()
 }
 
-// createKeyspace makes a keyspace whose partitions lie where the proposing leader put them.
+// createKeyspace creates a keyspace, with its partitions on the nodes that the proposing leader
+// chose.
 type createKeyspace struct {
-	Name      string
-	Scheme    kv.Scheme
-	SplitAt   [][]byte      // scheme range: len(Placement)-1 user keys, strictly ascending
-	Placement [][]kv.NodeID // of each partition, in key order; the preferred first leader is first
+	Name    string
+	Scheme  kv.Scheme
+	SplitAt [][]byte // range scheme: len(Placement)-1 ascending user keys
+	// Placement lists the nodes of each partition, in key order. The first node of each list is the
+	// preferred initial leader.
+	Placement [][]kv.NodeID
 	Retention time.Duration
 }
 
@@ -267,7 +271,8 @@ func (c *createKeyspace) decodeBody(d *kv.Decoder) {
 	c.Retention = d.Retention()
 }
 
-// dropKeyspace frees the name and condemns the data at once, without waiting for transactions.
+// dropKeyspace frees a keyspace's name and starts to delete its data, without waiting for its
+// transactions.
 type dropKeyspace struct{ Keyspace kv.KeyspaceID }
 
 func (*dropKeyspace) kind() kind { return kindDropKeyspace }
@@ -278,7 +283,7 @@ func (c *dropKeyspace) appendBody(b []byte) []byte {
 
 func (c *dropKeyspace) decodeBody(d *kv.Decoder) { c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
 
-// keyspaceReady says that all first replicas exist.
+// keyspaceReady records that all initial replicas of a keyspace exist.
 type keyspaceReady struct{ Keyspace kv.KeyspaceID }
 
 func (*keyspaceReady) kind() kind { return kindKeyspaceReady }
@@ -289,7 +294,7 @@ func (c *keyspaceReady) appendBody(b []byte) []byte {
 
 func (c *keyspaceReady) decodeBody(d *kv.Decoder) { c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
 
-// forgetKeyspace removes the records of a dropped keyspace whose replicas are gone.
+// forgetKeyspace removes the records of a dropped keyspace after its replicas have been deleted.
 type forgetKeyspace struct{ Keyspace kv.KeyspaceID }
 
 func (*forgetKeyspace) kind() kind { return kindForgetKeyspace }
@@ -300,7 +305,7 @@ func (c *forgetKeyspace) appendBody(b []byte) []byte {
 
 func (c *forgetKeyspace) decodeBody(d *kv.Decoder) { c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
 
-// putDescriptor keeps a descriptor that a partition's leader reported.
+// putDescriptor stores a descriptor that a partition's leader reported.
 type putDescriptor struct{ Descriptor *kv.Descriptor }
 
 func (*putDescriptor) kind() kind { return kindPutDescriptor }
@@ -308,7 +313,7 @@ func (*putDescriptor) kind() kind { return kindPutDescriptor }
 func (c *putDescriptor) appendBody(b []byte) []byte { return kv.AppendDescriptor(b, c.Descriptor) }
 func (c *putDescriptor) decodeBody(d *kv.Decoder)   { c.Descriptor = d.Descriptor() }
 
-// extendBound raises the oracle's bound.
+// extendBound raises the oracle's bound, the upper limit for granted timestamps.
 type extendBound struct{ Bound kv.Timestamp }
 
 func (*extendBound) kind() kind { return kindExtendBound }

@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// setCompaction changes the automatic compaction of a keyspace. The core only stores it: the
-// keyspace's leader learns it from Retain, and compacts.
+// setCompaction changes the automatic compaction setting of a keyspace. The core only stores the
+// setting. The keyspace's leader receives it in Retain messages and performs the compactions.
 type setCompaction kv.KeyspaceCompaction
 
 func (*setCompaction) kind() kind { return kindSetCompaction }
@@ -29,7 +29,7 @@ func (c *setCompaction) apply(s *state) result {
 	return result{}
 }
 
-// describe is the text of the change's event.
+// describe returns the text of the event for this change.
 func (c *setCompaction) describe(s *state) string {
 	k, _ := s.keyspace(c.Keyspace)
 	return fmt.Sprintf("the automatic compaction of keyspace %q is set to %v", k.Name, c.Keep)

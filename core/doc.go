@@ -1,51 +1,68 @@
-// Package core is the consistent core of a cluster: one log group, the system partition,
-// whose state says who is in the cluster and what is where, and whose leader is the
-// timestamp oracle and directs repair and balance.
+// Package core implements the consistent core of a cluster. The core is the state machine of one
+// replicated log, the system partition. Its state records the nodes of the cluster, the keyspaces,
+// and the location of each partition. Its leader is the timestamp oracle, and directs repair and
+// rebalancing.
 //
 //	              committed entries                         system keys
 //	log group ──────────────────────► Machine.Apply ──────────────────────► engine
 //	    ▲                                │
-//	    │ Propose                        ▼ applied state: cluster, nodes, keyspaces, partitions, ids, bound
-//	    │        ┌─────────────── while leading (volatile) ──────────────────┐
-//	    └────────┤ oracle      Draw ──► Grant; keeps the bound ahead         │
-//	             │ nodes       Report ──► live, suspected, dead; loads       │
-//	             │ partitions  Report ──► leader, term, damaged, existing    │
-//	             │ load        LoadReport ──► CPUs, requests, draws          │
-//	             │ orders      Create, Join, Drop: repeated until done       │
-//	             │ operators   placement.Plan ──► ChangeReplicas, MoveLeader,│
-//	             │             Split; the plan is made off the loop      │
-//	             │ events      what was decided, proposed in batches     │
-//	             │ holds       Hold, Report ──► Retain: what may be collected│
-//	             │ waiting     Admin ──► Reply                               │
-//	             └───────────────────────────────────────────────────────────┘
+//	    │ Propose                        ▼
+//	    │             applied state: cluster, nodes, keyspaces, partitions, IDs, oracle bound
+//	    │                                │
+//	    └─────────── the leader's parts (volatile) ◄── reports, timestamp and admin requests
 //
-// Where to start: Machine (machine.go) has the exported methods; state.go has the applied state and what
-// each command does to it; command.go and keys.go are its two formats, described byte by
-// byte in docs/format.md; clock*.go keep cluster time, from which oracle.go draws; hold.go rests on that; driver.go, plan.go, operator.go and load.go are the
-// leader's side. Splits are in split_state.go and split.go, nodes that leave in duty.go, and what keeps them in survey.go.
-// users.go and quota.go have what nodes enforce, and policy.go tells it to them.
+// # The applied state
 //
-// Invariants:
-//   - The applied state is a function of the log: equal prefixes give byte-equal system keys,
-//     and Load of those keys gives the state back. A command that changes nothing writes
-//     nothing; each that changes something makes one revision, dense, from 1.
-//   - Ids of nodes, keyspaces and partitions are never given twice.
-//   - The core wants 1, 3 or 5 voters: as many as there were steady nodes for at some time (grow.go). It goes
-//     from 5 back to 3 only when nodes are taken out, and data never wants fewer than before (duty.go).
-//     Registry entries go only if the node was replaced or removed (forget.go).
-//   - The records of a keyspace's partitions cover it once, after every command.
-//   - A partition that exists anywhere has a record or a reserved id, from before its first replica is made until
-//     after the last one that can be reached is gone. So a replica whose partition has neither may be dropped, and a
-//     record is overwritten by a higher generation only.
-//   - No timestamp is granted twice, and none that is not below a bound applied in the
-//     granting leader's own term. A new leader starts at or above every older bound.
-//   - A ceiling that was sent to a node is a promise for ever: no open snapshot is held below it (hold.go).
-//   - A replica is made by an order for its descriptor's first generation, by a split, or
-//     empty; never again under an id that existed.
-//   - Nothing volatile outlives leadership; a new leader learns it again from reports.
-//   - Everything repeated is idempotent: orders, operators, commands.
+// Machine (machine.go) has the exported methods. state.go defines the applied state, and apply.go
+// has the basic commands; each feature keeps its own commands in its file. command.go and keys.go
+// encode log entries and system keys, as specified in docs/format.md. The files clock*.go keep
+// cluster time, on which the oracle bases its timestamps.
 //
-// What it never does: start goroutines, read clocks, or draw random numbers; hold data;
-// decide what is committed (that is replication's) or whether the lease holds (the node asks it before a
-// Grant leaves).
+// # The parts of the leader
+//
+// leadership.go creates these parts when a leadership begins, and connects them:
+//
+//	oracle          oracle.go      allocates timestamps below a replicated upper bound
+//	holds           hold.go        limits garbage collection for open snapshots
+//	reports         report.go      applies the periodic reports of the nodes
+//	members         members.go     liveness and load of nodes; also load.go, grow.go, duty.go
+//	partitionTable  partitions.go  the reported leader, size and health of each partition
+//	orders          orders.go      tells nodes to create and drop replicas
+//	plans           plan.go        runs package placement off the event loop
+//	operators       operator.go    moves replicas and leaders, one step at a time
+//	splits          split.go       splits partitions; the records are in split_state.go
+//	drops           drop.go        drains dropped keyspaces; also unresolved.go
+//	policies        policy.go      serves users (users.go) and quotas (quota.go) to the nodes
+//	versions        version.go     raises the cluster version
+//	eventLog        events.go      records decisions for administrators
+//	adminRequests   admin.go       tracks admin requests until they have a reply
+//
+// status.go and survey.go build the cluster status from these parts.
+//
+// # Invariants
+//
+//   - The applied state is a function of the log. Equal log prefixes produce identical system keys,
+//     and Load restores the state from those keys. A command that changes nothing writes nothing.
+//     Every other command increments the revision by one, starting at 1.
+//   - Node, keyspace and partition IDs are never reused.
+//   - The core targets 1, 3 or 5 voters, and grows when enough nodes are steadily live (grow.go).
+//     It shrinks from 5 to 3 only when nodes are decommissioned (duty.go), or when five voters do
+//     not fit the failure domains. The target for data partitions never decreases.
+//   - A registry entry is deleted only if its node was replaced or removed (forget.go).
+//   - After every command, the partition records of a keyspace cover it without gaps or overlaps.
+//   - A partition has a record or a reserved ID from before its first replica is created until its
+//     last reachable replica is deleted. A replica whose partition has neither can therefore be
+//     dropped. A record is overwritten only by a higher generation.
+//   - No timestamp is granted twice. A leader grants only timestamps below a bound that was applied
+//     in its own term, and a new leader starts at or above all earlier bounds.
+//   - A GC ceiling that was sent to a node is permanent: no snapshot is ever held below it
+//     (hold.go).
+//   - A replica is created by an order for the first generation of its descriptor, by a split, or
+//     empty. A replica ID is never used again.
+//   - Volatile state does not outlive a leadership. A new leader rebuilds it from reports.
+//   - Orders, operators and commands that may be repeated are idempotent.
+//
+// The package starts no goroutines, reads no clocks, uses no randomness and stores no user data.
+// Package replication decides which entries are committed, and the node checks the leader's lease
+// before it sends a Grant.
 package core

@@ -8,33 +8,36 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// drainedKept is how many drained keyspaces are remembered. One that is forgotten counts as
-// undrained, so that a lock which it left is reported needlessly.
+// drainedKept is the number of drained keyspaces that the core remembers. A forgotten keyspace
+// counts as undrained, so a leftover lock that depends on it is reported as a lost write
+// unnecessarily.
 const drainedKept = 1024
 
 // dropped reports whether the keyspace no longer exists for users.
 func (k keyspaceRecord) dropped() bool { return k.Sealing || k.Phase == phaseDropping }
 
-// dropped reports the same of a partition's keyspace.
+// dropped reports whether a partition's keyspace no longer exists for users.
 func (s *state) dropped(d *kv.Descriptor) bool {
 	k, _ := s.keyspace(d.Keyspace)
 	return k.dropped()
 }
 
-// gone reports whether a keyspace existed and its replicas are deleted, or are being deleted.
+// gone reports whether a keyspace once existed and its replicas are deleted or being deleted.
 func (s *state) gone(id kv.KeyspaceID) bool {
 	k, ok := s.keyspace(id)
 	return k.Phase == phaseDropping || !ok && id != 0 && id < s.ids.Keyspace
 }
 
-// sealKeyspace frees the name. The partitions stay until their transactions have ended (rule Q1).
+// sealKeyspace frees a keyspace's name immediately, but keeps its partitions until their
+// transactions have finished (rule Q1).
 type sealKeyspace struct{ dropKeyspace }
 
 func (*sealKeyspace) kind() kind { return kindSealKeyspace }
 
 func (c *sealKeyspace) apply(s *state) result { return s.drop(c.Keyspace, true) }
 
-// drop takes a keyspace away from its users.
+// drop hides a keyspace from users, and removes its grants, quota and compaction setting. With
+// seal, the deletion of its replicas waits for an endSealing command.
 func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	k, ok := s.keyspace(id)
 	if !ok || k.dropped() {
@@ -50,10 +53,10 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
 }
 
-// endSealing has the replicas of sealed keyspaces deleted.
+// endSealing starts the deletion of the replicas of sealed keyspaces.
 type endSealing struct {
 	Keyspaces []kv.KeyspaceID
-	Drained   bool // false: an administrator does not want to wait
+	Drained   bool // false if an administrator forced the drop
 }
 
 func (*endSealing) kind() kind { return kindEndSealing }
@@ -86,11 +89,11 @@ func (c *endSealing) apply(s *state) (res result) {
 	return res
 }
 
-// dropRecords is the applied state that outlasts dropped keyspaces.
+// dropRecords is the applied state that remains after keyspaces are deleted.
 type dropRecords struct {
-	drained   []kv.KeyspaceID // deleted after they had drained, the newest last
-	lastLost  uint64          // the Seq that was assigned last
-	lost      []kv.LostWrite  // by Seq
+	drained   []kv.KeyspaceID // keyspaces deleted after draining, oldest first
+	lastLost  uint64          // last assigned LostWrite.Seq
+	lost      []kv.LostWrite  // sorted by Seq
 	lostBytes int
 	isLost    map[lostWriteID]bool
 }
@@ -119,11 +122,12 @@ type drops struct {
 	unresolved map[kv.PartitionID]unresolvedReport
 }
 
-// sealing is the leader's progress with one keyspace. A new leader asks all partitions again.
+// sealing tracks the leader's progress in draining one keyspace. A new leader asks all partitions
+// again.
 type sealing struct {
-	since   kv.Instant // on the listened clock
+	since   kv.Instant // start time, measured on leaderEnv.listened
 	drained map[kv.PartitionID]bool
-	unsent  []kv.PartitionID // of the present round of orders
+	unsent  []kv.PartitionID // partitions not yet sent an order in this round
 }
 
 func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
@@ -146,7 +150,9 @@ func (ar *adminRequests) beginDrop(id RequestID, name string) {
 		return
 	}
 	var c command = &sealKeyspace{dropKeyspace{Keyspace: k.ID}}
-	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() { // no transaction includes a revisioned keyspace
+	// Cross-keyspace transactions never include a revisioned keyspace, and older clusters cannot
+	// seal.
+	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() {
 		c = &dropKeyspace{Keyspace: k.ID}
 	}
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("drop keyspace %q", name)}), c)
@@ -167,8 +173,8 @@ func (ar *adminRequests) forceDrop(id RequestID, name string) {
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
 }
 
-// driveSealing begins a round of orders to the partitions of a sealing keyspace that have not
-// drained, or ends the sealing if there are none (rule Q3).
+// driveSealing starts a round of seal orders to the partitions of a keyspace that have not drained
+// yet. Once all have drained, it proposes to delete the replicas (rule Q3).
 func (dr *drops) driveSealing(k keyspaceRecord) {
 	x := dr.sealing[k.ID]
 	if x == nil {
@@ -187,7 +193,7 @@ func (dr *drops) undrained(k keyspaceRecord, x *sealing) []kv.PartitionID {
 	return slices.DeleteFunc(dr.state.idsOf(k.Keyspace), func(p kv.PartitionID) bool { return x.drained[p] })
 }
 
-// sendSeals continues the rounds of orders, within the limit of one tick.
+// sendSeals sends the remaining seal orders of the current rounds, within the per-tick limit.
 func (dr *drops) sendSeals() {
 	for _, id := range sortedKeys(dr.sealing) {
 		if k, _ := dr.state.keyspace(id); !k.Sealing {
@@ -204,7 +210,8 @@ func (dr *drops) sendSeals() {
 	}
 }
 
-// markDrained notes that a partition has drained. That is final, whichever leader says it.
+// markDrained records that a partition has drained. Draining is final, so a report from any leader
+// of the partition is valid.
 func (dr *drops) markDrained(p kv.PartitionID) {
 	if d, ok := dr.state.partition(p); ok && dr.sealing[d.Keyspace] != nil {
 		dr.sealing[d.Keyspace].drained[p] = true

@@ -9,10 +9,11 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// coreVotersKept is how far the core shrinks when nodes are taken out: with fewer voters it would survive no failure.
+// coreVotersKept is the size to which the core shrinks when nodes are decommissioned. With fewer
+// voters it could not survive any failure.
 const coreVotersKept = 3
 
-// setDuty gives a node the duty that an administrator wants.
+// setDuty is the command that sets a node's duty: active, drained, leaving or removed.
 type setDuty struct {
 	Node kv.NodeID
 	Duty kv.Duty
@@ -62,7 +63,7 @@ func (c *setDuty) apply(s *state) result {
 	return result{}
 }
 
-// retireNode removes a leaving node that has become empty.
+// retireNode removes a leaving node that has no replicas left.
 type retireNode struct{ Node kv.NodeID }
 
 func (*retireNode) kind() kind { return kindRetireNode }
@@ -89,7 +90,8 @@ func (s *state) putDuty(n kv.NodeID, duty kv.Duty) {
 	}
 }
 
-// removeNode keeps the wanted number of voters, so that a cluster that has become too small says so.
+// removeNode marks a node as removed. It preserves the target number of voters, so that a cluster
+// with too few nodes reports its partitions as under-replicated.
 func (s *state) removeNode(n kv.NodeInfo) {
 	s.votersMin = s.dataVoters()
 	s.put(keyVotersMin, appendNumber(nil, uint64(s.votersMin)))
@@ -99,7 +101,8 @@ func (s *state) removeNode(n kv.NodeInfo) {
 	s.putDuty(n.ID, kv.DutyRemoved)
 }
 
-// mayLose refuses to give up a node without which a partition could never have a quorum again.
+// checkRemovable returns an error if removing node n would permanently leave a partition without a
+// quorum.
 func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.ReplicaID) (err *kv.Error) {
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if r, _ := d.ReplicaOn(n); r.Role != kv.RoleVoter || s.phase(d) == phaseDropping {
@@ -129,7 +132,7 @@ func voters(d *kv.Descriptor) (n int) {
 	return n
 }
 
-// registered counts the nodes that were neither replaced nor removed.
+// registered returns the number of nodes that were neither replaced nor removed.
 func (s *state) registered() (n int) {
 	s.nodes.Ascend(func(i kv.NodeInfo) bool {
 		if !i.Replaced {
@@ -140,7 +143,8 @@ func (s *state) registered() (n int) {
 	return n
 }
 
-// registeredNodes lists those nodes by id, as far as the applied state describes them.
+// registeredNodes returns the nodes that were neither replaced nor removed, sorted by ID. It sets
+// only fields that are known from the applied state.
 func (s *state) registeredNodes() (all []placement.Node) {
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if !n.Replaced {
@@ -152,7 +156,7 @@ func (s *state) registeredNodes() (all []placement.Node) {
 	return all
 }
 
-// staying counts the registered nodes that are not leaving.
+// remainingNodes returns the number of registered nodes that are not leaving.
 func (s *state) remainingNodes() int {
 	n := s.registered()
 	for _, duty := range s.duties {
@@ -163,11 +167,14 @@ func (s *state) remainingNodes() int {
 	return n
 }
 
-// dataVoters is how many voters a partition of data shall have. Dead and leaving nodes count, so that what is missing is seen.
+// dataVoters returns the target number of voters for a data partition. Dead and leaving nodes are
+// counted, so that missing replicas show up as under-replication.
 func (s *state) dataVoters() int {
 	most := placement.Voters(s.cluster.Replicas, s.registered())
 	want := min(most, 3)
-	if want < most { // Rule Z3 is applied in the order in which nodes joined, so that none lowers the number.
+	// More than three voters must fit the failure domains (rule Z3). The rule is applied to the
+	// nodes in the order in which they joined, so that a new node never lowers the target.
+	if want < most {
 		nodes := s.registeredNodes()
 		for i := 0; i < len(nodes) && want < most; i++ {
 			for j := range nodes {
@@ -179,7 +186,7 @@ func (s *state) dataVoters() int {
 	return max(want, s.votersMin)
 }
 
-// wantedVoters is how many voters a partition shall have.
+// wantedVoters returns the target number of voters for a partition.
 func (s *state) wantedVoters(d *kv.Descriptor) int {
 	if d.Partition == kv.SystemPartition {
 		return s.cluster.Voters
@@ -205,7 +212,8 @@ func (ar *adminRequests) setDuty(id RequestID, r *kv.SetDuty) {
 	ar.proposeFor(w, &setDuty{Node: r.Node, Duty: r.Duty})
 }
 
-// checkDuty checks what the applied state cannot tell.
+// checkDuty validates a request. It includes the checks that need liveness and damage reports,
+// which the applied state does not have.
 func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if r.Duty > kv.DutyRemoved {
 		return kv.Errorf(kv.Invalid, "there is no duty %d: a node is active, drained, leaving or removed", r.Duty)
@@ -222,12 +230,14 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	return ar.state.checkRemovable(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
 }
 
-// draining reports whether a node is to lead nothing and to get nothing: by its duty, or since it is about to stop.
+// draining reports whether a node should lead no partitions and receive no replicas, either because
+// of its duty or because it is shutting down.
 func (m *members) draining(n kv.NodeID) bool {
 	return m.state.duties[n] != kv.DutyActive || m.node(n).draining()
 }
 
-// retireNodes removes the leaving nodes that are empty. A live one deletes its data first: afterwards nobody speaks to it.
+// retireNodes proposes to remove the leaving nodes that have no replicas left. It waits for a live
+// node to delete its data first, because other nodes no longer talk to a removed node.
 func (m *members) retireNodes() {
 	for _, n := range sortedKeys(m.state.duties) {
 		if m.state.duties[n] != kv.DutyLeaving || m.state.replicas[n] > 0 {

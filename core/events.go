@@ -13,13 +13,13 @@ import (
 
 const (
 	eventsKept        = 4096
-	eventsEvery       = kv.Instant(250 * time.Millisecond) // at most one command in that time
+	eventsEvery       = kv.Instant(250 * time.Millisecond) // minimum interval between proposals
 	eventKindBytesMax = 32
 	eventTextBytesMax = 512
-	eventBytesMin     = 5 // encoded
+	eventBytesMin     = 5 // minimum encoded size
 )
 
-// Kinds of events that are named in more than one place.
+// Event kinds that are used in more than one place.
 const (
 	eventSkew        = "skew"
 	eventGivenUp     = "given-up"
@@ -29,7 +29,8 @@ const (
 	eventNodeRemoved = "node-removed"
 )
 
-// addEvents numbers events, keeps them, and removes the oldest ones.
+// addEvents assigns sequence numbers to events and stores them. It deletes the oldest events beyond
+// eventsKept.
 type addEvents struct{ Events []kv.Event }
 
 func (*addEvents) kind() kind { return kindAddEvents }
@@ -67,7 +68,7 @@ func (c *addEvents) apply(s *state) result {
 	return result{}
 }
 
-// appendEvent leaves Seq out: it is in the key.
+// appendEvent encodes an event without its Seq, which is part of the system key.
 func appendEvent(b []byte, e kv.Event) []byte {
 	b = binary.AppendUvarint(b, uint64(e.At))
 	b = binary.AppendUvarint(b, uint64(e.Partition))
@@ -82,7 +83,7 @@ func decodeEvent(d *kv.Decoder, seq uint64) kv.Event {
 	}
 }
 
-// sortEvents follows loading, which is in any order.
+// sortEvents restores the order of the events after Load, which reads keys in any order.
 func (s *state) sortEvents() {
 	slices.SortFunc(s.events, func(a, b kv.Event) int { return cmp.Compare(a.Seq, b.Seq) })
 }
@@ -100,7 +101,7 @@ type eventLog struct {
 	due     kv.Instant // earliest time of the next proposal
 }
 
-// add notes something that has happened now.
+// add stamps an event with the current time and queues it for the next proposal.
 func (el *eventLog) add(e kv.Event) {
 	if el.state.version >= kv.VersionSplits && len(el.pending) < eventsKept {
 		e.At, e.Text = kv.MakeTimestamp(el.oracle.clock, 0), shorten(e.Text, eventTextBytesMax)
@@ -108,13 +109,15 @@ func (el *eventLog) add(e kv.Event) {
 	}
 }
 
-// addDecision notes an event that says why a partition is where it is.
+// addDecision queues an event, and records its text as the reason for a partition's current
+// placement.
 func (el *eventLog) addDecision(p kv.PartitionID, kind string, n kv.NodeID, text string) {
 	el.partitions.edit(p).reason = text
 	el.add(kv.Event{Kind: kind, Partition: p, Node: n, Text: text})
 }
 
-// restore lets a new leader go on where the events end.
+// restore initializes a new leader from the stored events. It recovers the last placement reason of
+// each partition and the last logged liveness of each node.
 func (el *eventLog) restore() {
 	for _, e := range el.state.events {
 		if _, ok := el.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
@@ -132,7 +135,7 @@ func (el *eventLog) restore() {
 	}
 }
 
-// addNodeChange notes what a command has changed about a node.
+// addNodeChange queues an event if an applied command has changed a node's membership or duty.
 func (el *eventLog) addNodeChange(c command, res result) {
 	switch c := c.(type) {
 	case *join:
@@ -148,7 +151,7 @@ func (el *eventLog) addNodeChange(c command, res result) {
 	}
 }
 
-// shorten cuts a text to so many bytes of valid UTF-8.
+// shorten truncates s to at most bytesMax bytes of valid UTF-8.
 func shorten(s string, bytesMax int) string {
 	if len(s) > bytesMax {
 		s = s[:bytesMax-len("...")] + "..."
@@ -163,7 +166,8 @@ func (el *eventLog) flush() {
 	}
 }
 
-// Events are those that are applied, whether or not the machine leads.
+// Events returns the applied events that match the query. It also works on a machine that is not
+// the leader.
 func (m *Machine) Events(q *kv.EventsQuery) *kv.EventsAnswer {
 	all := m.state.events
 	for len(all) > 0 && all[0].Seq <= q.After {

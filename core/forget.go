@@ -6,7 +6,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// forgetNode removes the registry entry of a replaced node that nothing names any more.
+// forgetNode deletes the registry entry of a replaced node that no descriptor refers to.
 type forgetNode struct{ Node kv.NodeID }
 
 func (*forgetNode) kind() kind { return kindForgetNode }
@@ -23,8 +23,9 @@ func (c *forgetNode) apply(s *state) result {
 	return result{}
 }
 
-// forgetReplaced proposes to forget the nodes that were replaced, and silent, for long enough. Time
-// is that of the oracle, which survives leaders; and this leader must have listened for a while.
+// forgetReplaced proposes to delete the registry entries of nodes that have been replaced, and have
+// not reported, for ReplacedKeep. The age is measured with the oracle's bound, which survives
+// leader changes. In addition, this leader must not have heard from the node for DeadAfter.
 func (m *members) forgetReplaced() {
 	var old []kv.NodeID
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// setVoters changes the wanted number of voters of the system partition.
+// setVoters changes the target number of voters of the system partition.
 type setVoters struct{ Voters int }
 
 func (*setVoters) kind() kind { return kindSetVoters }
@@ -16,8 +16,8 @@ func (*setVoters) kind() kind { return kindSetVoters }
 func (c *setVoters) appendBody(b []byte) []byte { return binary.AppendUvarint(b, uint64(c.Voters)) }
 func (c *setVoters) decodeBody(d *kv.Decoder)   { c.Voters = int(d.Uvarint(kv.ReplicasMax)) }
 
-// apply lowers the number only as far as coreVotersKept, and only at a version at which all
-// replicas of the core do so.
+// apply never lowers the target below coreVotersKept. It lowers the target only from
+// kv.VersionDomains on, because all replicas of the core must apply the command in the same way.
 func (c *setVoters) apply(s *state) result {
 	switch {
 	case s.cluster == nil:
@@ -28,7 +28,7 @@ func (c *setVoters) apply(s *state) result {
 		return result{}
 	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < kv.VersionDomains):
 		return result{}
-	case len(s.duties) > 0 && c.Voters > s.remainingNodes(): // a node was taken out since this was proposed
+	case len(s.duties) > 0 && c.Voters > s.remainingNodes(): // a node left after the proposal
 		return result{}
 	}
 	cluster := *s.cluster
@@ -37,19 +37,20 @@ func (c *setVoters) apply(s *state) result {
 	return result{touched: []kv.PartitionID{kv.SystemPartition}}
 }
 
-// steadyIntervals is how many times SuspectAfter a node must be live without a break to count as a
-// place for one more voter of the core, or for replicas that move for balance.
+// steadyIntervals is how long a node must be continuously live to be steady, in multiples of
+// SuspectAfter. Only steady nodes count toward the size of the core, or receive replicas for
+// balance.
 const steadyIntervals = 3
 
 func (m *members) steady(ns *nodeState) bool {
 	return ns.steady && m.env.listened >= ns.steadySince.Add(steadyIntervals*m.env.opts.SuspectAfter)
 }
 
-// resizeCore wants as many voters of the core as there are steady nodes for them: 1 of one or two
-// nodes, 3 of three or four, 5 of more. Two nodes keep one voter: two voters need both of
-// them, so they survive nothing that one does not, and stand still when either is down. The
-// core stays at 3 voters, or returns to 3, if 5 would not survive the loss of a failure domain that
-// 3 survive (rule Z3).
+// resizeCore adjusts the core's target number of voters to the number of steady nodes: 1 voter for
+// one or two nodes, 3 for three or four, and 5 for more. Two nodes keep a single voter, because two
+// voters tolerate no failure either, and stall when either node is down. The core stays at 3
+// voters, or returns to 3, if 5 would not survive the loss of a failure domain that 3 survive (rule
+// Z3).
 func (m *members) resizeCore() {
 	if m.state.cluster == nil {
 		return
@@ -58,7 +59,8 @@ func (m *members) resizeCore() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		ns := m.node(n.ID)
 		duty := m.state.duties[n.ID]
-		votes := duty == kv.DutyActive || duty == kv.DutyDrained && n.Core // a drained node keeps its voter, but gets none
+		// A drained node keeps its voter, but does not receive a new one.
+		votes := duty == kv.DutyActive || duty == kv.DutyDrained && n.Core
 		switch {
 		case m.liveness(n.ID) != kv.NodeLive || !votes || ns.draining() || ns.full():
 			ns.steady = false
@@ -81,8 +83,8 @@ func (m *members) resizeCore() {
 	}
 }
 
-// coreTooLarge reports whether the nodes suffice for the core's voters, but their failure domains
-// do not. A core that merely lost nodes keeps its size: it needs others in their place.
+// coreTooLarge reports whether there are enough nodes for the core's voters, but not enough failure
+// domains. A core that has merely lost nodes keeps its size, and waits for replacements.
 func (m *members) coreTooLarge() bool {
 	has := m.state.cluster.Voters
 	if has <= coreVotersKept || m.state.version < kv.VersionDomains {
@@ -94,8 +96,9 @@ func (m *members) coreTooLarge() bool {
 	return len(nodes) >= has && m.safeCoreVoters(present) < has && m.safeCoreVoters(live) == coreVotersKept
 }
 
-// safeCoreVoters is how many voters the usable nodes can hold. The failure domains of the other
-// nodes count, so that the core does not grow into one zone while another zone is down.
+// safeCoreVoters returns the number of voters that the usable nodes can safely hold. The failure
+// domains of the other nodes still count, so that the core does not grow into one zone while
+// another zone is down.
 func (m *members) safeCoreVoters(usable func(kv.NodeID) bool) int {
 	nodes := m.state.registeredNodes()
 	for i := range nodes {

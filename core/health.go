@@ -7,31 +7,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Findings is what a node has measured about itself. Each message replaces the previous one. It is
-// sent since kv.VersionFindings.
+// Findings holds the results of a node's own health checks. Each message replaces the previous one.
+// Nodes send it from kv.VersionFindings on.
 type Findings struct {
-	Problems []kv.Problem // that last
-	Notices  []Notice     // of the last minutes
+	Problems []kv.Problem // ongoing problems
+	Notices  []Notice     // events of the last few minutes
 }
 
-// Notice is an event that only the node itself can observe. The node repeats it for some minutes,
-// because the core may have no leader at the time. The text identifies it.
+// Notice is an event that only the node itself can observe. The node repeats it for a few minutes,
+// because the core may have no leader at the time. The core deduplicates notices by their text.
 type Notice struct{ Kind, Text string }
 
-// The kinds of notices.
+// Values of Notice.Kind.
 const (
 	NoticeRestarted = "node-restarted"
 	NoticeFrozen    = "node-frozen"
 )
 
-// Limits of Findings.
+// Size limits of a Findings message.
 const (
-	FindingsMax         = 16 // problems, and as many notices
+	FindingsMax         = 16 // applies to problems and to notices separately
 	FindingKindBytesMax = eventKindBytesMax
 	FindingTextBytesMax = eventTextBytesMax
 )
 
-// Findings keeps a node's problems for Status, and turns its new notices into events.
+// Findings stores a node's problems for the cluster status, and records its new notices as events.
 func (m *Machine) Findings(from kv.NodeID, f *Findings) {
 	if m.lead != nil {
 		m.lead.members.setFindings(from, f)
@@ -52,7 +52,8 @@ func (m *members) setFindings(from kv.NodeID, f *Findings) {
 	ns.findings = *f
 }
 
-// findingsStatus reports what a node has found, unless it is silent: then that is out of date.
+// findingsStatus adds the problems that a node has reported. It skips nodes that are not live,
+// because their findings are out of date.
 func (m *members) findingsStatus(n kv.NodeInfo, problems *problemList) {
 	if m.liveness(n.ID) != kv.NodeLive {
 		return
@@ -62,16 +63,17 @@ func (m *members) findingsStatus(n kv.NodeInfo, problems *problemList) {
 	}
 }
 
-// History is a problem when it has historyFactor times the bytes of the live data, and a size that
-// matters. An ordinary keyspace gets more room, since its retention bounds its history, while that
-// of a revisioned keyspace grows until a client compacts it.
+// A keyspace's old versions are reported as a problem when they reach historyFactor times the size
+// of its live data, and a minimum size. The minimum is higher for an ordinary keyspace, whose
+// retention limits its history. The history of a revisioned keyspace grows until it is compacted.
 const (
 	historyFactor             = 10
 	historyRevisionedBytesMin = 64 << 20
 	historyOrdinaryBytesMin   = 256 << 20
 )
 
-// historyStatus reports the keyspaces whose old versions far outweigh their live data.
+// historyStatus adds a problem for each keyspace whose old versions are much larger than its live
+// data.
 func (m *Machine) historyStatus(sizes map[kv.KeyspaceID]size, problems *problemList) {
 	for _, id := range sortedKeys(sizes) {
 		k, _ := m.state.keyspace(id)
@@ -85,9 +87,9 @@ func (m *Machine) historyStatus(sizes map[kv.KeyspaceID]size, problems *problemL
 	}
 }
 
-// domainStatus reports a partition that depends on one failure domain without need. An even number
-// of voters is a change in progress, and is judged when that has ended. Before
-// kv.VersionSplits no replica moves for its domain.
+// domainStatus adds a problem if a partition depends on a single failure domain unnecessarily. It
+// skips a partition with an even number of voters, which is in the middle of a change. It also
+// skips clusters below kv.VersionSplits, which do not move replicas between domains.
 func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *problemList) {
 	domain := s.exposure.Add(d, ps.damaged)
 	if domain == "" || voters(d)%2 == 0 || s.state.version < kv.VersionSplits {

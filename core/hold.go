@@ -7,51 +7,56 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// holds is which timestamps open snapshots want to read (docs/adr/0015).
+// holds tracks GC holds, the timestamps at which open snapshots still need to read (docs/adr/0015).
+// From them it derives the ceiling, the highest timestamp up to which partitions may collect old
+// versions.
 //
-// Its only clock is the oracle's limit, which moves by entries that this leader has committed in its own term. In a leader
-// that was deposed and does not know it, the limit stands still: no hold lapses, and no request is answered. So
-// its promises stay true, whatever clocks do, and a client that gets no answer to its renewal goes to the new leader.
+// Its only clock is the oracle's limit, which advances only through entries that this leader
+// commits in its own term. On a deposed leader that still believes it leads, the limit stops: no
+// hold expires, and no request gets a reply. The leader's promises therefore remain valid
+// regardless of clock behavior, and a client whose renewal gets no reply moves on to the new
+// leader.
 //
 // Invariants:
-//   - A ceiling is never above a hold that has not lapsed, unless that is older than HoldMax.
-//   - A hold is accepted only at or above every ceiling sent before, so a ceiling is a promise for ever.
-//   - A new leader sends no ceiling before all clients had the time to renew the holds of earlier leaders.
+//   - A ceiling never exceeds an unexpired hold, unless the hold is older than HoldMax.
+//   - A hold is accepted only at or above all ceilings already sent, so a ceiling is permanent.
+//   - A new leader sends no ceiling until clients have had time to renew their earlier holds.
 type holds struct {
 	env    *leaderEnv
 	state  *state
 	oracle *oracle
 	admin  *adminRequests
 
-	since   kv.Timestamp // when this leadership began, or cluster time last stepped
-	open    []hold       // rising in both fields: one that came later and is lower hides those before
-	ceiling kv.Timestamp // the highest one sent
+	since   kv.Timestamp // start of this leadership, or the last step of cluster time
+	open    []hold       // ascending in both fields; a newer, lower hold replaces older ones
+	ceiling kv.Timestamp // highest ceiling sent so far
 	waiting []waitingHold
 }
 
-// hold keeps a timestamp until the limit has gone on by holdLapse.
+// hold keeps a timestamp readable until the oracle's limit has advanced by holdTTL.
 type hold struct {
-	from kv.Timestamp // the limit when it was asked for
+	from kv.Timestamp // the oracle's limit at the time of the request
 	at   kv.Timestamp
 }
 
-// waitingHold is answered when an extension is applied that was proposed after it came: this leader
-// still led when it came.
+// waitingHold is a hold request that waits for a bound extension proposed after its arrival. Once
+// applied, that extension proves that this node was still the leader when the request arrived.
 type waitingHold struct {
 	request *pendingRequest
-	above   kv.Timestamp // the newest bound asked for before
+	above   kv.Timestamp // highest bound proposed before the request arrived
 }
 
 const (
-	// holdLapse is in the oracle's time. Clients renew every five seconds; the rest is for finding
-	// the core's leader.
+	// holdTTL is the lifetime of a hold, in the oracle's time. Clients renew every five seconds;
+	// the remainder gives them time to find the core's leader.
 	holdTTL = 5 * time.Minute
-	// holdSlack is how young a snapshot may be and need no hold. Nothing is collected sooner anyway.
+	// holdSlack is the age up to which a snapshot needs no hold, because no version is collected
+	// sooner than that.
 	holdSlack = kv.RetentionMin
 )
 
-// restart begins all waits again after cluster time has jumped to now: clients have had no time to
-// renew or to ask for their holds (rule T9).
+// restart resets all expiry timers after cluster time has stepped to now. Clients had no time to
+// request or renew holds during the step, so it must not expire any snapshot (rule T9).
 func (h *holds) restart(now kv.Timestamp) {
 	h.since = max(h.since, now)
 	for i := range h.open {
@@ -59,7 +64,7 @@ func (h *holds) restart(now kv.Timestamp) {
 	}
 }
 
-// later is d after t in the oracle's time, never before 0.
+// addDuration returns t+d, truncated to a millisecond and clamped at 0.
 func addDuration(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return kv.MakeTimestamp(max(t.UnixMillis()+d.Milliseconds(), 0), 0)
 }
@@ -67,7 +72,7 @@ func addDuration(t kv.Timestamp, d time.Duration) kv.Timestamp {
 func (h *holds) add(from, at kv.Timestamp) {
 	n := len(h.open)
 	if n > 0 && h.open[n-1].from == from && h.open[n-1].at <= at {
-		return // it lapses together with a lower one
+		return // covered by a lower hold that expires at the same time
 	}
 	for n > 0 && h.open[n-1].at >= at {
 		n--
@@ -75,7 +80,8 @@ func (h *holds) add(from, at kv.Timestamp) {
 	h.open = append(h.open[:n], hold{from, at})
 }
 
-// lowest is the lowest timestamp of all holds, 0 if there is none.
+// lowest discards the holds that have expired at limit, and returns the lowest remaining timestamp,
+// or 0 if there is none.
 func (h *holds) lowest(limit kv.Timestamp) kv.Timestamp {
 	n := 0
 	for n < len(h.open) && addDuration(h.open[n].from, holdTTL) < limit {
@@ -88,7 +94,8 @@ func (h *holds) lowest(limit kv.Timestamp) kv.Timestamp {
 	return h.open[0].at
 }
 
-// until is when the lowest hold lapses if nobody renews it; holds that have lapsed at the limit are forgotten.
+// until returns the time at which the lowest hold expires unless it is renewed, or 0 if there is no
+// hold. It discards the holds that have expired at limit.
 func (h *holds) until(limit kv.Timestamp) kv.Timestamp {
 	if h.lowest(limit) == 0 {
 		return 0
@@ -96,7 +103,8 @@ func (h *holds) until(limit kv.Timestamp) kv.Timestamp {
 	return addDuration(h.open[0].from, holdTTL)
 }
 
-// advanceCeiling is up to where partitions may collect.
+// advanceCeiling raises the ceiling as far as the holds allow, and returns it. It returns 0 while
+// clients may still be renewing holds from before this leadership or the last time step.
 func (h *holds) advanceCeiling() kv.Timestamp {
 	limit := h.oracle.limit
 	if limit == 0 || limit < addDuration(h.since, holdTTL) {
@@ -111,8 +119,9 @@ func (h *holds) advanceCeiling() kv.Timestamp {
 	return h.ceiling
 }
 
-// request accepts a hold, which counts at once. Its answer proves that this leader still led when the request came: so
-// the client's next renewal reaches a later leader in time.
+// request accepts a hold, which takes effect immediately. The reply is delayed until this node has
+// proved that it was still the leader when the request arrived. That guarantees that the client's
+// next renewal reaches any later leader in time.
 func (h *holds) request(id RequestID, r *kv.Hold) {
 	o := h.oracle
 	switch {
@@ -123,7 +132,7 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "timestamp %v was never granted: nothing is held for it", r.Timestamp))
 		return
 	}
-	if len(h.waiting) >= AdminWaitingMax { // there are fewer requests than that: some were given up
+	if len(h.waiting) >= AdminWaitingMax { // the list must contain canceled requests
 		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
 	}
 	w := h.admin.await(&pendingRequest{id: id, label: "hold of " + r.Timestamp.String(), holds: true})
@@ -131,13 +140,14 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 	h.add(max(o.limit, h.since), max(r.Timestamp, h.ceiling))
 }
 
-// replyConfirmed follows an extension of the bound that this leader has proposed in its term.
+// replyConfirmed replies to the hold requests that a newly applied bound extension of this term has
+// confirmed.
 func (h *holds) replyConfirmed() {
 	limit := h.oracle.limit
 	kept := h.waiting[:0]
 	for _, w := range h.waiting {
 		switch {
-		case h.admin.waiting[w.request.id] != w.request: // it was given up
+		case h.admin.waiting[w.request.id] != w.request: // the request was canceled
 		case limit <= w.above:
 			kept = append(kept, w)
 		default:

@@ -8,9 +8,10 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// ChooseCore sets the Core flag of the founders that shall vote in the system partition: up
-// to five, an odd number, spread over failure domains. The result is sorted by id. Every
-// founder computes it at each start, so it must never change; growCore corrects it where needed.
+// ChooseCore returns the founders sorted by ID, with the Core flag set on the initial voters of the
+// system partition. It picks an odd number of voters, up to five, spread over failure domains.
+// Every founder calls it at each start, so its result must never change between releases. The
+// core's leader corrects the choice later if necessary.
 func ChooseCore(founders []kv.NodeInfo) []kv.NodeInfo {
 	all := sortedNodes(founders)
 	chosen := placement.Choose(asCandidates(all), nil, placement.Voters(CoreVotersMax, len(all)))
@@ -20,8 +21,9 @@ func ChooseCore(founders []kv.NodeInfo) []kv.NodeInfo {
 	return all
 }
 
-// SystemDescriptor is the first descriptor of the system partition: one voter on each founder
-// that has the Core flag. Every founder makes the same, and with it the group.
+// SystemDescriptor returns the initial descriptor of the system partition, with one voter on each
+// founder that has the Core flag. Every founder computes the same descriptor and starts the
+// replication group from it.
 func SystemDescriptor(founders []kv.NodeInfo) *kv.Descriptor {
 	d := &kv.Descriptor{Partition: kv.SystemPartition, Generation: 1, Span: kv.SystemSpan()}
 	for _, n := range sortedNodes(founders) {

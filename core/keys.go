@@ -13,12 +13,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The system keys. Ids are decimal with leading zeros, so that keys order like numbers.
+// The system keys. IDs are zero-padded decimal numbers, so that keys sort in numeric order.
 const (
 	keyCluster       = "cluster"
 	keyIDs           = "meta/ids"
 	keyRevision      = "meta/revision"
-	keyVersion       = "meta/version" // of the cluster; absent: kv.VersionOldest
+	keyVersion       = "meta/version" // cluster version; kv.VersionOldest if absent
 	keyVotersMin     = "meta/replicas"
 	keyDrops         = "meta/drops"
 	keyBound         = "oracle/bound"
@@ -33,11 +33,11 @@ const (
 	prefixQuota      = "quota/"
 	prefixCompaction = "compaction/"
 	prefixLost       = "lost/"
-	prefixUser       = "user/" // and a name
+	prefixUser       = "user/" // followed by the user's name
 	idDigits         = 20
 )
 
-// prefixes are those of the keys that end in an id.
+// prefixes lists the prefixes of the keys that end in an ID.
 var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixLost}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
@@ -49,7 +49,7 @@ func replacedKey(id kv.NodeID) string       { return idKey(prefixReplaced, id) }
 func keyspaceKey(id kv.KeyspaceID) string   { return idKey(prefixKeyspace, id) }
 func partitionKey(id kv.PartitionID) string { return idKey(prefixPartition, id) }
 
-// valueFormat begins the values that this package encodes.
+// valueFormat is the format byte at the start of the values that this package encodes.
 const valueFormat = 1
 
 const maxUint64 = 1<<64 - 1
@@ -78,8 +78,9 @@ func appendKeyspaceRecord(b []byte, k keyspaceRecord) []byte {
 	return kv.AppendKeyspace(b, k.Keyspace)
 }
 
-// Load replaces the applied state by what the engine's system keys say, in any order: at
-// start, and after a snapshot was installed. The machine must not be leading. After an error it has the state from before.
+// Load replaces the applied state with the contents of the system keys, which may be yielded in any
+// order. It is called at startup and after a replica snapshot is installed. The machine must not be
+// the leader. On error, the previous state is kept.
 func (m *Machine) Load(kvs func(yield func(key string, value []byte) bool)) error {
 	invariant.Check(m.lead == nil, "the state of a leading core is not replaced")
 	s := newState()
@@ -138,7 +139,8 @@ func (s *state) load(key string, value []byte) error {
 	return d.Finish()
 }
 
-// loadRecord reads a value whose key ends in the id that the value has as well.
+// loadRecord loads a value whose key ends in an ID. If the value contains an ID as well, the two
+// must match.
 func (s *state) loadRecord(key string, d *kv.Decoder) error {
 	slash := strings.IndexByte(key, '/') + 1
 	if !slices.Contains(prefixes, key[:slash]) {
@@ -183,7 +185,7 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 	return nil
 }
 
-// loadNote reads a value whose id is in its key alone.
+// loadAuxRecord loads a value whose ID is stored only in its key.
 func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 	d.Format(valueFormat)
 	switch prefix {
@@ -209,7 +211,7 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 	}
 }
 
-// verify checks what must hold between the records.
+// verify checks that the loaded records are consistent with each other.
 func (s *state) verify() error {
 	var err error
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {

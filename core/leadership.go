@@ -101,11 +101,15 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 }
 
 const (
-	listenGapMax  = kv.Instant(200 * time.Millisecond) // a longer time between two ticks was a pause of our own
-	proposalRetry = kv.Instant(2 * time.Second)        // then a command that changed nothing yet is proposed again
+	// listenGapMax is the longest interval between two ticks that counts as time spent listening. A
+	// longer interval means that the leader itself was paused.
+	listenGapMax = kv.Instant(200 * time.Millisecond)
+	// proposalRetry is the delay before a command that has had no effect yet is proposed again.
+	proposalRetry = kv.Instant(2 * time.Second)
 )
 
-// startDriver orders what was under way when leadership changed. Silence counts from here.
+// startLeadership resumes the orders that were in progress when the leader changed. It also starts
+// the liveness timeout of every node.
 func (m *Machine) startLeadership() {
 	m.lead.versions.founding = m.state.cluster == nil
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -119,12 +123,12 @@ func (m *Machine) startLeadership() {
 	m.lead.events.restore()
 }
 
-// advance moves the clocks.
+// advance updates the leader's clocks at a tick.
 func (m *Machine) advance(now kv.Instant) {
 	if m.lead.env.ticked {
 		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
 	} else {
-		m.lead.plans.nextAt = now.Add(m.opts.SuspectAfter) // first everybody gets the time to report
+		m.lead.plans.nextAt = now.Add(m.opts.SuspectAfter) // give all nodes time to report first
 		for _, o := range m.lead.operators.running {
 			o.progressAt, o.startedAt = now, now
 		}
@@ -132,7 +136,7 @@ func (m *Machine) advance(now kv.Instant) {
 	m.lead.env.now, m.lead.env.ticked = now, true
 }
 
-// stateChanged follows a change of the applied state.
+// stateChanged updates the leader's parts after a command has changed the applied state.
 func (m *Machine) stateChanged(res result) {
 	for _, p := range res.touched {
 		d, ok := m.state.partition(p)

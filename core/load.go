@@ -8,79 +8,88 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// LoadReport is what one loop of a node tells the leader of the core of its work, together with its reports. It always
-// says all.
+// LoadReport describes the load of one event loop. The loop sends it to the core's leader together
+// with its Report. It is always complete, never incremental.
 type LoadReport struct {
-	Loop       int
-	CPU        int           // in use, in thousandths: of what the node may use, or of the loop's one CPU, whichever is more
-	Draw       time.Duration // how long a draw takes at best; 0 = not known
+	Loop int
+	// CPU is the utilization in thousandths. It is the higher of two values: the node's use of its
+	// available CPUs, and the loop's use of one CPU.
+	CPU        int
+	Draw       time.Duration // best-case latency of a timestamp request; 0 if unknown
 	Disk       kv.DiskSpace
 	Partitions []PartitionLoad
 }
 
-// PartitionLoad is what a partition's leader was asked for lately, a second.
+// PartitionLoad describes the recent load on a partition's leader. Rates are per second.
 type PartitionLoad struct {
 	Partition kv.PartitionID
 	Requests  int
 	Written   int64 // bytes
-	Draws     int   // and parts of transactions that others coordinate
-	Stored    int64 // no rate: as in LeaderReport, which comes less often
+	Draws     int   // timestamp requests, plus transactions coordinated elsewhere
+	Stored    int64 // not a rate; same as in the less frequent LeaderReport
 	Writers   []placement.WriteShare
 }
 
-// LeaderMoved says that an administrator has the leader of a partition moved.
+// LeaderMoved notifies the core that an administrator has moved a partition's leader.
 type LeaderMoved struct{ Partition kv.PartitionID }
 
 const (
-	leaderCooldown   = kv.Instant(time.Minute)             // for so long a leader stays that was moved, unless its node is to stop
-	recentDrawWindow = kv.Instant(5 * time.Minute)         // for so long after its last draw a partition is not moved away from the oracle for an even number of leaders
-	demandTTL        = kv.Instant(1500 * time.Millisecond) // three reports
+	// leaderCooldown is how long a moved leader stays on its node, unless the node is draining.
+	leaderCooldown = kv.Instant(time.Minute)
+	// recentDrawWindow is how long after its last timestamp request a partition's leader is not
+	// moved away from the oracle merely to balance leader counts.
+	recentDrawWindow = kv.Instant(5 * time.Minute)
+	demandTTL        = kv.Instant(1500 * time.Millisecond) // three report intervals
 	drawGapMax       = kv.Instant(3 * time.Second)
 	drawSteadyMin    = kv.Instant(2 * time.Second)
-	workMoveTTL      = kv.Instant(5 * time.Second)  // then nodes report the work that came or went with a leader
-	cpuHigh          = 750                          // thousandths: a node that uses more all the time is overloaded
-	cpuLow           = 600                          // until it uses less
-	cpuHighFor       = kv.Instant(10 * time.Second) // all the time
+	// workMoveTTL is how long it takes for load reports to reflect a leader move.
+	workMoveTTL = kv.Instant(5 * time.Second)
+	// A node becomes overloaded when its CPU utilization stays above cpuHigh for cpuHighFor. It
+	// remains overloaded until the utilization falls below cpuLow. Both are in thousandths.
+	cpuHigh    = 750
+	cpuLow     = 600
+	cpuHighFor = kv.Instant(10 * time.Second)
 )
 
-// overload is whether a node has too much to do.
+// overload tracks whether a node is overloaded.
 type overload struct {
-	since kv.Instant // when it began to use more than cpuHigh; 0 = it does not
+	since kv.Instant // when utilization rose above cpuHigh; 0 if it is not above
 	now   bool
 }
 
-// leaderPlace is what keeps the leader of a partition where it is.
+// leaderPlacement holds the inputs for deciding where a partition's leader should be.
 type leaderPlacement struct {
 	demand        demand
 	refused       []refusedNode
-	lastDrawAt    kv.Instant             // when it was last reported to draw timestamps; 0 = never
-	drawingSince  kv.Instant             // when it began to, without a pause
-	writers       []placement.WriteShare // where its writes came from then
+	lastDrawAt    kv.Instant             // last report with timestamp requests; 0 if none
+	drawingSince  kv.Instant             // start of the current run of such reports
+	writers       []placement.WriteShare // origin of the writes as of lastDrawAt
 	cooldownUntil kv.Instant
 }
 
-// demand is a partition's last PartitionLoad.
+// demand holds the rates from a partition's last PartitionLoad, and their expiry time.
 type demand struct {
 	requests, draws int
 	written         int64
 	until           kv.Instant
 }
 
-// refusedNode is one that could not take a partition's leadership over: its replica lacks too much, or it did not answer.
+// refusedNode is a node that failed to take over a partition's leadership, because its replica was
+// too far behind or it did not respond.
 type refusedNode struct {
 	node  kv.NodeID
-	until kv.Instant // then it may be asked again
-	count int        // of failures in a row before this one
+	until kv.Instant // when the node may be tried again
+	count int        // number of earlier consecutive failures
 }
 
-// workMove is work that has moved along with a leader, and that the nodes' reports do not show yet.
+// workMove is CPU load that has moved with a leader, and that load reports do not reflect yet.
 type workMove struct {
 	from, to kv.NodeID
 	work     int
 	until    kv.Instant
 }
 
-// LoadReport learns how much a node has to do.
+// LoadReport records the load that one event loop of a node has reported.
 func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 	if m.lead != nil {
 		m.lead.members.loadReport(from, r)
@@ -90,7 +99,7 @@ func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
 	ns := m.nodes[from]
 	if ns == nil || r.Loop >= len(ns.loops) {
-		return // its first report comes first
+		return // no Report has been received from this loop yet
 	}
 	ns.loops[r.Loop].load = *r
 	ns.loops[r.Loop].load.Partitions = nil
@@ -108,9 +117,10 @@ func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
 	}
 }
 
-// refuse leaves a node alone for a pause, which doubles if it has failed not long ago.
+// refuse excludes a node as the partition's leader for a backoff period, which doubles if the node
+// has also failed recently.
 func (p *leaderPlacement) refuse(n kv.NodeID, now kv.Instant, pause time.Duration) {
-	var kept []refusedNode // a plan may be reading the old list
+	var kept []refusedNode // a running plan may be reading the old slice
 	count := 0
 	for _, x := range p.refused {
 		switch {
@@ -124,7 +134,7 @@ func (p *leaderPlacement) refuse(n kv.NodeID, now kv.Instant, pause time.Duratio
 	p.refused = append(kept, refusedNode{n, now.Add(pause << count), count})
 }
 
-// refusedBy are the nodes that are left alone still.
+// refusedBy returns the nodes that are still in their backoff period.
 func (p *leaderPlacement) refusedBy(now kv.Instant) (nodes []kv.NodeID) {
 	for _, x := range p.refused {
 		if now < x.until {
@@ -141,13 +151,14 @@ func (p *leaderPlacement) recordDraw(now kv.Instant) {
 	p.lastDrawAt = now
 }
 
-// drawing reports whether a partition has drawn timestamps for a while. What is over sooner is not worth a move, and nodes
-// do not show yet how much work it is.
+// drawing reports whether a partition has been requesting timestamps for at least drawSteadyMin. A
+// shorter burst is not worth a leader move, and its CPU cost does not show in the load reports yet.
 func (p *leaderPlacement) drawing(now kv.Instant) bool {
 	return p.lastDrawAt != 0 && now-p.lastDrawAt <= drawGapMax && now-p.drawingSince >= drawSteadyMin
 }
 
-// LeaderMoved learns that an administrator has moved a leader: it stays there for a while.
+// LeaderMoved records that an administrator has moved a leader, so that the planner leaves it in
+// place for a while.
 func (m *Machine) LeaderMoved(x LeaderMoved) {
 	if m.lead == nil {
 		return
@@ -157,7 +168,7 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 	}
 }
 
-// load is what all loops of a node say.
+// load combines the load reports of all event loops of a node.
 func (ns *nodeState) load() (l placement.NodeLoad) {
 	for i := range ns.loops {
 		x := &ns.loops[i].load
@@ -170,7 +181,7 @@ func (ns *nodeState) load() (l placement.NodeLoad) {
 	return l
 }
 
-// updateOverload looks how long each node has had too much to do.
+// updateOverload updates each node's overload state from its CPU utilization.
 func (m *members) updateOverload() {
 	now := m.env.listened
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -187,7 +198,7 @@ func (m *members) updateOverload() {
 	})
 }
 
-// estimatedLoad is what a node has to do, by its reports and what has moved since.
+// estimatedLoad returns a node's reported load, adjusted for recent leader moves.
 func (m *members) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 	l := ns.load()
 	for _, x := range m.workMoves {
@@ -202,7 +213,8 @@ func (m *members) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 	return l
 }
 
-// asked is what a partition is asked for now: reports leave idle ones out.
+// currentDemand returns the partition's request rates. They expire because load reports omit idle
+// partitions.
 func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 	if now >= p.demand.until {
 		return demand{}
@@ -210,7 +222,7 @@ func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 	return p.demand
 }
 
-// load is that of a partition for the planner.
+// load returns the partition's load in the form that the planner uses.
 func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Rests: now < p.cooldownUntil}
 	if p.drawing(now) {
@@ -222,14 +234,14 @@ func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 	return load
 }
 
-// addWorkMove notes what an operator moves along with a leader.
+// addWorkMove records the CPU load that an operator moves with a leader.
 func (m *members) addWorkMove(x *placement.Operator) {
 	if x.Work > 0 {
 		m.workMoves = append(m.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.env.now + workMoveTTL})
 	}
 }
 
-// expireWorkMoves forgets the moves that the reports show by now.
+// expireWorkMoves discards the moves that the load reports reflect by now.
 func (m *members) expireWorkMoves() {
 	m.workMoves = slices.DeleteFunc(m.workMoves, func(x workMove) bool { return m.env.now >= x.until })
 }

@@ -9,11 +9,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// LostBytesMax bounds the lost writes that the core saves, since every replica of the core keeps
-// them in memory. Further ones stay locked until an administrator has dismissed some.
+// LostBytesMax limits the total size of the lost writes that the core saves, because every replica
+// of the core keeps them in memory. A lost write is a write whose transaction outcome was deleted
+// with a dropped keyspace. Beyond the limit, such writes stay locked until an administrator
+// dismisses saved ones.
 const LostBytesMax = kv.CommitBytesMax
 
-// lostName identifies a lost write.
+// lostWriteID identifies a lost write.
 type lostWriteID struct {
 	id  kv.TxID
 	key string
@@ -27,7 +29,7 @@ func (r *dropRecords) addLost(w kv.LostWrite) {
 	r.lost, r.lostBytes, r.isLost[lostWriteIDOf(&w)] = append(r.lost, w), r.lostBytes+w.Bytes(), true
 }
 
-// after is the index of the first lost write whose Seq is above seq.
+// after returns the index of the first lost write whose Seq is greater than seq.
 func (r *dropRecords) after(seq uint64) int {
 	i, found := slices.BinarySearchFunc(r.lost, seq, func(w kv.LostWrite, seq uint64) int { return cmp.Compare(w.Seq, seq) })
 	if found {
@@ -36,7 +38,7 @@ func (r *dropRecords) after(seq uint64) int {
 	return i
 }
 
-// saveLost saves the writes that are not saved yet, as far as there is room.
+// saveLost stores the lost writes that are not stored yet, up to LostBytesMax.
 type saveLost struct{ Writes []kv.LostWrite }
 
 func (*saveLost) kind() kind { return kindSaveLost }
@@ -64,7 +66,7 @@ func (c *saveLost) apply(s *state) result {
 	return result{}
 }
 
-// dismissLost deletes the saved writes up to a Seq.
+// dismissLost deletes the saved writes up to and including a sequence number.
 type dismissLost struct{ Through uint64 }
 
 func (*dismissLost) kind() kind { return kindDismissLost }
@@ -85,8 +87,9 @@ func (c *dismissLost) apply(s *state) result {
 	return result{}
 }
 
-// dismissLost refuses a Seq that was never assigned: a retry of that request could delete writes
-// which nobody has seen. It also keeps the command out of clusters at earlier versions.
+// dismissLost proposes to delete saved writes. It rejects a sequence number that was never
+// assigned, because a retry of that request could delete writes that no administrator has seen. The
+// check also keeps the command out of clusters at earlier versions.
 func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 	if through > ar.state.drops.lastLost {
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no lost write has the number %d: kvcli keyspace lost-writes lists them", through))
@@ -96,7 +99,7 @@ func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 	ar.proposeFor(w, &dismissLost{Through: through})
 }
 
-// lostWrites is one page of the saved writes.
+// lostWrites returns one page of the saved writes that follow the given sequence number.
 func (m *Machine) lostWrites(after uint64) *kv.TransactionsAnswer {
 	r, a := &m.state.drops, &kv.TransactionsAnswer{Partition: kv.SystemPartition, Node: m.opts.Self}
 	for i, bytes := r.after(after), 0; i < len(r.lost) && bytes < kv.LostWritesPageBytes; i++ {
@@ -105,8 +108,9 @@ func (m *Machine) lostWrites(after uint64) *kv.TransactionsAnswer {
 	return a
 }
 
-// harmless reports whether nobody can miss a lost write: its keyspace is dropped too, or it is the
-// entry in the expiry index of a key in a dropped keyspace.
+// harmless reports whether a lost write can be discarded without being saved. That is the case if
+// its keyspace is dropped as well, or if it is the expiry index entry of a key in a deleted
+// keyspace.
 func (s *state) harmless(w *kv.LostWrite) bool {
 	k, ok := s.keyspace(w.Key.Keyspace())
 	if !ok || k.dropped() {

@@ -9,18 +9,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Machine is the consistent core on one node: the applied state, and, while the node leads
-// the system partition, what its leader knows and does. It belongs to the node's loop.
+// Machine is the core's state machine on one node. It holds the applied state and, while the node
+// leads the system partition, the leader's volatile state. Only the node's event loop may use it.
 type Machine struct {
 	opts    Options
 	sink    Sink
 	state   *state
-	applied kv.LogIndex // of the newest entry with commands; 0 = none since the start
-	lead    *leadership // nil while not leading
+	applied kv.LogIndex // last entry with commands; 0 if none since startup
+	lead    *leadership // nil unless this node is the leader
 	clock   *clock
 }
 
-// New is a machine without any state; see Load.
+// New returns a machine with empty state. Use Load to restore stored state.
 func New(opts Options, sink Sink) *Machine {
 	m := &Machine{opts: opts.withDefaults(), sink: sink, state: newState(), clock: &clock{}}
 	m.clock.sink, _ = sink.(ClockSink)
@@ -28,9 +28,9 @@ func New(opts Options, sink Sink) *Machine {
 	return m
 }
 
-// Apply changes the state by one committed entry, in the order of the log. It returns the
-// system keys to write, in order. It is deterministic, and all or nothing: an error, of Kind Corruption,
-// means that this node cannot go on with the system partition.
+// Apply applies one committed entry, and returns the system keys to write, in order. Entries must
+// be applied in log order. Apply is deterministic and atomic. An error, of kind Corruption, means
+// that this node cannot continue to serve the system partition.
 func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, error) {
 	invariant.Check(index > m.applied, "entries are applied in order: %d after %d", index, m.applied)
 	commands, err := unpackCommands(data)
@@ -59,7 +59,7 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, 
 	return out, nil
 }
 
-// commandApplied passes an applied command on to the leader's side.
+// commandApplied notifies the leader's parts of an applied command.
 func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed bool) {
 	if changed {
 		m.stateChanged(res)
@@ -83,8 +83,8 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	m.lead.admin.commandApplied(p.number, res)
 }
 
-// Lead begins leadership: this node leads the system partition in term, and has applied an
-// entry of that term.
+// Lead starts a leadership. The node must lead the system partition in the given term, and must
+// have applied an entry of that term.
 func (m *Machine) Lead(term kv.Term) {
 	invariant.Check(m.lead == nil, "leadership of term %d begins, but that of the term before has not ended", term)
 	m.lead = m.newLeadership(term)
@@ -92,7 +92,8 @@ func (m *Machine) Lead(term kv.Term) {
 	m.startLeadership()
 }
 
-// Unlead ends leadership: all that wait are answered, and what is volatile is forgotten.
+// Unlead ends a leadership. It fails all pending admin requests as Ambiguous, and discards the
+// volatile state.
 func (m *Machine) Unlead() {
 	if m.lead == nil {
 		return
@@ -107,8 +108,9 @@ func (m *Machine) Unlead() {
 // Leads reports whether the machine is between Lead and Unlead.
 func (m *Machine) Leads() bool { return m.lead != nil }
 
-// Tick is the passing of time, every 50 ms or so, whether the machine leads or not. now is the node's
-// monotonic clock, and wallMillis its wall clock in milliseconds since the Unix epoch.
+// Tick advances time. It should be called about every 50 ms, whether or not the machine is the
+// leader. now is the node's monotonic clock, and wallMillis is its wall clock in milliseconds since
+// the Unix epoch.
 func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.clock.tick(now, wallMillis)
 	m.queryClocks()
@@ -138,9 +140,10 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	}
 }
 
-// InitCluster proposes to make the cluster, if it is not made yet: its founders with their ids
-// and Core flags, the system partition as SystemDescriptor has it, and the keyspace "default". replicas is how many
-// voters a data partition shall have, odd. It may be called again until Initialized.
+// InitCluster proposes to create the cluster if it does not exist yet. The command registers the
+// founders with their IDs and Core flags, the system partition as SystemDescriptor describes it,
+// and the keyspace "default". replicas is the target number of voters for a data partition, and
+// must be odd. InitCluster may be called repeatedly until Initialized returns true.
 func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas int) error {
 	if m.lead == nil || m.state.cluster != nil {
 		return nil
@@ -153,28 +156,29 @@ func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas
 	return nil
 }
 
-// Initialized reports whether InitCluster is applied.
+// Initialized reports whether the command from InitCluster has been applied.
 func (m *Machine) Initialized() bool { return m.state.cluster != nil }
 
-// ClusterID is 0 until InitCluster is applied.
+// ClusterID returns the cluster's ID, or 0 if the cluster is not initialized.
 func (m *Machine) ClusterID() uint64 { return m.state.clusterID() }
 
-// Revision counts the commands that changed something.
+// Revision returns the number of applied commands that changed the state.
 func (m *Machine) Revision() kv.Revision { return m.state.revision }
 
-// Version is that of the cluster, as applied.
+// Version returns the applied cluster version.
 func (m *Machine) Version() kv.Version { return m.state.version }
 
-// Bound is the oracle's bound as applied: every timestamp granted is below it.
+// Bound returns the oracle's applied bound. Every granted timestamp is below it.
 func (m *Machine) Bound() kv.Timestamp { return m.state.bound }
 
-// Node is one entry of the registry.
+// Node returns a node's registry entry.
 func (m *Machine) Node(id kv.NodeID) (kv.NodeInfo, bool) { return m.state.node(id) }
 
-// Nodes is the registry, by id, replaced nodes included.
+// Nodes returns all registry entries sorted by ID, including replaced nodes.
 func (m *Machine) Nodes() []kv.NodeInfo { return m.state.nodeList() }
 
-// Silent are the nodes that the leader has not heard for some time, by id, but for replaced ones.
+// Silent returns the IDs of the nodes that have not reported for at least d, in ascending order. It
+// omits replaced nodes, and returns nil unless the machine is the leader.
 func (m *Machine) Silent(d time.Duration) (ids []kv.NodeID) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if m.lead != nil && !n.Replaced && m.lead.members.silence(n.ID) >= d {
@@ -185,10 +189,11 @@ func (m *Machine) Silent(d time.Duration) (ids []kv.NodeID) {
 	return ids
 }
 
-// Descriptor is the newest descriptor of a partition that was applied. It must not be changed.
+// Descriptor returns the latest applied descriptor of a partition. The caller must not modify it.
 func (m *Machine) Descriptor(p kv.PartitionID) (*kv.Descriptor, bool) { return m.state.partition(p) }
 
-// Locate is the newest applied descriptor that has a key of a keyspace. It must not be changed.
+// Locate returns the latest applied descriptor whose span contains key. The caller must not modify
+// it.
 func (m *Machine) Locate(key kv.Key) (*kv.Descriptor, bool) {
 	if _, d := m.state.around(key); d != nil && d.Span.Contains(key) {
 		return d, true
@@ -196,10 +201,10 @@ func (m *Machine) Locate(key kv.Key) (*kv.Descriptor, bool) {
 	return nil, false
 }
 
-// Keyspace is the keyspace of a name.
+// Keyspace looks up a keyspace by name.
 func (m *Machine) Keyspace(name string) (kv.Keyspace, bool) { return m.state.keyspaceNamed(name) }
 
-// CoreVoters are the nodes that vote in the system partition, by replica id.
+// CoreVoters returns the nodes that vote in the system partition, in order of replica ID.
 func (m *Machine) CoreVoters() []kv.NodeID { return m.state.coreVoters() }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {

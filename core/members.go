@@ -22,36 +22,40 @@ type members struct {
 	growAt    kv.Instant // earliest time of the next setVoters proposal
 }
 
-// nodeState is one node by the last reports of its loops (reported.go).
+// nodeState is the leader's view of one node, based on the last report from each of the node's
+// event loops (reported.go).
 type nodeState struct {
 	leads map[kv.PartitionID]struct{}
-	loops []loopState // one at least
+	loops []loopState // never empty
 
 	overload overload
-	logged   kv.Liveness // by the newest event about it; 0: live
+	logged   kv.Liveness // liveness in the node's last event; 0 means live
 	findings Findings
 
-	ability               Ability // what it speaks, if that is newer than the cluster's version
-	reportsWithoutAbility int     // since the last Ability
+	ability               Ability // set if the node supports a newer cluster version
+	reportsWithoutAbility int     // reports since the last Ability message
 
-	// These decide whether the node counts for the size of the core, or may be forgotten.
-	steady            bool         // it was live whenever growCore looked
-	steadySince       kv.Instant   // on the listened clock
-	boundAtLastReport kv.Timestamp // of a replaced node: the oracle's bound at its last report; 0 = none
-	forgetAt          kv.Instant   // of a replaced node: when its forgetting may be proposed again
+	// These fields determine whether the node counts toward the size of the core, and when its
+	// registry entry may be deleted.
+	steady            bool         // live at every resizeCore since steadySince
+	steadySince       kv.Instant   // measured on leaderEnv.listened
+	boundAtLastReport kv.Timestamp // replaced nodes: oracle bound at the last report, or 0
+	forgetAt          kv.Instant   // replaced nodes: earliest time to propose forgetNode
 }
 
 func (m *members) node(n kv.NodeID) *nodeState {
 	ns := m.nodes[n]
 	if ns == nil {
-		// A node that just joined, or a leader that just began, has not been silent yet.
+		// The liveness timeout starts now, because the node has just joined or this leader has just
+		// started.
 		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.env.listened)}
 		m.nodes[n] = ns
 	}
 	return ns
 }
 
-// liveness of a node that is not in the registry, or replaced, is dead.
+// liveness classifies a node by the time since its last report. Unregistered and replaced nodes are
+// dead.
 func (m *members) liveness(n kv.NodeID) kv.Liveness {
 	info, ok := m.state.node(n)
 	if !ok || info.Replaced {
@@ -70,9 +74,10 @@ func (m *members) silence(n kv.NodeID) time.Duration {
 	return time.Duration(m.env.listened - m.node(n).lastReportAt())
 }
 
-// candidates are the nodes that may take the replicas of a new keyspace, with their loads,
-// and how many of them are live. Nodes that are silent or draining come last, but they do come: a partition that
-// lacks one replica for a while is better off than one that was made with fewer.
+// candidates returns the nodes that may take replicas of a new keyspace, with their loads, and the
+// number of them that are live. Unresponsive and draining nodes are included as a last resort: a
+// partition with one temporarily unavailable replica is better than a partition created with fewer
+// replicas.
 func (m *members) candidates() (all []placement.Candidate, live int) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Replaced {
@@ -92,7 +97,8 @@ func (m *members) candidates() (all []placement.Candidate, live int) {
 	return all, live
 }
 
-// setLeader keeps nodeState.leads and partitionState.leader the same.
+// setLeader records a partition's leader, and keeps nodeState.leads consistent with
+// partitionState.leader.
 func (m *members) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
 	if ps.leader == n {
 		return
@@ -106,7 +112,7 @@ func (m *members) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
 	}
 }
 
-// logLivenessChanges notes the nodes that have fallen silent, died or come back.
+// logLivenessChanges adds an event for each node that has become unresponsive, dead, or live again.
 func (m *members) logLivenessChanges() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		switch ns, liveness := m.node(n.ID), m.liveness(n.ID); {

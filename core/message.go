@@ -2,35 +2,38 @@ package core
 
 import "github.com/kvd-db/kvd/kv"
 
-// RequestID names an admin request that waits; the node gives it.
+// RequestID identifies a pending admin request. The node assigns it.
 type RequestID uint64
 
-// Sink takes a machine's decisions; the node implements it. Calls do not re-enter the machine.
+// Sink receives the output of a Machine. The node implements it. Its methods must not call back
+// into the machine.
 type Sink interface {
-	// Propose queues one command for the log of the system partition, in order. It may be lost when
-	// leadership ends; within a term it may be late, never out of order.
+	// Propose queues a command for the system partition's log. The command may be lost when
+	// leadership ends. Within a term it may be delayed, but never reordered.
 	Propose(cmd []byte)
-	// Order sends a message to a node; it may be lost.
+	// Order sends an order to a node. The message may be lost.
 	Order(to kv.NodeID, o Order)
-	// Grant answers a Draw. The node lets it go only if the lease still holds by a clock read after this call.
+	// Grant responds to a Draw. The node must send it only if the leader's lease is still valid
+	// according to a clock reading taken after this call.
 	Grant(to kv.NodeID, g Grant)
-	// Retain says to a node how far it may collect garbage; it may be lost, late, or come twice.
+	// Retain tells a node how far it may collect garbage. The message may be lost, delayed or
+	// duplicated.
 	Retain(to kv.NodeID, r Retain)
-	// Advance tells a node how far the cluster's next version is; it may be lost.
+	// Advance tells a node the progress of a cluster version upgrade. The message may be lost.
 	Advance(to kv.NodeID, a Advance)
-	// Reply answers an admin request; each is answered once.
+	// Reply responds to an admin request. It is called once per request.
 	Reply(id RequestID, resp *kv.AdminResponse, err *kv.Error)
 }
 
-// Draw asks the oracle for Count timestamps, 1 to DrawCountMax.
+// Draw is a request to the oracle for Count timestamps, from 1 to DrawCountMax.
 type Draw struct {
-	Seq   uint64 // the asking loop's own number
+	Seq   uint64 // sequence number chosen by the requesting event loop
 	Count uint32
-	Loop  int // of the asking node, echoed
+	Loop  int // requesting event loop, echoed in the Grant
 }
 
-// Grant answers the Draw of the same Seq with the consecutive timestamps First..First+Count-1.
-// Count is less than asked for only if DrawCountMax was exceeded.
+// Grant is the response to the Draw with the same Seq. It allocates the consecutive timestamps from
+// First to First+Count-1. Count is less than requested only if the request exceeded DrawCountMax.
 type Grant struct {
 	Seq   uint64
 	First kv.Timestamp
@@ -38,30 +41,34 @@ type Grant struct {
 	Loop  int
 }
 
-// Order is something that the core wants of a node, idempotent, and repeated until it is done.
-// Exactly one part is set.
+// Order is an instruction from the core to a node. Orders are idempotent, and are repeated until
+// they are done. Exactly one field is set.
 type Order struct {
-	// Create: make your replica of a new partition. All its replicas start as voters of the
-	// same empty state at (index 1, term 1). Done when it is durable. An id that was dropped is
-	// never made again: that is answered with Err.
+	// Create tells the node to create its replica of a new partition. All replicas start as voters
+	// with the same empty state, at index 1 and term 1. The order is done when the replica is
+	// durable. A replica ID that was dropped is never created again; the node reports an error
+	// instead.
 	Create *kv.Descriptor
-	// Join: make an empty replica that waits for a snapshot: a learner, or a first voter that has missed its partition's beginning.
+	// Join tells the node to create an empty replica that waits for a snapshot. The replica is a
+	// learner, or an initial voter that missed the creation of its partition.
 	Join *JoinOrder
-	// Drop: the replica is no member any more, or its partition is gone; remove it for ever.
+	// Drop tells the node to delete a replica permanently, because the replica is no longer a
+	// member or its partition was deleted.
 	Drop *DropOrder
-	// ChangeReplicas goes to a partition's leader.
+	// ChangeReplicas is sent to a partition's leader.
 	ChangeReplicas *ReplicaChange
-	// MoveLeader goes to a partition's leader.
+	// MoveLeader is sent to a partition's leader.
 	MoveLeader *LeaderMove
-	// Split goes to a partition's leader.
+	// Split is sent to a partition's leader.
 	Split *SplitOrder
-	// Seal goes to a partition's leader, which responds with a TransactionReport once it has drained.
+	// Seal is sent to a partition's leader, which responds with a TransactionReport once the
+	// partition has drained.
 	Seal *SealOrder
-	// Settle goes to a partition's leader, in response to a TransactionReport.
+	// Settle is sent to a partition's leader in response to a TransactionReport.
 	Settle *kv.Settlement
 }
 
-// Partition is the partition that the order is about.
+// Partition returns the partition to which the order applies.
 func (o *Order) Partition() kv.PartitionID {
 	switch {
 	case o.Create != nil:
@@ -84,10 +91,10 @@ func (o *Order) Partition() kv.PartitionID {
 	return 0
 }
 
-// JoinOrder makes one empty replica of the partition.
+// JoinOrder creates an empty replica of a partition.
 type JoinOrder struct {
 	Descriptor *kv.Descriptor
-	Replica    kv.ReplicaID // in Descriptor, on the addressed node
+	Replica    kv.ReplicaID // the receiving node's replica in Descriptor
 }
 
 // DropOrder removes one replica and its data.
@@ -96,53 +103,63 @@ type DropOrder struct {
 	Replica   kv.ReplicaID
 }
 
-// ReplicaChange is one step of a partition's membership. It is done when the partition's descriptor has a
-// voter on Add and nothing on Remove (0 = none): the core sees that in a report. If a learner is on Add already, that one is promoted.
+// ReplicaChange is one change to a partition's membership. It is done when a report shows a
+// descriptor with a voter on node Add and no replica on node Remove. Either may be 0. If Add
+// already has a learner, that learner is promoted.
 type ReplicaChange struct {
 	Partition kv.PartitionID
-	// Generation is the newest that the core knows. A leader whose descriptor is newer
-	// ignores the order: it will come again, if it still makes sense.
+	// Generation is the latest generation that the core has recorded. A leader with a newer
+	// descriptor ignores the order. The core repeats the order if it is still needed.
 	Generation kv.Generation
 	Add        kv.NodeID
 	Remove     kv.NodeID
 	Reason     string
 }
 
-// LeaderMove hands a partition to the voter on a node.
+// LeaderMove transfers a partition's leadership to the voter on node To.
 type LeaderMove struct {
 	Partition kv.PartitionID
 	To        kv.NodeID
 	Reason    string
 }
 
-// SplitOrder cuts a partition in two (kv.Descriptor.Split). It is done when a report has a descriptor with a shorter span.
+// SplitOrder splits a partition in two (see kv.Descriptor.Split). It is done when a report shows a
+// descriptor with a shorter span.
 type SplitOrder struct {
 	Partition kv.PartitionID
-	// Generation is that of the core's record. A leader with any other one ignores the order: so the core can tell the new
-	// partition's first descriptor from its own record.
+	// Generation is the generation of the core's record. A leader at any other generation ignores
+	// the order, so that the core can derive the new partition's initial descriptor from its own
+	// record.
 	Generation kv.Generation
-	New        kv.PartitionID // reserved for the upper half; 0 with ByLoad: the leader only looks for a skew; 0 with ByLoad: only sample the requests, and answer with SplitDeclined
-	At         kv.Key         // empty: the leader chooses the key that halves the bytes, or with ByLoad the requests
-	ByLoad     bool
+	// New is the partition ID reserved for the upper half. If it is 0 and ByLoad is set, the leader
+	// only samples its requests for skew, and responds with SplitDeclined.
+	New kv.PartitionID
+	// At is the split key. If it is empty, the leader chooses the key that halves the bytes or,
+	// with ByLoad, the requests.
+	At     kv.Key
+	ByLoad bool
 }
 
 // SealOrder closes a partition of a dropped keyspace to new work.
 type SealOrder struct {
-	Partition  kv.PartitionID
-	Generation kv.Generation // of the core's record; a leader with another one ignores the order
+	Partition kv.PartitionID
+	// Generation is the generation of the core's record. A leader at any other generation ignores
+	// the order.
+	Generation kv.Generation
 }
 
-// SplitDeclined says that a leader has found no key at which a split would help.
+// SplitDeclined reports that a leader has found no key at which a split would help.
 type SplitDeclined struct {
 	Partition kv.PartitionID
-	Skew      kv.Skew // SkewNone: there were too few requests or keys to tell
+	Skew      kv.Skew // SkewNone if there were too few requests or keys to decide
 	Key       kv.Key
 }
 
-// OrderDone says that an order is done, or why it cannot be. For Create and Join: the replica
-// exists. For Drop: Dropped is set, and the replica does not exist. For ChangeReplicas and
-// MoveLeader Replica is 0: it reports failures, and, without Err, that a copy which takes long goes on;
-// the core sees success in the reports.
+// OrderDone reports the result of an order. Err is set if the order failed. Otherwise:
+//   - For Create and Join, the replica exists.
+//   - For Drop, Dropped is set and the replica no longer exists.
+//   - For ChangeReplicas and MoveLeader, Replica is 0, and the message means that a long snapshot
+//     transfer is still making progress. The core detects their success from reports.
 type OrderDone struct {
 	Partition kv.PartitionID
 	Replica   kv.ReplicaID
@@ -150,57 +167,62 @@ type OrderDone struct {
 	Err       string
 }
 
-// Report is what one loop of a node tells the leader of the core of its own replicas, every 500 ms
-// or so, and at once when it became the leader of a partition.
+// Report describes the replicas of one event loop. The loop sends it to the core's leader about
+// every 500 ms, and immediately after it becomes the leader of a partition.
 type Report struct {
-	Loop, Loops int // of the node; 0 of 0 is 0 of 1
-	// Complete says that Leaders and Held name everything the loop leads and holds. Otherwise they
-	// are only what is new. A complete one every few seconds is enough.
+	Loop, Loops int // index of the loop, and the node's loop count; 0 loops means 1
+	// Complete is set if Leaders and Held list everything that the loop leads and holds. Otherwise
+	// they list only new entries. One complete report every few seconds is enough.
 	Complete bool
 	Leaders  []LeaderReport
-	Held     []ReplicaRef // replicas that exist on the node, damaged ones too
-	Damaged  []ReplicaRef // damaged replicas (rule 56), always all of them
+	Held     []ReplicaRef // existing replicas, including damaged ones
+	// Damaged always lists all damaged replicas. They never serve again, and the core replaces them
+	// (storage rule 56).
+	Damaged  []ReplicaRef
 	Replicas int
 	Bytes    int64
-	Draining bool // the node is about to stop
-	DiskFull bool // the disk of its log or of its engine is full: it cannot lead
-	DiskSlow bool // the disk of its log has been slow or stalled for seconds
-	Resting  bool // it should not be given leaderships for now (rule L85)
-	// Charges has an item for each of the Leaders that is a partition of the expiry index, once that is
-	// measured. It is sent since kv.VersionUpkeep.
+	Draining bool // the node is shutting down
+	DiskFull bool // the log or engine disk is full, so the node cannot lead
+	DiskSlow bool // the log disk has been slow or stalled for seconds
+	// Resting asks the core not to move leaders to the node for now, for example because it
+	// recently gave up its leaderships for being slow (rule L85).
+	Resting bool
+	// Charges has an item for each partition of the expiry index in Leaders, once that partition
+	// has been measured. Nodes send it from kv.VersionUpkeep on.
 	Charges []Charges
 }
 
-// Charges are the entries in one partition of the expiry index, by the keyspaces of their keys.
+// Charges holds the size of the entries in one partition of the expiry index, grouped by the
+// keyspace of the expiring keys.
 type Charges struct {
 	Partition kv.PartitionID
 	Keyspaces []Charge
 }
 
-// Charge counts against the quota of a keyspace.
+// Charge is a number of bytes that counts against a keyspace's quota.
 type Charge struct {
 	Keyspace kv.KeyspaceID
 	Bytes    int64
 }
 
-// covers reports whether a complete report speaks of a partition.
+// covers reports whether partition p belongs to the reporting event loop.
 func (r *Report) covers(p kv.PartitionID) bool { return p.Loop(r.Loops) == r.Loop }
 
-// ReplicaRef names one replica on the reporting node.
+// ReplicaRef identifies a replica on the reporting node.
 type ReplicaRef struct {
 	Partition kv.PartitionID
 	Replica   kv.ReplicaID
 }
 
-// LeaderReport is one partition as its leader sees it.
+// LeaderReport describes a partition as its leader sees it.
 type LeaderReport struct {
 	Partition  kv.PartitionID
 	Term       kv.Term
-	Descriptor *kv.Descriptor // nil = as reported before
+	Descriptor *kv.Descriptor // nil if unchanged since the last report
 	Applied    kv.LogIndex
 	Keys       int64
 	Bytes      int64
-	Garbage    int64 // old versions
-	Stored     int64 // bytes of all versions, old ones too; 0 before kv.VersionUsers
-	History    int64 // bytes of the old versions, as last measured; 0 before kv.VersionFindings
+	Garbage    int64 // number of old versions
+	Stored     int64 // bytes of all versions, including old ones; 0 before kv.VersionUsers
+	History    int64 // last measured bytes of old versions; 0 before kv.VersionFindings
 }

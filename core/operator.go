@@ -23,8 +23,9 @@ type operators struct {
 	running []*operator // oldest first
 }
 
-// operator is one step that a partition's leader was asked for. It is repeated until the
-// partition's descriptor, or its leader, is as wanted.
+// operator is one change that the core asks of a partition's leader: a replica change, a leader
+// move or a split. Its order is repeated until the partition's descriptor or leader shows the
+// change.
 type operator struct {
 	partition kv.PartitionID
 	add       kv.NodeID
@@ -32,28 +33,28 @@ type operator struct {
 	moveTo    kv.NodeID
 	split     *splitStep
 	cause     placement.Cause
-	coolsDown bool // moveTo: the leader stays there for a while
-	planned   bool // by placement, not by an administrator
+	coolsDown bool // with moveTo: start leaderCooldown after the move
+	planned   bool // started by the planner, not by an administrator
 	reason    string
-	waiter    *pendingRequest // the admin request that asked for it, or nil
+	waiter    *pendingRequest // the admin request that started it, or nil
 
-	generation kv.Generation // of the descriptor when it last changed
+	generation kv.Generation // last observed generation of the descriptor
 	progressAt kv.Instant
 	startedAt  kv.Instant
 	sent       sentOrder
-	retries    int // errors that it has outlasted
+	retries    int // number of errors tolerated so far
 }
 
-// sentOrder is the last order of an operator.
+// sentOrder records the last order that an operator sent.
 type sentOrder struct {
 	to   kv.NodeID
 	at   kv.Instant
-	term kv.Term // of that node as the partition's leader, by its reports
+	term kv.Term // the recipient's reported term as the partition's leader
 }
 
 const reasonAdministrator = "an administrator asked for it"
 
-// kind is the operator's name in lists and events.
+// kind returns the operator's name in listings and events.
 func (o *operator) kind() string {
 	switch {
 	case o.split != nil:
@@ -68,7 +69,8 @@ func (o *operator) kind() string {
 	return "move-replica"
 }
 
-// optional reports whether the partition is sound without the operator: then neither it nor its failure is a complaint.
+// optional reports whether the partition is healthy without the operator. The status reports
+// neither an optional operator nor its failure as a problem.
 func (o *operator) optional() bool {
 	return o.split != nil || o.cause != placement.ForRepair && o.cause != placement.ForDrain
 }
@@ -87,7 +89,8 @@ func (o *operator) String() string {
 	return fmt.Sprintf("the replica on node %d is removed: %s", o.remove, o.reason)
 }
 
-// done is never true of a split, which splitApplied ends.
+// done reports whether the descriptor and the leader show the operator's change. It is always false
+// for a split, which ends in splits.applied.
 func (o *operator) done(d *kv.Descriptor, leader kv.NodeID) bool {
 	if o.moveTo != 0 {
 		return leader == o.moveTo
@@ -98,11 +101,14 @@ func (o *operator) done(d *kv.Descriptor, leader kv.NodeID) bool {
 }
 
 const (
-	operatorRetry      = kv.Instant(2 * time.Second)
-	leaderMoveTimeout  = kv.Instant(10 * time.Second)
-	manualMovePin      = kv.Instant(time.Hour) // for so long balance leaves a partition alone whose replica an administrator has moved
+	operatorRetry     = kv.Instant(2 * time.Second)
+	leaderMoveTimeout = kv.Instant(10 * time.Second)
+	// manualMovePin is how long the balancer leaves a partition alone after an administrator has
+	// moved one of its replicas.
+	manualMovePin      = kv.Instant(time.Hour)
 	operatorRetriesMax = 3
-	// A pause doubles with each failure in a row, so often; less often where somebody waits for the step.
+	// The backoff after a failed operator doubles with each consecutive failure, up to doublingsMax
+	// times for balancing and doublingsUrgentMax times for more urgent steps.
 	doublingsMax, doublingsUrgentMax = 5, 3
 )
 
@@ -114,17 +120,18 @@ func (ops *operators) start(o *operator) {
 	ops.drive(o)
 }
 
-// tick goes on with every operator, oldest first.
+// tick drives every operator, oldest first.
 func (ops *operators) tick() {
 	for _, o := range slices.Clone(ops.running) {
 		ops.drive(o)
 	}
 }
 
-// drive ends an operator that is done or hopeless, and repeats its order otherwise.
+// drive ends an operator that has completed or cannot succeed. Otherwise it sends the operator's
+// order when that is due.
 func (ops *operators) drive(o *operator) {
 	if !ops.env.ticked {
-		return // the time is not known yet
+		return // the current time is unknown before the first tick
 	}
 	d, ok := ops.state.partition(o.partition)
 	if !ok || ops.state.phase(d) == phaseDropping {
@@ -148,7 +155,8 @@ func (ops *operators) drive(o *operator) {
 		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
 	case ops.env.now-o.progressAt >= ops.timeout(o):
 		ops.fail(o, "it made no progress for too long")
-	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term: // each attempt stops writes for an election timeout
+	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term:
+		// Do not retry, because each attempt blocks writes for an election timeout.
 		ops.fail(o, fmt.Sprintf("node %d did not take over", o.moveTo))
 	case o.add != 0 && ops.members.liveness(o.add) == kv.NodeDead:
 		ops.fail(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
@@ -159,7 +167,7 @@ func (ops *operators) drive(o *operator) {
 	}
 }
 
-// timeout is how long an operator may go without progress.
+// timeout returns how long an operator may run without progress.
 func (ops *operators) timeout(o *operator) kv.Instant {
 	switch {
 	case o.moveTo != 0:
@@ -170,8 +178,9 @@ func (ops *operators) timeout(o *operator) kv.Instant {
 	return kv.Instant(ops.env.opts.OperatorMax)
 }
 
-// obsolete reports whether a sound voter was to be removed as one too many, and is none. A descriptor that was reported
-// in the middle of a change names the voters of both configurations.
+// obsolete reports whether the operator would remove a healthy voter that is no longer surplus.
+// This can happen because a descriptor reported during a membership change lists the voters of both
+// configurations.
 func (ops *operators) obsolete(o *operator, d *kv.Descriptor) bool {
 	r, there := d.ReplicaOn(o.remove)
 	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || ops.members.liveness(o.remove) != kv.NodeLive || slices.Contains(ops.partitions.edit(d.Partition).damaged, r.ID) {
@@ -191,8 +200,10 @@ func (ops *operators) orderOf(o *operator) Order {
 	return Order{ChangeReplicas: &ReplicaChange{Partition: p, Generation: o.generation, Add: o.add, Remove: o.remove, Reason: reason}}
 }
 
-// orderFailed learns of an error from the leader that had the order. A leader ends its change of replicas with one when it hands
-// over, as it must if its own replica goes. The next leader goes on with the copy that is there.
+// orderFailed handles an error from the leader that received the order. A leader aborts its replica
+// change with an error when it transfers leadership, which it must do if its own replica is being
+// removed. Such errors are tolerated a few times, because the next leader continues with the data
+// that was already copied.
 func (ops *operators) orderFailed(o *operator, why string) {
 	if (o.planned && o.add != 0 || o.sent.to == o.remove) && o.retries < operatorRetriesMax {
 		o.retries++
@@ -201,8 +212,8 @@ func (ops *operators) orderFailed(o *operator, why string) {
 	ops.fail(o, why)
 }
 
-// fail gives an operator up. The partition is left alone for a while; after a move of its leader that concerns only
-// the node that should have led it.
+// fail abandons an operator and starts a backoff period for its partition. After a failed leader
+// move, the backoff applies only to the target node.
 func (ops *operators) fail(o *operator, why string) {
 	now, ps := ops.env.now, ops.partitions.edit(o.partition)
 	f := &ps.failure
@@ -221,11 +232,13 @@ func (ops *operators) fail(o *operator, why string) {
 	ops.end(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
 }
 
-// complete ends an operator that is done.
+// complete ends an operator that has succeeded.
 func (ops *operators) complete(o *operator) {
 	ps := ops.partitions.edit(o.partition)
 	ps.failure.why = ""
-	if o.add != 0 { // not after a removal, which clears up after each failed copy
+	// A removal does not reset the backoff, because one follows every failed snapshot transfer as
+	// cleanup.
+	if o.add != 0 {
 		ps.failure = failure{}
 	}
 	if !o.planned {
@@ -248,7 +261,7 @@ func (ops *operators) end(o *operator, err *kv.Error) {
 	case err != nil:
 		ops.admin.reply(o.waiter, nil, err)
 	case o.split != nil:
-		o.waiter.operator = nil // driveSplitRequest looks what is left to do
+		o.waiter.operator = nil // splits.driveRequest handles the remaining steps
 	default:
 		ops.admin.reply(o.waiter, &kv.AdminResponse{}, nil)
 	}
@@ -268,7 +281,7 @@ func (ops *operators) list() *kv.OperatorsAnswer {
 	return a
 }
 
-// describeStep says what an operator waits for.
+// describeStep returns a description of the step that an operator is at.
 func (ops *operators) describeStep(o *operator) string {
 	d, ok := ops.state.partition(o.partition)
 	if !ok || ops.members.liveness(ops.partitions.peek(o.partition).leader) != kv.NodeLive {

@@ -6,75 +6,89 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Limits; what exceeds one is answered with Kind Limit, or Unavailable if it passes by itself.
+// Limits of the core. A request that exceeds one fails with kind Limit, or with Unavailable if the
+// condition is temporary.
 const (
-	NodesMax          = 4096    // registry entries, replaced ones included
-	KeyspacesMax      = 4096    // those being dropped included
-	PartitionsMax     = 100_000 // of the cluster
-	SplitAtBytesMax   = 1 << 20 // all split keys of one CreateKeyspace
+	NodesMax          = 4096    // registry entries, including replaced nodes
+	KeyspacesMax      = 4096    // including keyspaces that are being dropped
+	PartitionsMax     = 100_000 // in the whole cluster
+	SplitAtBytesMax   = 1 << 20 // total size of the split keys of one CreateKeyspace
 	CoreVotersMax     = 5
-	AdminWaitingMax   = 1024    // admin requests that wait for an answer
-	DrawsWaitingMax   = 4096    // draws that wait for the bound
+	AdminWaitingMax   = 1024    // pending admin requests
+	DrawsWaitingMax   = 4096    // timestamp requests waiting for the bound
 	DrawCountMax      = 1 << 18 // timestamps in one grant
 	CommandBytesMax   = 16 << 20
-	ordersPerTickMax  = 512 // 10,000 a second at a tick of 50 ms
-	unhealthyNamesMax = 20  // sentences of one sort in a Status
+	ordersPerTickMax  = 512 // about 10,000 per second at a tick of 50 ms
+	unhealthyNamesMax = 20  // messages per problem category in a Status
 )
 
-// HoldMaxDefault is Options.HoldMax if that is 0.
+// HoldMaxDefault is the default for Options.HoldMax.
 const HoldMaxDefault = 24 * time.Hour
 
-// PartitionBytesDefault is Options.PartitionBytes if that is 0.
+// PartitionBytesDefault is the default for Options.PartitionBytes.
 const PartitionBytesDefault = 512 << 20
 
-// DefaultKeyspace is made together with the cluster, of scheme range, in one partition.
+// DefaultKeyspace is the name of the keyspace that is created with the cluster. It uses the range
+// scheme and starts with one partition.
 const DefaultKeyspace = "default"
 
-// SystemName is what the system partition is called; no keyspace may have that name.
+// SystemName is the name of the system partition. No keyspace may use it.
 const SystemName = "system"
 
-// Options of a Machine. The zero value means all defaults.
+// Options configures a Machine. The zero value selects all defaults.
 type Options struct {
-	// Self is the node this machine runs on: Status names it as the core's leader. A node sets it.
+	// Self is the node on which the machine runs. The status reports it as the core's leader. The
+	// node sets this field.
 	Self kv.NodeID
-	// SuspectAfter is how long a node may be silent before it is suspected. Default 3 s.
+	// SuspectAfter is how long a node may go without reporting before it is suspected. The default
+	// is 3 s.
 	SuspectAfter time.Duration
-	// DeadAfter is how long a node may be silent before its replicas are replaced.
-	// Default 5 min; must not be below SuspectAfter.
+	// DeadAfter is how long a node may go without reporting before its replicas are replaced. The
+	// default is 5 min, and the minimum is SuspectAfter.
 	DeadAfter time.Duration
-	// ReplacedKeep is how long a node that was replaced, and is silent, stays in the registry once no
-	// partition names it. Default 24 h.
+	// ReplacedKeep is how long a replaced node that no longer reports stays in the registry. It
+	// also stays while any partition refers to it. The default is 24 h.
 	ReplacedKeep time.Duration
-	// OrderRetry is how often an order that is not done is repeated. Default 500 ms.
+	// OrderRetry is the interval at which an incomplete order is repeated. The default is 500 ms.
 	OrderRetry time.Duration
-	// PlanEvery is how often repair and balance are planned. Default 1 s.
+	// PlanEvery is the interval at which repairs and rebalancing are planned. The default is 1 s.
 	PlanEvery time.Duration
-	// OperatorMax is how long an operator may go without any change of its partition's
-	// descriptor before it is given up. Default 10 min: a snapshot may be large.
+	// OperatorMax is how long an operator may run without progress, such as a change of its
+	// partition's descriptor, before it is abandoned. The default is 10 min, because a snapshot may
+	// be large.
 	OperatorMax time.Duration
-	// OperatorPause is how long a partition is left alone after an operator failed; it doubles with each failure in a row. Default 10 s.
+	// OperatorPause is the backoff for a partition after a failed operator. It doubles with each
+	// consecutive failure. The default is 10 s.
 	OperatorPause time.Duration
-	// RepairsMax is how many partitions are repaired, or move off leaving nodes, at once. Default: one for each node, at least 4.
+	// RepairsMax limits the number of concurrent repairs, and separately the number of concurrent
+	// moves off leaving nodes. The default is one per node, but at least 4.
 	RepairsMax int
-	// LeaderMovesMax is how many leaders move at once, and per PlanEvery. Default as for RepairsMax, or up to 32 with many partitions;
-	// negative: none, leaders are not balanced.
+	// LeaderMovesMax limits the leader moves for balance, both concurrently and per PlanEvery. The
+	// default is the same as for RepairsMax, but rises to as much as 32 in a cluster with many
+	// partitions. A negative value disables leader balancing.
 	LeaderMovesMax int
-	// Spread keeps leaders from gathering where timestamps come quickly: only their numbers count.
+	// Spread balances leaders by count only, instead of gathering them on nodes with low timestamp
+	// latency.
 	Spread bool
-	// LoadMovesMax is how many leaders move for their load at once, and per PlanEvery. Default as for RepairsMax.
+	// LoadMovesMax limits the leader moves for load, both concurrently and per PlanEvery. The
+	// default is the same as for RepairsMax.
 	LoadMovesMax int
-	// DrainMovesMax is how many leaders move away from draining nodes at once. Default 32.
+	// DrainMovesMax limits the number of concurrent leader moves off draining nodes. The default is
+	// 32.
 	DrainMovesMax int
-	// ClockJumpMax is how far the wall clocks may jump forward and be followed at once, as if that
-	// much time had passed: keys expire and holds lapse by it. A larger jump is followed once it has
-	// lasted five minutes, and ends nothing. Default kv.ClockDriftMax; tests raise it to skip time.
+	// ClockJumpMax is the largest forward jump of the wall clocks that cluster time follows
+	// immediately. Such a jump counts as elapsed time, so keys and holds expire. A larger jump is
+	// followed after it has lasted five minutes, and expires nothing. The default is
+	// kv.ClockDriftMax; tests raise it to skip time.
 	ClockJumpMax time.Duration
-	// HoldMax is how long an open snapshot keeps what it reads from being collected. Default 24 h.
+	// HoldMax is how long an open snapshot can protect the versions that it reads from garbage
+	// collection. The default is 24 h.
 	HoldMax time.Duration
-	// PartitionBytes is the size above which a partition is split. Default PartitionBytesDefault; negative: none is
-	// split, neither for its size nor for its load, unless an administrator asks for it.
+	// PartitionBytes is the size above which a partition is split. The default is
+	// PartitionBytesDefault. A negative value disables automatic splits, both by size and by load.
 	PartitionBytes int64
-	// ReplicaMovesMax is how many replicas move for balance at once. Default: two for each node; negative: none.
+	// ReplicaMovesMax limits the number of concurrent replica moves for balance. The default is two
+	// per node. A negative value disables these moves.
 	ReplicaMovesMax int
 }
 
@@ -99,7 +113,7 @@ func (o Options) withDefaults() Options {
 		}
 	}
 	o.DeadAfter = max(o.DeadAfter, o.SuspectAfter)
-	o.RepairsMax, o.LoadMovesMax = max(o.RepairsMax, 0), max(o.LoadMovesMax, 0) // 0: by the number of nodes, see Machine.limits
+	o.RepairsMax, o.LoadMovesMax = max(o.RepairsMax, 0), max(o.LoadMovesMax, 0) // 0 selects a default in plans.limits
 	if o.DrainMovesMax <= 0 {
 		o.DrainMovesMax = 32
 	}

@@ -8,27 +8,27 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// oracle hands out timestamps while its machine leads the core. It proposes to raise the
-// bound and learns when that is applied; it grants only below the limit, which is the bound
-// as applied in its own term.
+// oracle allocates timestamps while its machine leads the core. The bound is a replicated upper
+// limit on all timestamps, which the oracle keeps raising through the log. The oracle grants only
+// timestamps below its limit, which is the highest bound applied in its own term.
 //
 //	start                       last                    limit
-//	──┼────────── granted ───────┼────── may be granted ──┼──── never in this term yet
-//	  older bounds are below                              a window ahead of the clock
+//	──┼────────── granted ───────┼────── may be granted ──┼──── not yet available
+//	  older bounds are below                              one window ahead of the clock
 //
-// The next leader must start at the bound, so the window is how far its timestamps can be ahead of
-// the clock (rule T8). The clock is cluster time, which clock.go keeps.
+// The next leader must start at the bound, so the window determines how far its timestamps can be
+// ahead of the clock (rule T8). The clock is cluster time (clock.go).
 type oracle struct {
-	last  kv.Timestamp // Invariant: nothing above it was granted, by this leader or any before
-	limit kv.Timestamp // Invariant: <= the applied bound; 0 until this term's first extension is applied
+	last  kv.Timestamp // no leader so far has granted a higher timestamp
+	limit kv.Timestamp // at most the applied bound; 0 until this term's first extension
 
 	running       bool  // cluster time is established
-	waitsForClock bool  // nothing is granted until the clock is close to the inherited bound
-	clock         int64 // ms since the epoch
+	waitsForClock bool  // grant nothing until the clock nears the inherited bound
+	clock         int64 // cluster time in ms since the epoch
 	clockAt       kv.Instant
 
-	asked kv.Timestamp // the newest bound that was proposed
-	// timed is an extension in flight whose commit latency is measured; 0 = none.
+	asked kv.Timestamp // highest bound proposed so far
+	// timed is the in-flight extension whose commit latency is being measured, or 0.
 	timed     kv.Timestamp
 	timedAt   kv.Instant
 	latencies delay.Window
@@ -40,30 +40,31 @@ type oracle struct {
 type waitingDraw struct {
 	from  kv.NodeID
 	draw  Draw
-	floor kv.Timestamp // the clock when it arrived
+	floor kv.Timestamp // cluster time when the request arrived
 }
 
-// All in ms.
+// All of these durations are in ms.
 const (
-	// windowMin is the window while commits are fast.
+	// windowMin is how far the bound is kept ahead of the clock while commits are fast.
 	windowMin = 750
-	// leadMax is how far verified timestamps may be ahead of the clock. It exceeds windowMin by more
-	// than the clocks of two leaders usually differ, and leaves the rest of kv.TimeErrorMax for the
-	// error of measuring the wall clocks.
+	// leadMax is how far verified timestamps may be ahead of the clock. It exceeds windowMin by
+	// more than the usual difference between the clocks of two leaders. The remainder of
+	// kv.TimeErrorMax covers the error in measuring the wall clocks.
 	leadMax = 900
-	// extendEvery is how far the clock moves from one extension to the next. The rest of the window
-	// is the time that an extension has to commit.
+	// extendEvery is the interval between extensions of the bound. The rest of the window is the
+	// time that an extension has to commit.
 	extendEvery = 500
-	// latencyFree is the commit latency that the narrowest window absorbs.
+	// latencyFree is the commit latency that windowMin absorbs without being widened.
 	latencyFree = 150
-	// windowUsualMax is the widest window that a new leader waits out, and the window of releases
-	// before kv.VersionClocks.
+	// windowUsualMax is the widest inherited window that a new leader waits out. It is also the
+	// window of releases before kv.VersionClocks.
 	windowUsualMax = 3000
-	// clockAgeMax is the age at which a draw no longer uses the clock of the last tick.
+	// clockAgeMax is the age beyond which a timestamp request refreshes the clock instead of using
+	// the reading from the last tick.
 	clockAgeMax = 60
 )
 
-// newOracle starts above a bound: whatever was granted before is below it.
+// newOracle returns an oracle that starts at bound. All previously granted timestamps are below it.
 func newOracle(bound kv.Timestamp) *oracle {
 	return &oracle{last: max(bound, 1) - 1, clock: max(bound.UnixMillis()-windowMin, 0)}
 }
@@ -73,8 +74,8 @@ func (o *oracle) now() kv.Timestamp { return kv.MakeTimestamp(o.clock, 0) }
 // lead returns how far timestamps are ahead of the clock, in ms.
 func (o *oracle) lead() int64 { return o.last.UnixMillis() - o.clock }
 
-// start follows the first setting of the clock. Waiting out an inherited window is of use only if
-// the clock is verified.
+// start is called when cluster time is first set. The oracle waits for the clock to catch up with
+// an inherited bound only if the clock is verified; otherwise waiting would gain nothing.
 func (o *oracle) start(verified bool) {
 	o.running, o.waitsForClock = true, verified && o.lead() <= windowUsualMax
 	for i := range o.waiting {
@@ -82,11 +83,12 @@ func (o *oracle) start(verified bool) {
 	}
 }
 
-// extension returns the bound that should be proposed now, false if none. Extensions do not wait
-// for each other, so a slow disk delays the limit but does not make it rise in larger steps.
+// extension returns the bound to propose now, or false if none is due. Extensions are pipelined, so
+// a slow disk delays the limit but does not make it rise in larger steps.
 func (o *oracle) extension() (kv.Timestamp, bool) {
 	bound := kv.MakeTimestamp(o.clock+windowMin+o.widening, 0)
-	// While timestamps are ahead of the clock they only count on, and a few ms hold millions.
+	// While timestamps are ahead of the clock, only their counter advances, so a reserve of a few
+	// ms holds millions of them.
 	const reserve = 4 * DrawCountMax
 	switch {
 	case !o.running:
@@ -102,7 +104,7 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 	return bound, true
 }
 
-// extended learns the bound applied in this term.
+// extended raises the limit to a bound that was applied in this term.
 func (o *oracle) extended(bound kv.Timestamp) {
 	invariant.Check(bound >= o.limit, "the oracle's bound never goes back: %v after %v", bound, o.limit)
 	o.limit = bound
@@ -111,13 +113,15 @@ func (o *oracle) extended(bound kv.Timestamp) {
 	}
 	o.timed = 0
 	o.latencies.Add(o.clockAt, time.Duration(o.clockAt-o.timedAt))
-	// A single stall widens nothing: it is over, and the next leader would pay for it.
+	// A single stall does not widen the window. The stall is already over, and the next leader
+	// would have to wait out the wider window.
 	const seconds, times = 20, 2
 	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
 	o.widening = min(max(latency-latencyFree, 0), boundLeadMax-2*windowMin)
 }
 
-// draw takes count timestamps that are not below floor, if the limit allows it.
+// draw allocates count consecutive timestamps at or above floor. It returns false if they cannot be
+// granted yet.
 func (o *oracle) draw(count uint32, floor kv.Timestamp) (first kv.Timestamp, ok bool) {
 	n := kv.Timestamp(count)
 	first = max(o.last+1, floor)
@@ -128,8 +132,8 @@ func (o *oracle) draw(count uint32, floor kv.Timestamp) (first kv.Timestamp, ok 
 	return first, true
 }
 
-// queue keeps a draw until the bound is extended. If there are too many the oldest goes: its node has asked
-// again, or given up.
+// queue holds a request until the bound is extended. If the queue is full, it drops the oldest
+// request, whose node has retried or given up by then.
 func (o *oracle) queue(from kv.NodeID, d Draw) {
 	if len(o.waiting) >= DrawsWaitingMax {
 		o.waiting = o.waiting[1:]
@@ -137,8 +141,8 @@ func (o *oracle) queue(from kv.NodeID, d Draw) {
 	o.waiting = append(o.waiting, waitingDraw{from, d, o.now()})
 }
 
-// DrawAt is Draw at a time of the monotonic clock. After a pause of the process a draw may come
-// before the next tick, and must not get a timestamp from before the pause.
+// DrawAt is like Draw, but takes the current time of the monotonic clock. After a process pause, a
+// request can arrive before the next tick, and it must not get a timestamp from before the pause.
 func (m *Machine) DrawAt(now kv.Instant, from kv.NodeID, d Draw) {
 	if m.lead != nil && now > m.clock.now.Add(clockAgeMax*time.Millisecond) {
 		m.clock.now = now
@@ -147,8 +151,8 @@ func (m *Machine) DrawAt(now kv.Instant, from kv.NodeID, d Draw) {
 	m.Draw(from, d)
 }
 
-// Draw asks for timestamps. It is answered by a Grant at once, or when the bound is
-// extended; not at all if this machine does not lead.
+// Draw handles a timestamp request. The Grant is sent immediately, or once the bound has been
+// extended. A machine that is not the leader ignores the request.
 func (m *Machine) Draw(from kv.NodeID, d Draw) {
 	if m.lead == nil || d.Count == 0 {
 		return
@@ -165,16 +169,16 @@ func (m *Machine) Draw(from kv.NodeID, d Draw) {
 	m.serve()
 }
 
-// boundApplied follows an extension that this leader proposed.
+// boundApplied is called when a bound extension from this leader has been applied.
 func (m *Machine) boundApplied() {
 	m.lead.oracle.extended(m.state.bound)
 	m.lead.holds.replyConfirmed()
 	m.serve()
 }
 
-// serve answers the waiting draws that the limit allows, and proposes a higher bound if it is time
-// to. A draw needs no timestamp newer than its arrival, so each extension serves the draws that came
-// before it, however long it took to commit.
+// serve grants the waiting requests that fit below the limit, and proposes a higher bound if one is
+// due. A timestamp only has to be as recent as the arrival of its request. Each extension therefore
+// serves all requests that preceded it, however long it took to commit.
 func (m *Machine) serve() {
 	o := m.lead.oracle
 	o.waitsForClock = o.waitsForClock && o.lead() > windowMin+clockAgeMax

@@ -22,16 +22,16 @@ type orders struct {
 	finishing map[kv.KeyspaceID]kv.Instant
 }
 
-// order is one that is repeated until it is done.
+// order tracks an Order that is repeated until it is done.
 type order struct {
 	to      kv.NodeID
 	order   Order
 	replica kv.ReplicaID
-	due     kv.Instant // 0 = at once
+	due     kv.Instant // next send time; 0 means immediately
 	done    bool
 }
 
-// forgetPartition drops what is known of a partition whose record is gone.
+// forgetPartition discards the leader's state for a partition whose record was deleted.
 func (ord *orders) forgetPartition(p kv.PartitionID) {
 	ps := ord.partitions.edit(p)
 	for _, o := range ps.orders {
@@ -41,8 +41,8 @@ func (ord *orders) forgetPartition(p kv.PartitionID) {
 	ord.partitions.delete(ps)
 }
 
-// sync makes the orders of a partition those that its descriptor and its keyspace's
-// phase ask for. An order that was sent already and is still right goes on.
+// sync updates a partition's orders to match its descriptor and the phase of its keyspace. An
+// existing order that is still needed keeps its retry schedule.
 func (ord *orders) sync(d *kv.Descriptor) {
 	wanted := ord.wanted(d, ord.partitions.peek(d.Partition))
 	if len(wanted) == 0 && ord.partitions.peek(d.Partition) == &unreported {
@@ -68,7 +68,7 @@ func (ord *orders) sync(d *kv.Descriptor) {
 	}
 }
 
-// same reports whether a node would do the same for both.
+// same reports whether two orders ask the same node for the same action.
 func (o *order) same(p *order) bool {
 	sameDrop := (o.order.Drop == nil) == (p.order.Drop == nil)
 	sameJoin := (o.order.Join == nil) == (p.order.Join == nil)
@@ -76,7 +76,7 @@ func (o *order) same(p *order) bool {
 		(o.order.Join == nil || o.order.Join.Descriptor == p.order.Join.Descriptor)
 }
 
-// wanted are those for the replicas that are still to be made or dropped.
+// wanted returns the orders for the replicas that still have to be created or dropped.
 func (ord *orders) wanted(d *kv.Descriptor, ps *partitionState) []*order {
 	phase := ord.state.phase(d)
 	var wanted []*order
@@ -90,8 +90,9 @@ func (ord *orders) wanted(d *kv.Descriptor, ps *partitionState) []*order {
 		case phase == phaseCreating && d.Generation == 1:
 			o.order.Create = d
 		case phase == phaseCreating || r.Role == kv.RoleLearner || r.ID < ord.state.splits.newborn[d.Partition]:
-			// Also a first replica that was not made before the partition changed: it cannot start
-			// from the first configuration any more. Nor can one whose node got a snapshot instead of the split.
+			// Join also covers an initial replica that was not created before the partition
+			// changed, because it can no longer start from the initial configuration. The same is
+			// true of a replica whose node received a snapshot instead of applying the split.
 			o.order.Join = &JoinOrder{Descriptor: d, Replica: r.ID}
 		default:
 			continue
@@ -101,18 +102,18 @@ func (ord *orders) wanted(d *kv.Descriptor, ps *partitionState) []*order {
 	return wanted
 }
 
-// send sends new orders, and again those that are not done in time, up to a limit
-// per tick. Nodes that will not answer are passed over, and asked again when they are back.
+// send sends new orders and repeats overdue orders, up to a limit per tick. Orders for dead nodes
+// stay queued, and are sent when the node is back.
 func (ord *orders) send() {
 	if !ord.env.ticked {
-		return // the time is not known yet
+		return // the current time is unknown before the first tick
 	}
 	ord.sendFrom(&ord.fresh)
 	ord.sendFrom(&ord.sent)
 	ord.drops.sendSeals()
 }
 
-// sendFrom sends what is due at the head of a queue.
+// sendFrom sends the due orders at the head of a queue.
 func (ord *orders) sendFrom(queue *[]*order) {
 	for len(*queue) > 0 && (*queue)[0].due <= ord.env.now && ord.sendLeft > 0 {
 		o := (*queue)[0]
@@ -129,7 +130,8 @@ func (ord *orders) sendFrom(queue *[]*order) {
 	}
 }
 
-// OrderDone learns that a node has done an order, or why it cannot.
+// OrderDone handles a node's notification that it has completed an order, or that the order has
+// failed.
 func (m *Machine) OrderDone(from kv.NodeID, done OrderDone) {
 	if m.lead != nil {
 		m.lead.orders.handleDone(from, done)
@@ -148,13 +150,13 @@ func (ord *orders) handleDone(from kv.NodeID, done OrderDone) {
 			ord.operators.orderFailed(op, done.Err)
 		}
 		return
-	case done.Replica == 0: // a leader goes on with its change of replicas
+	case done.Replica == 0: // the leader reports progress on a replica change
 		if op := ps.operator; op != nil && op.sent.to == from {
 			op.progressAt = ord.env.now
 		}
 		return
 	case d.NodeOf(done.Replica) != from:
-		return // of a replica that is no member any more
+		return // the replica is no longer a member
 	case done.Err != "" && done.Replica < ord.state.splits.newborn[done.Partition]:
 		return // the node has not applied the split yet
 	case done.Err != "":
@@ -189,9 +191,10 @@ func (ps *partitionState) finish(is func(*order) bool) {
 	})
 }
 
-// finishKeyspaces drives sealings, ends creations whose replicas all exist, and forgets dropped keyspaces
-// whose replicas are all gone, but for those on dead nodes: should one of these come back, its report names
-// replicas that have no record, and they are dropped then.
+// finishKeyspaces advances the keyspaces that are being created or dropped. It continues sealing,
+// marks a keyspace as ready once all its replicas exist, and deletes the records of a dropped
+// keyspace once all its replicas are deleted. It does not wait for deletions on dead nodes. If such
+// a node returns, it reports replicas that have no record, and they are dropped then.
 func (ord *orders) finishKeyspaces() {
 	f := ord.finishing
 	ord.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
@@ -216,7 +219,7 @@ func (ord *orders) finishKeyspaces() {
 	}
 }
 
-// outstanding reports whether the keyspace's phase still waits for orders to be done.
+// outstanding reports whether the keyspace's current phase still waits for orders to complete.
 func (ord *orders) outstanding(k keyspaceRecord) bool {
 	left := false
 	ord.state.partitionsOf(k.Keyspace, func(d *kv.Descriptor) bool {

@@ -8,12 +8,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// partitionTable is what the leader knows of partitions. A plan gets a snapshot of it in constant time: while it has that, an entry
-// is copied before it is changed. The copy is shallow, so the slices that a plan reads are replaced, never changed in place.
+// partitionTable holds the leader's volatile state for each partition. A plan takes a snapshot of
+// the table in constant time. While a snapshot exists, entries are copied on write. The copy is
+// shallow, so slices that a plan reads must be replaced, never modified in place.
 type partitionTable struct {
 	byID   map[kv.PartitionID]*partitionState
 	sorted *btree.BTreeG[*partitionState]
-	copied map[kv.PartitionID]bool // since the snapshot; nil: there is none
+	copied map[kv.PartitionID]bool // entries copied since the snapshot; nil without one
 }
 
 func newPartitionTable() partitionTable {
@@ -35,15 +36,16 @@ func (t *partitionTable) delete(ps *partitionState) {
 	t.sorted.Delete(ps)
 }
 
-// unheard is a partition of which nothing is known. It is never changed.
+// unreported stands in for a partition that has no entry in the table. It must not be modified.
 var unreported partitionState
 
-// peek is a partition's state for reading.
+// peek returns a partition's state for reading only.
 func (t *partitionTable) peek(p kv.PartitionID) *partitionState {
 	return cmp.Or(t.byID[p], &unreported)
 }
 
-// edit is a partition's state for changing, until the next snapshot.
+// edit returns a partition's state for modification, and creates it if necessary. The caller may
+// modify it until the next snapshot.
 func (t *partitionTable) edit(p kv.PartitionID) *partitionState {
 	if ps := t.byID[p]; ps != nil && (t.copied == nil || t.copied[p]) {
 		return ps
@@ -57,11 +59,11 @@ func (t *partitionTable) edit(p kv.PartitionID) *partitionState {
 	return &ps
 }
 
-// partitionState is one partition by what was reported and ordered.
+// partitionState holds the reported state of one partition, and its orders and operator.
 type partitionState struct {
 	id                kv.PartitionID
-	leader            kv.NodeID // 0 = not known
-	term              kv.Term   // Invariant: the highest reported one
+	leader            kv.NodeID // 0 if unknown
+	term              kv.Term   // highest reported term
 	applied           kv.LogIndex
 	size              size
 	exist             []kv.ReplicaID // replicas that are known to exist
@@ -72,34 +74,34 @@ type partitionState struct {
 	failure           failure
 	pendingDescriptor pendingDescriptor
 	place             leaderPlacement
-	pinnedUntil       kv.Instant // no replica moves for balance before
+	pinnedUntil       kv.Instant // no replica moves for balance before this time
 	split             splitHistory
-	reason            string // the newest decision about it
+	reason            string // text of the last placement decision
 }
 
-// size is how much a partition holds, by its leader's last measurement.
+// size holds the last size measurement of a partition's leader.
 type size struct {
 	keys, bytes, garbage, stored, history int64
-	charges                               []Charge // of a partition of the expiry index
+	charges                               []Charge // only for partitions of the expiry index
 }
 
-// pendingDescriptor is a descriptor under way to the applied state.
+// pendingDescriptor identifies a descriptor that was proposed but may not be applied yet.
 type pendingDescriptor struct {
 	generation kv.Generation
 	at         kv.Instant
 }
 
-// failure is what failed last.
+// failure describes a partition's last failure and the resulting backoff.
 type failure struct {
-	why      string     // for people; "" = nothing
-	at       kv.Instant // Status reports it for as long as OperatorPause
-	until    kv.Instant // no operators before
-	count    int        // of operators that failed in a row
-	quiet    bool       // why is no complaint
-	optional bool       // repairs do not wait for until
+	why      string     // human-readable cause; empty if there is no failure
+	at       kv.Instant // the status reports the failure for OperatorPause after this
+	until    kv.Instant // end of the backoff for operators
+	count    int        // number of consecutive failed operators
+	quiet    bool       // the status does not report the failure as a problem
+	optional bool       // repairs ignore the backoff
 }
 
-// note keeps an error that is not that of an operator.
+// note records an error that did not come from an operator.
 func (f *failure) note(why string, now kv.Instant) { f.why, f.at, f.quiet = why, now, false }
 
 // info combines a descriptor with the last report of its leader. t may be nil.

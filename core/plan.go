@@ -11,11 +11,12 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// splitsMax is how many planned splits run or wait for their turn.
+// splitsMax limits the number of planned splits that are running or waiting to run.
 const splitsMax = 32
 
-// reportsMissed is after how much silence nothing moves to a node for balance. One that has just died is not suspected yet, but leads
-// nothing any more, which would draw leaders to it.
+// reportsMissed is how long a node may go without reporting before it stops being a target for
+// balancing. A node that has just died is not suspected yet but leads no partitions, so it would
+// otherwise attract leaders.
 const reportsMissed = time.Second
 
 // plans hands snapshots of the cluster to the planner, and starts the operators that it returns.
@@ -34,19 +35,21 @@ type plans struct {
 	rounds int        // number of tasks handed out
 }
 
-// PlanTask is one plan to be made off the loop, from snapshots that cost the same for any number of partitions.
+// PlanTask is one run of the planner, to be executed off the event loop. It holds snapshots whose
+// creation cost does not depend on the number of partitions.
 type PlanTask struct {
-	view         placement.View // without partitions
+	view         placement.View // Partitions is not filled in
 	now          kv.Instant
 	version      kv.Version
-	data, system int // wanted voters
+	data, system int // target numbers of voters
 	keyspaces    *btree.BTreeG[keyspaceRecord]
 	descriptors  *btree.BTreeG[*kv.Descriptor]
 	parts        *btree.BTreeG[*partitionState]
 	steps        []placement.Operator
 }
 
-// TakePlan hands out the plan that is due, nil if none is. The next one of a term comes only after Planned.
+// TakePlan returns a task if a plan is due, and nil otherwise. Within a term, it returns no further
+// task until the previous one has been passed to Planned.
 func (m *Machine) TakePlan() *PlanTask {
 	if m.lead == nil {
 		return nil
@@ -75,16 +78,19 @@ func (pl *plans) take() *PlanTask {
 	return t
 }
 
-// limits is a view that has nothing else yet.
+// limits returns a view in which only the planner's limits are set.
 func (pl *plans) limits() placement.View {
 	o, nodes := &pl.env.opts, pl.state.registered()
-	leaders := min(pl.state.partitions.Len()/32, splitsMax) // both halves of a split are led by one node: balance has to keep up
+	// Both halves of a split are led by the same node, so leader balancing has to keep up with
+	// splits.
+	leaders := min(pl.state.partitions.Len()/32, splitsMax)
 	v := placement.View{
 		RepairsMax: cmp.Or(o.RepairsMax, max(4, nodes)), DrainMovesMax: o.DrainMovesMax,
 		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
 		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
 	}
-	if pl.state.version >= kv.VersionSplits { // older programs cut their logs under a copy, and report no disks
+	// Older releases truncate their logs during a snapshot transfer, and do not report disk space.
+	if pl.state.version >= kv.VersionSplits {
 		v.ReplicaMovesMax = cmp.Or(o.ReplicaMovesMax, 2*nodes)
 	}
 	return v
@@ -110,7 +116,7 @@ func (o *operator) view() placement.Operator {
 	return x
 }
 
-// Run makes the plan. It may run on any goroutine, while the machine goes on.
+// Run computes the plan. It may run on any goroutine, concurrently with the machine.
 func (t *PlanTask) Run() { t.steps = placement.Plan(t.wholeView()) }
 
 func (t *PlanTask) wholeView() *placement.View {
@@ -119,13 +125,13 @@ func (t *PlanTask) wholeView() *placement.View {
 	for i := range v.Nodes {
 		live[v.Nodes[i].Node] = v.Nodes[i].Liveness == kv.NodeLive
 	}
-	known := make([]*partitionState, 0, t.parts.Len()) // by id, and each has a descriptor
+	known := make([]*partitionState, 0, t.parts.Len()) // sorted by ID; each has a descriptor
 	t.parts.Ascend(func(ps *partitionState) bool {
 		known = append(known, ps)
 		return true
 	})
 	v.Partitions = make([]placement.Partition, 0, t.descriptors.Len())
-	var k keyspaceRecord // the system partition, which comes first, has none
+	var k keyspaceRecord // zero for the system partition, which comes first
 	t.descriptors.Ascend(func(d *kv.Descriptor) bool {
 		ps := &unreported
 		for ; len(known) > 0 && known[0].id <= d.Partition; known = known[1:] {
@@ -164,7 +170,8 @@ func (ps *partitionState) busy(d *kv.Descriptor, now kv.Instant) bool {
 	return ps.operator != nil || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
 }
 
-// Planned starts the steps of a plan that has run, but for those whose premises have changed meanwhile.
+// Planned starts the steps of a completed plan. It skips steps whose preconditions have changed
+// since TakePlan.
 func (m *Machine) Planned(t *PlanTask) {
 	if m.lead != nil {
 		m.lead.plans.finish(t)
@@ -173,7 +180,7 @@ func (m *Machine) Planned(t *PlanTask) {
 
 func (pl *plans) finish(t *PlanTask) {
 	if pl.task != t {
-		return // of another term
+		return // the task belongs to another term
 	}
 	pl.task = nil
 	pl.partitions.release()
@@ -181,7 +188,8 @@ func (pl *plans) finish(t *PlanTask) {
 		return
 	}
 	changed := pl.changedNodes(t)
-	// Operators and events that are not proposed yet end with this leadership: moves of replicas are left to the next leader.
+	// If the plan moves the core's leader, this leader's operators and unproposed events will be
+	// lost. Flush the events, and leave replica moves other than repairs to the next leader.
 	handsOver := slices.ContainsFunc(t.steps, func(x placement.Operator) bool {
 		return x.Kind == placement.MoveLeader && x.Partition == kv.SystemPartition
 	})
@@ -203,12 +211,13 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 }
 
-// changedNodes are those that are not fit for the same as when a plan began.
+// changedNodes returns the nodes whose liveness or eligibility has changed since the plan's
+// snapshot.
 func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 	changed := map[kv.NodeID]bool{}
 	for i := range t.view.Nodes {
 		was := &t.view.Nodes[i]
-		if info, ok := pl.state.node(was.Node); ok { // one that is forgotten had nothing
+		if info, ok := pl.state.node(was.Node); ok { // a deleted node had no replicas
 			is := pl.members.view(info)
 			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full
 		}
@@ -216,14 +225,14 @@ func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 	return changed
 }
 
-// unchanged reports whether a partition and its nodes are as a plan saw them.
+// unchanged reports whether a partition and its nodes are still as the plan saw them.
 func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]bool) bool {
 	d, ok := pl.state.partition(p)
 	if !ok || pl.state.phase(d) == phaseDropping {
 		return false
 	}
 	is := pl.partitions.peek(p)
-	was, _ := t.parts.Get(is) // it had a leader
+	was, _ := t.parts.Get(is) // the entry exists, because the partition had a leader
 	old, _ := t.descriptors.Get(d)
 	return d == old && !is.busy(d, pl.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
 		is.place.cooldownUntil == was.place.cooldownUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })

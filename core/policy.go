@@ -7,10 +7,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// policyRecords is the part of the applied state that nodes enforce.
+// policyRecords is the part of the applied state that the nodes enforce.
 type policyRecords struct {
-	users       map[string]kv.User      // their slices are replaced, never changed in place
-	quotas      map[kv.KeyspaceID]int64 // bytes
+	users       map[string]kv.User      // their slices are replaced, never modified in place
+	quotas      map[kv.KeyspaceID]int64 // in bytes
 	compactions map[kv.KeyspaceID]kv.AutoCompaction
 }
 
@@ -28,9 +28,9 @@ type policies struct {
 	cache policyCache
 }
 
-// policyCache has the leader's answer ready: every node asks for it once a second.
+// policyCache caches the parts of a policy response, because every node requests one each second.
 type policyCache struct {
-	policy      *kv.Policy // nil: it has changed
+	policy      *kv.Policy // nil after a change
 	quotas      []kv.Quota
 	quotasUntil kv.Instant
 }
@@ -56,7 +56,8 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: "the change of a user, a quota or a compaction", policy: true}), c)
 }
 
-// response has the policy if it is newer than the known one: a deposed leader brings no old grant back (rule U2).
+// response builds a policy response. It includes the policy only if its serial is higher than
+// known, so that a deposed leader cannot restore a revoked grant (rule U2).
 func (pol *policies) response(known uint64) *kv.AdminResponse {
 	c := &pol.cache
 	if c.policy == nil {
@@ -69,7 +70,8 @@ func (pol *policies) response(known uint64) *kv.AdminResponse {
 	return &kv.AdminResponse{Policy: a}
 }
 
-// policy has the revision as its serial, which orders the policies of all leaders.
+// policy returns the current users and keyspaces. Its serial is the core's revision, which orders
+// the policies of all leaders.
 func (s *state) policy() *kv.Policy {
 	p := &kv.Policy{Serial: uint64(s.revision)}
 	names := append(sortedKeys(s.users), kv.UserAdmin)
@@ -87,7 +89,9 @@ func (s *state) policy() *kv.Policy {
 	return p
 }
 
-// commandApplied follows each command that has changed something.
+// commandApplied is called for each command that changed the state. If the command affects the
+// policy, it invalidates the cache. It also logs changes to users, quotas and compaction settings
+// as events.
 func (pol *policies) commandApplied(c command) {
 	switch c := c.(type) {
 	case *changeUser:

@@ -9,10 +9,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// setQuota bounds the bytes of a keyspace. The core only counts: nodes refuse the writes.
+// setQuota limits the size of a keyspace. The core only tracks usage; the nodes reject the writes.
 type setQuota struct {
 	Keyspace kv.KeyspaceID
-	BytesMax int64 // 0: no bound
+	BytesMax int64 // 0 means no limit
 }
 
 func (*setQuota) kind() kind { return kindSetQuota }
@@ -33,7 +33,7 @@ func (c *setQuota) apply(s *state) result {
 	return result{}
 }
 
-// describe is the text of the change's event.
+// describe returns the text of the event for this change.
 func (c *setQuota) describe(s *state) string {
 	k, _ := s.keyspace(c.Keyspace)
 	if c.BytesMax == 0 {
@@ -65,7 +65,8 @@ func (s *state) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
 	return &setQuota{Keyspace: k.ID, BytesMax: r.BytesMax}, nil
 }
 
-// quotas is how full the keyspaces with a quota are, by what their leaders have reported.
+// quotas returns the usage of each keyspace that has a quota, based on the reports of its partition
+// leaders.
 func (pol *policies) quotas() []kv.Quota {
 	const sumEvery = kv.Instant(200 * time.Millisecond)
 	c := &pol.cache
@@ -89,7 +90,7 @@ func (pol *policies) quotas() []kv.Quota {
 	return c.quotas
 }
 
-// expiryBytes returns the bytes that each keyspace has in the expiry index.
+// expiryBytes returns the number of bytes that each keyspace occupies in the expiry index.
 func (pol *policies) expiryBytes() map[kv.KeyspaceID]int64 {
 	index, ok := pol.state.keyspaceNamed(kv.KeyspaceExpiry)
 	if !ok || len(pol.state.quotas) == 0 {

@@ -7,36 +7,37 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Records is the part of the core's state that outlives a recovery from a lost majority (package recovery).
-// What was under way is not in it: creations, drops, splits, and the duties of nodes. Nor are events.
+// Records is the part of the core's state that survives recovery from a lost majority (see package
+// recovery). It excludes events and work in progress: keyspace creations, drops, splits, and node
+// duties.
 type Records struct {
 	Cluster       uint64
 	Version       kv.Version
 	Revision      kv.Revision
 	Bound         kv.Timestamp
-	Replicas      int // wanted voters of a data partition
-	VotersMin     int // of a data partition, however few nodes are left
-	Voters        int // wanted voters of the system partition
+	Replicas      int // target number of voters of a data partition
+	VotersMin     int // lower limit for that target, however few nodes remain
+	Voters        int // target number of voters of the system partition
 	NextNode      kv.NodeID
 	NextKeyspace  kv.KeyspaceID
 	NextPartition kv.PartitionID
-	Nodes         []kv.NodeInfo           // by id
-	Keyspaces     []kv.Keyspace           // by id, without those that are being dropped
+	Nodes         []kv.NodeInfo           // sorted by ID
+	Keyspaces     []kv.Keyspace           // sorted by ID; excludes dropped keyspaces
 	Users         []kv.User               `json:",omitempty"`
 	Quotas        map[kv.KeyspaceID]int64 `json:",omitempty"`
 	Partitions    []kv.Descriptor         `json:",omitempty"`
 	History
 }
 
-// History is what the core remembers of past events whose effects outlast a recovery, and how much
-// history keyspaces keep.
+// History holds the past events whose effects outlast a recovery, and the automatic compaction
+// settings of the keyspaces.
 type History struct {
 	TimeSteps   []kv.TimeStep                       `json:",omitempty"`
 	LostWrites  []kv.LostWrite                      `json:",omitempty"`
 	Compactions map[kv.KeyspaceID]kv.AutoCompaction `json:",omitempty"`
 }
 
-// Records is the applied state, nil if the cluster is not initialized.
+// Records exports the applied state. It returns nil if the cluster is not initialized.
 func (m *Machine) Records() *Records {
 	s := m.state
 	if s.cluster == nil {
@@ -72,7 +73,8 @@ func (m *Machine) Records() *Records {
 	return r
 }
 
-// Keys is all system keys of a core that has these records and no others. It is an error if no node could load them.
+// Keys returns all system keys of a core that contains exactly these records. It returns an error
+// if Load would reject the keys.
 func (r *Records) Keys() ([]Write, error) {
 	s := newState()
 	s.putCluster(&clusterRecord{ID: r.Cluster, Replicas: r.Replicas, Voters: r.Voters})
@@ -80,14 +82,15 @@ func (r *Records) Keys() ([]Write, error) {
 	s.put(keyRevision, appendNumber(nil, uint64(r.Revision)))
 	s.putBound(r.Bound)
 	(&raiseVersion{Version: r.Version}).apply(s)
-	if r.Version >= kv.VersionSplits { // or two survivors would give up one of their two copies
+	// Without this minimum, two surviving nodes would drop one of their two replicas.
+	if r.Version >= kv.VersionSplits {
 		s.put(keyVotersMin, appendNumber(nil, uint64(r.VotersMin)))
 	}
 	if len(r.TimeSteps) > 0 {
 		for _, x := range r.TimeSteps {
 			s.time.addStep(x)
 		}
-		s.time.addUnverified(kv.TimeRange{From: 1, To: r.Bound}) // as a leader does that finds no record
+		s.time.addUnverified(kv.TimeRange{From: 1, To: r.Bound}) // same as a leader that finds no time record
 		s.putTime()
 	}
 	for _, n := range r.Nodes {
@@ -120,7 +123,8 @@ func (r *Records) Keys() ([]Write, error) {
 	})
 }
 
-// Time is about when the applied state was the newest: the oracle keeps its bound a little ahead.
+// Time returns the approximate time at which the applied state was current. It is derived from the
+// bound, which the oracle keeps slightly ahead of the clock.
 func (m *Machine) Time() kv.Timestamp {
 	return kv.MakeTimestamp(max(m.state.bound.UnixMillis()-windowMin, 0), 0)
 }

@@ -22,7 +22,7 @@ type reports struct {
 	admin      *adminRequests
 }
 
-// Report learns what a node says of itself, and that it lives.
+// Report handles a node's periodic report, which also serves as its heartbeat.
 func (m *Machine) Report(from kv.NodeID, r *Report) {
 	if m.lead != nil {
 		m.lead.reports.handle(from, r)
@@ -80,10 +80,10 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 	}
 	ps := rp.partitions.edit(r.Partition)
 	if r.Term < ps.term {
-		return // it does not know yet that it was deposed
+		return // the sender is a deposed leader
 	}
 	ps.term, ps.applied = r.Term, r.Applied
-	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size is that of the record's span
+	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size matches the recorded span
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, rp.env.now)
 	}
 	rp.members.setLeader(r.Partition, ps, from)
@@ -93,7 +93,7 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 		return
 	}
 	if n.Generation <= ps.pendingDescriptor.generation && rp.env.now-ps.pendingDescriptor.at < proposalRetry {
-		return // under way
+		return // already proposed
 	}
 	if err := n.Validate(); err != nil {
 		ps.failure.note(err.Error(), rp.env.now)
@@ -108,22 +108,23 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 	rp.env.propose(&putDescriptor{Descriptor: n})
 }
 
-// detectManualMove pins a partition that has got a replica which no operator has ordered: an administrator has asked its leader.
-// The pause keeps the learner from being taken for a stray one at once.
+// detectManualMove pins a partition that has gained a replica which no operator ordered. That means
+// that an administrator sent the request directly to the partition's leader. The backoff keeps the
+// planner from immediately removing the new learner as surplus.
 func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
 	r := d.Replicas[len(d.Replicas)-1]
 	if r.ID < old.NextReplica || ps.operator != nil && ps.operator.add == r.Node || ps.pendingDescriptor.generation > old.Generation {
 		return
 	}
 	if time.Duration(rp.env.listened) < rp.env.opts.SuspectAfter {
-		return // the leader before this one may have ordered it
+		return // the previous core leader may have ordered it
 	}
 	ps.pinnedUntil = rp.env.now + manualMovePin
 	ps.failure = failure{optional: true, until: rp.env.now.Add(rp.env.opts.OperatorPause)}
 	rp.events.addDecision(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
 }
 
-// handleHeld learns which ordered replicas exist, and orders those away that nothing knows.
+// handleHeld records which replicas exist on the node, and orders it to drop orphaned replicas.
 func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 	drops := 0
 	for _, h := range r.Held {
@@ -146,13 +147,14 @@ func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 type replicaKind uint8
 
 const (
-	replicaUnknown replicaKind = iota // newer than what is known here: left alone
+	replicaUnknown replicaKind = iota // may be newer than the core's records; left alone
 	replicaMember
 	replicaOrphan
 )
 
-// classifyReplica: a replica is an orphan if its partition's id was given and has no record any
-// more, or if a newer descriptor than its own does not have it: ids below NextReplica never come back.
+// classifyReplica compares a reported replica with the core's records. A replica is an orphan if
+// its partition ID was allocated and no longer has a record. It is also an orphan if a later
+// descriptor omits it, because replica IDs below NextReplica are never reused.
 func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	d, ok := rp.state.partition(h.Partition)
 	switch {
@@ -163,14 +165,17 @@ func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	case d.NodeOf(h.Replica) == from:
 		return replicaMember
 	case d.NodeOf(h.Replica) != 0:
-		return replicaUnknown // on another node: this can only be a mistake, which dropping might make worse
+		// The replica is recorded on another node. That indicates a fault, which dropping it could
+		// make worse.
+		return replicaUnknown
 	case h.Replica < d.NextReplica || rp.state.phase(d) == phaseDropping:
 		return replicaOrphan
 	}
 	return replicaUnknown
 }
 
-// confirmDrops: an ordered drop is done as well if a complete report does not name the replica.
+// confirmDrops marks the replicas of dropped keyspaces as deleted if a complete report does not
+// list them.
 func (rp *reports) confirmDrops(from kv.NodeID, r *Report) {
 	held := map[ReplicaRef]struct{}{}
 	rp.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
@@ -202,7 +207,8 @@ func (rp *reports) handleDamaged(was, now []ReplicaRef) {
 	rp.refreshDamaged(touched)
 }
 
-// refreshDamaged finds the damaged replicas of some partitions in what their nodes said last.
+// refreshDamaged recomputes the damaged replicas of the given partitions from the last reports of
+// their nodes.
 func (rp *reports) refreshDamaged(touched []kv.PartitionID) {
 	for _, p := range touched {
 		d, ok := rp.state.partition(p)

@@ -6,18 +6,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// loopState is one event loop of a node by its last report.
+// loopState holds the last report from one event loop of a node.
 type loopState struct {
-	lastReportAt kv.Instant // on the listened clock
+	lastReportAt kv.Instant // measured on leaderEnv.listened
 	replicas     int
 	bytes        int64
 	damaged      []ReplicaRef
 	draining     bool
-	full         bool // the node's disk
-	slow         bool // the node's disk
+	full         bool // the node's disk is full
+	slow         bool // the node's disk is slow
 	resting      bool
-	known        bool       // a complete report has come
-	load         LoadReport // without its partitions
+	known        bool       // a complete report has been received
+	load         LoadReport // Partitions is cleared
 }
 
 func newLoops(n int, lastReportAt kv.Instant) []loopState {
@@ -28,8 +28,8 @@ func newLoops(n int, lastReportAt kv.Instant) []loopState {
 	return loops
 }
 
-// report takes over what a loop says of itself. A node that runs another number of loops has
-// restarted: what the others said before is of replicas that are theirs no more.
+// report stores a report from one event loop. A change in the number of loops means that the node
+// has restarted and redistributed its replicas, so the earlier reports of all loops are discarded.
 func (ns *nodeState) report(now kv.Instant, r *Report) {
 	n := max(r.Loops, 1)
 	if n != len(ns.loops) {
@@ -39,8 +39,8 @@ func (ns *nodeState) report(now kv.Instant, r *Report) {
 	*l = loopState{lastReportAt: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, known: l.known || r.Complete, load: l.load}
 }
 
-// heard is the time of the last report of the loop that is silent for longest: a loop that hangs makes its whole node
-// silent.
+// lastReportAt returns the oldest of the loops' last report times, so that one hung event loop
+// makes the whole node count as unresponsive.
 func (ns *nodeState) lastReportAt() kv.Instant {
 	lastReportAt := ns.loops[0].lastReportAt
 	for i := range ns.loops {
@@ -84,15 +84,16 @@ func (ns *nodeState) resting() bool {
 	return slices.ContainsFunc(ns.loops, func(l loopState) bool { return l.resting })
 }
 
-// known reports whether every loop has said all that it leads.
+// known reports whether every event loop has sent a complete report.
 func (ns *nodeState) known() bool {
 	return !slices.ContainsFunc(ns.loops, func(l loopState) bool { return !l.known })
 }
 
-// disk is the same for all loops.
+// disk returns the node's disk space, which all event loops share.
 func (ns *nodeState) disk() kv.DiskSpace { return ns.loops[0].load.Disk }
 
-// usableDisk has nothing free once the node is down to its headroom, so that replicas leave it.
+// usableDisk returns the disk space for the planner. It reports no free space once the node is down
+// to its reserved headroom, so that replicas move off the node.
 func (ns *nodeState) usableDisk() kv.DiskSpace {
 	d := ns.disk()
 	if slices.ContainsFunc(ns.findings.Problems, func(p kv.Problem) bool { return p.Sort == kv.ProblemSpace }) {

@@ -39,7 +39,8 @@ func (c *setKeyspace) apply(s *state) result {
 	return result{}
 }
 
-// checkRetention refuses a retention that a keyspace of the scheme cannot have; 0 is one that all can have.
+// checkRetention rejects a retention that is invalid for the given scheme. Zero is valid for every
+// scheme.
 func checkRetention(scheme kv.Scheme, d time.Duration) *kv.Error {
 	if scheme == kv.SchemeRevisioned && d != 0 {
 		return kv.Errorf(kv.Invalid, "a revisioned keyspace has no retention: its old revisions are kept until it is compacted")
@@ -61,21 +62,21 @@ func (ar *adminRequests) setKeyspace(id RequestID, r *kv.SetKeyspace) {
 	ar.proposeFor(w, &setKeyspace{Keyspace: k.ID, Retention: r.Retention})
 }
 
-// Retain is what the core's leader answers to a complete Report: how far the loop may let partitions
-// collect old versions, and how long keyspaces want them kept.
+// Retain is the response of the core's leader to a complete Report. It tells an event loop how far
+// its partitions may collect old versions, and how long each keyspace retains them.
 type Retain struct {
-	Loop int // of the addressed node
-	// Ceiling is a promise for ever: no snapshot is or will be held that reads below it. The GC threshold
-	// stays at or below it. 0 = nothing is known yet.
+	Loop int // event loop on the receiving node
+	// Ceiling is a permanent guarantee that no snapshot below it is or will be held. The GC
+	// threshold must not exceed it. It is 0 if no ceiling is known yet.
 	Ceiling kv.Timestamp
-	// Revision is that of the state in which keyspaces had these Retentions.
+	// Revision is the core revision from which Retentions was read.
 	Revision   kv.Revision
-	Retentions []KeyspaceRetention // of those that have one of their own, by id
+	Retentions []KeyspaceRetention // keyspaces with an explicit retention, sorted by ID
 
-	// The fields below are set since kv.VersionUpkeep.
+	// The fields below are set from kv.VersionUpkeep on.
 	CoreVoters  []kv.NodeID
-	Expiry      kv.KeyspaceID // of kv.KeyspaceExpiry; 0: there is none
-	Quotas      bool          // some keyspace has one, so the leaders of Expiry report Charges
+	Expiry      kv.KeyspaceID // ID of kv.KeyspaceExpiry; 0 if it does not exist
+	Quotas      bool          // a quota exists, so the leaders of Expiry must report Charges
 	Compactions []kv.KeyspaceCompaction
 }
 

@@ -12,14 +12,21 @@ import (
 )
 
 const (
-	splitTimeout      = kv.Instant(30 * time.Second) // then a split without an answer is given up
-	splitSlotDuration = kv.Instant(2 * time.Second)  // for so long a split keeps others waiting
-	splitPause        = kv.Instant(30 * time.Second) // before a leader is asked for a key again
-	sampleTimeout     = kv.Instant(5 * time.Second)  // at most, for a leader to sample its requests
-	skewTTL           = 2 * splitPause               // unless the leader names it again
-	sizeSettleTime    = kv.Instant(10 * time.Second) // then both halves have been measured
-	// partitionsPerCut is how many partitions a cluster needs for each planned split that runs beside the first one. Two splits
-	// stall each other if a transaction has keys in both partitions, which is likely only where there are few.
+	// splitTimeout is how long a split may go without a response before it is abandoned.
+	splitTimeout = kv.Instant(30 * time.Second)
+	// splitSlotDuration is how long an ordered split counts against the limit on concurrent splits.
+	splitSlotDuration = kv.Instant(2 * time.Second)
+	// splitPause is the delay before a leader is asked for a split key again.
+	splitPause = kv.Instant(30 * time.Second)
+	// sampleTimeout is the maximum time that a leader needs to sample its requests.
+	sampleTimeout = kv.Instant(5 * time.Second)
+	// skewTTL is how long a skew is reported unless the leader reports it again.
+	skewTTL = 2 * splitPause
+	// sizeSettleTime is the time after a split by which both halves have been measured.
+	sizeSettleTime = kv.Instant(10 * time.Second)
+	// partitionsPerSplit limits concurrent planned splits to one, plus one for each
+	// partitionsPerSplit partitions in the cluster. Two splits stall each other if a transaction
+	// has keys in both partitions, which is likely only when there are few partitions.
 	partitionsPerSplit = 128
 )
 
@@ -39,27 +46,27 @@ type splits struct {
 	early    map[kv.PartitionID]earlyReport // by reserved partition ID
 }
 
-// earlyReport is from the leader of a partition that has no record yet.
+// earlyReport is a report from the leader of a newly split partition that has no record yet.
 type earlyReport struct {
 	from   kv.NodeID
 	report LeaderReport
 }
 
-// splitStep is the part of an operator that splits.
+// splitStep holds the state that is specific to a split operator.
 type splitStep struct {
-	at        kv.Key     // empty: the leader chooses
-	reserveAt kv.Instant // when the id may be proposed again
-	slotUntil kv.Instant // 0 = not ordered yet
+	at        kv.Key     // split key; if empty, the leader chooses
+	reserveAt kv.Instant // earliest time to propose reserveSplit again
+	slotUntil kv.Instant // end of the split's slot; 0 until the split is ordered
 }
 
-// splitHistory is what came of the last splits of one partition.
+// splitHistory holds the results of a partition's recent splits and samples.
 type splitHistory struct {
-	lastSplitAt kv.Instant // 0 = not in this term
-	whole       int64      // bytes before the cut, while the size is half of that by estimation; else 0
-	sizeAfter   kv.Instant // no split for its size before
-	loadAfter   kv.Instant // nor for its load
-	sampleEnd   kv.Instant // until then the answer to a sample is expected
-	sampleAt    kv.Instant // no sample before
+	lastSplitAt kv.Instant // 0 if not split in this term
+	whole       int64      // bytes before the split while the size is an estimate, otherwise 0
+	sizeAfter   kv.Instant // earliest time of the next split by size
+	loadAfter   kv.Instant // earliest time of the next split by load
+	sampleEnd   kv.Instant // deadline for the response to a sample
+	sampleAt    kv.Instant // earliest time of the next sample
 	skew        kv.Skew
 	skewKey     kv.Key
 	skewUntil   kv.Instant
@@ -90,7 +97,7 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 	sp.driveRequest(w)
 }
 
-// quoteKey is the user's part of a key for a sentence.
+// quoteKey returns the user's part of a key, quoted and truncated for use in a message.
 func (s *state) quoteKey(key kv.Key) string {
 	const bytesMax = 48
 	k, _ := s.keyspace(key.Keyspace())
@@ -108,7 +115,8 @@ func (sp *splits) tick() {
 	}
 }
 
-// driveRequest looks the key up anew each time: other splits may have come first.
+// driveRequest advances an administrator's split request. It looks up the key's partition on each
+// call, because other splits may have happened in the meantime.
 func (sp *splits) driveRequest(w *pendingRequest) {
 	k, ok := sp.state.keyspace(w.splitAt.Keyspace())
 	if !ok || k.dropped() {
@@ -135,7 +143,8 @@ func (sp *splits) driveRequest(w *pendingRequest) {
 	}
 }
 
-// around is the partition that has a key of an existing keyspace, and the one before it, if any.
+// around returns the partition that contains key, and the preceding partition, if any. The key must
+// belong to an existing keyspace.
 func (s *state) around(key kv.Key) (before, at *kv.Descriptor) {
 	s.bySpan.DescendLessOrEqual(&kv.Descriptor{Partition: maxUint64, Span: kv.Span{Start: key}}, func(d *kv.Descriptor) bool {
 		if at == nil {
@@ -152,13 +161,14 @@ func hasLearner(d *kv.Descriptor) bool {
 	return slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleLearner })
 }
 
-// prepare does what comes before the order, and reports whether that may be sent.
+// prepare reserves a partition ID and a slot for a split operator, and reports whether the split
+// order may be sent.
 func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 	now := sp.env.now
 	switch err := sp.state.checkSplitLimit(o.partition); {
 	case err != nil:
 		sp.operators.end(o, err)
-	case hasLearner(d): // the partition is free for the operator that ends this change
+	case hasLearner(d): // make way for the operator that completes the replica change
 		sp.operators.end(o, nil)
 	case sp.state.splits.next[o.partition] == 0:
 		if now >= o.split.reserveAt {
@@ -176,7 +186,7 @@ func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 	return false
 }
 
-// active counts the splits whose turn it is.
+// active returns the number of splits that currently hold a slot.
 func (sp *splits) active() (n int) {
 	for _, o := range sp.operators.running {
 		if o.split != nil && sp.env.now < o.split.slotUntil {
@@ -186,13 +196,15 @@ func (sp *splits) active() (n int) {
 	return n
 }
 
-// applied follows the command that has written the records of both halves.
+// applied is called after a command has written the records of both halves of a split. born is the
+// new upper half.
 func (sp *splits) applied(p, born kv.PartitionID) {
 	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(born)
 	lower.split = splitHistory{lastSplitAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
-	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers} // its leader is as well placed
+	// The new half has the same leader, so it inherits the placement inputs.
+	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers}
 	reason := "it was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
@@ -207,7 +219,8 @@ func (sp *splits) applied(p, born kv.PartitionID) {
 	}
 }
 
-// keepEarly keeps a report until its partition has a record: the next one may be seconds away.
+// keepEarly stores a report until its partition has a record, because the next report may be
+// seconds away.
 func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 	if old := sp.early[r.Partition].report; r.Term >= old.Term {
 		r.Descriptor = cmp.Or(r.Descriptor, old.Descriptor)
@@ -215,14 +228,15 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 	}
 }
 
-// measured takes a reported size, unless it looks like one from before the last split.
+// measured stores a reported size, unless the size appears to predate the last split.
 func (ps *partitionState) measured(s size, now kv.Instant) {
 	if h := &ps.split; h.whole == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.whole {
 		ps.size, h.whole = s, 0
 	}
 }
 
-// finish ends the births whose replicas all exist.
+// finish proposes partitionBorn for each new partition whose initial replicas all exist, and
+// discards obsolete early reports.
 func (sp *splits) finish() {
 	for _, p := range sortedKeys(sp.state.splits.newborn) {
 		first := func(o *order) bool { return o.replica < sp.state.splits.newborn[p] }
@@ -231,13 +245,14 @@ func (sp *splits) finish() {
 		}
 	}
 	for _, p := range sortedKeys(sp.early) {
-		if !sp.state.splits.reserved[p] { // its keyspace is gone
+		if !sp.state.splits.reserved[p] { // its keyspace was deleted
 			delete(sp.early, p)
 		}
 	}
 }
 
-// sample asks a leader to look for a skew. That is no operator: nothing waits for it, and it is not repeated.
+// sample asks a partition's leader to sample its requests for skew. Unlike an operator, the order
+// blocks nothing and is not repeated.
 func (sp *splits) sample(p kv.PartitionID) {
 	d, _ := sp.state.partition(p)
 	ps := sp.partitions.edit(p)
@@ -245,7 +260,8 @@ func (sp *splits) sample(p kv.PartitionID) {
 	sp.env.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
 }
 
-// SplitDeclined learns that a leader has found no key at which a split would help.
+// SplitDeclined handles a leader's notification that it has found no key at which a split would
+// help.
 func (m *Machine) SplitDeclined(from kv.NodeID, x SplitDeclined) {
 	if m.lead != nil {
 		m.lead.splits.declined(from, x)

@@ -7,24 +7,25 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What a split leaves in the applied state:
-//
-//	reserveSplit    "P's next split makes R": R has an id and no record. The note outlasts a split that is given up
-//	putDescriptor   P's span is shorter: the same command writes R's record and removes the note. R is newborn
-//	partitionBorn   each of R's first replicas was seen to exist, or has left
+// A split of partition P into P and R changes the applied state with three commands:
+//   - reserveSplit allocates the ID of R, which has no record yet. The reservation is kept even if
+//     the split is abandoned.
+//   - putDescriptor shortens the span of P, writes the record of R, and removes the reservation. R
+//     is now marked as newborn.
+//   - partitionBorn clears that mark once each initial replica of R has been reported or removed.
 
-// splitRecords are the splits that have begun and not ended.
+// splitRecords is the applied state of the splits in progress.
 type splitRecords struct {
-	next     map[kv.PartitionID]kv.PartitionID // what a partition's next split makes
+	next     map[kv.PartitionID]kv.PartitionID // ID reserved for each partition's next split
 	reserved map[kv.PartitionID]bool           // the values of next
-	newborn  map[kv.PartitionID]kv.ReplicaID   // its first replicas are those with lower ids
+	newborn  map[kv.PartitionID]kv.ReplicaID   // initial replicas have IDs below this value
 }
 
 func newSplitRecords() splitRecords {
 	return splitRecords{next: map[kv.PartitionID]kv.PartitionID{}, reserved: map[kv.PartitionID]bool{}, newborn: map[kv.PartitionID]kv.ReplicaID{}}
 }
 
-// reserveSplit gives an id to the partition that the next split of another one makes.
+// reserveSplit allocates the ID of the partition that the next split of Partition will create.
 type reserveSplit struct{ Partition kv.PartitionID }
 
 func (*reserveSplit) kind() kind { return kindReserveSplit }
@@ -52,8 +53,9 @@ func (c *reserveSplit) apply(s *state) result {
 	return result{touched: []kv.PartitionID{c.Partition}}
 }
 
-// established reports whether the partitions of a keyspace may split yet. Before version 9, all their
-// first replicas had to exist, so one node that was down at the creation prevented every split.
+// established reports whether the creation of a keyspace is far enough along for its partitions to
+// split. Before version 9, all initial replicas had to exist, so one node that was down at creation
+// time prevented every split.
 func (k keyspaceRecord) established(v kv.Version) bool {
 	return k.Phase == phaseReady || k.Phase == phaseCreating && v >= kv.VersionEarlySplits
 }
@@ -62,7 +64,8 @@ func (k keyspaceRecord) splittable(v kv.Version) bool {
 	return k.established(v) && !k.Sealing && k.Scheme != kv.SchemeRevisioned && !k.Own()
 }
 
-// partitionCount includes the reserved ids: a split that has happened cannot be refused.
+// partitionCount returns the number of partitions including reserved IDs, because a split cannot be
+// rejected after it has happened.
 func (s *state) partitionCount() int { return s.partitions.Len() + len(s.splits.reserved) }
 
 func (s *state) checkSplitLimit(p kv.PartitionID) *kv.Error {
@@ -76,7 +79,7 @@ func sameSpan(a, b *kv.Descriptor) bool {
 	return bytes.Equal(a.Span.Start, b.Span.Start) && bytes.Equal(a.Span.End, b.Span.End)
 }
 
-// checkSpan refuses a descriptor that would leave a hole or an overlap in the map.
+// checkSpan rejects a descriptor that would leave a gap or an overlap in the partition map.
 func (s *state) checkSpan(old, d *kv.Descriptor) *kv.Error {
 	if sameSpan(old, d) || s.splits.next[d.Partition] != 0 && bytes.Equal(old.Span.Start, d.Span.Start) && old.Span.Contains(d.Span.End) {
 		return nil
@@ -84,8 +87,9 @@ func (s *state) checkSpan(old, d *kv.Descriptor) *kv.Error {
 	return kv.Errorf(kv.Invalid, "partition %d has other keys in generation %d than in %d, but no such split was ordered", d.Partition, d.Generation, old.Generation)
 }
 
-// putUpperHalf writes the record of the partition that a split has made. A leader splits only at the generation of the core's
-// record, so old is what was cut, however many generations have followed.
+// putUpperHalf writes the record of the partition that a split has created, and returns its ID. A
+// leader splits only at the generation of the core's record, so old is the descriptor that was
+// split, even if more generations have followed.
 func (s *state) putUpperHalf(old *kv.Descriptor, at kv.Key) kv.PartitionID {
 	_, upper := old.Split(at, s.splits.next[old.Partition])
 	s.deleteReservation(old.Partition)
@@ -110,7 +114,8 @@ func (s *state) deleteNewborn(p kv.PartitionID) {
 	}
 }
 
-// partitionBorn says that all first replicas of a partition that a split has made exist, or have left it.
+// partitionBorn records that each initial replica of a partition created by a split either exists
+// or has been removed.
 type partitionBorn struct{ Partition kv.PartitionID }
 
 func (*partitionBorn) kind() kind { return kindPartitionBorn }

@@ -10,81 +10,84 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// state is the applied state: what the log says, and nothing else. All changes go through
-// the put and delete methods, which write the system keys.
+// state is the applied state, which is derived from the log alone. All changes go through the put
+// and delete methods, which also write the system keys.
 type state struct {
-	cluster   *clusterRecord // nil: not initialized
+	cluster   *clusterRecord // nil until the cluster is initialized
 	nodes     *btree.BTreeG[kv.NodeInfo]
 	keyspaces *btree.BTreeG[keyspaceRecord]
 	descriptors
-	names    map[string]kv.KeyspaceID // of keyspaces that are not being dropped
+	names    map[string]kv.KeyspaceID // excludes dropped keyspaces
 	ids      idsRecord
-	bound    kv.Timestamp // the oracle's: no leader granted at or above it
+	bound    kv.Timestamp // all granted timestamps are below it
 	time     timeRecord
 	revision kv.Revision
-	version  kv.Version // of the cluster
+	version  kv.Version // cluster version
 	splits   splitRecords
-	events   []kv.Event // the newest ones, by Seq
+	events   []kv.Event // most recent events, sorted by Seq
 	drops    dropRecords
 	departures
 	policyRecords
 
-	out []Write // of the entry being applied
+	out []Write // writes of the entry being applied
 }
 
-// descriptors are the records of all partitions, and what is derived from them.
+// descriptors holds the records of all partitions, and indexes on them.
 type descriptors struct {
-	partitions *btree.BTreeG[*kv.Descriptor]     // by id
-	byID       map[kv.PartitionID]*kv.Descriptor // the same: reports look up every replica
-	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start, then id; without the system partition
-	replicas   map[kv.NodeID]int                 // how many the descriptors give each node
+	partitions *btree.BTreeG[*kv.Descriptor]     // sorted by ID
+	byID       map[kv.PartitionID]*kv.Descriptor // fast lookup for reports
+	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start and ID; omits the system partition
+	replicas   map[kv.NodeID]int                 // number of replicas on each node
 }
 
-// departures is what is kept of nodes that go or have gone.
+// departures holds the state of nodes that are drained, leaving, removed or replaced.
 type departures struct {
-	duties    map[kv.NodeID]kv.Duty      // of the nodes that are not active
-	replaced  map[kv.NodeID]kv.Timestamp // when each node was that is Replaced and not forgotten: the bound at that time
-	votersMin int                        // of a data partition: what was wanted when a node was last removed
+	duties   map[kv.NodeID]kv.Duty      // only nodes that are not active
+	replaced map[kv.NodeID]kv.Timestamp // oracle bound when each node was replaced
+	// votersMin is the lower limit for the target number of voters of a data partition. It is the
+	// target that applied when a node was last removed.
+	votersMin int
 }
 
-// Write is one change of a system key.
+// Write is a change to one system key.
 type Write struct {
 	Key   string
-	Value []byte // nil = delete
+	Value []byte // nil deletes the key
 }
 
-// clusterRecord is written once, but for Voters.
+// clusterRecord describes the cluster. Only Voters changes after initialization.
 type clusterRecord struct {
 	ID       uint64
-	Replicas int // wanted voters of a data partition, odd
-	Voters   int // wanted voters of the system partition
+	Replicas int // target number of voters of a data partition; odd
+	Voters   int // target number of voters of the system partition
 }
 
-// idsRecord holds the next ids. Invariant: none of them, nor a larger one, was ever given.
+// idsRecord holds the next IDs to allocate. Invariant: all allocated IDs are lower.
 type idsRecord struct {
 	Node      kv.NodeID
 	Keyspace  kv.KeyspaceID
 	Partition kv.PartitionID
 }
 
-// phase of a keyspace. Numbers are durable.
+// phase is the lifecycle phase of a keyspace. The values are stored and must not change.
 type phase uint8
 
 const (
-	phaseCreating phase = 1 // some first replicas may not exist yet
+	phaseCreating phase = 1 // some initial replicas may not exist yet
 	phaseReady    phase = 2
-	phaseDropping phase = 3 // its name is free again, its replicas go
+	phaseDropping phase = 3 // the name is free, and the replicas are being deleted
 )
 
 type keyspaceRecord struct {
 	kv.Keyspace
 	Phase phase
-	// Sealing says that it was dropped, and that its partitions stay until their transactions have
-	// ended. It is no phase, because first replicas that are missing must still be made.
+	// Sealing is set if the keyspace was dropped, but its partitions are kept until their
+	// transactions have finished. It is separate from Phase because missing initial replicas must
+	// still be created.
 	Sealing bool
 }
 
-// phaseSealing is added to the stored phase of a keyspace that is sealing.
+// phaseSealing is the bit in the stored phase that encodes Sealing.
 const phaseSealing = 0x80
 
 const treeDegree = 32
@@ -124,7 +127,7 @@ func (s *state) keyspace(id kv.KeyspaceID) (keyspaceRecord, bool) {
 	return s.keyspaces.Get(keyspaceRecord{Keyspace: kv.Keyspace{ID: id}})
 }
 
-// phase is that of the partition's keyspace; the system partition is always ready.
+// phase returns the phase of a partition's keyspace. The system partition is always ready.
 func (s *state) phase(d *kv.Descriptor) phase {
 	if d.Partition == kv.SystemPartition {
 		return phaseReady
@@ -160,7 +163,7 @@ func (s *state) putReplaced(n kv.NodeID, at kv.Timestamp) {
 	s.put(replacedKey(n), appendNumber(nil, uint64(at)))
 }
 
-// deleteNode forgets a node that was replaced.
+// deleteNode deletes all records of a replaced node.
 func (s *state) deleteNode(n kv.NodeInfo) {
 	s.nodes.Delete(n)
 	s.del(nodeKey(n.ID))
@@ -187,7 +190,7 @@ func (s *state) deleteKeyspace(k keyspaceRecord) {
 	s.del(keyspaceKey(k.ID))
 }
 
-// putPartition keeps d itself: it must not be changed afterwards.
+// putPartition stores d without copying it. The caller must not modify d afterwards.
 func (s *state) putPartition(d *kv.Descriptor) {
 	s.indexPartition(d)
 	s.put(partitionKey(d.Partition), kv.AppendDescriptor(nil, d))

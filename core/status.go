@@ -10,8 +10,9 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// Topology is what this node knows of a keyspace ("" = all of them), its partitions and all
-// nodes; nil if there is no such keyspace. Leaders are known while leading only.
+// Topology returns this node's view of a keyspace, its partitions and all nodes. An empty name
+// selects all keyspaces. The result is nil if the keyspace does not exist. Partition leaders are
+// filled in only on the core's leader.
 func (m *Machine) Topology(keyspace string) *kv.Topology {
 	if m.lead == nil {
 		return m.state.topology(keyspace, nil)
@@ -19,7 +20,7 @@ func (m *Machine) Topology(keyspace string) *kv.Topology {
 	return m.state.topology(keyspace, &m.lead.partitions)
 }
 
-// topology implements Topology. reported is nil on a node that does not lead the core.
+// topology implements Machine.Topology. reported is nil on a node that does not lead the core.
 func (s *state) topology(keyspace string, reported *partitionTable) *kv.Topology {
 	t := &kv.Topology{ClusterID: s.clusterID(), Nodes: s.nodeList()}
 	if keyspace != "" {
@@ -112,7 +113,7 @@ func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 	ns := m.node(n.ID)
 	r := kv.NodeReport{Info: n, Liveness: m.liveness(n.ID), LastHeard: m.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
 	r.Duty, r.Disk, r.CPU = m.state.duties[n.ID], ns.disk(), ns.load().CPU
-	if r.Duty == kv.DutyRemoved { // its last report says nothing any more
+	if r.Duty == kv.DutyRemoved { // its last report is obsolete
 		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: m.state.replicas[n.ID]}
 	} else if n.Replaced {
 		r.Liveness = kv.NodeReplaced
@@ -136,7 +137,8 @@ func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems *problemList) {
 	counts, now := &problems.status.Partitions, s.env.now
 	counts.Total++
-	// The first election of a new half is part of the split.
+	// The first election after a split is part of the split, so the partition does not count as
+	// leaderless.
 	led := s.live(ps.leader) || ps.term == 0 && ps.split.lastSplitAt != 0 && now < ps.split.lastSplitAt.Add(s.env.opts.SuspectAfter)
 	sound := 0
 	for _, r := range d.Replicas {
@@ -183,7 +185,8 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 	return x
 }
 
-// problemList counts the problems of a status, and keeps the sentences of one sort from filling it.
+// problemList counts the problems of a status. It limits the number of messages per category, so
+// that one category cannot flood the status.
 type problemList struct{ status *kv.Status }
 
 func (c *problemList) add(sort, sentence string) {

@@ -8,23 +8,27 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// survey is the cluster's nodes at one moment, for an answer that goes through all partitions.
+// survey is a snapshot of the state of all nodes, for building a response that covers every
+// partition.
 type survey struct {
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
 	members    *members
 
-	nodes     map[kv.NodeID]*placement.Node
-	all       []*placement.Node // by id
-	alive     []bool            // indexed by id: a status looks up every replica, and timestamps wait meanwhile
-	data      int               // wanted voters
+	nodes map[kv.NodeID]*placement.Node
+	all   []*placement.Node // sorted by ID
+	// alive is indexed by node ID for speed. A status looks up every replica, and timestamp
+	// requests wait until it is done.
+	alive     []bool
+	data      int // target number of voters of a data partition
 	repairing bool
 	left      map[kv.NodeID][]blocker
 	exposure  *placement.Exposure
 }
 
-// leftover are the partitions that keep a node from its duty for one reason.
+// blocker summarizes the partitions that, for the same reason, keep a node from being drained or
+// decommissioned.
 type blocker struct {
 	why   string
 	first kv.PartitionID
@@ -64,7 +68,8 @@ func (s *survey) wanted(d *kv.Descriptor) int {
 	return s.data
 }
 
-// noteLeft notes what a partition has on nodes that should be rid of it.
+// addBlockers records why a partition still has a replica on a leaving or removed node, or its
+// leader on a drained node.
 func (s *survey) addBlockers(d *kv.Descriptor, ps *partitionState) {
 	for _, r := range d.Replicas {
 		var why string
@@ -122,7 +127,8 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 	return "it waits for its turn"
 }
 
-// leftOf is NodeReport.Left, once all partitions are noted.
+// blockersOf returns the value of NodeReport.Left for a node. addBlockers must have been called for
+// all partitions.
 func (s *survey) blockersOf(n kv.NodeID) (all []string) {
 	for _, l := range s.left[n] {
 		if l.count == 1 {

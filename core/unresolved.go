@@ -10,28 +10,29 @@ import (
 )
 
 const (
-	// unresolvedMax is the age at which a transaction or a drop makes the status unhealthy. By then,
-	// requests that wait for the same locks have failed with the default timeout.
+	// unresolvedMax is the age at which an unresolved transaction or a pending drop makes the
+	// status unhealthy. By then, requests that wait for the same locks have failed with the default
+	// timeout.
 	unresolvedMax = kv.RequestTimeoutDefault
-	// unresolvedLasts is how long a TransactionReport counts unless it is repeated: four reports.
+	// unresolvedTTL is how long a TransactionReport stays valid. It spans four report intervals.
 	unresolvedTTL = kv.Instant(2 * time.Second)
 )
 
-// TransactionReport is what one loop of a node tells the core's leader about the transactions of
-// the partitions that it leads. It is sent only if there is something to tell.
+// TransactionReport describes the transactions in the partitions that one event loop leads. The
+// loop sends it to the core's leader only if it is not empty.
 type TransactionReport struct {
-	Drained    kv.PartitionID // in response to a SealOrder; 0 = none
+	Drained    kv.PartitionID // partition that has drained after a SealOrder, or 0
 	Unresolved []kv.Unresolved
 }
 
-// unresolvedAt is the last report about a partition's unresolved transactions.
+// unresolvedReport summarizes the last report of a partition's unresolved transactions.
 type unresolvedReport struct {
 	count int
 	age   time.Duration
 	until kv.Instant
 }
 
-// TransactionReport learns which partitions have drained, and which have unresolved transactions.
+// TransactionReport records which partitions have drained, and which have unresolved transactions.
 func (m *Machine) TransactionReport(from kv.NodeID, r *TransactionReport) {
 	if m.lead != nil {
 		m.lead.drops.handleReport(from, r)
@@ -52,8 +53,10 @@ func (dr *drops) handleReport(from kv.NodeID, r *TransactionReport) {
 	}
 }
 
-// settle tells a partition's leader which of the keyspaces that it waits for are gone (rule Q5). A
-// lost write is confirmed when it is reported again after it was saved (rule Q6).
+// settle tells a partition's leader which of the keyspaces that its transactions wait for have been
+// deleted; only the core may decide that (rule Q5). A lost write must be saved before its lock is
+// removed (rule Q6), so settle proposes to save it, and confirms it when it is reported again after
+// the save.
 func (dr *drops) settle(leader kv.NodeID, u *kv.Unresolved) {
 	s := &kv.Settlement{Partition: u.Partition}
 	for _, k := range u.Keyspaces {
@@ -81,12 +84,13 @@ func (dr *drops) settle(leader kv.NodeID, u *kv.Unresolved) {
 	}
 }
 
-// expireReports drops the reports that were not repeated.
+// expireReports discards the reports that were not repeated in time.
 func (dr *drops) expireReports() {
 	maps.DeleteFunc(dr.unresolved, func(_ kv.PartitionID, u unresolvedReport) bool { return dr.env.now >= u.until })
 }
 
-// transactionStatus reports lost writes, and the drops and transactions that take too long.
+// transactionStatus adds problems for lost writes, and for drops and transactions that take too
+// long.
 func (dr *drops) transactionStatus(problems *problemList) {
 	if r := &dr.state.drops; len(r.lost) > 0 {
 		text := fmt.Sprintf("transactions may be applied in part, because their outcome was lost with a dropped keyspace: "+

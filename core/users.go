@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// changeUser is a kv.UserChange in the log.
+// changeUser is the command for a kv.UserChange.
 type changeUser struct {
 	Action  kv.UserAction
 	Name    string
@@ -66,7 +66,8 @@ func (c *changeUser) apply(s *state) result {
 	return result{err: err}
 }
 
-// user is the user of a name. The built-in one has a record only once it has had a token.
+// user looks up a user by name. The built-in admin user always exists, but has a record only once a
+// token has been added to it.
 func (s *state) user(name string) (kv.User, bool) {
 	u, ok := s.users[name]
 	if !ok && name == kv.UserAdmin {
@@ -100,7 +101,8 @@ func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
 	return nil
 }
 
-// revoke refuses a grant that the user lacks: whoever has mistyped it must not believe that it is gone.
+// revoke removes a grant. It fails if the user does not have that grant, so that an administrator
+// who mistypes it does not believe that it was revoked.
 func (s *state) revoke(u kv.User, g kv.Grant) *kv.Error {
 	if !slices.ContainsFunc(u.Grants, sameGrant(g)) {
 		return kv.Errorf(kv.NotFound, "user %q has no grant %s: name it as kvcli user list shows it", u.Name, s.describeGrant(g))
@@ -110,7 +112,7 @@ func (s *state) revoke(u kv.User, g kv.Grant) *kv.Error {
 	return nil
 }
 
-// dropGrants takes away all grants on a keyspace.
+// dropGrants revokes all grants on a keyspace.
 func (s *state) dropGrants(k kv.KeyspaceID) {
 	there := func(g kv.Grant) bool { return g.Keyspace == k }
 	for _, name := range sortedKeys(s.users) {
@@ -145,7 +147,8 @@ func (s *state) revokeToken(u kv.User, id string) *kv.Error {
 	return nil
 }
 
-// without is a new slice: policies that were handed out share the old one.
+// without returns a copy of all that omits the matching elements. It does not modify all, which
+// policies that were already handed out may share.
 func without[T any](all []T, goes func(T) bool) (kept []T) {
 	for _, x := range all {
 		if !goes(x) {
@@ -203,7 +206,7 @@ func decodeToken(d *kv.Decoder) (t kv.TokenHash) {
 	return t
 }
 
-// planUserChange checks a request, and makes a command of it.
+// planUserChange validates a request and converts it to a command.
 func (s *state) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	c := &changeUser{Action: r.Action, Name: r.Name, Token: r.Token, TokenID: r.TokenID}
 	err := kv.CheckUserName(r.Name)
@@ -215,7 +218,8 @@ func (s *state) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 		err = kv.Errorf(kv.Invalid, "user %q is built in and may do everything: only its tokens can be changed", r.Name)
 	case r.Action == kv.UserAddToken && r.Token == kv.TokenHash{}:
 		err = kv.Errorf(kv.Invalid, "a token is added by its SHA-256, which has %d bytes", len(r.Token))
-	case r.TokenID != "" && len(r.TokenID) != tokenIDBytes: // it may be the token itself, so it is not quoted
+	case r.TokenID != "" && len(r.TokenID) != tokenIDBytes:
+		// The value may be the secret token itself, so the error does not quote it.
 		err = kv.Errorf(kv.Invalid, "the id of a token has %d characters: kvcli user list shows the ids", tokenIDBytes)
 	case r.Action == kv.UserGrant || r.Action == kv.UserRevoke:
 		c.Grant, err = s.planGrant(r)
@@ -252,7 +256,7 @@ func (s *state) describeGrant(g kv.Grant) string {
 	return fmt.Sprintf("%v on prefix %q of keyspace %q", g.Verb, g.Prefix, k.Name)
 }
 
-// describe is the text of the change's event.
+// describe returns the text of the event for this change.
 func (c *changeUser) describe(s *state) string {
 	return fmt.Sprintf("user %q %s", c.Name, map[kv.UserAction]string{
 		kv.UserAdd:         "is added",

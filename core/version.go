@@ -9,27 +9,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The cluster goes to a newer version by itself, in three steps:
+// The cluster upgrades its version automatically, in three steps:
 //
-//	all nodes have said for a while that they speak it
-//	    ──► each marks its store: programs that do not speak the version refuse it from then on
-//	all have marked theirs
-//	    ──► one command raises the version: what is new in it may be said and written
+//   - All nodes report for some time that they support the new version.
+//   - Each node marks its store, so that releases without that support refuse to open it.
+//   - Once all stores are marked, one command raises the version. From then on, nodes may send and
+//     write the new formats.
 //
-// Until its store is marked a node can go back to an older program. And no program finds something in a log or
-// an engine that it does not know, since it cannot open them. Dead nodes are not waited for:
-// one that comes back with an older program is refused by the others.
+// A node can roll back to an older release until its store is marked. No release ever finds an
+// unknown format in a log or an engine, because it cannot open a marked store. The upgrade does not
+// wait for dead nodes; if one returns with an older release, the other nodes reject it.
 
-// Ability is what a node says of itself while it speaks a newer version than that of the cluster.
+// Ability describes the versions that a node supports. The node sends it while it supports a newer
+// version than the cluster's.
 type Ability struct {
-	Speaks kv.Version // the newest that its program does
-	Marked kv.Version // programs that do not speak it refuse its store
+	Speaks kv.Version // newest version that the node's release supports
+	Marked kv.Version // version that a release must support to open the node's store
 }
 
-// Advance answers an Ability.
+// Advance is the response to an Ability.
 type Advance struct {
-	Mark    kv.Version // to mark the store for; 0: none yet
-	Reached kv.Version // the cluster's
+	Mark    kv.Version // version for which to mark the store; 0 if none yet
+	Reached kv.Version // current cluster version
 }
 
 // raiseVersion raises the version of the cluster.
@@ -59,8 +60,9 @@ func (c *raiseVersion) apply(s *state) result {
 	return result{}
 }
 
-// InitVersion follows InitCluster, and proposes the version for which all founders have marked their
-// stores. The cluster then has every feature from its first entry on, even if it loses a node at once.
+// InitVersion proposes the version for which all founders have marked their stores. It is called
+// right after InitCluster, so that the cluster has every feature from the start, even if it loses a
+// node immediately.
 func (m *Machine) InitVersion(v kv.Version) {
 	if m.lead != nil && m.state.cluster == nil && v > kv.VersionOldest {
 		m.lead.env.propose(&raiseVersion{Version: v})
@@ -79,16 +81,17 @@ type versions struct {
 	founding bool
 }
 
-// nextVersion is the version that the cluster is about to get.
+// nextVersion describes the upgrade in progress.
 type nextVersion struct {
-	to     kv.Version // 0 = none
-	markAt kv.Instant // on the listened clock: from then on stores are marked
+	to     kv.Version // target version; 0 if none
+	markAt kv.Instant // when nodes may mark their stores, on leaderEnv.listened
 }
 
-// abilityReports is after how many reports without an Ability a node has lost it: it runs an older program again.
+// abilityReports is the number of reports without an Ability after which the leader concludes that
+// a node has rolled back to an older release.
 const abilityReports = 4
 
-// Ability learns what a node speaks, and tells it how far the cluster is.
+// Ability records the versions that a node supports, and responds with the progress of the upgrade.
 func (m *Machine) Ability(from kv.NodeID, a Ability) {
 	if m.lead != nil {
 		m.lead.versions.setAbility(from, a)
@@ -104,7 +107,8 @@ func (vs *versions) setAbility(from kv.NodeID, a Ability) {
 	vs.env.sink.Advance(from, Advance{Mark: vs.markVersion(), Reached: vs.state.version})
 }
 
-// countReport notes a report of a node without an Ability.
+// countReport counts a node's reports since its last Ability, and clears an Ability that has
+// expired.
 func (vs *versions) countReport(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
@@ -114,7 +118,7 @@ func (vs *versions) countReport(ns *nodeState, loop int) {
 	}
 }
 
-// markVersion is the version that stores are to be marked for, 0 if there is none.
+// markVersion returns the version for which nodes should mark their stores, or 0 if there is none.
 func (vs *versions) markVersion() kv.Version {
 	r := &vs.next
 	if r.to == 0 || vs.env.listened < r.markAt {
@@ -123,7 +127,7 @@ func (vs *versions) markVersion() kv.Version {
 	return r.to
 }
 
-// maybeRaise looks whether the cluster can go to a newer version.
+// maybeRaise advances the upgrade if all nodes support a newer version.
 func (vs *versions) maybeRaise() {
 	if vs.state.cluster == nil {
 		return
@@ -135,7 +139,7 @@ func (vs *versions) maybeRaise() {
 		vs.next = nextVersion{}
 	case speaks != vs.next.to:
 		vs.next = nextVersion{to: speaks, markAt: vs.env.listened}
-		if !vs.founding { // a new cluster has nothing to go back to
+		if !vs.founding { // a new cluster has no release to roll back to
 			vs.next.markAt = vs.env.listened.Add(vs.env.opts.SuspectAfter)
 		}
 	case marked >= speaks:
@@ -143,8 +147,9 @@ func (vs *versions) maybeRaise() {
 	}
 }
 
-// abilities are what all nodes speak and have marked, and which ones the cluster waits for. It waits for a node that
-// was silent for a moment, too: it may come back with another program.
+// abilities returns the highest version that all nodes support, the highest version for which all
+// have marked their stores, and the nodes that block the upgrade. Dead nodes are ignored. A
+// suspected node blocks the upgrade, because it may come back with a different release.
 func (vs *versions) abilities() (speaks, marked kv.Version, behind []kv.NodeID) {
 	now := vs.state.version
 	speaks, marked = kv.VersionNewest, kv.VersionNewest
@@ -165,7 +170,8 @@ func (vs *versions) abilities() (speaks, marked kv.Version, behind []kv.NodeID) 
 	return speaks, marked, behind
 }
 
-// upgradeStatus says in a sentence what the next version waits for, nothing if there is none to come.
+// upgradeStatus returns a sentence that explains what the next version upgrade is waiting for, or
+// "" if no upgrade is pending.
 func (vs *versions) upgradeStatus() string {
 	_, _, behind := vs.abilities()
 	n := vs.state.nodes.Len()
@@ -180,8 +186,9 @@ func (vs *versions) upgradeStatus() string {
 		strings.Trim(fmt.Sprint(behind), "[]"))
 }
 
-// require reports whether the cluster can have what is new in a version yet. It is Unavailable until then: a new cluster can
-// within seconds, and who asks for it waits for that.
+// require returns an Unavailable error unless the cluster has reached the version that introduced a
+// feature. The error is retryable because a new cluster reaches the version within seconds, and the
+// client should wait for that.
 func (vs *versions) require(what string, since kv.Version) *kv.Error {
 	if vs.state.version >= since {
 		return nil
