@@ -7,20 +7,26 @@ import (
 	"slices"
 )
 
-// A node carries a number of replicas, and bytes, which are counted in partitions of the mean size. Every move for balance
-// lowers the sum of the squares of both over all nodes, by a margin. So moves come to an end, number and bytes cannot undo
-// each other, and no replica goes back unless sizes have changed by more than the margin.
+// The balancer evens out two quantities per node: the number of replicas, and their bytes in units
+// of the mean partition size. Every move lowers the sum of the squares of both quantities over all
+// nodes by a margin. So balancing terminates, the two goals cannot undo each other, and a replica
+// moves back only if sizes have changed by more than the margin.
 
 const (
-	// one is a replica, or the bytes of a mean partition, in fixed point.
+	// fixedOne is the fixed-point value of one replica, or of the bytes of a partition of mean
+	// size.
 	fixedOne = 256
-	// meanBytesMin keeps the bytes of nearly empty partitions from counting.
+	// meanBytesMin is the lower limit for the mean partition size, so that the bytes of nearly
+	// empty partitions do not affect balancing.
 	meanBytesMin = 1 << 20
-	// Two nodes are even unless one lacks a 20th of the other's replicas or leaders, or a 10th of its bytes.
+	// Two nodes count as balanced unless they differ by more than 1/20 of the replicas or leaders,
+	// or by more than 1/10 of the bytes.
 	numberTolerance, bytesTolerance = 20, 10
-	// sampleMax is how many replicas or leaders of a node are considered for one move. The next plan looks at others.
+	// sampleMax is the number of a node's replicas or leaders that are considered for one move. The
+	// next plan considers different ones.
 	sampleMax = 64
-	// pairsMax bounds the time of a plan where many nodes are uneven and failure domains keep them so.
+	// pairsMax limits the number of node pairs that are examined. It bounds the planning time when
+	// many nodes are unbalanced and failure domains prevent moves between them.
 	pairsMax = 4096
 )
 
@@ -28,7 +34,7 @@ func (p *planner) scaled(bytes int64) int64 { return bytes / (p.meanBytes / fixe
 
 func (p *planner) weight(n *Node) int64 { return int64(n.Replicas)*fixedOne + p.scaled(n.Bytes) }
 
-// balanceReplicas fills the lightest nodes from the heaviest ones.
+// balanceReplicas moves replicas from the heaviest nodes to the lightest.
 func (p *planner) balanceReplicas() {
 	var sources, targets []*Node
 	var sum int64
@@ -43,11 +49,11 @@ func (p *planner) balanceReplicas() {
 	lighter := func(a, b *Node) int {
 		return cmp.Or(cmp.Compare(p.weight(a), p.weight(b)), cmp.Compare(a.Node, b.Node))
 	}
-	filling := false // a lighter node has more to get than it can take now
+	filling := false // a lighter node needs more replicas but is saturated
 	for pairs := max(pairsMax/max(len(targets), 1), 2); len(targets) > 0 && p.mayMove(); {
 		to := slices.MinFunc(targets, lighter)
 		if filling && (p.weight(to)+fixedOne)*int64(len(sources)) > sum {
-			return // what this node got now it would have to pass on
+			return // this node would later have to pass the replica on
 		}
 		slices.SortFunc(sources, lighter)
 		part, from := p.bestSource(sources, to, pairs)
@@ -61,8 +67,9 @@ func (p *planner) balanceReplicas() {
 	}
 }
 
-// bestGiver is the heaviest node that has a replica for another one, and that replica. Of the nodes in other failure domains,
-// which often have none, it asks about as many as pairs: the heaviest ones, and others in turn.
+// bestSource returns a replica to move to the given node, from the heaviest node that has a
+// suitable one. Nodes in other failure domains often have none, so only about pairs of them are
+// examined: the heaviest ones, and a subset of the rest that rotates with each plan.
 func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*partition, *Node) {
 	asked, stride := 0, 1+2*len(lightestFirst)/pairs
 	for i, from := range slices.Backward(lightestFirst) {
@@ -83,15 +90,16 @@ func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*parti
 	return nil, nil
 }
 
-// bestReplica is the replica whose move evens two nodes out most for its size; nil if none helps clearly. That of a leader goes last:
-// the leader may be there for a reason, and requests wait while it moves.
+// bestReplica returns the replica whose move balances two nodes most, relative to its size, or nil
+// if no move clearly helps. Leader replicas are the last choice, because the leader may be on its
+// node for a reason, and requests wait while it moves.
 func (p *planner) bestReplica(from, to *Node) (best *partition) {
 	number, bytes := int64(from.Replicas-to.Replicas)*fixedOne, p.scaled(from.Bytes-to.Bytes)
 	most := 0.0
 	for part := range window(from.holds, p.view.Round+from.outgoing+int(to.Node), sampleMax) {
 		size := p.scaled(part.Bytes)
 		step := fixedOne*fixedOne + size*size
-		gain := fixedOne*number + size*bytes - step // half of what the sum of squares loses
+		gain := fixedOne*number + size*bytes - step // half the decrease in the sum of squares
 		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) {
 			continue
 		}
@@ -103,7 +111,8 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 	return best
 }
 
-// disturbance ranks how much clients notice if a node's replica moves.
+// disturbance ranks the impact on clients of moving the replica on a node. A higher value means
+// more impact.
 func (part *partition) disturbance(from *Node) int {
 	switch {
 	case part.leader != from:

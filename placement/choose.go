@@ -10,42 +10,45 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Candidate is a node that may take a replica, with what it carries already.
+// Candidate describes a node that may take a replica, with its current load.
 type Candidate struct {
 	Node     kv.NodeID
 	Locality string
 	Replicas int
 	Leaders  int
 	Bytes    int64
-	// Avoid marks a node that is taken only if there are not enough others, whatever its domain.
+	// Avoid marks a node that is chosen only if there are not enough other nodes, regardless of its
+	// failure domain.
 	Avoid bool
 	// Deprecated: Use Avoid.
 	Reluctant bool
-	// Core marks a node that votes in the system partition. Where one failure domain must hold a
-	// majority, partitions choose the same one as the core.
+	// Core marks a node that votes in the system partition. If one failure domain must hold a
+	// majority, data partitions choose the same domain as the core.
 	Core bool
 }
 
 func (c *Candidate) avoided() bool { return c.Avoid || c.Reluctant }
 
-// Choose picks up to n nodes for new replicas of one partition, the best first. existing are
-// the nodes that hold one already, or did until now; they need not be candidates, but only
-// those among nodes have a domain. It gives fewer than n if there are not enough nodes, and two in one failure
-// domain only if there are not enough domains.
+// Choose picks up to n nodes for new replicas of one partition, best first. existing lists the
+// nodes that hold a replica, or held one until now. They do not have to be in nodes, but their
+// failure domains are known only if they are. Choose returns fewer than n nodes if there are not
+// enough, and picks two in one failure domain only if there are not enough domains.
 //
-// Founders derive the first voters of the core from it, each for itself and perhaps with different
-// releases, so its results must never change. Unlike Place, it does not apply rule Z1.
+// Each founder independently derives the core's initial voters from Choose, possibly with a
+// different release, so its results must never change. Unlike Place, it therefore does not apply
+// rule Z1 (no domain holds a majority).
 func Choose(nodes []Candidate, existing []kv.NodeID, n int) []kv.NodeID {
 	return choose(newChooser(choices(nodes), math.MaxInt), existing, n)
 }
 
-// choice is a candidate with its position.
+// choice is a candidate together with its position in the failure domains.
 type choice struct {
 	Candidate
 	position
 }
 
-// choices are sorted by node. The numbers in their places are below the sum of all their tiers.
+// choices numbers the failure domains of the candidates, and returns the candidates sorted by node
+// ID. The domain numbers are less than the total number of tiers of all candidates.
 func choices(nodes []Candidate) []choice {
 	all := make([]choice, 0, len(nodes))
 	numbers := map[string]int{}
@@ -84,16 +87,16 @@ func choose(c *chooser, existing []kv.NodeID, n int) []kv.NodeID {
 	return chosen
 }
 
-// chooser picks the nodes of one partition after the other.
+// chooser picks nodes for one partition at a time.
 type chooser struct {
 	nodes  []choice
-	order  []int // indexes of nodes: by id, or the least loaded first
-	taken  []int // indexes of nodes that the partition has
-	counts []int // by number of a place: how many of the taken share it
-	limit  int   // of voters in one failure domain
+	order  []int // indexes into nodes, sorted by ID or by ascending load
+	taken  []int // indexes of the nodes chosen for the current partition
+	counts []int // number of taken nodes in each domain, by domain number
+	limit  int   // maximum number of voters in one failure domain
 }
 
-// newChooser begins with the nodes by id.
+// newChooser returns a chooser whose order is by node ID.
 func newChooser(nodes []choice, limit int) *chooser {
 	c := &chooser{nodes: nodes, limit: limit, order: make([]int, len(nodes))}
 	numbers := 0
@@ -107,7 +110,7 @@ func newChooser(nodes []choice, limit int) *chooser {
 	return c
 }
 
-// take gives the partition a node.
+// take adds node i to the current partition.
 func (c *chooser) take(i int) {
 	c.taken = append(c.taken, i)
 	for _, p := range c.nodes[i].place {
@@ -115,7 +118,7 @@ func (c *chooser) take(i int) {
 	}
 }
 
-// clear begins a new partition.
+// clear resets the chooser for the next partition.
 func (c *chooser) clear() {
 	for _, i := range c.taken {
 		for _, p := range c.nodes[i].place {
@@ -125,8 +128,9 @@ func (c *chooser) clear() {
 	c.taken = c.taken[:0]
 }
 
-// best is the node that the partition should get next; -1 if it has all. byLoad says that the order
-// is by load: then the first one that shares nothing with those taken is the best.
+// best returns the index of the best next node for the partition, or -1 if all nodes are taken.
+// byLoad means that c.order is sorted by load, so the search can stop at the first node that shares
+// no domain with the taken nodes.
 func (c *chooser) best(byLoad bool) int {
 	best := -1
 	for _, i := range c.order {
@@ -147,8 +151,8 @@ func (c *chooser) best(byLoad bool) int {
 	return best
 }
 
-// better compares lexicographically: willing, no majority in one domain, a domain of its own,
-// spread over the tiers from the coarsest, load, id.
+// better reports whether x is a better choice than o. The criteria are, in order: not avoided, no
+// majority in one domain, an unused domain, spread over the tiers from the coarsest, load, and ID.
 func (c *chooser) better(x, o *choice) bool {
 	if x.avoided() != o.avoided() {
 		return o.avoided()
@@ -171,17 +175,17 @@ func (c *chooser) excess(x *choice) int {
 	return x.excess(c.limit, func(tier int) int { return c.counts[x.place[tier]] })
 }
 
-// shared counts the taken places that agree with this one on its first depth tiers.
+// shared returns the number of taken nodes whose localities match place in the first depth tiers.
 func (c *chooser) shared(place []int, depth int) int {
 	return c.counts[place[min(depth, len(place))-1]]
 }
 
-// lighter compares loads: replicas, bytes; ties go to the lower id.
+// lighter compares two nodes by replica count, then by bytes, then by ID.
 func (c *choice) lighter(o *choice) int {
 	return cmp.Or(cmp.Compare(c.Replicas, o.Replicas), cmp.Compare(c.Bytes, o.Bytes), cmp.Compare(c.Node, o.Node))
 }
 
-// sortByLoad orders the willing before the reluctant, and the least loaded first.
+// sortByLoad sorts the nodes by ascending load, with avoided nodes last.
 func (c *chooser) sortByLoad() {
 	slices.SortFunc(c.order, c.beforeByLoad)
 }
@@ -197,7 +201,8 @@ func (c *chooser) beforeByLoad(i, j int) int {
 	return x.lighter(o)
 }
 
-// loaded puts a node whose load has grown to its new place in the order, which holds for all others.
+// reposition restores the order after the load of node i has increased. All other nodes must
+// already be in order.
 func (c *chooser) reposition(i int) {
 	at := slices.Index(c.order, i)
 	behind := c.order[at+1:]
@@ -206,8 +211,8 @@ func (c *chooser) reposition(i int) {
 	c.order[at+n] = i
 }
 
-// tiers are the parts of a locality, the coarsest first. A node without one shares nothing
-// with any other: no part of a locality holds a comma.
+// tiers returns the parts of a node's locality, coarsest first. A node without a locality gets a
+// unique tier. That tier contains a comma, so it cannot match any part of a real locality.
 func tiers(c Candidate) []string {
 	var all []string
 	for part := range strings.SplitSeq(c.Locality, ",") {
@@ -221,7 +226,7 @@ func tiers(c Candidate) []string {
 	return all
 }
 
-// Domains counts the failure domains of some nodes.
+// Domains returns the number of distinct failure domains among the nodes.
 func Domains(nodes []Candidate) int {
 	var all []string
 	for _, c := range nodes {
@@ -231,8 +236,9 @@ func Domains(nodes []Candidate) int {
 	return len(slices.Compact(all))
 }
 
-// Voters is how many voters a partition gets that wants some: as many as there are nodes, but
-// always an odd number, since an even one survives no more failures than the odd one below it.
+// Voters returns the number of voters for a partition, given the target and the number of nodes. It
+// rounds down to an odd number, because an even number survives no more failures than the odd
+// number below it.
 func Voters(want, nodes int) int {
 	n := min(want, nodes)
 	if n > 0 && n%2 == 0 {
@@ -241,9 +247,9 @@ func Voters(want, nodes int) int {
 	return n
 }
 
-// Place chooses the nodes of count new partitions, voters each (fewer if there are not enough
-// nodes). The first of each is its preferred leader. It spreads replicas and leaders as if the
-// partitions placed before already lay there.
+// Place chooses the nodes for count new partitions, with the given number of voters each, or fewer
+// if there are not enough nodes. The first node of each list is the preferred leader. Each choice
+// accounts for the replicas and leaders of the partitions placed before it.
 func Place(nodes []Candidate, count, voters int) [][]kv.NodeID {
 	voters = min(voters, len(nodes))
 	c := newChooser(choices(nodes), minority(voters))
@@ -281,7 +287,8 @@ func Place(nodes []Candidate, count, voters int) [][]kv.NodeID {
 	return placed
 }
 
-// PreferredLeader is the replica of a new partition that should lead it first: its first one.
+// PreferredLeader returns the replica that should initially lead a new partition, which is its
+// first replica.
 func PreferredLeader(d *kv.Descriptor) kv.ReplicaID {
 	if len(d.Replicas) == 0 {
 		return 0

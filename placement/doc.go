@@ -1,45 +1,60 @@
-// Package placement says where partitions live, and where they should.
+// Package placement decides on which nodes the replicas and leaders of partitions belong.
 //
-//	Choose   nodes that a partition does not have yet ──► the best n of them
-//	Place    a new keyspace's partitions ──► their nodes, first leaders rotated
-//	Plan     view of the cluster ──► operators: one step each, with its reason
+//   - Choose picks the best additional nodes for one partition.
+//   - Place assigns the partitions of a new keyspace to nodes.
+//   - Plan takes a view of the cluster and returns operators. Each is one step, with its reason.
+//   - Exposure computes which failures a cluster would survive.
 //
-// Domains. A node's locality ("region=x,zone=y") is a list of tiers, the coarsest first. Two
-// nodes whose whole localities are equal are in one failure domain; a node without locality is
-// a domain of its own. Choose first takes domains that hold no replica of the partition, then
-// spreads over the coarser tiers, then takes the least loaded, then the lowest id. Place
-// and Plan put one criterion before these: no domain of any tier gets a majority of a partition's
-// voters, unless that cannot be avoided (domains.go). Exposure tells which losses a cluster survives.
+// # Failure domains
 //
-// The preferred first leader of a new partition is its first replica (see PreferredLeader):
-// Place rotates it, so that the leaders of a new keyspace are spread from the start.
+// A node's locality, such as "region=x,zone=y", is a list of tiers, coarsest first. Two nodes with
+// equal localities are in the same failure domain. A node without a locality is a domain of its
+// own.
 //
-// Plan is stateless. It gives a partition one step at a time, in this order:
+// Choose prefers domains that hold no replica of the partition. It then spreads over the coarser
+// tiers, then prefers the least loaded node, and finally the lowest ID. Place and Plan apply one
+// more criterion first: no domain of any tier gets a majority of a partition's voters, unless that
+// is unavoidable (domains.go).
 //
-//	repair.go    a learner                    ──► promote it if a voter is missing or leaving, else Remove it
-//	             too few sound voters         ──► Replace an unsound one, or else Add, on the best node (target.go);
-//	                                              if there is none and a replica is damaged: Remove that one first
-//	             a voter too many             ──► Remove an unsound one, a leaving one, or the one that spreads least
-//	leaders.go   a leader on a draining node  ──► MoveLeader
-//	split.go     too many bytes               ──► Split
-//	gather.go    a leader on a busy node      ──► MoveLeader, if another node has clearly less to do
-//	             a leader that waits for the  ──► MoveLeader, to the oracle's node, or to the region of its clients,
-//	             oracle or is far from clients    as long as there is room
-//	split.go     hot, on a node still busy    ──► Split, if another node has room
-//	moves.go     a replica on a leaving node  ──► Replace; this and the next three only while no repair runs
-//	             a disk that is nearly full   ──► Replace
-//	             replicas share a domain      ──► Replace, if another one is free
-//	balance.go   replicas spread unevenly     ──► Replace, from the heaviest node to the lightest
-//	leaders.go   leaders spread unevenly      ──► MoveLeader
-//	split.go     hot                          ──► Sample
+// The first replica of a new partition is its preferred initial leader (see PreferredLeader). Place
+// varies that node, so that the leaders of a new keyspace are spread from the start.
 //
-// Invariants:
-//   - The output depends on the arguments only: no clock, no randomness, no map order.
-//   - No operator removes a sound voter while another replica of the partition is unsound, and
-//     none is made for a partition that has no leader or for which one is under way.
-//   - No leader moves to a node that could not take over a moment ago.
-//   - Only a repair or a leaving node brings a partition's replicas closer together, if there is no other way.
+// # Planning
 //
-// The package starts nothing, sends nothing, and remembers nothing: to
-// order, repeat and give up operators is the business of package core.
+// Plan is stateless. It gives each partition at most one step, and checks these conditions in
+// order:
+//
+//	file        condition                      step
+//	repair.go   a learner exists               promote it if a voter is missing or leaving,
+//	                                           otherwise remove it
+//	            too few healthy voters         replace a lost voter, or add one (target.go); if no
+//	                                           node is free, first remove a damaged replica
+//	            too many voters                remove a lost one, a leaving one, or the one that
+//	                                           adds least to the spread over domains
+//	leaders.go  leader on a draining node      move the leader
+//	split.go    partition too large            split it
+//	gather.go   leader on an overloaded node   move it to a node with clearly less load
+//	            leader far from the oracle     move it to the oracle's node or to the clients'
+//	            or from its clients            region, while there is spare CPU
+//	split.go    hot, node still overloaded     split it, if another node has spare CPU
+//	moves.go    replica on a leaving node      replace it (*)
+//	            disk nearly full               replace a replica (*)
+//	            replicas share a domain        replace one, if another domain is free (*)
+//	balance.go  replicas unevenly spread       move one from the heaviest node to the lightest (*)
+//	leaders.go  leaders unevenly spread        move a leader
+//	split.go    partition is hot               sample its requests for skew
+//
+// The steps marked (*) are planned only while no repair is running.
+//
+// # Invariants
+//
+//   - The output depends only on the arguments, not on clocks, randomness or map iteration order.
+//   - No operator removes a healthy voter while another replica of the partition is unhealthy.
+//   - No operator is planned for a partition that has no leader or already has an operator.
+//   - No leader moves to a node that recently failed to take over.
+//   - Only a repair or a leaving node can reduce the spread of a partition's replicas over failure
+//     domains, and only if there is no alternative.
+//
+// The package sends no messages and keeps no state. Package core executes, retries and abandons the
+// operators.
 package placement

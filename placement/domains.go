@@ -6,22 +6,25 @@ import (
 )
 
 // A partition survives the loss of a failure domain that holds a minority of its voters. Every
-// prefix of a locality is a domain: "region=x" as well as "region=x,zone=y". Placement keeps each
-// domain to a minority, except for the home domain (rules Z1 and Z2 of docs/design/placement.md).
+// prefix of a locality is a domain: "region=x" as well as "region=x,zone=y". Placement limits each
+// domain to a minority (rule Z1 of docs/design/placement.md). If a majority is unavoidable, all
+// partitions put it in the same domain, the home domain (rule Z2).
 
-// minority is how many of a partition's voters one domain may hold. A single voter is exempt.
+// minority returns the maximum number of a partition's voters that one domain may hold. It is at
+// least 1, to allow for a partition with a single voter.
 func minority(voters int) int { return max(voters/2, 1) }
 
-// position is where a node lies among the nodes of one list.
+// position locates a node in the failure domains. Domain numbers are valid only within one list of
+// nodes.
 type position struct {
-	// place[i] numbers the domain of the first i+1 tiers of the node's locality.
+	// place[i] is the number of the domain formed by the first i+1 tiers of the node's locality.
 	place []int
-	// home is how many of those domains, from the coarsest, may hold a majority.
+	// home is the number of those domains, starting with the coarsest, that may hold a majority.
 	home int
 }
 
-// excess counts the node's domains in which one more voter would be one too many. held is the
-// number of voters in the node's domain at a tier.
+// excess returns the number of the node's domains in which one more voter would exceed limit. held
+// returns the current number of voters in the node's domain at a tier.
 func (p *position) excess(limit int, held func(tier int) int) (n int) {
 	for tier := p.home; tier < len(p.place) && held(tier) >= limit; tier++ {
 		n++
@@ -29,7 +32,7 @@ func (p *position) excess(limit int, held func(tier int) int) (n int) {
 	return n
 }
 
-// shares counts the tiers, from the coarsest, in which the node lies in the same domain.
+// shares returns the number of leading tiers that the node has in common with place.
 func (p *position) shares(place []int) (n int) {
 	for n < min(len(p.place), len(place)) && p.place[n] == place[n] {
 		n++
@@ -37,8 +40,8 @@ func (p *position) shares(place []int) (n int) {
 	return n
 }
 
-// capacity is how many voters, up to the wanted number, the usable nodes can hold without any
-// excess. Domains nest, so taking every node that fits finds the maximum.
+// capacity returns how many voters, up to the given number, the usable nodes can hold without
+// exceeding any domain's limit. Domains are nested, so a greedy choice finds the maximum.
 func capacity(nodes []choice, voters int, usable func(*choice) bool) (n int) {
 	held := map[int]int{}
 	for i := 0; i < len(nodes) && n < voters; i++ {
@@ -53,10 +56,10 @@ func capacity(nodes []choice, voters int, usable func(*choice) bool) (n int) {
 	return n
 }
 
-// markHome decides which domains may hold a majority. None may if the usable nodes can spread
-// the voters of a partition of data without that. Otherwise it is the coarsest domain that
-// suffices. Among equals, the one with most voters of the core wins, so that all partitions depend
-// on the same domain, and nodes that join elsewhere do not change it.
+// markHome decides which domains may hold a majority. None may if the usable nodes can place the
+// voters of a data partition without one. Otherwise it picks the coarsest domain that suffices.
+// Ties go to the domain with the most core voters, so that all partitions depend on the same
+// domain, and nodes that join elsewhere do not change the choice.
 func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 	voters = max(3, Voters(voters, len(slices.DeleteFunc(slices.Clone(nodes), func(c choice) bool { return !usable(&c) }))))
 	suffices := func(domains ...[]int) bool {
@@ -90,7 +93,7 @@ func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 	}
 }
 
-// domainsAt lists the domains that have so many tiers.
+// domainsAt returns the domains that have exactly depth tiers.
 func domainsAt(nodes []choice, depth int) (all [][]int) {
 	seen := map[int]bool{}
 	for i := range nodes {
@@ -101,8 +104,8 @@ func domainsAt(nodes []choice, depth int) (all [][]int) {
 	return all
 }
 
-// claim is what speaks for a domain as the home: its voters of the core, and then its replicas,
-// which decide while the core has an even number of voters.
+// homeScore ranks the candidates for the home domain by their number of core voters. The number of
+// replicas breaks ties, which occur while the core has an even number of voters.
 type homeScore struct{ core, replicas int }
 
 func homeScoreOf(nodes []choice, domain []int) (c homeScore) {
@@ -123,8 +126,8 @@ func everyNode(*choice) bool { return true }
 
 func notAvoided(c *choice) bool { return !c.Avoid }
 
-// locate sorts the nodes of a view by id, and gives them their positions. Nodes that are lost or
-// leaving do not count when the home domain is chosen; in the result they have Avoid.
+// locate sorts the nodes by ID and sets their positions. Lost and leaving nodes are ignored in
+// choosing the home domain, and have Avoid set in the result.
 func locate(nodes []Node, voters int) []choice {
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.Node, b.Node) })
 	candidates := make([]Candidate, len(nodes))
@@ -140,10 +143,10 @@ func locate(nodes []Node, voters int) []choice {
 	return all
 }
 
-// SafeVoters is the largest odd number of voters, up to want, that the nodes can hold without
-// putting a majority into a failure domain whose loss partitions of base voters would survive.
-// Nodes with Avoid take no voter, but their domains count as available. The result is 1 if three
-// voters do not fit.
+// SafeVoters returns the largest odd number of voters, up to want, that the nodes can hold safely.
+// A placement is safe if it puts no majority in a failure domain whose loss a partition with base
+// voters would survive. Nodes with Avoid take no voter, but their domains count as available. The
+// result is 1 if three voters do not fit.
 func SafeVoters(nodes []Node, base, want int) int {
 	nodes = slices.Clone(nodes)
 	all := locate(nodes, base)

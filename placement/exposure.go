@@ -8,17 +8,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Exposure works out which single losses a cluster would survive, one partition after the other.
+// Exposure computes which losses of a single node or failure domain a cluster would survive. Call
+// Add for each partition, and then Losses.
 type Exposure struct {
-	nodes   []Node // by id
+	nodes   []Node // sorted by ID
 	index   map[kv.NodeID]int
-	domains []int  // scratch, by number of a domain: its voters of the current partition
-	fatal   []bool // by number of a domain: some partition has no quorum without it
-	needed  []bool // by index of a node, likewise
-	stopped bool   // some partition has no quorum even now
+	domains []int  // scratch space: the current partition's voters per domain
+	fatal   []bool // by domain number: some partition has no quorum without it
+	needed  []bool // by node index: some partition has no quorum without it
+	stopped bool   // some partition already has no quorum
 }
 
-// NewExposure begins with no partitions. voters is the number that partitions of data want.
+// NewExposure returns an Exposure without partitions. voters is the target number of voters of a
+// data partition.
 func NewExposure(nodes []Node, voters int) *Exposure {
 	e := &Exposure{nodes: slices.Clone(nodes), index: make(map[kv.NodeID]int, len(nodes)), needed: make([]bool, len(nodes))}
 	locate(e.nodes, voters)
@@ -30,10 +32,10 @@ func NewExposure(nodes []Node, voters int) *Exposure {
 	return e
 }
 
-// Add takes a partition into account. It returns the coarsest failure domain that holds a majority
-// of the voters although the nodes allow a better placement, or "".
+// Add accounts for one partition. It returns the coarsest failure domain that holds a majority of
+// the voters although the nodes allow a better placement, or "" if there is none.
 func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string) {
-	present, liveVoters := make([]int, 0, 8), make([]int, 0, 8) // on the stack
+	present, liveVoters := make([]int, 0, 8), make([]int, 0, 8) // allocated on the stack
 	voters := 0
 	for _, r := range d.Replicas {
 		if r.Role != kv.RoleVoter {
@@ -61,7 +63,7 @@ func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string
 	return crowded
 }
 
-// above visits the domains that hold more than limit of some nodes.
+// visitAbove calls visit for the domains that hold more than limit of the given nodes.
 func (e *Exposure) visitAbove(nodes []int, limit int, visit func(n *Node, tier int)) {
 	for _, i := range nodes {
 		for tier, p := range e.nodes[i].place {
@@ -77,11 +79,11 @@ func (e *Exposure) visitAbove(nodes []int, limit int, visit func(n *Node, tier i
 	}
 }
 
-// domain is the name of the node's domain at a tier.
+// domain returns the name of the node's domain at a tier.
 func (n *Node) domain(tier int) string { return strings.Join(tiers(n.Candidate)[:tier+1], ",") }
 
-// Losses has an entry for nodes, and one for each tier that localities name. Only live nodes, and
-// domains that have one, are listed.
+// Losses returns one entry for nodes, and one for each named tier of the localities. It lists only
+// live nodes, and domains that contain a live node.
 func (e *Exposure) Losses() []kv.Losses {
 	all := []kv.Losses{{Tier: kv.TierNode}}
 	add := func(tier, name string, fatal bool) {

@@ -9,52 +9,58 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// NodeLoad is what a node says of its work. The zero value says nothing: such a node neither gets nor gives leaders for
-// their load.
+// NodeLoad is the load that a node reports. The zero value means that the load is unknown; no
+// leaders move to or from such a node for load reasons.
 type NodeLoad struct {
-	Draw       time.Duration // how long a draw takes there: next to nothing on the oracle's node; 0 = not known
-	CPU        int           // in use, in thousandths of what the node may use
-	Coming     int           // part of CPU: work that came along with leaders a moment ago, by estimation
-	Overloaded bool          // it has used too much for a while: it gives leaders away
+	Draw       time.Duration // timestamp latency; near zero on the oracle's node, 0 if unknown
+	CPU        int           // utilization, in thousandths of the node's available CPUs
+	Coming     int           // estimated part of CPU due to leaders that just moved here
+	Overloaded bool          // utilization has been too high for a while, so leaders move away
 }
 
-// PartitionLoad is what a partition's leader is asked for.
+// PartitionLoad is the load on a partition's leader.
 type PartitionLoad struct {
-	Requests, Draws int  // a second
-	Drew            bool // timestamps, in the last minutes
-	Rests           bool // its leader was moved a moment ago, and stays
+	Requests, Draws int  // client requests and timestamp requests per second
+	Drew            bool // it requested timestamps in the last few minutes
+	Rests           bool // the leader moved recently and must stay where it is
 	Writers         []WriteShare
 }
 
-// WriteShare is the part of a partition's writes that comes from one place.
+// WriteShare is the fraction of a partition's writes that comes from one locality.
 type WriteShare struct {
 	Locality string
-	Share    int // in thousandths of all its writes
+	Share    int // in thousandths of all writes
 }
 
 const (
-	// drawGain is how much sooner a timestamp must come elsewhere, to be worth a move. It is the round trip between two
-	// zones, or more. Within one the way is shorter.
+	// drawGain is the minimum reduction in timestamp latency that justifies a leader move. A round
+	// trip between two zones takes at least this long, and one within a zone takes less.
 	drawGain = 300 * time.Microsecond
-	// drawFar is how long draws take if the oracle is in another region. Leaders gather within its region only: a client
-	// that is near the leader would have the long way instead of it.
+	// drawFar is the timestamp latency above which a node is considered to be in a different region
+	// from the oracle. Leaders move toward the oracle only within its region. Otherwise a client
+	// near the leader would pay the cross-region round trip instead.
 	drawFar = 5 * time.Millisecond
-	// waitsGain is how many round trips between regions a move must spare each request, in thousandths. So a leader stays
-	// where it is if two regions write about equally.
+	// roundTripGainMin is the number of cross-region round trips per request that a move must save,
+	// in thousandths. It keeps a leader in place when two regions write about equally.
 	roundTripGainMin = 250
-	// Leaders come to a node while it uses less than cpuRoom, and as many as it has cpuFull for. One that is
-	// overloaded gives leaders away until it is below cpuFull, or nobody else has clearly less to do.
+	// A node accepts leaders while its CPU utilization is below cpuRoom, as long as they do not
+	// raise it above cpuFull. An overloaded node sheds leaders until it is below cpuFull, or until
+	// no other node has clearly less load.
 	cpuRoom, cpuFull = 500, 600
-	// cpuGain is how much the busier of two nodes must gain by a move that relieves it. So every such move makes the
-	// cluster more even, and none is taken back.
+	// cpuGain is the minimum by which a move off an overloaded node must lower the higher CPU
+	// utilization of the two nodes. Every such move therefore improves the balance, and none is
+	// reversed.
 	cpuGain = 50
-	// comingMax is how much work comes to a node at once. Clients that are answered sooner ask for more, so a node must see
-	// what has become of the last leaders before it gets more of that size.
+	// comingMax limits the CPU load that moves to one node at a time. Clients that get faster
+	// responses send more requests, so the effect of earlier moves must be measured before more
+	// load follows.
 	comingMax = 150
 )
 
-// gather moves leaders to the region in which their clients wait least, and within that of the oracle to where timestamps come
-// quickly, those first that draw most. All writes wait for a draw, so one client that writes now and then is worth a move, too.
+// gather moves leaders to the region in which their clients wait least. Within the oracle's region,
+// it moves them to the nodes with the lowest timestamp latency. Partitions with the most timestamp
+// requests go first. Every write waits for a timestamp, so even a single occasional writer
+// justifies a move.
 func (p *planner) gather() {
 	var drawing []*partition
 	for _, part := range p.parts {
@@ -83,8 +89,8 @@ func (p *planner) gather() {
 	}
 }
 
-// relieve takes leaders from overloaded nodes: those that ask for the most work for each
-// timestamp lose the least.
+// relieve moves leaders off overloaded nodes. It starts with the leaders that serve the most
+// requests per timestamp request, because they lose the least by moving away from the oracle.
 func (p *planner) relieve() {
 	for i := range p.nodes {
 		from := &p.nodes[i]
@@ -117,16 +123,17 @@ func (p *planner) relieve() {
 	}
 }
 
-// quickest is where the timestamps for a partition come quickest, of the nodes that have room; nil if that would not be worth
-// a move from a node.
+// closestToOracle returns the node with the lowest timestamp latency among the partition's voters
+// that have spare CPU. It returns nil if the gain over from would not justify a move.
 func (p *planner) closestToOracle(part *partition, from *Node) *Node {
 	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && n.closerToOracle(from) }, func(a, b *Node) int {
 		return cmp.Compare(a.Load.Draw, b.Load.Draw)
 	})
 }
 
-// nearWriters is where a partition waits for the fewest round trips between regions; nil if a move would not spare much, or it is
-// not known where the writers are.
+// nearWriters returns the node on which the partition's leader would need the fewest cross-region
+// round trips. It returns nil if a move would save little, or if the location of the writers is
+// unknown.
 func (p *planner) nearWriters(part *partition, from *Node) *Node {
 	writers := p.writers(part)
 	if writers == nil {
@@ -147,7 +154,7 @@ func (p *planner) nearWriters(part *partition, from *Node) *Node {
 // place is a locality from which clients write.
 type place struct {
 	tiers   []string
-	nearest *Node // has the most tiers in common; nil if none has any
+	nearest *Node // node with the most tiers in common; nil if none shares a tier
 }
 
 func (p *planner) place(locality string) *place {
@@ -166,13 +173,14 @@ func (p *planner) place(locality string) *place {
 	return x
 }
 
-// writer is a place with a node nearby, and its part of a partition's writes.
+// writer is a client locality that has a node nearby, with its share of a partition's writes.
 type writer struct {
 	*place
 	share int
 }
 
-// writers are the places from which a partition is written to; nil if that is not known of most writes, or no node is near.
+// writers returns the localities from which a partition is written. It returns nil unless most
+// writes come from known localities with a node nearby.
 func (p *planner) writers(part *partition) (all []writer) {
 	known := 0
 	for _, x := range part.Load.Writers {
@@ -187,9 +195,10 @@ func (p *planner) writers(part *partition) (all []writer) {
 	return all
 }
 
-// waits counts the round trips between regions for which the requests of a second wait if a node leads the partition, in
-// thousandths. All have the way from the client to the leader; those that draw also have that to the oracle, and that to a
-// majority. Reads are taken to come from where the writes come from.
+// roundTrips estimates the cross-region round trips per second, in thousandths, that the
+// partition's requests would wait for with the given leader. Every request travels from the client
+// to the leader. A request that needs a timestamp also waits for the oracle and for a majority of
+// the voters. Reads are assumed to come from the same localities as writes.
 func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) int {
 	clients, write := 0, 0
 	for _, w := range writers {
@@ -213,12 +222,13 @@ func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) in
 	}
 	requests, draws := part.Load.Requests, min(part.Load.Draws, part.Load.Requests)
 	if requests == 0 {
-		requests, draws = 2, 1 // as many reads as writes, if there are any again
+		requests, draws = 2, 1 // for an idle partition, assume one read and one write
 	}
 	return requests*clients + 1000*draws*write
 }
 
-// sharedWith says how near a node is to the writers: how many first tiers it has in common with them, times their parts.
+// sharedWith measures how close a node is to the writers. It sums the number of leading tiers that
+// the node shares with each writer, weighted by the writer's share.
 func sharedWith(writers []writer, n *Node) (sum int) {
 	for _, w := range writers {
 		sum += w.share * sharedTiers(w.tiers, tiers(n.Candidate))
@@ -233,20 +243,22 @@ func sharedTiers(a, b []string) (count int) {
 	return count
 }
 
-// sameRegion reports whether two nodes are in one region: that of the oracle, or one with the same name.
+// sameRegion reports whether two nodes are in the same region: either both are in the oracle's
+// region, or both are outside it and share their first tier.
 func (n *Node) sameRegion(o *Node) bool {
 	return n.farFromOracle() == o.farFromOracle() && (!n.farFromOracle() || n.Node == o.Node || sharedTiers(tiers(n.Candidate), tiers(o.Candidate)) > 0)
 }
 
-// far reports whether a node is in another region than the oracle.
+// farFromOracle reports whether a node is in a different region from the oracle.
 func (n *Node) farFromOracle() bool { return n.Load.Draw > drawFar }
 
-// movable reports whether the leader of a partition may go for its load.
+// movable reports whether a partition's leader may be moved for load reasons.
 func (p *planner) movable(part *partition) bool {
 	return !part.system() && !part.touched && !part.Load.Rests && part.leader.Load.Draw != 0
 }
 
-// best is the best node, by an order, among those that could lead the partition instead and are wanted.
+// best returns the node that sorts first by compare, among the voters that satisfy wanted and may
+// take over the partition's leadership. It returns nil if there is none.
 func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a, b *Node) int) (best *Node) {
 	for _, n := range part.voters {
 		if !part.mayLead(n) || n.Load.Draw == 0 || !wanted(n) {
@@ -259,32 +271,36 @@ func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a,
 	return best
 }
 
-// quicker reports whether timestamps come so much sooner on a node than on another that it is worth a move.
+// closerToOracle reports whether n's timestamp latency is lower than the other node's by enough to
+// justify a move.
 func (n *Node) closerToOracle(than *Node) bool { return n.Load.Draw+drawGain <= than.Load.Draw }
 
-// gathersAt reports whether leaders come to a node for its timestamps.
+// gathersAt reports whether a node attracts leaders because of its low timestamp latency.
 func (p *planner) gathersAt(n *Node) bool {
 	return n.Load.Draw != 0 && slices.ContainsFunc(p.nodes, func(o Node) bool { return n.closerToOracle(&o) })
 }
 
-// hasRoom reports whether a node has CPUs to spare for the work of a partition's leader.
+// hasSpareCPU reports whether a node has enough spare CPU to lead a partition.
 func (p *planner) hasSpareCPU(n *Node, part *partition) bool {
 	return n.Load.CPU < cpuRoom && n.Load.CPU+p.work(part) <= cpuFull
 }
 
-// relieves reports whether a node still has clearly less to do with a partition's leader than the one that gives it away has
-// now. It need not have room: where all nodes are busy, the busiest one is helped nevertheless.
+// relieves reports whether n, after taking over the partition, would still have clearly less load
+// than from has now. It does not require spare CPU, so that the busiest node is relieved even when
+// all nodes are busy.
 func (p *planner) relieves(n, from *Node, part *partition) bool {
 	return n.Load.CPU+p.work(part)+cpuGain <= from.Load.CPU
 }
 
-// isReady reports whether a node has seen enough of the work that came last to get that of a partition's leader.
+// acceptsMoreWork reports whether a node can take over a partition's load without exceeding
+// comingMax. A node without recent moves accepts any load.
 func (p *planner) acceptsMoreWork(n *Node, part *partition) bool {
 	return n.Load.Coming == 0 || n.Load.Coming+p.work(part) <= comingMax
 }
 
-// work is what the leader of a partition takes of its node, in thousandths: its share of all requests there. That is
-// more than will come along with it, since part of the node's work is to follow other leaders.
+// work estimates the CPU load of a partition's leader, in thousandths, from its share of the
+// requests on its node. This overestimates the load that moves with the leader, because part of the
+// node's load comes from its followers.
 func (p *planner) work(part *partition) int {
 	from := part.leader
 	if part.Load.Requests == 0 {
@@ -293,8 +309,8 @@ func (p *planner) work(part *partition) int {
 	return max(1, from.Load.CPU*part.Load.Requests/max(from.requests, part.Load.Requests))
 }
 
-// undoes reports whether a move that evens out numbers goes against what an administrator, or the load, has decided or is
-// about to.
+// conflictsWithLoad reports whether a move that balances leader counts would undo an
+// administrator's move, or a past or imminent move for load reasons.
 func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 	switch {
 	case part.Load.Rests:
@@ -309,7 +325,7 @@ func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasSpareCPU(to, part) && !p.relieves(to, from, part)
 }
 
-// movesAway reports whether requests would wait for more round trips between regions after a move.
+// movesAway reports whether a move would increase the number of cross-region round trips.
 func (p *planner) movesAway(part *partition, from, to *Node) bool {
 	writers := p.writers(part)
 	return writers != nil && p.roundTrips(part, writers, to) > p.roundTrips(part, writers, from)

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// drain moves leaders away from nodes that are to lead nothing.
+// drain moves leaders off draining and leaving nodes.
 func (p *planner) drain() {
 	for _, part := range p.parts {
 		if p.used.drains >= p.view.DrainMovesMax {
@@ -22,9 +22,9 @@ func (p *planner) drain() {
 	}
 }
 
-// balanceLeaders moves leaders of healthy partitions from the node with the most to those
-// with the fewest, as long as that makes two nodes more equal. The core's own leader stays:
-// every write of the cluster waits while it moves.
+// balanceLeaders moves the leaders of healthy partitions from the nodes with the most leaders to
+// the nodes with the fewest, as long as each move improves the balance. It never moves the core's
+// leader, because every write in the cluster would wait for that move.
 func (p *planner) balanceLeaders() {
 	var sources []*Node
 	for i := range p.nodes {
@@ -40,7 +40,8 @@ func (p *planner) balanceLeaders() {
 	}
 }
 
-// bestMoveFrom looks beyond a sample only while it has found nothing.
+// bestMoveFrom returns the best leader to move off a node, and its target. It stops after sampleMax
+// partitions if it has found a move by then.
 func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 	seen := 0
 	for _, part := range from.leads {
@@ -61,8 +62,7 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 	return best, to
 }
 
-// successor is the node of the voter that should lead instead, nil if none can: the one that leads
-// the fewest.
+// successor returns the fit voter node that leads the fewest partitions, or nil if there is none.
 func (part *partition) successor(fit func(*Node) bool) *Node {
 	var next *Node
 	for _, n := range part.voters {
@@ -73,15 +73,15 @@ func (part *partition) successor(fit func(*Node) bool) *Node {
 	return next
 }
 
-// mayLead reports whether a voter is a good choice to lead the partition instead of its leader.
+// mayLead reports whether a voter is a good choice to take over the partition's leadership.
 func (part *partition) mayLead(n *Node) bool { return part.canLead(n) && !n.Resting }
 
-// canLead reports whether a voter could lead the partition instead of its leader.
+// canLead reports whether a voter is able to take over the partition's leadership.
 func (part *partition) canLead(n *Node) bool {
 	return n != part.leader && n.eligible() && !n.Full && !slices.Contains(part.Unready, n.Node)
 }
 
-// moveLeader moves a leader. The work goes along with it.
+// moveLeader plans a leader move, and transfers the estimated load between the two nodes.
 func (p *planner) moveLeader(part *partition, to *Node, cause Cause, why string) {
 	from, work := part.leader, p.work(part)
 	from.Load.CPU -= work

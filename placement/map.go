@@ -8,22 +8,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// mapDegree is the btree's: nodes of 31 to 63 descriptors.
+// mapDegree is the degree of the B-tree, whose nodes hold 31 to 63 descriptors.
 const mapDegree = 32
 
-// Map knows which partition holds a key, as far as it was told. The zero value is not
-// usable; it belongs to one goroutine.
+// Map is a cache of descriptors that finds the partition for a key. The zero value is not usable. A
+// Map is not safe for concurrent use.
 //
-// Invariant: no two entries overlap, and no partition has two entries. The system partition
-// holds no keys: it is found by Get only.
+// Invariant: no two entries overlap, and no partition has two entries. The system partition holds
+// no keys, so only Get finds it.
 //
 // Deprecated: kvd no longer uses it. A client routes with session.Session.
 type Map struct {
-	bySpan *btree.BTreeG[*kv.Descriptor] // by span start
+	bySpan *btree.BTreeG[*kv.Descriptor] // sorted by span start
 	byID   map[kv.PartitionID]*kv.Descriptor
 }
 
-// NewMap is an empty map.
+// NewMap returns an empty map.
 //
 // Deprecated: See Map.
 func NewMap() *Map {
@@ -34,7 +34,7 @@ func NewMap() *Map {
 
 func spanLess(a, b *kv.Descriptor) bool { return bytes.Compare(a.Span.Start, b.Span.Start) < 0 }
 
-// Lookup is the newest descriptor known that holds the key.
+// Lookup returns the latest known descriptor whose span contains key.
 func (m *Map) Lookup(key kv.Key) (*kv.Descriptor, bool) {
 	var found *kv.Descriptor
 	m.bySpan.DescendLessOrEqual(at(key), func(d *kv.Descriptor) bool {
@@ -47,8 +47,8 @@ func (m *Map) Lookup(key kv.Key) (*kv.Descriptor, bool) {
 	return found, true
 }
 
-// LookupBefore is the descriptor that holds the largest keys below an exclusive upper bound
-// (nil = no bound): where a reverse scan goes on.
+// LookupBefore returns the descriptor that holds the largest keys below the exclusive bound end,
+// which is where a reverse scan continues. A nil end means no bound.
 func (m *Map) LookupBefore(end kv.Key) (*kv.Descriptor, bool) {
 	var found *kv.Descriptor
 	visit := func(d *kv.Descriptor) bool {
@@ -72,17 +72,17 @@ func (m *Map) LookupBefore(end kv.Key) (*kv.Descriptor, bool) {
 	return found, true
 }
 
-// Get is the descriptor of a partition.
+// Get returns the descriptor of a partition.
 func (m *Map) Get(p kv.PartitionID) (*kv.Descriptor, bool) {
 	d, ok := m.byID[p]
 	return d, ok
 }
 
-// Insert learns a descriptor, and reports whether it was news. An entry of the same partition
-// goes if it is older. Entries of other partitions that overlap it go if none of them is of
-// a newer generation: of two partitions over the same keys the one with the higher generation
-// is the newer cut, since both halves of a split get a generation above that of the whole.
-// The descriptor must not be changed afterwards.
+// Insert adds a descriptor, and reports whether it changed the map. It replaces an older entry for
+// the same partition. It also replaces overlapping entries of other partitions, unless one of them
+// has a higher generation. Of two overlapping descriptors, the higher generation is the more
+// recent, because both halves of a split get a higher generation than the original partition. The
+// caller must not modify d afterwards.
 func (m *Map) Insert(d *kv.Descriptor) bool {
 	if old, ok := m.byID[d.Partition]; ok && old.Generation >= d.Generation {
 		return false
@@ -106,24 +106,24 @@ func (m *Map) Insert(d *kv.Descriptor) bool {
 	return true
 }
 
-// Remove forgets a partition.
+// Remove deletes a partition's entry.
 func (m *Map) Remove(p kv.PartitionID) {
 	if d, ok := m.byID[p]; ok {
 		m.remove(d)
 	}
 }
 
-// Clear forgets everything.
+// Clear deletes all entries.
 func (m *Map) Clear() {
 	m.bySpan = btree.NewG(mapDegree, spanLess)
 	m.byID = map[kv.PartitionID]*kv.Descriptor{}
 }
 
-// Len is the number of partitions known, without the system partition.
+// Len returns the number of known partitions, excluding the system partition.
 func (m *Map) Len() int { return m.bySpan.Len() }
 
-// Ascend visits the descriptors that overlap a span in key order, until visit returns false.
-// The map must not be changed meanwhile.
+// Ascend calls visit for the descriptors that overlap a span, in key order, until visit returns
+// false. The map must not be modified during the iteration.
 func (m *Map) Ascend(s kv.Span, visit func(*kv.Descriptor) bool) {
 	start := at(s.Start)
 	m.bySpan.DescendLessOrEqual(start, func(d *kv.Descriptor) bool {

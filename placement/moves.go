@@ -8,10 +8,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// triesMax is for how many partitions one pass of a plan looks for a node in vain. The next plan looks at others.
+// triesMax limits the number of partitions for which one pass of a plan searches unsuccessfully for
+// a target node. The next plan examines different partitions.
 const triesMax = 1024
 
-// evacuate moves the replicas of leaving nodes. A leader goes first, by drain, if another voter can lead.
+// evacuate moves replicas off leaving nodes. If the leader is on a leaving node and another voter
+// can lead, evacuate waits for drain to move the leader first.
 func (p *planner) evacuate() {
 	var all []*partition
 	for _, part := range p.parts {
@@ -34,7 +36,7 @@ func evacuation(from *Node, to kv.NodeID) Operator {
 	return Operator{Kind: ReplaceReplica, Cause: ForLeaving, Old: from.Node, Node: to, Reason: fmt.Sprintf("node %d is leaving", from.Node)}
 }
 
-// leaving is a node with a voter that is to leave, nil if there is none.
+// leaving returns a leaving node that holds a voter of the partition, or nil if there is none.
 func (part *partition) leaving() *Node {
 	for _, n := range part.voters {
 		if n.Leaving {
@@ -44,15 +46,16 @@ func (part *partition) leaving() *Node {
 	return nil
 }
 
-// mayMove reports whether the plan has room for one more move for balance.
+// mayMove reports whether the limit allows another replica move for balance.
 func (p *planner) mayMove() bool { return p.used.replicaMoves < p.view.ReplicaMovesMax }
 
 func (p *planner) moveReplica(part *partition, from, to *Node, why string) {
 	p.emit(part, Operator{Kind: ReplaceReplica, Cause: ForBalance, Old: from.Node, Node: to.Node, Reason: why})
 }
 
-// freeDisks moves replicas off disks that are nearly full, if that costs no failure domain. One goes at a time: the room that it
-// leaves shows late.
+// freeDisks moves replicas off nearly full disks, provided that the move does not reduce the spread
+// over failure domains. It moves one replica per node at a time, because freed space is reported
+// with a delay.
 func (p *planner) freeDisks() {
 	for i := range p.nodes {
 		from := &p.nodes[i]
@@ -76,7 +79,8 @@ func (part *partition) keepsSpread(from, to *Node) bool {
 	return part.crowding(to, from) <= part.crowding(from, from)
 }
 
-// spread moves replicas out of failure domains that have more than their share. It reports whether any are to move.
+// spread moves replicas out of failure domains that hold more than their share. It reports whether
+// it found such a move, even if the move has to wait for its target.
 func (p *planner) spread() (found bool) {
 	for part := range window(p.crowded(), p.view.Round, p.view.ReplicaMovesMax+triesMax) {
 		if !p.mayMove() {
@@ -103,9 +107,10 @@ func (p *planner) spread() (found bool) {
 
 func (part *partition) leadsCore(n *Node) bool { return n == part.leader && part.system() }
 
-// crowded are the partitions whose voters are closer to each other than those of a new one would be.
+// crowded returns the partitions whose voters are less well spread than those of a new partition
+// would be.
 func (p *planner) crowded() (all []*partition) {
-	best := map[int]uint64{} // by the number of voters
+	best := map[int]uint64{} // lowest possible crowding, by number of voters
 	for _, part := range p.parts {
 		c := totalCrowding(part.voters)
 		if c == 0 || !part.healthy || !part.changeable() || part.Pinned {

@@ -8,7 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Plan says what to do next, the most urgent first. Each partition gets one step at most.
+// Plan returns the next steps for the cluster, most urgent first. Each partition gets at most one
+// step.
 func Plan(v *View) []Operator {
 	p := newPlanner(v)
 	p.repair()
@@ -22,7 +23,8 @@ func Plan(v *View) []Operator {
 	if p.used.repairs == 0 {
 		p.evacuate()
 		p.freeDisks()
-		// Balance waits for the moves that are needed anyway: they go to the lightest nodes, and may leave nothing to do.
+		// Balancing waits for the mandatory moves. They go to the lightest nodes, and may make
+		// balancing unnecessary.
 		if p.used.evacuations == 0 && p.mayMove() && !p.spread() {
 			p.balanceReplicas()
 		}
@@ -34,45 +36,45 @@ func Plan(v *View) []Operator {
 
 type planner struct {
 	view      *View
-	nodes     []Node // sorted by id; loads include what runs, and what the plan has done so far
+	nodes     []Node // sorted by ID; loads include running and planned operators
 	byID      map[kv.NodeID]*Node
-	parts     []*partition      // that are led and not busy, by id
+	parts     []*partition      // partitions that have a leader and are not busy, by ID
 	places    map[string]*place // by locality
-	meanBytes int64             // of a partition
+	meanBytes int64             // mean partition size
 	used      usage
 	operators []Operator
 }
 
-// usage counts operators, running and planned, by the limit that they fall under.
+// usage counts the running and planned operators that fall under each limit.
 type usage struct{ repairs, surplus, evacuations, replicaMoves, leaderMoves, drains, loadMoves, splits int }
 
-// tally is what a plan works out about a node.
+// tally holds the values that a plan computes for a node.
 type tally struct {
 	position
-	requests      int          // a second, of all that it leads
-	leads         []*partition // of planner.parts
-	holds         []*partition // likewise, but only healthy ones of data
-	incoming      int          // on their way to it
+	requests      int          // per second, over all partitions that it leads
+	leads         []*partition // the planner.parts that it leads
+	holds         []*partition // the healthy data partitions in planner.parts that it holds
+	incoming      int          // replicas being copied to the node
 	incomingBytes int64
-	outgoing      int            // replicas that are about to leave it
-	refused       map[*Node]bool // nodes that had no replica for it
+	outgoing      int            // replicas about to leave the node
+	refused       map[*Node]bool // nodes that had no suitable replica for this node
 }
 
-// partition is a Partition with what a plan works out about it.
+// partition extends a Partition with the values that a plan computes for it.
 type partition struct {
 	*Partition
 	id         kv.PartitionID
 	leader     *Node
-	voters     []*Node // but for lost ones
-	liveVoters int     // of them, those on live nodes
+	voters     []*Node // excludes lost voters
+	liveVoters int     // number of voters on live nodes
 	learners   int
-	healthy    bool // as many voters as wanted, all sound, and no learner
+	healthy    bool // the target number of voters, all live, and no other replicas
 	touched    bool // has an operator in this plan
 }
 
 func (part *partition) system() bool { return part.id == kv.SystemPartition }
 
-// free reports whether a partition may be split, or a sound replica of it moved.
+// changeable reports whether the partition may be split, or have a healthy replica moved.
 func (part *partition) changeable() bool { return !part.touched && !part.Paused }
 
 func newPlanner(v *View) *planner {
@@ -89,7 +91,7 @@ func newPlanner(v *View) *planner {
 
 func (p *planner) addNodes() {
 	p.nodes, p.byID = slices.Clone(p.view.Nodes), map[kv.NodeID]*Node{}
-	voters := 0 // that partitions of data want
+	voters := 0 // target number for data partitions
 	if i := slices.IndexFunc(p.view.Partitions, func(x Partition) bool { return x.Descriptor.Partition != kv.SystemPartition }); i >= 0 {
 		voters = p.view.Partitions[i].Want
 	}
@@ -101,7 +103,8 @@ func (p *planner) addNodes() {
 	}
 }
 
-// addPartitions returns all of them, by id.
+// addPartitions fills p.parts. It returns all partitions sorted by ID, including busy and
+// leaderless ones.
 func (p *planner) addPartitions() []partition {
 	all := make([]partition, len(p.view.Partitions))
 	replicas, bytes := 0, int64(0)
@@ -113,7 +116,7 @@ func (p *planner) addPartitions() []partition {
 	slices.SortFunc(all, func(a, b partition) int { return cmp.Compare(a.id, b.id) })
 	p.meanBytes = max(bytes/int64(max(len(all), 1)), meanBytesMin)
 	p.parts = make([]*partition, 0, len(all))
-	voters := make([]*Node, replicas) // one allocation for all
+	voters := make([]*Node, replicas) // one allocation for all partitions
 	for i := range all {
 		part := &all[i]
 		if part.leader == nil {
@@ -149,7 +152,7 @@ func (p *planner) addPartition(part *partition) {
 	}
 }
 
-// node is nil for one that the registry does not have: it will not return.
+// node returns a node by ID. It returns nil for an unregistered node, which will never come back.
 func (p *planner) node(n kv.NodeID) *Node { return p.byID[n] }
 
 func (p *planner) emit(part *partition, o Operator) {
@@ -158,7 +161,8 @@ func (p *planner) emit(part *partition, o Operator) {
 	p.account(part, o)
 }
 
-// account counts an operator as done, as far as the partition does not show it yet.
+// account updates the planner's counts as if an operator had completed. It skips changes that the
+// partition's descriptor already shows.
 func (p *planner) account(part *partition, o Operator) {
 	part.touched = true
 	p.used.add(o)
@@ -218,7 +222,8 @@ func (u *usage) add(o Operator) {
 	}
 }
 
-// window is all of a list if it has no more than size entries; else that many, the next ones in each round.
+// window iterates over at most size entries of all. If the list is longer, each round continues
+// where the previous round stopped.
 func window(all []*partition, round, size int) iter.Seq[*partition] {
 	return func(yield func(*partition) bool) {
 		first := 0

@@ -8,12 +8,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lost reports whether a replica, on its node, will not come back, or holds damaged data.
+// lost reports whether replica r, on node n, is damaged or will not come back.
 func (part *partition) lost(r kv.Replica, n *Node) bool {
 	return n == nil || n.lost() || slices.Contains(part.Damaged, r.ID)
 }
 
-// members counts the voters, lost ones included.
+// members returns the number of voters, including lost ones.
 func (part *partition) members() int { return len(part.Descriptor.Replicas) - part.learners }
 
 func (p *planner) lostVoters(part *partition) (lost []kv.Replica) {
@@ -25,7 +25,8 @@ func (p *planner) lostVoters(part *partition) (lost []kv.Replica) {
 	return lost
 }
 
-// repair begins with the partitions that have the fewest sound voters above their quorum.
+// repair plans steps for unhealthy partitions, starting with those that are closest to losing their
+// quorum.
 func (p *planner) repair() {
 	var unhealthy []*partition
 	for _, part := range p.parts {
@@ -51,7 +52,8 @@ func (p *planner) repair() {
 	}
 }
 
-// repairStep counts voters on suspected nodes as present: they may return.
+// repairStep returns the next repair step for a partition. Voters on suspected nodes count as
+// present, because they may come back.
 func (p *planner) repairStep(part *partition) (Operator, bool) {
 	switch present := len(part.voters); {
 	case part.learners > 0:
@@ -70,7 +72,8 @@ func (p *planner) repairStep(part *partition) (Operator, bool) {
 	return Operator{}, false
 }
 
-// learnerStep ends what an earlier operator began.
+// learnerStep completes or rolls back the change that an earlier operator began by adding a
+// learner.
 func (p *planner) learnerStep(part *partition) (Operator, bool) {
 	present := len(part.voters)
 	for _, r := range part.Descriptor.Replicas {
@@ -93,8 +96,9 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 	return Operator{}, false
 }
 
-// add makes a voter on a node; if there is a lost one it goes in the same change: a partition that
-// counts it beside the new one needs more sound voters for a quorum, not fewer.
+// add returns an operator that adds a voter on node n. If the partition has a lost voter, the same
+// change removes it. Keeping the lost voter next to the new one would increase the number of
+// healthy voters needed for a quorum.
 func (p *planner) add(part *partition, n kv.NodeID, why string) Operator {
 	if lost := p.lostVoters(part); len(lost) > 0 {
 		return Operator{Kind: ReplaceReplica, Node: n, Old: lost[0].Node, Reason: p.whyLost(part, lost[0])}
@@ -102,8 +106,9 @@ func (p *planner) add(part *partition, n kv.NodeID, why string) Operator {
 	return Operator{Kind: AddReplica, Node: n, Reason: why}
 }
 
-// makeRoom removes a damaged replica from a live node, so that a new one can be made there:
-// the only way when no other node is free. What is left must have a quorum of sound voters.
+// makeRoom removes a damaged replica from a live node, so that a new replica can be created there.
+// That is the only possible repair when no other node is available. The remaining voters must
+// include a live quorum.
 func (p *planner) makeRoom(part *partition) (Operator, bool) {
 	left := part.members() - 1
 	if left < 1 || part.liveVoters < left/2+1 {
@@ -117,8 +122,9 @@ func (p *planner) makeRoom(part *partition) (Operator, bool) {
 	return Operator{}, false
 }
 
-// shrinkStep removes one sound voter too many: one that is leaving, or else the one that adds least to the spread. It is never the
-// leader's; a leader that is leaving hands over first.
+// shrinkStep removes a surplus healthy voter. It prefers a voter on a leaving node, and otherwise
+// the voter that adds least to the spread over failure domains. It never removes the leader's
+// replica; a leader on a leaving node transfers leadership first.
 func (p *planner) shrinkStep(part *partition) (Operator, bool) {
 	worst := slices.MaxFunc(part.voters, func(a, b *Node) int {
 		return cmp.Or(

@@ -6,22 +6,24 @@ import (
 	"slices"
 )
 
-// SplitRights say what a partition's leader may be asked for now.
+// SplitRights specifies which split and sample orders a partition's leader may currently be sent.
 type SplitRights struct{ BySize, ByLoad, Sample bool }
 
-// A partition is hot from 100 requests a second on, if they are a quarter of its node's or more.
+// A partition is hot if it serves at least 100 requests per second, and at least a quarter of the
+// requests on its leader's node.
 const hotRequests, hotShare = 100, 4
 
 func (part *partition) hot() bool {
 	return part.Load.Requests >= hotRequests && part.Load.Requests*hotShare >= part.leader.requests
 }
 
-// splits reports whether a partition can be split now. A voter may be silent: partitions grow while a node is down, too.
+// splits reports whether a partition can be split now. An unresponsive voter does not prevent a
+// split, because partitions keep growing while a node is down.
 func (p *planner) splits(part *partition) bool {
 	return p.view.PartitionBytes > 0 && p.used.splits < p.view.SplitsMax && part.changeable() && part.learners == 0
 }
 
-// splitBySize begins with the largest partitions.
+// splitBySize splits the partitions that exceed the size limit, largest first.
 func (p *planner) splitBySize() {
 	var large []*partition
 	for _, part := range p.parts {
@@ -38,8 +40,8 @@ func (p *planner) splitBySize() {
 	}
 }
 
-// splitByLoad splits a hot partition of a node that moves of leaders have not relieved, if another node has room to lead one half.
-// Otherwise two partitions only cost more than one.
+// splitByLoad splits a hot partition whose node is still overloaded after leader moves. It requires
+// another node with spare CPU to lead one half; otherwise the split would only add overhead.
 func (p *planner) splitByLoad() {
 	for _, part := range p.parts {
 		from := part.leader
@@ -56,7 +58,8 @@ func (p *planner) splitByLoad() {
 	}
 }
 
-// sample has the leaders of the other hot partitions look for a skew, so that people learn of it before it hurts.
+// sample asks the leaders of the remaining hot partitions to check for skew, so that administrators
+// learn of it before it causes problems.
 func (p *planner) sample() {
 	for _, part := range p.parts {
 		if part.Split.Sample && part.hot() && !part.touched {

@@ -8,18 +8,20 @@ import (
 
 const (
 	copiesDefault = 4
-	// tiersMax is how many tiers of a locality count when a replica moves.
+	// tiersMax is the number of locality tiers that are considered when a replica moves.
 	tiersMax = 6
-	// reserveMax bounds the tenth of a disk that moves leave free.
+	// reserveMax caps the reserve, which is the tenth of a disk that replica moves leave free.
 	reserveMax = 16 << 30
 )
 
 func reserve(d kv.DiskSpace) int64 { return min(d.Total/10, reserveMax) }
 
-// NearlyFull reports whether a disk has so little room that replicas leave it. They come back at twice as much.
+// NearlyFull reports whether a disk has less than half of its reserve free, so that replicas should
+// move off it. The balancer moves replicas back only once the whole reserve is free.
 func NearlyFull(d kv.DiskSpace) bool { return d.Total > 0 && d.Free < reserve(d)/2 }
 
-// spare is what a node's disk has free beyond its reserve once it holds a partition; 0 if that is not known.
+// spare returns the free space beyond the reserve that a node's disk would have after receiving a
+// partition. It returns 0 if the disk size is unknown.
 func (n *Node) spare(part *Partition) int64 {
 	if n.Disk.Total == 0 {
 		return 0
@@ -27,8 +29,9 @@ func (n *Node) spare(part *Partition) int64 {
 	return n.Disk.Free - n.incomingBytes - part.Bytes - reserve(n.Disk)
 }
 
-// Takes reports whether a node may get a replica of a partition. What must move may use half of the disk's reserve, and a node
-// that has only just come.
+// Takes reports whether a node may receive a replica of a partition. Unlike a move for balance, a
+// mandatory move may use half of the disk's reserve, and may target a node that has only recently
+// become live.
 func (n *Node) Takes(part *Partition, cause Cause) bool {
 	if _, has := part.Descriptor.ReplicaOn(n.Node); has || !n.eligible() || n.Full {
 		return false
@@ -41,8 +44,9 @@ func (n *Node) Takes(part *Partition, cause Cause) bool {
 
 func sameDomain(a, b *Node) bool { return a.place[len(a.place)-1] == b.place[len(b.place)-1] }
 
-// closeness says how likely two nodes fail together. It has a byte for being in one domain, then one for each tier that they share,
-// the coarsest first. So sums of it compare as Choose does.
+// closeness scores how likely two nodes are to fail together. The most significant byte of the
+// score is set if they are in the same domain. One byte follows for each shared tier, coarsest
+// first. Sums of scores therefore rank nodes in the same order as Choose.
 func closeness(a, b *Node) (c uint64) {
 	if sameDomain(a, b) {
 		c = 1 << (8 * tiersMax)
@@ -53,8 +57,8 @@ func closeness(a, b *Node) (c uint64) {
 	return c
 }
 
-// crowding is how close a node is to some others, but for one whose place it takes. Above the
-// bytes of closeness it counts the domains that get a majority of the wanted voters by this node.
+// crowding sums the closeness of n to the other nodes, ignoring without, the node that n replaces.
+// A more significant byte counts the domains to which n would give a majority of the want voters.
 func crowding(n *Node, others []*Node, without *Node, want int) (sum uint64) {
 	for _, o := range others {
 		if o != without {
@@ -75,13 +79,15 @@ func crowding(n *Node, others []*Node, without *Node, want int) (sum uint64) {
 	return sum + uint64(min(excess, tiersMax))<<(8*(tiersMax+1))
 }
 
-// crowding is that of a node among the partition's voters.
+// crowding returns the crowding of n among the partition's voters, ignoring the node without.
 func (part *partition) crowding(n, without *Node) uint64 {
 	return crowding(n, part.voters, without, part.Want)
 }
 
-// target is the best node for a new replica, in the place of that on old if there is one; nil if none takes it. Failure domains
-// come first, then room on the disk, then load. The node may be saturated: only a repair rather goes elsewhere than waits.
+// target returns the best node for a new replica, or nil if no node can take it. old is the node
+// whose replica is replaced, or nil. The criteria are, in order: failure domains, free disk space,
+// and load. The result may be saturated for the given cause, in which case the move waits. Only a
+// node that is saturated even for repairs is passed over in favor of a more loaded node.
 func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 	var least uint64
 	for i := range p.nodes {
@@ -102,7 +108,8 @@ func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 	return best
 }
 
-// saturated reports whether a node receives as many copies as it may.
+// saturated reports whether a node has reached its limit of incoming snapshot transfers for the
+// given cause.
 func (p *planner) saturated(n *Node, cause Cause) bool {
 	copiesMax := cmp.Or(p.view.CopiesMax, copiesDefault)
 	if cause == ForRepair {

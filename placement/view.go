@@ -6,24 +6,27 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// View is the cluster as the core's leader sees it. The limits count the running operators, too.
+// View is the cluster as the core's leader sees it. Its limits apply to the sum of running and
+// newly planned operators.
 type View struct {
-	Nodes           []Node
-	Partitions      []Partition // any order; ties are decided by id
-	Running         []Operator  // what they will move counts as moved
-	Round           int         // counts plans: where there is too much to look at, each looks at another part
-	RepairsMax      int         // operators that repair, at most; as many may empty leaving nodes
-	ReplicaMovesMax int         // operators that move replicas for balance, at most
-	CopiesMax       int         // replicas that are copied to one node, at most; repairs may use as many again. 0 = 4
-	LeaderMovesMax  int         // operators that move leaders for balance, at most
-	DrainMovesMax   int         // operators that move leaders away from draining nodes, at most
-	Gather          bool        // leaders go where timestamps come quickly, as far as loads are known
-	LoadMovesMax    int         // operators that move leaders for their load, at most
-	SplitsMax       int         // operators that split, at most
-	PartitionBytes  int64       // a larger partition is split; not positive: none is, for its load neither
+	Nodes      []Node
+	Partitions []Partition // in any order; ties are broken by ID
+	Running    []Operator  // their moves are treated as complete
+	// Round is the sequence number of the plan. When there are too many candidates to examine, each
+	// round examines a different subset.
+	Round           int
+	RepairsMax      int   // limit on repairs, and separately on moves off leaving nodes
+	ReplicaMovesMax int   // limit on replica moves for balance
+	CopiesMax       int   // limit on transfers to one node, doubled for repairs; 0 means 4
+	LeaderMovesMax  int   // limit on leader moves for balance
+	DrainMovesMax   int   // limit on leader moves off draining nodes
+	Gather          bool  // move leaders by timestamp latency and load, where known
+	LoadMovesMax    int   // limit on leader moves for load
+	SplitsMax       int   // limit on splits
+	PartitionBytes  int64 // split threshold; 0 or less also disables splits by load
 }
 
-// Count sets what each node holds and leads by the view's partitions.
+// Count sets the Replicas, Leaders and Bytes of each node from the view's partitions.
 func (v *View) Count() {
 	nodes := map[kv.NodeID]*Node{}
 	for i := range v.Nodes {
@@ -44,16 +47,16 @@ func (v *View) Count() {
 	}
 }
 
-// Node is one server of the registry with its load.
+// Node describes a registered node and its load.
 type Node struct {
 	Candidate
 	Liveness kv.Liveness
-	Draining bool // it gets nothing, and its leaders leave
-	Leaving  bool // as Draining, and its replicas leave
-	Replaced bool // it will not return
-	Unsteady bool // it has not been live for long: nothing moves there for balance
-	Full     bool // its disk: it cannot lead, and takes no copy
-	Resting  bool // it was slow lately: it takes a leader only if a drain has no other choice
+	Draining bool // it receives nothing, and its leaders move away
+	Leaving  bool // like Draining, and its replicas move away too
+	Replaced bool // it will never come back
+	Unsteady bool // it only recently became live, so balancing moves no replicas to it
+	Full     bool // its disk is full, so it cannot lead or receive replicas
+	Resting  bool // it was slow recently, so it leads only as a drain's last resort
 	Disk     kv.DiskSpace
 	Load     NodeLoad
 	tally
@@ -64,33 +67,33 @@ func (n *Node) eligible() bool {
 	return !n.Replaced && n.Liveness == kv.NodeLive && !n.Draining && !n.Leaving
 }
 
-// Partition is one partition with its state.
+// Partition describes a partition and its state.
 type Partition struct {
 	Descriptor *kv.Descriptor
-	Leader     kv.NodeID // 0 = not known: nothing is planned
-	Want       int       // voters
+	Leader     kv.NodeID // 0 if unknown, in which case nothing is planned
+	Want       int       // target number of voters
 	Bytes      int64
-	Busy       bool // an operator is under way, or a repair was given up a moment ago
-	Paused     bool // another operator was given up a moment ago: it is not split, and its replicas move for repair only
-	Pinned     bool // an administrator has moved a replica: none moves for balance
+	Busy       bool // an operator is running, or a repair failed recently
+	Paused     bool // another kind of operator failed recently: no splits, and only repairs move replicas
+	Pinned     bool // an administrator moved a replica, so none moves for balance
 	Split      SplitRights
-	Damaged    []kv.ReplicaID // they hold nothing any more that can be trusted
-	Unready    []kv.NodeID    // they could not lead it a moment ago: their replicas lack too much
+	Damaged    []kv.ReplicaID // replicas whose data cannot be trusted
+	Unready    []kv.NodeID    // nodes that recently failed to take over leadership
 	Load       PartitionLoad
 }
 
-// OperatorKind is what an operator does.
+// OperatorKind is the action of an operator.
 type OperatorKind uint8
 
-// The operators.
+// The operator kinds.
 const (
-	AddReplica    OperatorKind = 1 // a voter more, on Node; a learner that is there already is promoted
-	RemoveReplica OperatorKind = 2 // no replica on Node any more
-	MoveLeader    OperatorKind = 3 // the voter on Node leads
-	// ReplaceReplica is AddReplica on Node and RemoveReplica on Old in one joint change.
+	AddReplica    OperatorKind = 1 // adds a voter on Node, or promotes the learner there
+	RemoveReplica OperatorKind = 2 // removes the replica on Node
+	MoveLeader    OperatorKind = 3 // transfers leadership to the voter on Node
+	// ReplaceReplica combines AddReplica on Node and RemoveReplica on Old in one joint change.
 	ReplaceReplica OperatorKind = 4
-	Split          OperatorKind = 5 // the leader, on Node, halves the bytes, or ForLoad the requests
-	Sample         OperatorKind = 6 // the leader, on Node, looks for a skew in its requests; nothing changes
+	Split          OperatorKind = 5 // the leader on Node halves the bytes, or the requests if ForLoad
+	Sample         OperatorKind = 6 // the leader on Node checks its requests for skew
 )
 
 func (k OperatorKind) String() string {
@@ -111,17 +114,17 @@ func (k OperatorKind) String() string {
 	return "unknown operator"
 }
 
-// Cause is what an operator is for.
+// Cause is the purpose of an operator.
 type Cause uint8
 
-// The causes.
+// The causes of operators.
 const (
-	ForRepair  Cause = iota // the partition lacks a sound voter
-	ForDrain                // a node is to lead nothing
-	ForSurplus              // the partition has a replica that it does not need
-	ForLeaving              // a node is to hold nothing
-	ForLoad                 // what the leader has to do
-	ForSize                 // what the partition holds
+	ForRepair  Cause = iota // the partition lacks a healthy voter
+	ForDrain                // a node must give up its leaders
+	ForSurplus              // the partition has an unneeded replica
+	ForLeaving              // a node must give up its replicas
+	ForLoad                 // the load on the leader
+	ForSize                 // the size of the partition
 	ForBalance              // an even spread over nodes, disks and failure domains
 )
 
@@ -130,10 +133,10 @@ type Operator struct {
 	Kind      OperatorKind
 	Partition kv.PartitionID
 	Node      kv.NodeID
-	Old       kv.NodeID // ReplaceReplica: whose replica goes; MoveLeader: who leads
+	Old       kv.NodeID // ReplaceReplica: node that loses its replica; MoveLeader: current leader
 	Cause     Cause
-	Work      int    // MoveLeader: what moves along, in thousandths of a node's CPUs; 0 = nobody asks it for anything
-	Reason    string // for people
+	Work      int    // MoveLeader: CPU load that moves, in thousandths; 0 if idle
+	Reason    string // human-readable explanation
 }
 
 func (o Operator) String() string {
