@@ -11,6 +11,10 @@ import (
 func crashEverywhere(seed uint64, steps int, failing bool) error {
 	w := newWorld(seed, 5)
 	w.failing = failing
+	return w.crashEverywhere(seed, steps)
+}
+
+func (w *world) crashEverywhere(seed uint64, steps int) error {
 	ops := uint64(0)
 	var wrong error
 	created := false

@@ -135,7 +135,7 @@ func prepareOpen(o Options) (*Log, *inventory, error) {
 
 // adopt takes over a file that is not a segment: half-made ones go, spares are kept.
 func (s *segments) adopt(name string) error {
-	if name == prepareName {
+	if name == prepareName || name == stageName {
 		return s.fs.Remove(s.path(name))
 	}
 	if !strings.HasPrefix(name, sparePrefix) {

@@ -80,20 +80,33 @@ func (e *encoder) record(a *Append, sequence uint64, st *state, hasState bool, p
 		pos[i].Len = e.entry(&a.Entries[i])
 	}
 	e.pad()
-	h := e.buf[at : at+headLen]
+	off := e.base + uint32(at)
+	putRecordHead(e.buf[at:at+headLen], a, sequence, hasState, uint32(len(e.buf)-at), seedAt(e.seed, off))
+	pos[len(a.Entries)] = Position{Offset: off, Len: uint32(headLen)}
+}
+
+// putRecordHead fills in the fixed fields and the checksum of a record's head, whose state is
+// already encoded. total is the length of the record with its entries and padding.
+func putRecordHead(h []byte, a *Append, sequence uint64, hasState bool, total, seed uint32) {
 	binary.BigEndian.PutUint16(h[4:], recordMagic)
-	binary.BigEndian.PutUint16(h[6:], uint16(headLen))
+	binary.BigEndian.PutUint16(h[6:], uint16(len(h)))
 	binary.BigEndian.PutUint64(h[8:], uint64(a.Group))
 	binary.BigEndian.PutUint64(h[16:], sequence)
 	binary.BigEndian.PutUint32(h[24:], uint32(len(a.Entries)))
-	binary.BigEndian.PutUint32(h[28:], uint32(len(e.buf)-at))
+	binary.BigEndian.PutUint32(h[28:], total)
 	h[32], h[33] = byte(a.Mark.Kind), 0
 	if hasState {
 		h[33] = recordHasState
 	}
-	off := e.base + uint32(at)
-	binary.BigEndian.PutUint32(h, checksum(seedAt(e.seed, off), h[4:]))
-	pos[len(a.Entries)] = Position{Offset: off, Len: uint32(headLen)}
+	binary.BigEndian.PutUint32(h, checksum(seed, h[4:]))
+}
+
+// putEntryHeader fills in an entry's header, except for the checksum in its first four bytes.
+func putEntryHeader(h []byte, x *Entry) {
+	binary.BigEndian.PutUint32(h[4:], uint32(len(x.Data)))
+	binary.BigEndian.PutUint64(h[8:], uint64(x.Index))
+	binary.BigEndian.PutUint64(h[16:], uint64(x.Term))
+	h[24] = x.Type
 }
 
 // largeEntryBytes is the length from which an entry gets its room in the buffer at once.
@@ -103,11 +116,7 @@ const largeEntryBytes = 1 << 20
 func (e *encoder) entry(x *Entry) uint32 {
 	at := len(e.buf)
 	e.grow(entryHeaderBytes)
-	h := e.buf[at:]
-	binary.BigEndian.PutUint32(h[4:], uint32(len(x.Data)))
-	binary.BigEndian.PutUint64(h[8:], uint64(x.Index))
-	binary.BigEndian.PutUint64(h[16:], uint64(x.Term))
-	h[24] = x.Type
+	putEntryHeader(e.buf[at:], x)
 	if n := len(x.Data); n > largeEntryBytes && cap(e.buf)-len(e.buf) < n+alignBytes {
 		// The spare room is for padding and for small entries, whose append would copy all of it again.
 		e.buf = kv.AppendInSteps(make([]byte, 0, len(e.buf)+n+largeEntryBytes), e.buf)

@@ -81,12 +81,8 @@ func (s *segments) prepare(sizeMin int64) error {
 	if s.next != nil && s.next.size >= sizeMin {
 		return nil
 	}
-	if s.next != nil {
-		n := s.next
-		s.next = nil
-		if err := s.discard(n); err != nil {
-			return writeError("giving up "+segmentName(number), err)
-		}
+	if err := s.discardNext(); err != nil {
+		return err
 	}
 	file, temporary, size, err := s.blank(max(s.size, sizeMin))
 	if err != nil {
@@ -100,6 +96,19 @@ func (s *segments) prepare(sizeMin int64) error {
 		return err
 	}
 	s.next = &segment{number: number, file: file, size: size, seed: segmentSeed(s.store, number)}
+	return nil
+}
+
+// discardNext gives up the prepared segment, if there is one. The caller holds s.preparing.
+func (s *segments) discardNext() error {
+	n := s.next
+	if n == nil {
+		return nil
+	}
+	s.next = nil
+	if err := s.discard(n); err != nil {
+		return writeError("giving up "+segmentName(n.number), err)
+	}
 	return nil
 }
 

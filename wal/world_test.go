@@ -161,6 +161,7 @@ type habits struct {
 	release  bool // old segments go
 	unsynced bool // some batches are not synced
 	failing  bool // some writes of the disk fail
+	staging  bool // some appends are staged
 	damaged  bool // the log is known to be damaged
 }
 
@@ -245,7 +246,12 @@ func (w *world) step() error {
 	if w.failing && w.rng.IntN(5) == 0 {
 		w.fs.FailWrite(1+w.rng.IntN(3), w.rng.IntN(3)*w.rng.IntN(2000), syscall.ENOSPC)
 	}
-	err := w.write(batch, sync)
+	var err error
+	if w.staging && w.rng.IntN(4) == 0 {
+		err = w.writeStaged(batch)
+	} else {
+		err = w.write(batch, sync)
+	}
 	if err == nil {
 		err = w.maintain()
 	}
@@ -278,9 +284,13 @@ func (w *world) maintain() error {
 }
 
 func (w *world) write(batch []Append, sync bool) error {
+	return w.writeWith(batch, sync, func() ([][]Position, error) { return w.log.Write(batch, sync) })
+}
+
+func (w *world) writeWith(batch []Append, sync bool, write func() ([][]Position, error)) error {
 	w.history = append(w.history, w.now().apply(batch))
 	w.started++
-	pos, err := w.log.Write(batch, sync)
+	pos, err := write()
 	if kv.KindOf(err) == kv.DiskFull {
 		w.ghosts = append(w.ghosts, w.now())
 		w.started--

@@ -226,6 +226,15 @@ func (l *Log) roll(n int) error {
 	if err := l.files.prepare(size); err != nil {
 		return err
 	}
+	if err := l.seal(); err != nil {
+		return err
+	}
+	l.enterNext()
+	return nil
+}
+
+// seal ends the current segment with its closing directory, and syncs it.
+func (l *Log) seal() error {
 	if !l.end.sealed {
 		l.enc.reset(l.end.off, l.end.segment.seed)
 		f := l.directory(frameClosing, l.end.prev)
@@ -234,14 +243,15 @@ func (l *Log) roll(n int) error {
 		}
 		l.end.sealed = true
 	}
-	if err := l.sync(); err != nil {
-		return err
-	}
+	return l.sync()
+}
+
+// enterNext moves the end of the log to the start of the prepared segment.
+func (l *Log) enterNext() {
 	s := l.files.take()
 	l.end.segment, l.end.off, l.end.wipe = s, headerBytes, 0
 	l.end.fresh, l.end.sealed, l.damageUnlisted = true, false, false
 	l.stats.add(func(st *Stats) { st.Segment = s.number })
-	return nil
 }
 
 // mark writes a frame without records, durably: it carries the newest numbers.

@@ -1,0 +1,235 @@
+package wal
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+const (
+	// stageName is the file of the segment that is being staged. Its records have valid checksums
+	// for a segment that the log may never enter, so it is removed, never recycled.
+	stageName = "stage"
+	// stagedPart: an entry is staged if it is longer than this fraction of a segment. The node
+	// measures its log in segments, so a staged one must not be much shorter than the others.
+	stagedPart = 4
+	// stagedTailPart is the fraction of a segment that follows a staged record, for later writes.
+	stagedTailPart = 16
+	// stageStepBytes is how much Fill checksums or writes between two pauses.
+	stageStepBytes = 256 << 10
+)
+
+// Staged is a large append that is written ahead into the file of the next segment, while the log
+// continues to serve other groups (rule S15). It is not part of the log before WriteStaged.
+//
+// The result has the same format as an ordinary Write that begins a segment. After a crash, a
+// staged record without its frame header is a torn tail.
+type Staged struct {
+	files  *segments
+	append Append
+
+	// The record's checksums and position depend on these three, which WriteStaged checks.
+	segment  uint64
+	groups   int
+	sequence uint64
+
+	head      []byte
+	positions []Position // as Write returns them
+	body      frame      // bodyBytes and bodyCRC of the frame
+	file      File       // nil until Fill has succeeded
+	size      int64
+}
+
+// WorthStaging reports whether an append would delay other groups enough to be staged. It may be
+// called concurrently with everything.
+func (l *Log) WorthStaging(a *Append) bool {
+	return a.Mark.Kind == MarkNone && slices.ContainsFunc(a.Entries, func(e Entry) bool {
+		return int64(len(e.Data)) > l.files.size/stagedPart
+	})
+}
+
+// Stage lays out an append at the start of the next segment. It does no I/O, and like Write it has
+// a single caller at a time. Only one append may be staged at a time.
+func (l *Log) Stage(a *Append) *Staged {
+	s := &Staged{files: l.files, append: *a, segment: l.end.segment.number + 1, groups: len(l.groups)}
+	known := l.groups[a.Group]
+	if known == nil || known.check(a) != nil || checkBatchBytes([]Append{*a}) != nil {
+		return s // WriteStaged returns the error
+	}
+	s.sequence = known.sequence
+	t := *known
+	hasState := t.apply(a)
+	s.head = make([]byte, recordFixedBytes)
+	if hasState {
+		s.head = t.state.encode(s.head)
+	}
+	// A mark, the opening directory and the frame's header come first.
+	start := uint32(headerBytes + frameHeaderBytes + l.directoryBytes(0) + frameHeaderBytes)
+	end := start + uint32(len(s.head))
+	for i := range a.Entries {
+		n := uint32(entryHeaderBytes + len(a.Entries[i].Data))
+		s.positions = append(s.positions, Position{Segment: s.segment, Offset: end, Len: n})
+		end += n
+	}
+	s.positions = append(s.positions, Position{Segment: s.segment, Offset: start, Len: uint32(len(s.head))})
+	s.body.bodyBytes = uint32(alignUp(int(end - start)))
+	putRecordHead(s.head, a, t.sequence, hasState, s.body.bodyBytes, s.seedAt(start))
+	tail := max(l.files.size/stagedTailPart, int64(2*l.directoryBytes(0)))
+	s.size = (int64(end) + alignBytes + tail + headerBytes - 1) &^ (headerBytes - 1)
+	return s
+}
+
+func (s *Staged) seedAt(offset uint32) uint32 {
+	return seedAt(segmentSeed(s.files.store, s.segment), offset)
+}
+
+// Fill writes and syncs the record in small steps, and calls pause between them. It may run
+// concurrently with the methods of the Log, except Close. If it fails, WriteStaged writes the
+// append in the ordinary way and reports any error that persists.
+func (s *Staged) Fill(pause func()) {
+	if s.head == nil {
+		return
+	}
+	file, err := s.files.fs.Create(s.files.path(stageName))
+	if err != nil {
+		return
+	}
+	s.file = file
+	start := s.positions[len(s.append.Entries)].Offset
+	w := stepWriter{file: file, fault: s.files.fault, pause: pause}
+	w.zeros(int64(start))
+	w.crc = s.seedAt(start)
+	w.write(s.head)
+	for i := range s.append.Entries {
+		e := &s.append.Entries[i]
+		var h [entryHeaderBytes]byte
+		putEntryHeader(h[:], e)
+		crc := checksum(s.seedAt(s.positions[i].Offset), h[4:])
+		for step := range slices.Chunk(e.Data, stageStepBytes) {
+			crc = checksum(crc, step)
+			pause()
+		}
+		binary.BigEndian.PutUint32(h[:], crc)
+		w.write(h[:])
+		w.write(e.Data)
+	}
+	w.zeros(int64(start + s.body.bodyBytes))
+	s.body.bodyCRC = w.crc
+	w.zeros(s.size)
+	if w.sync(file.Sync); w.failed {
+		s.abandon()
+	}
+}
+
+// abandon removes the staged file. If that fails, the next Fill or Open does it.
+func (s *Staged) abandon() {
+	if s.file != nil {
+		_ = s.file.Close()
+		_ = s.files.fs.Remove(s.files.path(stageName))
+		s.file = nil
+	}
+}
+
+// WriteStaged makes the staged append durable and returns its positions, as Write does for a batch
+// of one. If the log has changed so that the record no longer fits its position, it falls back to
+// Write. After an error of kind DiskFull it may be called again.
+func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
+	t := l.groups[s.append.Group]
+	if s.file == nil || l.fault.get() != nil || s.segment != l.end.segment.number+1 ||
+		s.groups != len(l.groups) || t == nil || t.sequence != s.sequence {
+		s.abandon()
+		return l.Write([]Append{s.append}, true)
+	}
+	// The segment gets its name only when its predecessor is durable to the end.
+	err := l.seal()
+	if err == nil {
+		err = l.files.replaceNext(s.file, s.size)
+	}
+	if err != nil {
+		s.abandon()
+		return nil, err
+	}
+	s.file = nil
+	l.enterNext()
+
+	f := l.frame(frameBatch, l.beginBuffer().crc)
+	at := l.enc.beginFrame()
+	f.off, f.count, f.bodyBytes, f.bodyCRC = l.enc.base+uint32(at), 1, s.body.bodyBytes, s.body.bodyCRC
+	f.encode(l.enc.buf[at:], seedAt(l.enc.seed, f.off))
+	if err := l.writeBuffer(&f); err != nil {
+		l.end.wipe = f.end()
+		return nil, err
+	}
+	l.end.off = f.end()
+	if t.apply(&s.append) {
+		t.stateSegment = s.segment
+	}
+	l.stats.add(func(st *Stats) {
+		st.Records++
+		st.Entries += uint64(len(s.append.Entries))
+		st.WrittenBytes += uint64(f.bodyBytes)
+	})
+	if err := l.sync(); err != nil {
+		return nil, err
+	}
+	return [][]Position{s.positions}, nil
+}
+
+// replaceNext makes the staged file the next segment. A segment that was prepared for that
+// position becomes a spare.
+func (s *segments) replaceNext(file File, size int64) error {
+	s.preparing.Lock()
+	defer s.preparing.Unlock()
+	if err := s.discardNext(); err != nil {
+		return err
+	}
+	number := s.current + 1
+	if err := s.publish(file, stageName, number, size); err != nil {
+		return err
+	}
+	s.next = &segment{number: number, file: file, size: size, seed: segmentSeed(s.store, number)}
+	return nil
+}
+
+// stepWriter writes a file sequentially and keeps a running checksum. It hands each MiB to the
+// device as it goes, because one long sync would delay the log's own syncs there.
+type stepWriter struct {
+	file         File
+	fault        *fault
+	pause        func()
+	off, flushed int64
+	crc          uint32
+	failed       bool
+}
+
+func (w *stepWriter) write(b []byte) {
+	for step := range slices.Chunk(b, stageStepBytes) {
+		if w.failed {
+			return
+		}
+		_, err := w.file.WriteAt(step, w.off)
+		w.off, w.crc, w.failed = w.off+int64(len(step)), checksum(w.crc, step), err != nil
+		if f, ok := w.file.(interface{ WriteBack() error }); ok && w.off-w.flushed >= fillBytes {
+			w.flushed = w.off
+			w.sync(f.WriteBack)
+		}
+		w.pause()
+	}
+}
+
+// zeros writes zeros up to an offset.
+func (w *stepWriter) zeros(to int64) {
+	zeros := make([]byte, min(max(to-w.off, 0), stageStepBytes))
+	for w.off < to && !w.failed {
+		w.write(zeros[:min(to-w.off, stageStepBytes)])
+	}
+}
+
+func (w *stepWriter) sync(sync func() error) {
+	if w.failed {
+		return
+	}
+	if err := sync(); err != nil {
+		_ = w.fault.set("staging a log segment", err) // the log's next write returns it
+		w.failed = true
+	}
+}
