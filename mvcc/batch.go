@@ -28,6 +28,9 @@ type Batch struct {
 	deletes  int // of single engine keys
 	// late: its versions may be older than others of their keys.
 	late bool
+	// pause is nil, or is called between the steps of a large batch. paused is Len at the last call.
+	pause  func()
+	paused int
 }
 
 // keptBatch has the memory of a batch used again up to this size: with long values most are larger than Pebble expects.
@@ -59,6 +62,20 @@ func (b *Batch) Empty() bool { return b.b.Count() == 0 && len(b.locks.put)+len(b
 
 // Late says that versions may follow in this batch which are older than others of their keys.
 func (b *Batch) Late() { b.late = true }
+
+// SetPause makes the batch call pause after every pauseBytes of writes, and while Commit waits for
+// flushes. pause may commit other batches, as long as they write no keys of the same partitions.
+func (b *Batch) SetPause(pause func()) { b.pause = pause }
+
+const pauseBytes = 256 << 10
+
+// step is called before each write that may be one of very many, or very long.
+func (b *Batch) step() {
+	if b.pause != nil && b.Len()-b.paused >= pauseBytes {
+		b.paused = b.Len()
+		b.pause()
+	}
+}
 
 // Put writes a version. id is that of the transaction, zero for none.
 func (b *Batch) Put(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte) error {
@@ -184,8 +201,16 @@ func checkLengths(k kv.Key, value []byte) error {
 }
 
 func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
+	b.step()
 	op := b.b.SetDeferred(1+len(k)+1+versionSuffixBytes, storedLen(id, value))
 	appendDataKey(op.Key[:0], k, ts)
+	if b.pause != nil {
+		// The page faults of fresh memory take much longer than the copy, so they go in steps too.
+		for i := pauseBytes; i < len(op.Value); i += pauseBytes {
+			clear(op.Value[i-pauseBytes : i])
+			b.pause()
+		}
+	}
 	putStored(op.Value, id, value, tombstone)
 	return wrapError("writing a version", op.Finish())
 }
@@ -369,7 +394,7 @@ func (b *Batch) Commit() error {
 	if err := b.e.health.flushError(); err != nil {
 		return err // nothing was done: the batch is as it was
 	}
-	if err := b.e.awaitRoom(b.Len()); err != nil {
+	if err := b.e.awaitRoom(b.Len(), b.pause); err != nil {
 		return err
 	}
 	for _, rows := range [...]*pendingRows{&b.locks, &b.records} {

@@ -77,9 +77,12 @@ const (
 
 // awaitRoom waits while flushes or compactions are too far behind for a batch of so many bytes. Pebble would too, but with its locks, and
 // for as long as the disk is full: nobody could close it.
-func (e *Engine) awaitRoom(bytes int) error {
+//
+// A batch with a pause function always checks, and calls it while it waits. It does not count
+// toward the check, so that the small batches that overtake it do not have to wait.
+func (e *Engine) awaitRoom(bytes int, pause func()) error {
 	part := int64(e.opts.MemTableBytes / roomCheckPart)
-	if e.opts.Deterministic || e.uncheckedBytes.Add(int64(bytes)) < part {
+	if e.opts.Deterministic || pause == nil && e.uncheckedBytes.Add(int64(bytes)) < part {
 		return nil
 	}
 	for waits := false; ; waits = true {
@@ -101,7 +104,11 @@ func (e *Engine) awaitRoom(bytes int) error {
 		if e.health.ending.Load() {
 			return kv.Errorf(kv.Closed, "committing a batch: the store is closed")
 		}
-		time.Sleep(roomCheckInterval)
+		for range roomCheckInterval / time.Millisecond {
+			if time.Sleep(time.Millisecond); pause != nil {
+				pause()
+			}
+		}
 	}
 }
 

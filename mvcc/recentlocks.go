@@ -69,6 +69,7 @@ func (b *Batch) PutLock(l *Lock) error {
 	if err := b.checkNew(&b.locks, ek, l.Key); err != nil {
 		return err
 	}
+	b.step()
 	b.locks.set(ek, appendLock(nil, l))
 	return nil
 }

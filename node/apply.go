@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/machine"
@@ -78,6 +79,18 @@ func (a *Apply) Bytes() (n int64) {
 	return n
 }
 
+// Order classifies the apply for an overtake.Line (rule S16). Entries concern only their own
+// partition. All other kinds depend on the spans of other replicas, so they keep their order.
+func (a *Apply) Order(largeBytes int64) (overtake.Kind, kv.PartitionID) {
+	switch {
+	case a.kind != applyEntries:
+		return overtake.Ordered, a.Partition()
+	case a.Bytes() >= largeBytes:
+		return overtake.Large, a.Partition()
+	}
+	return overtake.Small, a.Partition()
+}
+
 // reached is the position of the last entry that the state machine applied.
 type reached struct {
 	index kv.LogIndex
@@ -98,7 +111,13 @@ const applyBatchBytesMax = 32 << 20
 // A replica whose engine or log data is damaged does not affect the other replicas. Its uncommitted
 // changes are discarded, and the node learns of the damage through Applied.
 func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool) error {
-	r := runner{engine: e, wait: wait, applies: applies}
+	return RunAppliesInSteps(e, applies, wait, nil)
+}
+
+// RunAppliesInSteps is RunApplies for large applies. It calls pause, unless that is nil, between
+// the writes of a batch. pause may run the applies of other partitions that Order allows.
+func RunAppliesInSteps(e *mvcc.Engine, applies []*Apply, wait func(error) bool, pause func()) error {
+	r := runner{engine: e, wait: wait, pause: pause, applies: applies}
 	for {
 		err := r.all()
 		if err == nil || !r.again {
@@ -119,6 +138,7 @@ type runner struct {
 	batch   *mvcc.Batch
 	flush   bool
 	wait    func(error) bool
+	pause   func()
 }
 
 func (r *runner) all() error {
@@ -182,6 +202,7 @@ func (r *runner) open() *mvcc.Batch {
 	} else {
 		r.batch = r.engine.NewBatch()
 	}
+	r.batch.SetPause(r.pause)
 	return r.batch
 }
 
