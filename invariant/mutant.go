@@ -147,6 +147,12 @@ const CoreInOneZone Mutant = "CoreInOneZone"
 // that has the data of both.
 const TwinsHeard Mutant = "TwinsHeard"
 
+// OvertakesOwnPartition lets small work pass a large log write or apply of its own partition.
+const OvertakesOwnPartition Mutant = "OvertakesOwnPartition"
+
+// StagedMoved keeps a staged record although the log has entered another segment since.
+const StagedMoved Mutant = "StagedMoved"
+
 // Mutants of storage.
 const (
 	NoSyncBeforeAnswer  Mutant = "NoSyncBeforeAnswer"

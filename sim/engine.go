@@ -13,6 +13,8 @@ type applier struct {
 	p        *process
 	engine   *mvcc.Engine
 	queue    []*node.Apply
+	lane     lane[*node.Apply]
+	large    bool // the batch in progress is the lane's large apply
 	busy     bool
 	run      *applyRun
 	flushing bool
@@ -28,12 +30,14 @@ func (t *applier) add(as []*node.Apply) {
 
 func (t *applier) pump() {
 	p := t.p
-	if t.busy || p.dead || len(t.queue) == 0 {
+	if t.busy || p.dead {
 		return
 	}
-	t.busy = true
-	batch := t.queue
-	t.queue = nil
+	batch, large := t.lane.next(p, &t.queue, func(*node.Apply) { p.w.hist.counts["large apply"]++ }, t.pump)
+	if len(batch) == 0 {
+		return
+	}
+	t.busy, t.large = true, large
 	p.later(max(p.m.disk.applyTime(), t.stalled-p.w.now), func() { t.applied(batch) })
 }
 
@@ -73,7 +77,9 @@ func (t *applier) goOn(batch []*node.Apply) {
 				l.post(fromApplier, func(now kv.Instant) { l.node.Applied(now, part) })
 			}
 		}
-		t.busy = false
+		if t.busy = false; t.large {
+			t.lane.finish()
+		}
 		t.pump()
 	})
 }

@@ -17,6 +17,7 @@ type logThread struct {
 	busy    bool
 	began   ns // of the write under way
 	batch   []*replication.Append
+	large   largeWrite
 	full    bool // as the node was told
 	meter   delay.Disk
 	freed   uint64 // segments below it can go, once what is queued is written
@@ -26,6 +27,19 @@ type logThread struct {
 	written written
 	newest  wal.Position                    // of the first record of the batch that was synced last: a crash leaves it there
 	places  map[kv.PartitionID]wal.Position // of the longest of each group's newest records: that with its entries
+}
+
+// largeWrite is the append that the other partitions overtake.
+type largeWrite struct {
+	lane[*replication.Append]
+	staged  *wal.Staged
+	writing bool // the batch is that append
+}
+
+func (t *logThread) stage(a *replication.Append) {
+	t.p.w.hist.counts["staged"]++
+	t.large.staged = t.log.Stage(&a.Log)
+	t.large.staged.Fill(func() {})
 }
 
 func (t *logThread) add(as []*replication.Append) {
@@ -40,12 +54,16 @@ func (t *logThread) add(as []*replication.Append) {
 
 func (t *logThread) pump() {
 	p := t.p
-	if t.busy || len(t.queue) == 0 || p.dead {
+	if t.busy || p.dead {
+		return
+	}
+	if t.batch, t.large.writing = t.large.next(p, &t.queue, t.stage, t.pump); len(t.batch) == 0 {
 		return
 	}
 	t.begin()
-	t.batch, t.queue = t.queue, nil
-	t.freeing, t.freed = max(t.freeing, t.freed), 0
+	if !t.large.line.Busy() {
+		t.freeing, t.freed = max(t.freeing, t.freed), 0
+	}
 	p.w.after(p.m.disk.writeTime(syncs(t.batch)), func() {
 		if !p.dead { // the device works on while the process stands still
 			t.finish()
@@ -64,6 +82,9 @@ func syncs(as []*replication.Append) bool {
 
 // write is the one write and the one sync of a batch.
 func (t *logThread) write() ([][]wal.Position, error) {
+	if t.large.writing {
+		return t.log.WriteStaged(t.large.staged)
+	}
 	batch := make([]wal.Append, len(t.batch))
 	for i, a := range t.batch {
 		batch[i] = a.Log
@@ -96,6 +117,9 @@ func (t *logThread) finish() {
 	p.later(0, func() {
 		t.end(syncs(batch))
 		t.stored(batch, pos)
+		if t.large.writing {
+			t.large.finish()
+		}
 		if t.freeing != 0 {
 			t.dropOld(t.freeing)
 			t.freeing = 0
@@ -178,7 +202,7 @@ func (t *logThread) grew(segment uint64) {
 
 // release lets old segments go, after what is queued: that may be why they can.
 func (t *logThread) release(segment uint64) {
-	if !t.busy && len(t.queue) == 0 {
+	if !t.busy && len(t.queue) == 0 && !t.large.line.Busy() {
 		t.dropOld(segment)
 		return
 	}

@@ -63,6 +63,9 @@ func (m *machine) start() {
 	p := &process{w: w, m: m, scripts: map[*script]func(){}}
 	p.requests = clientRequests{p: p, open: map[node.RequestID]func(answer){}}
 	p.log.places = map[kv.PartitionID]wal.Position{}
+	if every := m.w.cfg.Disk.LargeEvery; every > 0 {
+		p.treatAsLarge(every)
+	}
 	p.log.p, p.applier.p, p.readers.p = p, p, p
 	m.process, m.down = p, 0
 	w.trace.note(40, uint64(m.id), m.incarnation)

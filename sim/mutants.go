@@ -153,6 +153,8 @@ func storageMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.NoSyncBeforeAnswer, Scenarios: disks, Seeds: 10},
 		{Mutant: invariant.AnswersOutOfOrder, Scenarios: disks, Seeds: 20},
+		{Mutant: invariant.OvertakesOwnPartition, Scenarios: []string{"overtaking"}, Seeds: 3},
+		{Mutant: invariant.StagedMoved, Scenarios: []string{"overtaking"}, Seeds: 10},
 		{Mutant: invariant.TornMiddleCut, Scenarios: []string{"rejoin"}, Seeds: 20},
 		{Mutant: invariant.RecycledAccepted, Scenarios: disks, Seeds: 10},
 		{Mutant: invariant.PebbleAheadAccepted, Scenarios: []string{"goesback"}, Seeds: 20},

@@ -43,7 +43,7 @@ func splitScenarios() []*Scenario {
 	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
 
 	return []*Scenario{
-		all, crashes, births, missed, lost, sizes, splitBehind(), splitGap(),
+		all, crashes, births, missed, lost, sizes, splitBehind(), splitGap(), overtaking(),
 		splitting("split-crossing", "splits under transactions over several partitions, and feeds", feedScenarios()[0]),
 		splitting("split-parallel", "splits under transactions that commit in parallel, and feeds", feedScenarios()[2]),
 		splitting("split-followers", "splits under reads at any replica", followers()),

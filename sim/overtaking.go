@@ -1,0 +1,72 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/internal/overtake"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/replication"
+)
+
+// overtaking treats some log writes and applies as large, so that other partitions overtake them
+// (rules S15 and S16), while partitions split and move and nodes crash.
+func overtaking() *Scenario {
+	c := splitting("overtaking", "log writes and applies that other partitions overtake, with splits, moves and crashes", storage())
+	c.Nodes, c.LoopsMax, c.Partitions, c.Process.Move = 4, 2, 3, 1500*time.Millisecond
+	c.Disk.LargeEvery = 7
+	return c
+}
+
+// largeTime is the longest time for which a large item is overtaken.
+const largeTime = 20 * ms
+
+// lane schedules the work of a log writer or an applier as the host does.
+type lane[T any] struct {
+	line  overtake.Line[T]
+	due   []T // admitted when the last large item finished
+	large []T // the large item, once its background part is done
+}
+
+// next takes the next batch from the queue, and reports whether it is the large item. start is
+// called when a large item begins, and wake when it can be completed.
+func (l *lane[T]) next(p *process, queue *[]T, start func(T), wake func()) (batch []T, large bool) {
+	if l.large != nil {
+		return l.large, true
+	}
+	if batch, *queue = *queue, nil; l.line.Classify == nil {
+		return batch, false
+	}
+	idle := len(l.due) == 0 && l.line.Busy() // all work before the large item is done
+	batch, l.due = append(l.due, l.line.Admit(batch)...), nil
+	if !idle && len(batch) > 0 {
+		return batch, false
+	}
+	if x, ok := l.line.Start(); ok {
+		start(x)
+		p.later(p.w.upTo(largeTime), func() { l.large = []T{x}; wake() })
+	}
+	return batch, false
+}
+
+func (l *lane[T]) finish() { l.large, l.due = nil, l.line.Finish() }
+
+// treatAsLarge makes about one in every so many entries, and applies of that many sizes, large.
+func (p *process) treatAsLarge(every int) {
+	p.log.large.line = overtake.Line[*replication.Append]{
+		Size: func(*replication.Append) int64 { return 0 },
+		Classify: func(a *replication.Append) (overtake.Kind, kv.PartitionID) {
+			if es := a.Log.Entries; !a.IsMark() && len(es) > 0 && int(es[0].Index)%every == 0 {
+				return overtake.Large, a.Partition()
+			}
+			return overtake.Small, a.Partition()
+		},
+	}
+	p.applier.lane.line = overtake.Line[*node.Apply]{
+		Size: (*node.Apply).Bytes,
+		Classify: func(a *node.Apply) (overtake.Kind, kv.PartitionID) {
+			n := a.Bytes()
+			return a.Order(n + n%int64(every))
+		},
+	}
+}
