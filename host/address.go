@@ -20,11 +20,11 @@ type addresses struct {
 }
 
 const (
-	seekMin    = 500 * time.Millisecond // from one question to all of --join to the next, while a node is missing
-	seekMax    = 30 * time.Second
-	claimEvery = 200 * time.Millisecond // how often this node's entry in the registry is looked at
-	claimMin   = 2 * time.Second        // from one registration to the next: to some nodes the registry comes late
-	claimMax   = time.Minute
+	peerSearchMin      = 500 * time.Millisecond // from one question to all of --join to the next, while a node is missing
+	peerSearchMax      = 30 * time.Second
+	registerCheckEvery = 200 * time.Millisecond // how often this node's entry in the registry is looked at
+	registerBackoffMin = 2 * time.Second        // from one registration to the next: to some nodes the registry comes late
+	registerBackoffMax = time.Minute
 )
 
 // checkJoinList asks the nodes of --join who they are: nodes of another cluster are a mistake
@@ -52,14 +52,14 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 
 // findMissingPeers asks around for as long as a node is missing.
 func (h *Host) findMissingPeers(ctx context.Context, r *running) {
-	pause := seekMin
+	pause := peerSearchMin
 	for sleep(ctx, pause) {
 		if len(r.peers.Missing()) == 0 {
-			pause = seekMin
+			pause = peerSearchMin
 			continue
 		}
 		h.bootstrap.hello(ctx)
-		pause = min(2*pause, seekMax)
+		pause = min(2*pause, peerSearchMax)
 	}
 }
 
@@ -108,32 +108,32 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 // registerAddress registers this node's address whenever the registry has another one, whatever was answered or written down before.
 func (h *Host) registerAddress(ctx context.Context, r *running) {
 	r.peers.AwaitLink(ctx) // a copy of this node has ended by then
-	pause, next, said := claimMin, time.Now(), ""
-	for sleep(ctx, claimEvery) {
+	pause, next, said := registerBackoffMin, time.Now(), ""
+	for sleep(ctx, registerCheckEvery) {
 		before := h.registeredAddress()
 		if before == "" || before == h.address || time.Now().Before(next) {
 			continue
 		}
 		join := &kv.JoinCluster{Address: h.address, Locality: h.options.Locality, Nonce: h.dir.Current().Nonce}
 		if _, err := h.askCore(ctx, r, &kv.AdminRequest{Join: join}); err != nil {
-			if text := err.Error(); text != said && !slices.Contains(elsewhere, kv.KindOf(err)) {
+			if text := err.Error(); text != said && !slices.Contains(retryElsewhere, kv.KindOf(err)) {
 				said = text
 				h.options.Log.Warn("this node's new address is not taken into the registry", "address", h.address, "error", text)
 			}
 			continue
 		}
 		h.options.Log.Info("this node's new address is in the registry", "address", h.address, "before", before)
-		next, pause = time.Now().Add(pause), min(2*pause, claimMax)
+		next, pause = time.Now().Add(pause), min(2*pause, registerBackoffMax)
 	}
 }
 
 // askCore asks the leader of the core, through another node if this one does not reach it.
 func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*kv.AdminResponse, error) {
 	ask := func(call func(context.Context) (*kv.AdminResponse, error)) (a *kv.AdminResponse, err error, final bool) {
-		one, cancel := context.WithTimeout(ctx, askTimeout)
+		one, cancel := context.WithTimeout(ctx, peerCallTimeout)
 		defer cancel()
 		a, err = call(one)
-		return a, err, err == nil || !slices.Contains(elsewhere, kv.KindOf(err))
+		return a, err, err == nil || !slices.Contains(retryElsewhere, kv.KindOf(err))
 	}
 	a, err, final := ask(func(ctx context.Context) (*kv.AdminResponse, error) { return h.Admin(ctx, req) })
 	if final || h.options.Admin == nil {
@@ -151,7 +151,7 @@ func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*
 }
 
 // elsewhere are the kinds of errors after which another node may know better.
-var elsewhere = []kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous}
+var retryElsewhere = []kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous}
 
 // withCurrentAddresses is the registry as clients should see it: with the addresses at which the nodes are.
 func (h *Host) withCurrentAddresses(nodes []kv.NodeInfo) []kv.NodeInfo {

@@ -85,7 +85,7 @@ func (a *applier) run() {
 }
 
 // passes reports whether an error of the engine is over as soon as there is space, or more descriptors.
-func passes(err error) bool {
+func isTransient(err error) bool {
 	k := kv.KindOf(err)
 	return k == kv.DiskFull || k == kv.Unavailable
 }
@@ -159,10 +159,10 @@ func (a *applier) flush() {
 // flusher flushes when asked to, and tells the node how far the log may be cut, also after
 // flushes that the engine made by itself.
 func (a *applier) flusher() {
-	const lookEvery = time.Second
-	tick := time.NewTicker(lookEvery)
+	const pollInterval = time.Second
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	known, sick := int64(-1), healthLog{logger: a.logger}
+	known, healthLogger := int64(-1), healthLog{logger: a.logger}
 	for {
 		asked := false
 		select {
@@ -170,7 +170,7 @@ func (a *applier) flusher() {
 			return
 		case <-a.wanted:
 			asked = true
-			if err := a.engine.Flush(); err != nil && !passes(err) { // sick says those
+			if err := a.engine.Flush(); err != nil && !isTransient(err) { // sick says those
 				a.logger.Error("flushing the engine", "error", err)
 			}
 		case <-tick.C:
@@ -179,7 +179,7 @@ func (a *applier) flusher() {
 		if !a.usable() {
 			return
 		}
-		sick.note(time.Now(), a.engine.Health())
+		healthLogger.note(time.Now(), a.engine.Health())
 		if n := a.engine.Flushes(); asked || n != known {
 			known = n
 			a.reportFlushed()
@@ -203,7 +203,7 @@ func (a *applier) reportFlushed() {
 // (rule 57). A full disk passes, as too few descriptors do, and damage concerns the replicas that have it.
 func (a *applier) usable() bool {
 	err := a.engine.FlushFailed()
-	if err == nil || passes(err) || kv.KindOf(err) == kv.Corruption {
+	if err == nil || isTransient(err) || kv.KindOf(err) == kv.Corruption {
 		return true
 	}
 	a.fail(err)

@@ -150,7 +150,7 @@ func (x *testLoop) next() {
 	}
 	x.inbox.take(&x.in, x.requests.ended)
 	x.requests.ended = x.requests.ended[:0]
-	x.turn(x.clock.Now())
+	x.iterate(x.clock.Now())
 }
 
 // tick takes a turn in which the node ticks.

@@ -12,19 +12,19 @@ import (
 // background is the pace of the engine's flushes and compactions.
 type background struct {
 	now         func() kv.Instant
-	flushes     rests
-	compactions rests
+	flushes     restStats
+	compactions restStats
 }
 
 // rests is what the pacers of one kind of work have in common.
-type rests struct {
+type restStats struct {
 	share atomic.Uint64 // the bits of the share that the last slice left: the next file begins with it
 	total atomic.Int64  // of rest, a time.Duration
 }
 
 func newBackground(now func() kv.Instant) *background {
 	b := &background{now: now}
-	for _, r := range []*rests{&b.flushes, &b.compactions} {
+	for _, r := range []*restStats{&b.flushes, &b.compactions} {
 		r.share.Store(math.Float64bits(1))
 	}
 	return b
@@ -48,4 +48,4 @@ func (b *background) pace(w mvcc.Background) func() {
 }
 
 // seconds is how long the work has rested altogether.
-func (r *rests) seconds() float64 { return time.Duration(r.total.Load()).Seconds() }
+func (r *restStats) seconds() float64 { return time.Duration(r.total.Load()).Seconds() }

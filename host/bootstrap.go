@@ -22,10 +22,10 @@ import (
 
 // Times of a first start.
 const (
-	askTimeout   = time.Second
-	askEvery     = 150 * time.Millisecond
-	formSayEvery = 5 * time.Second
-	joinTimeout  = 5 * time.Second
+	peerCallTimeout   = time.Second
+	retryEvery        = 150 * time.Millisecond
+	bootstrapLogEvery = 5 * time.Second
+	joinTimeout       = 5 * time.Second
 )
 
 // bootstrapper finds out, at a first start, which cluster this node belongs to.
@@ -78,7 +78,7 @@ func (b *bootstrapper) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return kv.Errorf(kv.Canceled, "stopped before the cluster was formed")
-		case <-time.After(askEvery):
+		case <-time.After(retryEvery):
 		}
 	}
 }
@@ -104,20 +104,20 @@ func (b *bootstrapper) step(ctx context.Context) error {
 		}
 	}
 	if s.Forming() {
-		return b.tellFounders(ctx, s)
+		return b.notifyFounders(ctx, s)
 	}
 	if m := member(answers); m != nil {
 		if m.GetState() == peerpb.StoreState_STORE_UNSPECIFIED {
-			b.say("a cluster that this node helps to found is being formed: waiting to be told")
+			b.logProgress("a cluster that this node helps to found is being formed: waiting to be told")
 			return nil
 		}
 		return b.joinThrough(ctx, m)
 	}
 	if len(missing) > 0 {
-		b.say("waiting for all nodes of --join to answer; missing: " + strings.Join(missing, ", "))
+		b.logProgress("waiting for all nodes of --join to answer; missing: " + strings.Join(missing, ", "))
 		return nil
 	}
-	return b.found(answers)
+	return b.foundCluster(answers)
 }
 
 // distinct has each node once that answered at an address of --join, and the addresses where nobody did.
@@ -137,12 +137,12 @@ func (b *bootstrapper) distinct(heard []*introduction) (answers []*introduction,
 
 // hello asks who is at each address of --join; nil where nobody answers.
 func (b *bootstrapper) hello(ctx context.Context) []*introduction {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
 	out := make([]*introduction, len(b.join))
 	var group sync.WaitGroup
 	for i, a := range b.join {
-		group.Go(func() { out[i] = b.ask(ctx, a) })
+		group.Go(func() { out[i] = b.helloAt(ctx, a) })
 	}
 	group.Wait()
 	b.mu.Lock()
@@ -157,8 +157,8 @@ func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 }
 
 // ask asks who is at an address; nil if nobody answers.
-func (b *bootstrapper) ask(ctx context.Context, address string) (in *introduction) {
-	_ = b.dialed(address, func(c bootstrapConn) error {
+func (b *bootstrapper) helloAt(ctx context.Context, address string) (in *introduction) {
+	_ = b.withConn(address, func(c bootstrapConn) error {
 		r, err := c.Hello(ctx, &peerpb.HelloRequest{From: b.introduce(nil)})
 		in = r.GetFrom()
 		b.warnOfMismatch(address, err)
@@ -186,7 +186,7 @@ func (b *bootstrapper) isOther(in *introduction) bool {
 	return s.IsMember() && in.GetClusterId() == s.Cluster && in.GetNodeId() != 0 && kv.NodeID(in.GetNodeId()) != s.Node
 }
 
-func (b *bootstrapper) dialed(address string, call func(bootstrapConn) error) error {
+func (b *bootstrapper) withConn(address string, call func(bootstrapConn) error) error {
 	c, err := b.dial(address)
 	if err != nil {
 		return err
@@ -207,15 +207,15 @@ func member(answers []*introduction) *introduction {
 }
 
 // found begins the founding if that is this node's task.
-func (b *bootstrapper) found(answers []*introduction) error {
+func (b *bootstrapper) foundCluster(answers []*introduction) error {
 	slices.SortFunc(answers, func(a, b *introduction) int { return cmp.Compare(a.GetAddress(), b.GetAddress()) })
 	s := b.dir.Current()
 	switch {
 	case !slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetNonce() == s.Nonce }):
-		b.say("the nodes of --join are empty, and this one is not among them: waiting until they are a cluster")
+		b.logProgress("the nodes of --join are empty, and this one is not among them: waiting until they are a cluster")
 		return nil
 	case answers[0].GetNonce() != s.Nonce:
-		b.say("all nodes have answered: waiting for the one at " + answers[0].GetAddress() + " to found the cluster")
+		b.logProgress("all nodes have answered: waiting for the one at " + answers[0].GetAddress() + " to found the cluster")
 		return nil
 	}
 	for i := 1; i < len(answers); i++ {
@@ -245,13 +245,13 @@ func coreVoters(n int) int {
 }
 
 // tellFounders tells each founder that it is one, and makes this node a member once all know.
-func (b *bootstrapper) tellFounders(ctx context.Context, s *Store) error {
+func (b *bootstrapper) notifyFounders(ctx context.Context, s *Store) error {
 	for _, n := range s.Founders {
 		if n.Nonce == s.Nonce {
 			continue
 		}
-		if err := b.tell(ctx, s, n.Address); err != nil {
-			b.say(fmt.Sprintf("founding the cluster: the node at %s does not agree yet: %v", n.Address, err))
+		if err := b.sendFounders(ctx, s, n.Address); err != nil {
+			b.logProgress(fmt.Sprintf("founding the cluster: the node at %s does not agree yet: %v", n.Address, err))
 			return nil
 		}
 	}
@@ -259,14 +259,14 @@ func (b *bootstrapper) tellFounders(ctx context.Context, s *Store) error {
 }
 
 // tell sends a node the founders.
-func (b *bootstrapper) tell(ctx context.Context, s *Store, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (b *bootstrapper) sendFounders(ctx context.Context, s *Store, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
 	req := &peerpb.FormRequest{ClusterId: s.Cluster, Version: uint32(s.Reached)}
 	for _, n := range s.Founders {
 		req.Founders = append(req.Founders, &peerpb.Founder{NodeId: uint64(n.ID), Address: n.Address, Nonce: n.Nonce, Locality: n.Locality})
 	}
-	return b.dialed(address, func(c bootstrapConn) error {
+	return b.withConn(address, func(c bootstrapConn) error {
 		r, err := c.Form(ctx, req)
 		if err == nil && r.GetRefused() != "" {
 			err = kv.Errorf(kv.Denied, "%s", r.GetRefused())
@@ -289,7 +289,7 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 	address := member.GetAddress()
 	a, err := b.register(ctx, address)
 	if err != nil {
-		b.say(fmt.Sprintf("joining the cluster through %s: %v", address, err))
+		b.logProgress(fmt.Sprintf("joining the cluster through %s: %v", address, err))
 		return nil
 	}
 	if a.Node == 0 || a.ClusterID == 0 {
@@ -320,10 +320,10 @@ func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAn
 }
 
 // say tells the operator what is waited for, but not all the time.
-func (b *bootstrapper) say(what string) {
+func (b *bootstrapper) logProgress(what string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if time.Since(b.said) >= formSayEvery {
+	if time.Since(b.said) >= bootstrapLogEvery {
 		b.said = time.Now()
 		b.log.Info(what)
 	}
@@ -336,7 +336,7 @@ func (b *bootstrapper) warnOfMismatch(address string, err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if time.Since(b.warned) >= formSayEvery {
+	if time.Since(b.warned) >= bootstrapLogEvery {
 		b.warned = time.Now()
 		b.log.Warn("a node of --join cannot be asked", "address", address, "why", err.Error())
 	}

@@ -44,7 +44,7 @@ func (b *bootstrapper) serveHello(ctx context.Context, req *peerpb.HelloRequest)
 	}
 	if in.GetState() == peerpb.StoreState_STORE_UNSPECIFIED {
 		s := b.dir.Current()
-		if err := b.tell(ctx, s, req.GetFrom().GetAddress()); err != nil {
+		if err := b.sendFounders(ctx, s, req.GetFrom().GetAddress()); err != nil {
 			b.log.Debug("telling a founder", "address", req.GetFrom().GetAddress(), "error", err)
 		}
 	}
@@ -69,7 +69,7 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 			Core: len(founders) < coreVoters(len(req.GetFounders())),
 		})
 	}
-	agreed := b.sameList(founders)
+	agreed := b.checkFounders(founders)
 	var refused error
 	err := b.dir.Update(func(s *Store) {
 		switch {
@@ -94,7 +94,7 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 }
 
 // sameList reports whether the founders are those that this node was told to form a cluster with.
-func (b *bootstrapper) sameList(founders []kv.NodeInfo) error {
+func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	matched := map[uint64]bool{}

@@ -39,7 +39,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 	sum := func(count func(*published) int64) float64 { return float64(r.loops.sum(count)) }
 	gauge("kvd_loops", "Event loops of the node.", float64(len(r.loops)))
-	total("kvd_loop_turns_total", "Turns of the event loops.", sum(func(s *published) int64 { return int64(s.turns.Load()) }))
+	total("kvd_loop_turns_total", "Turns of the event loops.", sum(func(s *published) int64 { return int64(s.iterations.Load()) }))
 	total("kvd_loop_inputs_total", "Requests and batches of messages that the loops have taken in.", sum(func(s *published) int64 { return int64(s.inputs.Load()) }))
 	total("kvd_leader_changes_total", "Leaderships that this node has won; the sum over all nodes is all changes of leaders.", sum(func(s *published) int64 { return s.won.Load() }))
 	gauge("kvd_requests_open", "Requests without an answer.", sum(func(s *published) int64 { return s.open.Load() }))

@@ -16,7 +16,7 @@ import (
 )
 
 // shares are how many of the files that the process may open each use of them can take.
-type shares struct {
+type fileShares struct {
 	engine    int // tables of the engine
 	clients   int // connections of clients
 	undecided int // connections that have said nothing yet, and as many that are refused
@@ -28,11 +28,11 @@ type shares struct {
 // shareOut sees to other nodes first: a cluster may have 190 of them where a process may open 1024 files. Clients get
 // what is left, but for a sixth or more of what the engine does not take: that is for the log and for connections to
 // other nodes.
-func shareOut(files int) shares {
+func divideFiles(files int) fileShares {
 	const linksWanted = 256
 	engine := min(max(files/4, 100), 1000)
 	rest := max(files-engine, 0)
-	s := shares{
+	s := fileShares{
 		engine:    engine,
 		undecided: min(max(rest/12, 8), 4096),
 		spare:     min(max(rest/32, 4), 64),
@@ -55,14 +55,14 @@ func filesMax() int {
 }
 
 // among is what each of so many ports for clients has of them.
-func (s shares) among(ports int) shares {
+func (s fileShares) perPort(ports int) fileShares {
 	s.clients, s.undecided = max(s.clients/ports, 1), max(s.undecided/ports, 1)
 	return s
 }
 
 // openPort lets other nodes and clients in.
 func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
-	s := shareOut(filesMax()).among(1 + h.options.Limits.Ports)
+	s := divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports)
 	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	o := h.clientPortOptions(s)
 	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolGRPC}
@@ -72,14 +72,14 @@ func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 // OpenPort lets clients in on a port of their own, one of Limits.Ports. Its name is for people, and no other port's; one that was closed may be
 // opened again. Whoever calls it closes the listener.
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	o := h.clientPortOptions(shareOut(filesMax()).among(1 + h.options.Limits.Ports))
+	o := h.clientPortOptions(divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports))
 	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC only its own
 	return h.open(name, l, protocols, o)
 }
 
-func (h *Host) clientPortOptions(s shares) mux.Options {
+func (h *Host) clientPortOptions(s fileShares) mux.Options {
 	const anonymousMax = 1024
-	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !h.options.Network.takesPlain()}
+	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !h.options.Network.acceptsPlaintext()}
 	if h.HasCerts() {
 		o.Knows, o.AnonymousMax = h.knows, min(s.undecided, anonymousMax)
 		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
@@ -96,7 +96,7 @@ func (h *Host) knows(p certs.Peer) bool {
 
 // openAdminPort lets in whoever asks over HTTP. Probes and collectors of metrics need no TLS, so each handler sees to what it requires.
 func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
-	s := shareOut(filesMax())
+	s := divideFiles(filesMax())
 	return h.open("admin", l, nil, mux.Options{
 		CallsMax: s.admin, UndecidedMax: s.admin, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable), ALPN: []string{certs.ProtocolHTTP1},
 	})

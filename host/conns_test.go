@@ -24,7 +24,7 @@ import (
 // TestSharesLeaveFiles: whatever the limit is, the log and connections to other nodes find some.
 func TestSharesLeaveFiles(t *testing.T) {
 	for _, files := range []int{200, 256, 1024, 4096, 65536, 1 << 20} {
-		s := shareOut(files)
+		s := divideFiles(files)
 		left := files - (s.engine + s.clients + 2*s.undecided + s.spare + s.links + 3*s.admin)
 		if left < files/16 {
 			t.Errorf("of %d files %d are left: %+v", files, left, s)
@@ -41,7 +41,7 @@ func TestSharesLetLargeClustersBe(t *testing.T) {
 		65536:   {links: 4000, clients: 32768},
 		1 << 20: {links: link.ConnsMax, clients: 1 << 19},
 	} {
-		if s := shareOut(files); s.links < want.links || s.clients < want.clients {
+		if s := divideFiles(files); s.links < want.links || s.clients < want.clients {
 			t.Errorf("of %d files the shares are %+v, want at least %+v", files, s, want)
 		}
 	}

@@ -67,9 +67,9 @@ func (h *diskHealth) now() time.Duration { return time.Since(h.started) }
 func (h *diskHealth) begin(bytes int64) *writing {
 	w := &writing{since: h.now(), bytes: bytes}
 	if h.large > 0 && w.since-h.largeAt < paceAfter {
-		w.slow = h.patience(max(bytes, h.large))
+		w.slow = h.allowedTime(max(bytes, h.large))
 	} else {
-		w.slow = h.patience(bytes)
+		w.slow = h.allowedTime(bytes)
 	}
 	h.writing.Store(w)
 	h.mu.Lock()
@@ -79,7 +79,7 @@ func (h *diskHealth) begin(bytes int64) *writing {
 }
 
 // patience is how long a write of so many bytes may take.
-func (h *diskHealth) patience(bytes int64) time.Duration {
+func (h *diskHealth) allowedTime(bytes int64) time.Duration {
 	if h.pace == 0 {
 		h.pace = bytesPerSecond
 	}
@@ -96,7 +96,7 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	h.meter.End(kv.Instant(now), synced)
 	h.mu.Unlock()
 	large := w.bytes >= paceAfterBytes
-	hung := took > h.patience(w.bytes) // whatever large writes before it have allowed
+	hung := took > h.allowedTime(w.bytes) // whatever large writes before it have allowed
 	h.stalled = hung || h.stalled && large
 	if large && !h.stalled {
 		h.large, h.largeAt = w.bytes, now

@@ -21,7 +21,7 @@ func (h *Host) renewIncarnation() {
 // whoever is this node under another address is a copy. Of two that start together the one with the smaller address goes on.
 func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Introduction) error {
 	s := b.dir.Current()
-	other := b.copyOf(ctx, s, answers)
+	other := b.duplicateOf(ctx, s, answers)
 	if other == nil {
 		return nil
 	}
@@ -29,9 +29,9 @@ func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Intr
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(askTimeout):
+		case <-time.After(peerCallTimeout):
 		}
-		if other = b.copyOf(ctx, s, b.hello(ctx)); other == nil {
+		if other = b.duplicateOf(ctx, s, b.hello(ctx)); other == nil {
 			return nil
 		}
 	}
@@ -42,11 +42,11 @@ func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Intr
 }
 
 // copyOf is another process with this node's store, nil if none answers.
-func (b *bootstrapper) copyOf(ctx context.Context, s *Store, answers []*peerpb.Introduction) *peerpb.Introduction {
+func (b *bootstrapper) duplicateOf(ctx context.Context, s *Store, answers []*peerpb.Introduction) *peerpb.Introduction {
 	if s.Address != "" && s.Address != b.address && !slices.Contains(b.join, s.Address) {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 		defer cancel()
-		answers = append(slices.Clone(answers), b.ask(ctx, s.Address))
+		answers = append(slices.Clone(answers), b.helloAt(ctx, s.Address))
 	}
 	for _, in := range answers {
 		if in.GetNonce() == s.Nonce && in.GetAddress() != b.address {

@@ -22,7 +22,7 @@ func (h *Host) Alive() error {
 		return nil
 	}
 	for _, l := range r.loops {
-		if since := time.Duration(r.clock.Now() - kv.Instant(l.published.turned.Load())); since > loopStuckAfter {
+		if since := time.Duration(r.clock.Now() - kv.Instant(l.published.iteratedAt.Load())); since > loopStuckAfter {
 			return kv.Errorf(kv.Internal, "event loop %d has not turned for %s", l.index, since.Round(time.Millisecond))
 		}
 	}

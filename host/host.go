@@ -75,7 +75,7 @@ func Open(o Options) (*Host, error) {
 	if n := o.Limits.MemoryBytes; n > 0 {
 		h.memory = memory.New(n)
 	}
-	h.guard = access.NewGuard(o.Network.takesPlain())
+	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := datadir.Open(datadir.Options{Path: o.Data, Support: o.Timing.Support})
 	if err != nil {
@@ -178,15 +178,15 @@ func (h *Host) Start(ctx context.Context) error {
 		return err
 	}
 	h.running.Store(r)
-	beside, stop := context.WithCancel(context.Background())
+	tasksCtx, stop := context.WithCancel(context.Background())
 	h.stop = stop
-	h.group.Go(func() { returnMemory(beside) })
-	h.group.Go(func() { h.reclaimSpace(beside, r) })
-	h.group.Go(func() { h.watchRoom(beside, r) })
-	h.group.Go(func() { h.findMissingPeers(beside, r) })
-	h.group.Go(func() { h.registerAddress(beside, r) })
-	h.group.Go(func() { h.watchReadiness(beside, r) })
-	h.group.Go(func() { h.watchProblems(beside, r) })
+	h.group.Go(func() { returnMemory(tasksCtx) })
+	h.group.Go(func() { h.reclaimSpace(tasksCtx, r) })
+	h.group.Go(func() { h.watchRoom(tasksCtx, r) })
+	h.group.Go(func() { h.findMissingPeers(tasksCtx, r) })
+	h.group.Go(func() { h.registerAddress(tasksCtx, r) })
+	h.group.Go(func() { h.watchReadiness(tasksCtx, r) })
+	h.group.Go(func() { h.watchProblems(tasksCtx, r) })
 	return nil
 }
 
@@ -208,7 +208,7 @@ func (h *Host) Failure() error { return h.failure }
 // Drain gives leaderships away until none is left that another node could take, or the
 // context ends.
 func (h *Host) Drain(ctx context.Context) {
-	const askEvery = 20 * time.Millisecond
+	const retryEvery = 20 * time.Millisecond
 	h.draining.Store(true)
 	r := h.running.Load()
 	if r == nil {
@@ -233,7 +233,7 @@ func (h *Host) Drain(ctx context.Context) {
 			return
 		}
 		select {
-		case <-time.After(askEvery):
+		case <-time.After(retryEvery):
 		case <-ctx.Done():
 		}
 	}

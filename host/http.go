@@ -30,8 +30,8 @@ func (h *Host) Names() []string {
 // and scrapers use names that the node does not know. The others check the name of a plain request.
 func startHTTP(h *Host, listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { say(w, h.Alive()) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { say(w, h.Ready()) })
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Alive()) })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Ready()) })
 	mux.Handle("GET /metrics", promhttp.HandlerFor(h.metrics.registry, promhttp.HandlerOpts{}))
 	if c := h.net.console; c != nil {
 		mux.Handle("/{$}", c)
@@ -50,7 +50,7 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 	return s
 }
 
-func say(w http.ResponseWriter, err error) {
+func writeHealth(w http.ResponseWriter, err error) {
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		fmt.Fprintln(w, err)

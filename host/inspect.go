@@ -56,11 +56,11 @@ func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, er
 		}
 		return a, nil
 	case <-ctx.Done():
-		return nil, errLoopLate
+		return nil, errLoopTimeout
 	}
 }
 
-var errLoopLate = kv.Errorf(kv.Timeout, "an event loop of the node did not answer in time")
+var errLoopTimeout = kv.Errorf(kv.Timeout, "an event loop of the node did not answer in time")
 
 // Inspect is Admin for questions that change nothing: the answer is given up when the context ends.
 func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
@@ -78,7 +78,7 @@ func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 	case err := <-done:
 		return a, err
 	case <-ctx.Done():
-		return nil, errLoopLate
+		return nil, errLoopTimeout
 	}
 }
 

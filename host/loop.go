@@ -68,23 +68,23 @@ type executors struct {
 
 // scratch are buffers that a turn uses and the next one uses again.
 type scratch struct {
-	disk    []diskWork
-	reads   []readWork
-	atHand  []readWork // at hand
-	back    []*node.Read
-	touched []*link.Peer
+	disk        []diskWork
+	reads       []readWork
+	cachedReads []readWork // at hand
+	back        []*node.Read
+	touched     []*link.Peer
 }
 
 // published is what the loop publishes to other goroutines after each turn.
 type published struct {
-	observed atomic.Uint64
-	answered atomic.Int64 // when the oracle last did; 0: never
-	turns    atomic.Uint64
-	inputs   atomic.Uint64
-	turned   atomic.Int64 // when the last turn began, by the node's clock
-	open     atomic.Int64 // requests
-	faulty   atomic.Int64
-	won      atomic.Int64 // leaderships
+	observed   atomic.Uint64
+	answered   atomic.Int64 // when the oracle last did; 0: never
+	iterations atomic.Uint64
+	inputs     atomic.Uint64
+	iteratedAt atomic.Int64 // when the last turn began, by the node's clock
+	open       atomic.Int64 // requests
+	faulty     atomic.Int64
+	won        atomic.Int64 // leaderships
 }
 
 // run turns until the inbox is closed.
@@ -96,7 +96,7 @@ func (l *loop) run() {
 	for {
 		closed := l.inbox.take(&l.in, l.requests.ended)
 		l.requests.ended = l.requests.ended[:0]
-		l.turn(l.clock.Now())
+		l.iterate(l.clock.Now())
 		if closed {
 			l.endRequests()
 			return
@@ -119,7 +119,7 @@ func (l *loop) run() {
 func (l *loop) trySleep() bool { return l.carried.empty() && l.inbox.trySleep() }
 
 // turn is one turn. now was read after the inputs were taken.
-func (l *loop) turn(now kv.Instant) {
+func (l *loop) iterate(now kv.Instant) {
 	n, in := l.node, &l.in
 	ticks := now >= l.tickAt
 	if ticks {
@@ -147,8 +147,8 @@ func (l *loop) turn(now kv.Instant) {
 	in.reset()
 	l.dispatch(n.Flush(now))
 	l.pace(ticks)
-	l.published.turns.Add(1)
-	l.published.turned.Store(int64(now))
+	l.published.iterations.Add(1)
+	l.published.iteratedAt.Store(int64(now))
 	l.published.open.Store(int64(l.requests.open))
 }
 
@@ -352,7 +352,7 @@ func (l *loop) startReads(e *node.Effects) {
 	if len(e.Reads)+len(e.Digests) == 0 {
 		return
 	}
-	work, here := l.scratch.reads[:0], l.scratch.atHand[:0]
+	work, here := l.scratch.reads[:0], l.scratch.cachedReads[:0]
 	view := l.executors.readers.engine.Newest()
 	for _, r := range e.Reads {
 		w := readWork{read: r}
@@ -381,7 +381,7 @@ func (l *loop) startReads(e *node.Effects) {
 	l.finishReads(here)
 	clear(work)
 	clear(here)
-	l.scratch.reads, l.scratch.atHand = work[:0], here[:0]
+	l.scratch.reads, l.scratch.cachedReads = work[:0], here[:0]
 }
 
 // finishReads answers what was read here, by a clock that is read afterwards (L17).
@@ -411,13 +411,13 @@ func (l *loop) endRequests() {
 		if c == nil {
 			continue
 		}
-		l.answer(c, nil, nil, stoppedUnder(c.submission))
+		l.answer(c, nil, nil, shutdownError(c.submission))
 	}
 }
 
 // stoppedUnder is the answer to what is under way when the node stops; s is nil for an admin request. A write may be in the logs of
 // others by now: to say that nothing was done would have it done twice.
-func stoppedUnder(s *kv.Submission) *kv.Error {
+func shutdownError(s *kv.Submission) *kv.Error {
 	switch {
 	case s == nil || !s.Request.Writes():
 		return errStopping

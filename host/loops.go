@@ -184,9 +184,9 @@ func (l *loop) ask(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse
 // other when loop 0 turned last: the node must not renew then (L9). Not by this turn's time: after a pause of the
 // whole process one loop is the first to turn again.
 func (ls loops) stalled(support kv.Instant) bool {
-	last := kv.Instant(ls[0].published.turned.Load())
+	last := kv.Instant(ls[0].published.iteratedAt.Load())
 	for _, l := range ls[1:] {
-		if last-kv.Instant(l.published.turned.Load()) > support/2 {
+		if last-kv.Instant(l.published.iteratedAt.Load()) > support/2 {
 			return true
 		}
 	}

@@ -159,10 +159,10 @@ func TestLoopsSpeakByTheirInboxes(t *testing.T) {
 // TestStandingLoopIsSeen: by loop 0, after half of what nodes promise (L9).
 func TestStandingLoopIsSeen(t *testing.T) {
 	ls := loopsOf(3, &budget{})
-	ls[1].published.turned.Store(1000)
-	ls[2].published.turned.Store(900)
+	ls[1].published.iteratedAt.Store(1000)
+	ls[2].published.iteratedAt.Store(900)
 	for last, want := range map[int64]bool{1000: false, 1200: false, 1201: true} {
-		if ls[0].published.turned.Store(last); ls.stalled(600) != want {
+		if ls[0].published.iteratedAt.Store(last); ls.stalled(600) != want {
 			t.Errorf("loop 0 turned at %d, loop 2 not since 900: %t", last, !want)
 		}
 	}

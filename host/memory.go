@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	memoryLookEvery = 5 * time.Second
+	memoryCheckEvery = 5 * time.Second
 	// quietAllocMax is how much a process may allocate between two looks and still count as idle.
 	quietAllocMax = 16 << 20
 	// busyAllocMin is how much it must have allocated before, to be worth a collection.
@@ -24,7 +24,7 @@ func returnMemory(ctx context.Context) {
 		runtimemetrics.Read(sample)
 		return sample[0].Value.Uint64()
 	}
-	tick := time.NewTicker(memoryLookEvery)
+	tick := time.NewTicker(memoryCheckEvery)
 	defer tick.Stop()
 	for last, collected := uint64(0), uint64(0); ; {
 		select {

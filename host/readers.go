@@ -18,11 +18,11 @@ const readChunkMax = 64 // short reads that share one view of the engine
 // that is not paced (evaluations of spans and encodings of large commits, which hold latches, and digests), and for scans, which
 // are (see pacer). One worker takes short reads only, so that they never wait for others.
 type readers struct {
-	engine *mvcc.Engine
-	memory *memory.Budget
-	now    func() kv.Instant
-	done   func([]readDone)
-	summed func(*node.DigestTask)
+	engine     *mvcc.Engine
+	memory     *memory.Budget
+	now        func() kv.Instant
+	done       func([]readDone)
+	digestDone func(*node.DigestTask)
 
 	mu     sync.Mutex
 	queues [3][]readWork // by lane
@@ -123,7 +123,7 @@ func (r *readers) take(chunk []readWork, w *worker) []readWork {
 	defer r.mu.Unlock()
 	for {
 		for _, l := range w.lanes {
-			if chunk = r.cut(chunk, l); len(chunk) > 0 {
+			if chunk = r.dequeue(chunk, l); len(chunk) > 0 {
 				return chunk
 			}
 		}
@@ -135,7 +135,7 @@ func (r *readers) take(chunk []readWork, w *worker) []readWork {
 }
 
 // cut takes what is first in a lane.
-func (r *readers) cut(chunk []readWork, l lane) []readWork {
+func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 	q := r.queues[l]
 	switch {
 	case len(q) == 0:
@@ -188,7 +188,7 @@ func (w *worker) run(r *readers) {
 		switch x := &w.chunk[i]; {
 		case x.digest != nil:
 			x.digest.Run()
-			r.summed(x.digest)
+			r.digestDone(x.digest)
 		case x.request != nil && x.request.answered.Load(): // nobody waits any more
 			done = append(done, readDone{read: x.read, request: x.request})
 			x.read = nil

@@ -22,32 +22,32 @@ type readiness struct {
 }
 
 const (
-	lookMin = 25 * time.Millisecond // from one look to the next, at first
-	lookMax = 500 * time.Millisecond
+	readyCheckMin = 25 * time.Millisecond // from one look to the next, at first
+	readyCheckMax = 500 * time.Millisecond
 	// lookShare keeps the looks of a node with many partitions from being most of what the core does.
-	lookShare = 5
+	readyPauseFactor = 5
 	// lookPauseMax keeps one slow look from putting off the next for long.
-	lookPauseMax = 3 * time.Second
+	readyPauseMax = 3 * time.Second
 	// coreSilenceMax is longer than the core takes to find a new leader, and than its idle nodes leave it alone.
 	coreSilenceMax = 10 * time.Second
 	// leaderPatience is how long a partition may have no leader before that counts as the fault of others.
-	leaderPatience = 10 * time.Second
+	leaderlessWaitMax = 10 * time.Second
 	// toComePatience is how long a new node waits for replicas of others, after its own last lacked something.
-	toComePatience = 2 * time.Minute
+	newReplicasWaitMax = 2 * time.Minute
 	// gonePatience is when the core knows of a node that it is silent.
-	gonePatience = 5 * time.Second
+	missingNodeWait = 5 * time.Second
 	// readyPatience is how long a question waits for a yes: the node says that it is ready a moment before all has been looked at.
-	readyPatience = 300 * time.Millisecond
+	readyWaitMax = 300 * time.Millisecond
 )
 
 // watchReadiness keeps looking.
 func (h *Host) watchReadiness(ctx context.Context, r *running) {
 	var l *readinessCheck
-	pause, settledBefore := lookMin, false
+	pause, settledBefore := readyCheckMin, false
 	for {
 		begun, waits := time.Now(), h.coreSilent(r)
 		if waits != "" {
-			l, pause = nil, lookMin
+			l, pause = nil, readyCheckMin
 		} else if l == nil || !l.done {
 			if l == nil {
 				l = newReadinessCheck(h, r, settledBefore)
@@ -55,23 +55,23 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 			waits = l.run(ctx)
 			l.done = waits == ""
 			settledBefore = settledBefore || l.done
-			pause = min(2*pause, lookMax)
+			pause = min(2*pause, readyCheckMax)
 		}
 		h.readiness.waits.Store(&waits)
-		if !sleep(ctx, untilNextLook(pause, time.Since(begun))) {
+		if !sleep(ctx, untilNextCheck(pause, time.Since(begun))) {
 			return
 		}
 	}
 }
 
 // untilNextLook is the pause after a look that took so long.
-func untilNextLook(pause, took time.Duration) time.Duration {
-	return min(max(pause, lookShare*took), lookPauseMax)
+func untilNextCheck(pause, took time.Duration) time.Duration {
+	return min(max(pause, readyPauseFactor*took), readyPauseMax)
 }
 
 // notReady is what is waited for, as an error.
 func (h *Host) notReady() error {
-	for end := time.Now().Add(readyPatience); ; time.Sleep(lookMin) {
+	for end := time.Now().Add(readyWaitMax); ; time.Sleep(readyCheckMin) {
 		waits := h.readiness.waits.Load()
 		switch {
 		case waits != nil && *waits == "":
@@ -155,7 +155,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 			continue
 		}
 		member = true
-		if why := c.shortOf(&p, own, before); why != "" {
+		if why := c.replicaShortfall(&p, own, before); why != "" {
 			lacks = append(lacks, why)
 		}
 	}
@@ -229,7 +229,7 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 	case !x.State().Up || c.host.options.Admin == nil:
 		return nil, kv.Errorf(kv.Unavailable, "node %d cannot be asked", id)
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
 	// The mark lets the call in when clients have all connections. Each node answers this question itself.
 	a, err := c.host.options.Admin(wire.PassOn(ctx), c.host.addresses.book.Find(id), &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
@@ -241,7 +241,7 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 
 // shortOf says what this node's replica of a partition is short of. It has caught up if it has what its leader had at this
 // look, or at the one before: while there is load it is always a little behind.
-func (c *readinessCheck) shortOf(info *kv.PartitionInfo, own *kv.NodeStatus, before map[kv.PartitionID]kv.LogIndex) string {
+func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeStatus, before map[kv.PartitionID]kv.LogIndex) string {
 	p := info.Descriptor.Partition
 	mine, _ := info.Descriptor.ReplicaOn(own.Info.ID)
 	commit, led := c.commits[p]
@@ -255,7 +255,7 @@ func (c *readinessCheck) shortOf(info *kv.PartitionInfo, own *kv.NodeStatus, bef
 			since = time.Now()
 			c.leaderless[p] = since
 		}
-		if time.Since(since) >= leaderPatience {
+		if time.Since(since) >= leaderlessWaitMax {
 			return ""
 		}
 		return fmt.Sprintf("partition %d has no leader yet", p)
@@ -278,18 +278,18 @@ func (c *readinessCheck) shortOf(info *kv.PartitionInfo, own *kv.NodeStatus, bef
 // awaitsMore says whether replicas of others are worth waiting for. What lies elsewhere may lack replicas for ever: a node
 // that has some of its own, all caught up, does not wait for that long.
 func (c *readinessCheck) awaitsMore(member bool) bool {
-	return !c.settled && (!member || time.Since(c.incompleteAt) < toComePatience)
+	return !c.settled && (!member || time.Since(c.incompleteAt) < newReplicasWaitMax)
 }
 
 // awaitsReplicas says whether a node whose disk is new may still be given replicas, in place of those that were lost.
 func (c *readinessCheck) awaitsReplicas(ctx context.Context, t *kv.Topology) string {
 	h := c.host
-	takesPlace := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.Replaced && n.Address == h.address })
-	if h.dir.Current().Incarnation > 1 && !takesPlace {
+	replacesNode := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.Replaced && n.Address == h.address })
+	if h.dir.Current().Incarnation > 1 && !replacesNode {
 		return ""
 	}
 	missing := c.running.peers.Missing()
-	if len(missing) > 0 && time.Since(c.begun) < max(gonePatience, h.options.Timing.Core.SuspectAfter) {
+	if len(missing) > 0 && time.Since(c.begun) < max(missingNodeWait, h.options.Timing.Core.SuspectAfter) {
 		return fmt.Sprintf("waiting for the nodes %v: this node is new, and may have to take their replicas", missing)
 	}
 	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})

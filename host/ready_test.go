@@ -34,16 +34,16 @@ func TestWhatAReplicaIsShortOf(t *testing.T) {
 		"an older replica":             {mine: voter, own: has(1, 12), commits: indices{p: 12}, want: "still to be made"},
 		"a learner":                    {mine: learner, own: has(3, 12), commits: indices{p: 12}, want: "being filled"},
 		"no leader yet":                {mine: voter, own: has(3, 12), want: "no leader"},
-		"no leader, by others' fault":  {mine: voter, own: has(3, 12), leaderless: leaderPatience},
-		"no leader who could make one": {mine: voter, leaderless: leaderPatience},
-		"a leader without an answer":   {mine: voter, own: has(3, 12), silent: true, leaderless: leaderPatience, want: "node 4, cannot be asked"},
+		"no leader, by others' fault":  {mine: voter, own: has(3, 12), leaderless: leaderlessWaitMax},
+		"no leader who could make one": {mine: voter, leaderless: leaderlessWaitMax},
+		"a leader without an answer":   {mine: voter, own: has(3, 12), silent: true, leaderless: leaderlessWaitMax, want: "node 4, cannot be asked"},
 	} {
 		l := &readinessCheck{commits: x.commits, leaderless: map[kv.PartitionID]time.Time{}, silent: map[kv.NodeID]bool{leader: x.silent}}
 		if x.leaderless > 0 {
 			l.leaderless[p] = time.Now().Add(-x.leaderless)
 		}
 		info := &kv.PartitionInfo{Descriptor: &kv.Descriptor{Partition: p, Replicas: []kv.Replica{x.mine}}, Leader: leader}
-		got := l.shortOf(info, &kv.NodeStatus{Info: kv.NodeInfo{ID: node}, Replicas: x.own}, x.before)
+		got := l.replicaShortfall(info, &kv.NodeStatus{Info: kv.NodeInfo{ID: node}, Replicas: x.own}, x.before)
 		if (got == "") != (x.want == "") || !strings.Contains(got, x.want) {
 			t.Errorf("%s: it says %q, want %q", name, got, x.want)
 		}
@@ -56,9 +56,9 @@ func TestHowLongReplicasOfOthersAreAwaited(t *testing.T) {
 		whole           time.Duration // since its own replicas lacked something
 		want            bool
 	}{
-		"new, with nothing yet":          {whole: 2 * toComePatience, want: true},
+		"new, with nothing yet":          {whole: 2 * newReplicasWaitMax, want: true},
 		"new, its replicas just came":    {member: true, want: true},
-		"new, and nothing more comes":    {member: true, whole: toComePatience},
+		"new, and nothing more comes":    {member: true, whole: newReplicasWaitMax},
 		"settled before since the start": {settled: true, member: true},
 		"settled before, with nothing":   {settled: true},
 	} {
@@ -72,11 +72,11 @@ func TestHowLongReplicasOfOthersAreAwaited(t *testing.T) {
 
 func TestTheNextLookComesSoon(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{
-		time.Millisecond:       lookMax,
+		time.Millisecond:       readyCheckMax,
 		200 * time.Millisecond: time.Second,
-		time.Minute:            lookPauseMax,
+		time.Minute:            readyPauseMax,
 	} {
-		if got := untilNextLook(lookMax, took); got != want {
+		if got := untilNextCheck(readyCheckMax, took); got != want {
 			t.Errorf("after a look of %v it pauses for %v, want %v", took, got, want)
 		}
 	}

@@ -100,7 +100,7 @@ func (s *Survivor) openLog(files wal.FS) (*node.Stopped, error) {
 }
 
 func (s *Survivor) engineOptions() mvcc.Options {
-	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: shareOut(filesMax()).engine}
+	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: divideFiles(filesMax()).engine}
 }
 
 // Begun is the plan that was begun here and not finished, nil if there is none.
@@ -154,7 +154,7 @@ func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if s.Has(plan) {
 		return nil
 	}
-	return s.cutShort(datadir.WriteDurably(s.dir.File(recoveringName), plan.Encode()))
+	return s.incompleteError(datadir.WriteDurably(s.dir.File(recoveringName), plan.Encode()))
 }
 
 // Apply does what is left to do of the plan that was begun.
@@ -164,7 +164,7 @@ func (s *Survivor) Apply() error {
 		return err
 	}
 	if err := s.rewrite(plan); err != nil {
-		return s.cutShort(err)
+		return s.incompleteError(err)
 	}
 	// A founder without a replica of the core would make its first one again.
 	err = s.dir.Update(func(st *Store) {
@@ -174,7 +174,7 @@ func (s *Survivor) Apply() error {
 	if err == nil {
 		err = durable.Rename(s.dir.File(recoveringName), s.dir.File(recoveredName))
 	}
-	return s.cutShort(err)
+	return s.incompleteError(err)
 }
 
 func (s *Survivor) rewrite(plan *recovery.Plan) error {
@@ -191,7 +191,7 @@ func (s *Survivor) rewrite(plan *recovery.Plan) error {
 	return cmp.Or(err, stopped.Log.Close())
 }
 
-func (s *Survivor) cutShort(err error) error {
+func (s *Survivor) incompleteError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -202,7 +202,7 @@ func (s *Survivor) cutShort(err error) error {
 // own are the certificates of a survivor, or nil.
 func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) error {
 	network := Network{Certs: own, Insecure: true}
-	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*peerCallTimeout)
 	defer cancel()
 	alive := make([]error, len(plan.Lost))
 	var group sync.WaitGroup

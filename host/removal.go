@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	removalLookEvery = 500 * time.Millisecond
+	removalCheckEvery = 500 * time.Millisecond
 	// removalSilence is how long the core may be silent before a node asks whether it still belongs to the cluster.
 	removalSilence = 3 * time.Second
 )
@@ -17,8 +17,8 @@ const (
 // AwaitRemoval returns kv.Denied once the cluster has removed or replaced this node, which has started, or else the context's error.
 // Nobody sends anything to such a node, so it has to ask.
 func (h *Host) AwaitRemoval(ctx context.Context) error {
-	for pause := removalLookEvery; sleep(ctx, pause); {
-		pause = removalLookEvery
+	for pause := removalCheckEvery; sleep(ctx, pause); {
+		pause = removalCheckEvery
 		r := h.running.Load()
 		if r == nil {
 			continue

@@ -54,7 +54,7 @@ func (h *Host) startNode() (*running, error) {
 	pace := newBackground(clock.Now)
 	engine, err := mvcc.Open(mvcc.Options{
 		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: shareOut(filesMax()).engine, Pace: pace.pace, CompactionBytes: h.compactionBytes(),
+		FilesMax: divideFiles(filesMax()).engine, Pace: pace.pace, CompactionBytes: h.compactionBytes(),
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})
@@ -134,7 +134,7 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 	if err := h.makeLoops(r, s, log, recovered); err != nil {
 		return err
 	}
-	h.connectParts(r, h.introducer(s))
+	h.connectParts(r, h.handshakeSource(s))
 	if err := startDisk(r.disk, h.dir.File(datadir.ProbeName)); err != nil {
 		return err
 	}
@@ -142,14 +142,14 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 	startReaders(r.readers)
 	startSnapshots(r.snapshots)
 	for _, l := range r.loops {
-		l.published.turned.Store(int64(r.clock.Now()))
+		l.published.iteratedAt.Store(int64(r.clock.Now()))
 	}
-	var turning sync.WaitGroup
+	var loopGroup sync.WaitGroup
 	for _, l := range r.loops {
-		turning.Go(l.run)
+		loopGroup.Go(l.run)
 	}
 	go func() {
-		turning.Wait()
+		loopGroup.Wait()
 		close(r.ended)
 	}()
 	r.peers.Connect(s.Peers)
@@ -157,7 +157,7 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 }
 
 // introducer makes the handshakes of this process.
-func (h *Host) introducer(s *Store) func() link.Handshake {
+func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
@@ -177,7 +177,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 	boot := node.Boot{Log: recovered, Replicas: replicas, System: func(yield func(string, []byte) bool) {
 		scanErr = engine.SystemScan("", func(key string, value []byte) error {
 			if !yield(key, value) {
-				return errEnough
+				return errStopScan
 			}
 			return nil
 		})
@@ -199,7 +199,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops), ReadEntry: log.Read, DataDir: h.options.Data,
 			Retention: h.options.Retention, RetainInterval: h.options.Timing.Retain,
 		}, id, boot)
-		if err == nil && scanErr != nil && !errors.Is(scanErr, errEnough) {
+		if err == nil && scanErr != nil && !errors.Is(scanErr, errStopScan) {
 			err = scanErr
 		}
 		if err != nil {
@@ -218,7 +218,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 	return nil
 }
 
-var errEnough = kv.Errorf(kv.Canceled, "enough")
+var errStopScan = kv.Errorf(kv.Canceled, "enough")
 
 // connectParts ties the parts to the loops and to each other.
 func (h *Host) connectParts(r *running, self func() link.Handshake) {
@@ -240,7 +240,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	}
 	r.readers = &readers{
 		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
-		summed: func(t *node.DigestTask) {
+		digestDone: func(t *node.DigestTask) {
 			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.DigestDone(now, t) })
 		},
 	}
@@ -248,7 +248,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		Self: self, Addresses: h.addresses.book, Deliver: r.receive, Log: log.Named("peers"),
 		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
 		Lost:   func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
-		Follow: func(oldest uint32) error { return h.mark(r, node.Versions{Marked: kv.Version(oldest)}) },
+		Follow: func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
 	}
 	r.peers, r.receiver = link.NewPeers(links), link.NewReceiver(links)
 	r.snapshots = &snapshots{
@@ -272,7 +272,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 			r.peers.Connect(nodes)
 			h.saveRegistry(nodes)
 		}
-		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.mark(r, v) }) }
+		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.markVersions(r, v) }) }
 	}
 }
 
@@ -327,8 +327,8 @@ func (r *running) nodeStatus() (*kv.NodeStatus, error) {
 }
 
 func (r *running) askSelf(q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	const patience = 2 * time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	const timeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return r.loops.admin(ctx, q)
 }

@@ -49,7 +49,7 @@ type snapshots struct {
 	admit     func([]byte) (link.Handshake, error)
 	metrics   *snapshotMetrics
 	receiving chan struct{} // a token for each that is being received
-	coming    incomingSnapshots
+	incoming  incomingSnapshots
 
 	sending    *snapshotQueue
 	discards   *queue[*node.Snapshot] // received ones that are done with
@@ -262,7 +262,7 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	if err != nil {
 		return refusal(err)
 	}
-	arrived, err := s.coming.begin(&header)
+	arrived, err := s.incoming.begin(&header)
 	if err != nil {
 		return refusal(err)
 	}

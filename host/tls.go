@@ -12,7 +12,7 @@ import (
 
 const (
 	// certsLookEvery is how often the files of the certificates are read.
-	certsLookEvery = 2 * time.Second
+	certsCheckEvery = 2 * time.Second
 	// From expiryWarnBefore its end on, the log warns of a certificate every expiryWarnEvery.
 	expiryWarnBefore = 30 * 24 * time.Hour
 	expiryWarnEvery  = 6 * time.Hour
@@ -27,7 +27,7 @@ func (n *Network) Dialer() *certs.Dialer {
 }
 
 // takesPlain reports whether connections without TLS are served.
-func (n *Network) takesPlain() bool { return n.Certs == nil || n.Insecure }
+func (n *Network) acceptsPlaintext() bool { return n.Certs == nil || n.Insecure }
 
 // HasCerts reports whether the ports of this node speak TLS.
 func (h *Host) HasCerts() bool { return h.options.Network.Certs != nil }
@@ -85,7 +85,7 @@ func (h *Host) watchCerts(ctx context.Context, expiries map[string]func() time.T
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(certsLookEvery):
+		case <-time.After(certsCheckEvery):
 			h.ReloadCerts()
 		}
 	}

@@ -10,7 +10,7 @@ func (h *Host) Version() kv.Version { return h.dir.Current().Version() }
 
 // mark writes down what the node has to know of the cluster's versions before it goes on. From then
 // on nobody is heard, nor sent anything, who does not speak the version that the store is marked for.
-func (h *Host) mark(r *running, v node.Versions) error {
+func (h *Host) markVersions(r *running, v node.Versions) error {
 	was := h.dir.Current().Versions
 	now := was.Join(v)
 	if now == was {

@@ -92,17 +92,17 @@ func (p *Process) State() *os.ProcessState {
 var ErrEnded = errors.New("ended before it was ready")
 
 // WaitReady waits until the process says in its log that it serves, and returns that line. It has one caller.
-func (p *Process) WaitReady(ctx context.Context, patience time.Duration) (string, error) {
-	late := time.NewTimer(patience)
-	defer late.Stop()
+func (p *Process) WaitReady(ctx context.Context, timeout time.Duration) (string, error) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case line, ok := <-p.ready:
 		if !ok {
 			return "", ErrEnded
 		}
 		return line, nil
-	case <-late.C:
-		return "", fmt.Errorf("was not ready within %s", patience)
+	case <-timer.C:
+		return "", fmt.Errorf("was not ready within %s", timeout)
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
@@ -123,25 +123,25 @@ func (p *Process) Kill() {
 }
 
 // Wait waits until the process has ended, and returns its exit code; -1 if a signal ended it.
-func (p *Process) Wait(patience time.Duration) (code int, err error) {
-	late := time.NewTimer(patience)
-	defer late.Stop()
+func (p *Process) Wait(timeout time.Duration) (code int, err error) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case <-p.ended:
 		return p.cmd.ProcessState.ExitCode(), nil
-	case <-late.C:
-		return 0, fmt.Errorf("still runs after %s", patience)
+	case <-timer.C:
+		return 0, fmt.Errorf("still runs after %s", timeout)
 	}
 }
 
 // Stop asks all these processes to end, and kills those that still run after patience. A nil one was never started.
-func Stop(patience time.Duration, all ...*Process) {
+func Stop(timeout time.Duration, all ...*Process) {
 	for _, p := range all {
 		if p != nil {
 			_ = p.Signal(syscall.SIGTERM) // one that cannot be asked is killed
 		}
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(timeout)
 	for _, p := range all {
 		if p == nil {
 			continue

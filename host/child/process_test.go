@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-const patience = time.Minute
+const timeout = time.Minute
 
 // asParent makes the test's own program start a child and wait to be killed.
 const asParent = "RUN_TEST_AS_PARENT"
@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 		fmt.Println(err)
 		os.Exit(1)
 	}
-	time.Sleep(patience)
+	time.Sleep(timeout)
 }
 
 // start runs a script whose standard error is a log. The test's end ends it.
@@ -56,7 +56,7 @@ func start(t *testing.T, script string, o Options) (p *Process, log func() strin
 
 func waitReady(t *testing.T, p *Process, want string) {
 	t.Helper()
-	if line, err := p.WaitReady(t.Context(), patience); err != nil || line != want {
+	if line, err := p.WaitReady(t.Context(), timeout); err != nil || line != want {
 		t.Fatalf("ready with %q, %v; want %q", line, err, want)
 	}
 }
@@ -73,7 +73,7 @@ func TestLife(t *testing.T) {
 		if err := p.Signal(syscall.SIGUSR1); err != nil {
 			t.Error(err)
 		}
-		if code, err := p.Wait(patience); code != 7 || err != nil || p.Running() || p.State().ExitCode() != 7 {
+		if code, err := p.Wait(timeout); code != 7 || err != nil || p.Running() || p.State().ExitCode() != 7 {
 			t.Errorf("ended with %d, %v, %v", code, err, p.State())
 		}
 		if err := p.Signal(syscall.SIGUSR1); err != nil {
@@ -94,7 +94,7 @@ func TestServesByWordsOfItsOwn(t *testing.T) {
 
 func TestNeverReady(t *testing.T) {
 	p, log := start(t, "echo the port is taken >&2; exit 3", Options{})
-	if _, err := p.WaitReady(t.Context(), patience); !errors.Is(err, ErrEnded) || log() != "the port is taken\n" {
+	if _, err := p.WaitReady(t.Context(), timeout); !errors.Is(err, ErrEnded) || log() != "the port is taken\n" {
 		t.Errorf("%v, and the log is %q", err, log())
 	}
 	p, _ = start(t, "exec sleep 600", Options{})
@@ -106,7 +106,7 @@ func TestNeverReady(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := p.WaitReady(ctx, patience); !errors.Is(err, context.Canceled) {
+	if _, err := p.WaitReady(ctx, timeout); !errors.Is(err, context.Canceled) {
 		t.Errorf("nobody waits any more: %v", err)
 	}
 }
@@ -128,7 +128,7 @@ func TestStop(t *testing.T) {
 	for _, p := range []*Process{obeys, deaf1, deaf2} {
 		waitReady(t, p, "ready")
 	}
-	Stop(patience, nil, obeys)
+	Stop(timeout, nil, obeys)
 	Stop(10*time.Millisecond, deaf1, deaf2, obeys)
 	for p, code := range map[*Process]int{obeys: 0, deaf1: -1, deaf2: -1} {
 		if p.Running() || p.State().ExitCode() != code {
@@ -167,7 +167,7 @@ func TestParentDies(t *testing.T) {
 		t.Fatalf("%q, %v", b, err)
 	}
 	parent.Kill()
-	if err := out.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := out.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		t.Fatal(err)
 	}
 	if rest, err := io.ReadAll(out); err != nil {

@@ -20,7 +20,7 @@ type conn struct {
 	socket   net.Conn
 	listener *Listener
 	peer     certs.Peer
-	speaks   string // Calls or a magic; Undecided before that is known
+	protocol string // Calls or a magic; Undecided before that is known
 	first    []byte // read already, and to be read again
 
 	provisional atomic.Bool
@@ -48,7 +48,7 @@ func (c encryptedConn) WritePair(head, body []byte) error { return c.tls.WritePa
 
 // served is the connection as those get it who serve it.
 func (c *conn) served() net.Conn {
-	if c.speaks != Calls && !c.anonymous {
+	if c.protocol != Calls && !c.anonymous {
 		return c.Conn // any wrapper would lose writev
 	}
 	if t, ok := c.Conn.(*certs.Conn); ok {
@@ -58,7 +58,7 @@ func (c *conn) served() net.Conn {
 }
 
 // place finds room for a connection that has said what it speaks; false: there is none.
-func (c *conn) place(public bool) bool {
+func (c *conn) reserveSlot(public bool) bool {
 	l := c.listener
 	switch {
 	case c.peer.Encrypted && !public && l.options.Knows != nil && !l.options.Knows(c.peer):
@@ -71,9 +71,9 @@ func (c *conn) place(public bool) bool {
 			c.endAfter(sniffTimeout)
 		}
 		return ok
-	case l.conns.setKind(c, c.speaks):
+	case l.conns.setKind(c, c.protocol):
 		return true
-	case c.speaks == Calls && l.conns.setKind(c, Spare):
+	case c.protocol == Calls && l.conns.setKind(c, Spare):
 		c.endAfter(callTimeout)
 		return true
 	}
@@ -98,14 +98,14 @@ func Admit(from net.Addr, ofNode bool) bool {
 		return true
 	}
 	c := a.conn
-	if ofNode && !c.anonymous || c.listener.conns.setKind(c, c.speaks) {
+	if ofNode && !c.anonymous || c.listener.conns.setKind(c, c.protocol) {
 		c.ending.stop()
 		c.provisional.Store(false)
 		c.decide()
 		return true
 	}
 	if !c.refused.Swap(true) { // further calls buy no time
-		c.report(c.speaks, ReasonTooMany, TooMany)
+		c.report(c.protocol, ReasonTooMany, TooMany)
 		c.ending.restart(refuseTimeout)
 	}
 	return false

@@ -27,10 +27,10 @@ type bound struct {
 }
 
 type entry struct {
-	kind      string
-	encrypted bool
-	since     time.Time
-	inLine    *list.Element // in byAge
+	kind       string
+	encrypted  bool
+	since      time.Time
+	ageElement *list.Element // in byAge
 }
 
 // add takes in a connection that has said nothing yet; false: the listener is closed.
@@ -48,7 +48,7 @@ func (t *connTable) add(c *conn) bool {
 func (t *connTable) hasRoom() (closed *conn, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.makeRoom(Undecided, speakTime)
+	return t.makeRoom(Undecided, evictionGrace)
 }
 
 func (t *connTable) makeRoom(kind string, grace time.Duration) (closed *conn, ok bool) {
@@ -100,7 +100,7 @@ func (t *connTable) put(c *conn, kind string) {
 	t.remove(c)
 	e := &entry{kind: kind, encrypted: c.peer.Encrypted, since: time.Now()}
 	if line := t.bounds[kind].byAge; line != nil {
-		e.inLine = line.PushBack(c)
+		e.ageElement = line.PushBack(c)
 	}
 	t.conns[c] = e
 	t.tally(e, 1)
@@ -113,8 +113,8 @@ func (t *connTable) remove(c *conn) {
 	}
 	delete(t.conns, c)
 	t.tally(e, -1)
-	if e.inLine != nil {
-		t.bounds[e.kind].byAge.Remove(e.inLine)
+	if e.ageElement != nil {
+		t.bounds[e.kind].byAge.Remove(e.ageElement)
 	}
 }
 

@@ -87,7 +87,7 @@ const (
 	// Like callTimeout, it grows while the node or its clients are slow (timeout.go).
 	sniffTimeout = 5 * time.Second
 	// speakTime is what it has of that when others wait for its place.
-	speakTime = 100 * time.Millisecond
+	evictionGrace = 100 * time.Millisecond
 	// callTimeout is how long a spare connection may take to make its first call.
 	callTimeout = time.Second
 	// refuseTimeout is how long it may take to hear why it is closed.
@@ -166,7 +166,7 @@ func (l *Listener) run() {
 // take takes a connection in, on a goroutine of its own until it is handed out. In a crowd it waits, and with it
 // whoever comes next, until others have said what they speak.
 func (l *Listener) take(socket net.Conn) {
-	const lookEvery = time.Millisecond
+	const pollInterval = time.Millisecond
 	for {
 		closed, ok := l.conns.hasRoom()
 		if closed != nil {
@@ -175,9 +175,9 @@ func (l *Listener) take(socket net.Conn) {
 		if ok {
 			break
 		}
-		time.Sleep(lookEvery)
+		time.Sleep(pollInterval)
 	}
-	c := &conn{Conn: socket, socket: socket, listener: l, speaks: Undecided, decided: make(chan struct{})}
+	c := &conn{Conn: socket, socket: socket, listener: l, protocol: Undecided, decided: make(chan struct{})}
 	if !l.conns.add(c) {
 		_ = socket.Close()
 		return
@@ -228,19 +228,19 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest)) // any answer that is no TLS tells it
 		return false
 	}
-	c.speaks = string(first)
-	p, ok := l.protocols[c.speaks]
+	c.protocol = string(first)
+	p, ok := l.protocols[c.protocol]
 	if !ok {
-		c.speaks, c.first, p.Refuse = Calls, first, l.options.Refuse
+		c.protocol, c.first, p.Refuse = Calls, first, l.options.Refuse
 	}
 	switch {
 	case l.options.EncryptedOnly && !c.peer.Encrypted:
 		c.refuse(ReasonPlain, certs.EncryptedOnly, plainRefusal(first, p))
 	case p.NodesOnly && c.peer.Encrypted && !c.peer.Node:
 		c.refuse(ReasonNotNode, nodesOnly, p.Refuse)
-	case !c.place(p.Public):
+	case !c.reserveSlot(p.Public):
 		c.refuse(ReasonTooMany, TooMany, p.Refuse)
-	case c.speaks == Calls:
+	case c.protocol == Calls:
 		return l.handOut(c)
 	default:
 		p.Serve(c.served())

@@ -88,7 +88,7 @@ func lastWords(t *testing.T, c net.Conn) string {
 	return string(b)
 }
 
-func tell(c net.Conn, why string) { _, _ = io.WriteString(c, why) }
+func sendRefusal(c net.Conn, why string) { _, _ = io.WriteString(c, why) }
 
 // TestListenerBounds: whoever is above a bound hears why, and others are let in when some have gone.
 func TestListenerBounds(t *testing.T) {
@@ -100,8 +100,8 @@ func TestListenerBounds(t *testing.T) {
 	}
 	var refused atomic.Int32
 	d, dial := local(t, Protocols{
-		magic: {ConnsMax: 1, Serve: wait, Clients: true, Refuse: tell},
-		other: {ConnsMax: 9, Serve: wait, Clients: true, Refuse: tell},
+		magic: {ConnsMax: 1, Serve: wait, Clients: true, Refuse: sendRefusal},
+		other: {ConnsMax: 9, Serve: wait, Clients: true, Refuse: sendRefusal},
 	}, Options{ClientsMax: 2, Refused: func(Report) { refused.Add(1) }})
 	dial(magic)
 	<-served
@@ -146,7 +146,7 @@ func TestListenerClosesTheSilent(t *testing.T) {
 // TestListenerKeepsPlacesForNodes: when clients have all their connections, a further one that speaks gRPC stays only if
 // another node uses it, or a client has gone.
 func TestListenerKeepsPlacesForNodes(t *testing.T) {
-	d, dial := local(t, nil, Options{CallsMax: 1, SpareMax: 2, Refuse: tell})
+	d, dial := local(t, nil, Options{CallsMax: 1, SpareMax: 2, Refuse: sendRefusal})
 	accept := func() net.Conn {
 		dial("PRI *")
 		c, err := d.Accept()

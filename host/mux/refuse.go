@@ -51,13 +51,13 @@ func (c *conn) report(kind, reason, why string) {
 const refusedBytesMax = 1 << 20
 
 // refuse tells why a connection is about to be closed.
-func (c *conn) refuse(reason, why string, tell Refusal) {
-	c.report(c.speaks, reason, why)
-	if tell == nil || !c.listener.conns.setKind(c, Refused) {
+func (c *conn) refuse(reason, why string, sendRefusal Refusal) {
+	c.report(c.protocol, reason, why)
+	if sendRefusal == nil || !c.listener.conns.setKind(c, Refused) {
 		return
 	}
 	_ = c.SetDeadline(time.Now().Add(refuseTimeout))
-	tell(c.Conn, why)
+	sendRefusal(c.Conn, why)
 	if t, ok := c.socket.(*net.TCPConn); ok && t.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, t, refusedBytesMax) // a socket closed with unread bytes would take back what was sent
 	}
@@ -65,14 +65,14 @@ func (c *conn) refuse(reason, why string, tell Refusal) {
 
 // refuseUndecided reports why a connection has not come to say what it speaks.
 func (c *conn) refuseUndecided(err error) {
-	told := func(net.Conn, string) {} // by an alert of TLS
+	alreadySent := func(net.Conn, string) {} // by an alert of TLS
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET): // it has left, as a check of the port does
 	case errors.Is(err, net.ErrClosed): // it was reported by whoever has closed it
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		c.refuse(ReasonCertificate, err.Error(), told)
+		c.refuse(ReasonCertificate, err.Error(), alreadySent)
 	default:
-		c.refuse(ReasonHandshake, err.Error(), told)
+		c.refuse(ReasonHandshake, err.Error(), alreadySent)
 	}
 }
 
@@ -129,7 +129,7 @@ func refuseGRPC(c net.Conn, why string) {
 			writeFrame(c, frameHeaders, flagsEnd, answered, answer)
 		}
 	}
-	_ = c.SetDeadline(time.Now().Add(speakTime))
+	_ = c.SetDeadline(time.Now().Add(evictionGrace))
 	writeFrame(c, frameGoAway, 0, 0, binary.BigEndian.AppendUint64(nil, uint64(answered)<<32)) // later calls were not looked at
 }
 

@@ -39,7 +39,7 @@ func TestGracefulCloseKeepsConnections(t *testing.T) {
 	l, dial := local(t, Protocols{"MINE": {ConnsMax: 1, Serve: func(c net.Conn) {
 		close(serving)
 		<-stopped
-		tell(c, "done")
+		sendRefusal(c, "done")
 	}}}, Options{})
 	served, stalled := dial("MINE"), dial("PRI *")
 	<-serving

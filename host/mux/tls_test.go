@@ -84,7 +84,7 @@ func TestStrangersHaveLittleTimeAndFewBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer halfHello.Close()
-	tell(halfHello, "\x16\x03\x01\x02\x00")
+	sendRefusal(halfHello, "\x16\x03\x01\x02\x00")
 	for _, c := range []net.Conn{halfHello, dial("app", ""), dial("", "MINE"+strings.Repeat("x", 3*AnonymousBytesMax))} {
 		lastWords(t, c)
 	}

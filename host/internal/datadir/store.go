@@ -106,7 +106,7 @@ func (d *Dir) load(support time.Duration) error {
 		return kv.Errorf(e.Kind, "the file %s %s", d.File(StoreName), e.Message)
 	}
 	if s.Formatted {
-		if err := d.complete(); err != nil {
+		if err := d.checkComplete(); err != nil {
 			return err
 		}
 	}
@@ -118,17 +118,17 @@ func (d *Dir) load(support time.Duration) error {
 }
 
 // complete insists that what this store keeps elsewhere is there: a folder that is a disk of its own may not be mounted.
-func (d *Dir) complete() error {
+func (d *Dir) checkComplete() error {
 	if found, err := wal.Exists(wal.OSFS{}, d.File(LogDirName)); err != nil || !found {
-		return lost(d, "log", LogDirName, err)
+		return lostError(d, "log", LogDirName, err)
 	}
-	if held, err := holds(d.File(StateDirName)); err != nil || held == "" {
-		return lost(d, "state", StateDirName, err)
+	if held, err := firstEntry(d.File(StateDirName)); err != nil || held == "" {
+		return lostError(d, "state", StateDirName, err)
 	}
 	return nil
 }
 
-func lost(d *Dir, what, name string, err error) error {
+func lostError(d *Dir, what, name string, err error) error {
 	why := "it holds nothing of kvd"
 	if err != nil {
 		why = err.Error()
@@ -139,7 +139,7 @@ func lost(d *Dir, what, name string, err error) error {
 
 func (d *Dir) create(support time.Duration) error {
 	for _, name := range []string{LogDirName, StateDirName} {
-		held, err := holds(d.File(name))
+		held, err := firstEntry(d.File(name))
 		if err != nil {
 			return kv.Errorf(kv.Invalid, "the folder %s cannot be read: %v: give this user the right to, or another directory with --data", d.File(name), err)
 		}
@@ -226,7 +226,7 @@ func WriteDurably(path string, content []byte) error {
 
 // holds is the name of something in a folder that somebody uses it for; empty if there is only what file systems
 // and tools leave everywhere, or no such folder.
-func holds(dir string) (string, error) {
+func firstEntry(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err

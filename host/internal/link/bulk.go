@@ -13,7 +13,7 @@ import (
 // Who speaks no protocol with parts gets each in one piece.
 
 const (
-	bulkFrom     = 1 << 20   // so many bytes of values make a bulk message
+	bulkBytesMin = 1 << 20   // so many bytes of values make a bulk message
 	bulkBytesMax = 512 << 20 // may wait for one peer; the log and the requests hold them anyway
 	partsSince   = 8         // the first protocol with parts
 
@@ -25,17 +25,17 @@ const (
 
 // bulkQueue are the messages for one peer that travel in parts, one after the other, and the appends that must stay behind them.
 type bulkQueue struct {
-	waiting []*node.Message // the first one may be under way
-	bytes   int             // of values in waiting
-	rest    [][]byte        // what is left to be sent of the first one; nil: it is not encoded yet
-	left    int             // bytes in rest
-	turn    bool            // others were sent since the last part
+	waiting    []*node.Message // the first one may be under way
+	bytes      int             // of values in waiting
+	rest       [][]byte        // what is left to be sent of the first one; nil: it is not encoded yet
+	left       int             // bytes in rest
+	othersSent bool            // others were sent since the last part
 }
 
 // takes reports whether a message travels as bulk.
-func (f *bulkQueue) takes(m *node.Message) bool {
+func (f *bulkQueue) carries(m *node.Message) bool {
 	log := m.AppendsTo()
-	return m.Bulk() >= bulkFrom || log != 0 && slices.ContainsFunc(f.waiting, func(w *node.Message) bool { return w.AppendsTo() == log })
+	return m.Bulk() >= bulkBytesMin || log != 0 && slices.ContainsFunc(f.waiting, func(w *node.Message) bool { return w.AppendsTo() == log })
 }
 
 // add queues a message; false: there is no room.

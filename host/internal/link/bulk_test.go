@@ -38,7 +38,7 @@ func same(a, b node.Message) bool {
 // TestBulkGivesWay: all that is queued later overtakes a large message, but what appends to the same log.
 func TestBulkGivesWay(t *testing.T) {
 	behind, heartbeat, draw := appendTo(7, 2, 1), node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}}, node.Message{Draw: &core.Draw{Seq: 2}}
-	for _, large := range []node.Message{appendTo(7, 1, bulkFrom), prepareOf(bulkFrom)} {
+	for _, large := range []node.Message{appendTo(7, 1, bulkBytesMin), prepareOf(bulkBytesMin)} {
 		o := newOutbox()
 		o.opened(true)
 		o.add(&large)
@@ -79,7 +79,7 @@ func TestBulkGivesWay(t *testing.T) {
 
 // TestBulkToOlderNodes: who knows no parts is sent what it was always sent.
 func TestBulkToOlderNodes(t *testing.T) {
-	for _, large := range []node.Message{appendTo(7, 1, bulkFrom), prepareOf(bulkFrom)} {
+	for _, large := range []node.Message{appendTo(7, 1, bulkBytesMin), prepareOf(bulkBytesMin)} {
 		o := newOutbox()
 		o.opened(false)
 		o.add(&large)

@@ -11,7 +11,7 @@
 //
 // The files:
 //   - link.go, frames.go and handshake.go define the wire format and negotiate the protocol version.
-//   - peers.go and outbox.go are the sending side; exchange.go is the receiving side.
+//   - peers.go and outbox.go are the sending side; receiver.go is the receiving side.
 //   - bulk.go splits large messages into parts, so that they do not delay heartbeats.
 //   - duplicate.go detects two processes that use the same node ID.
 package link

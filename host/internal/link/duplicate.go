@@ -114,7 +114,7 @@ func decodeDuplicate(b []byte, self string) error {
 
 // duplicatePatience is how long a process that yields to nobody goes on when nobody hears it. It is longer with a long
 // support duration: for so long a peer takes a machine that has vanished for one that lives.
-const duplicatePatience = 3 * time.Second
+const duplicateGracePeriod = 3 * time.Second
 
 // duplicateWatch decides in a process that was told of another one whether it must end. One that yields ends at once. The
 // other one goes on as long as any node hears it: its copy finds it there, and ends. Without a link it is a
@@ -147,19 +147,19 @@ func (t *duplicateWatch) linkChanged(err error, linked bool, now time.Time) {
 		return
 	}
 	self := t.self()
-	patience := max(duplicatePatience, 2*self.Support)
+	grace := max(duplicateGracePeriod, 2*self.Support)
 	switch {
 	case instanceOf(&self).yields(e.other):
 		t.fail(kv.Errorf(kv.Denied, "%v", e))
 	case linked && t.refusedAt.IsZero():
 		t.refusedAt = now
-	case linked && now.Sub(t.refusedAt) > patience:
+	case linked && now.Sub(t.refusedAt) > grace:
 		t.refusedAt = time.Time{}
 		t.renewIncarnation()
 	case linked:
 	case t.aloneSince.IsZero():
 		t.aloneSince = now
-	case now.Sub(t.aloneSince) > patience:
+	case now.Sub(t.aloneSince) > grace:
 		t.fail(kv.Errorf(kv.Denied, "%v", e))
 	}
 }
@@ -177,12 +177,12 @@ func (p *Peers) linked() bool {
 // AwaitLink waits until another node hears this one, or for so long that a copy has ended: its address must not get
 // into the registry.
 func (p *Peers) AwaitLink(ctx context.Context) {
-	const lookEvery = 20 * time.Millisecond
-	for end := time.Now().Add(2 * duplicatePatience); len(p.All()) > 0 && !p.linked() && time.Now().Before(end); {
+	const pollInterval = 20 * time.Millisecond
+	for end := time.Now().Add(2 * duplicateGracePeriod); len(p.All()) > 0 && !p.linked() && time.Now().Before(end); {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }

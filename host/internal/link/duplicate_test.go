@@ -82,10 +82,10 @@ func TestWhoIsRefusedEnds(t *testing.T) {
 	}{
 		"a broken link":  {errors.New("reset"), false, time.Hour, false, false},
 		"a stronger one": {stronger, true, 0, true, false},
-		"a weaker one, heard elsewhere, at first":   {weaker, true, duplicatePatience / 2, false, false},
-		"a weaker one, which has ended, for a peer": {weaker, true, duplicatePatience + 1, false, true},
-		"a weaker one, for a moment":                {weaker, false, duplicatePatience / 2, false, false},
-		"a weaker one, and nobody listens":          {weaker, false, duplicatePatience + 1, true, false},
+		"a weaker one, heard elsewhere, at first":   {weaker, true, duplicateGracePeriod / 2, false, false},
+		"a weaker one, which has ended, for a peer": {weaker, true, duplicateGracePeriod + 1, false, true},
+		"a weaker one, for a moment":                {weaker, false, duplicateGracePeriod / 2, false, false},
+		"a weaker one, and nobody listens":          {weaker, false, duplicateGracePeriod + 1, true, false},
 	} {
 		var failure error
 		renewed := false

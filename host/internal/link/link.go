@@ -141,9 +141,9 @@ func (l *link) answer(b []byte) error {
 
 // refusedError is a receiver's refusal.
 type refusedError struct {
-	why     string
-	forGood bool // until an operator has done something
-	older   bool // it may be that the receiver knows protocol 7 only
+	why       string
+	permanent bool // until an operator has done something
+	older     bool // it may be that the receiver knows protocol 7 only
 }
 
 func (e *refusedError) Error() string { return e.why }
@@ -169,7 +169,7 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 			return Handshake{}, e
 		}
 		return Handshake{}, &refusedError{
-			why: string(answer[1:]), forGood: answer[0] != verdictLater, older: answer[0] == verdictRefused && h.Protocol > protocolFixed,
+			why: string(answer[1:]), permanent: answer[0] != verdictLater, older: answer[0] == verdictRefused && h.Protocol > protocolFixed,
 		}
 	}
 	_ = l.conn.SetDeadline(time.Time{})

@@ -111,7 +111,7 @@ func TestLinkHandshake(t *testing.T) {
 	go serve(b)
 	h.Cluster++
 	_, err := newLink(a).greet(&h)
-	if r, ok := err.(*refusedError); !ok || !r.forGood {
+	if r, ok := err.(*refusedError); !ok || !r.permanent {
 		t.Errorf("a node of another cluster got %v", err)
 	}
 }

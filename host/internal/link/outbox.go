@@ -41,7 +41,7 @@ func (o *outbox) add(m *node.Message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.open {
-		o.lost = o.lost || m.Bulk() >= bulkFrom // or the node would wait long for it to arrive
+		o.lost = o.lost || m.Bulk() >= bulkBytesMin // or the node would wait long for it to arrive
 		return
 	}
 	if m.Urgent() {
@@ -49,7 +49,7 @@ func (o *outbox) add(m *node.Message) {
 		o.fresh = true
 		return
 	}
-	if o.bulk.takes(m) {
+	if o.bulk.carries(m) {
 		if !o.bulk.add(m) {
 			o.lost = true
 		}
@@ -131,20 +131,20 @@ func (o *outbox) next(sent []byte) (frames []byte, load *node.Message) {
 			b := o.urgent
 			o.urgent = nil
 			return b, nil
-		case len(o.chunks) > 0 && (len(f.waiting) == 0 || !f.turn):
-			f.turn = true
+		case len(o.chunks) > 0 && (len(f.waiting) == 0 || !f.othersSent):
+			f.othersSent = true
 			b := o.chunks[0]
 			o.chunks[0] = nil
 			o.chunks = o.chunks[1:]
 			o.bytes -= len(b)
 			return b, nil
 		case len(f.waiting) > 0 && f.rest != nil:
-			f.turn = false
+			f.othersSent = false
 			return f.part(o.buffer()), nil
 		case len(f.waiting) > 0:
 			load = f.waiting[0]
 			if !o.parts {
-				f.turn = false
+				f.othersSent = false
 				f.sent()
 			}
 			return nil, load

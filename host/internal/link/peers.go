@@ -54,7 +54,7 @@ type Peer struct {
 	out     *outbox
 	address atomic.Pointer[string] // where it was looked for last
 	cancel  context.CancelFunc
-	speaks  atomic.Uint32 // the protocol of the newest link
+	version atomic.Uint32 // the protocol of the newest link
 	sent    atomic.Int64
 	drops   atomic.Int64
 	up      atomic.Bool
@@ -144,7 +144,7 @@ type PeerState struct {
 // State returns the current state of the link.
 func (x *Peer) State() PeerState {
 	return PeerState{
-		Up: x.up.Load(), Address: *x.address.Load(), Protocol: x.speaks.Load(),
+		Up: x.up.Load(), Address: *x.address.Load(), Protocol: x.version.Load(),
 		QueuedBytes: x.out.queued(), SentBytes: x.sent.Load(), Drops: x.drops.Load(),
 	}
 }
@@ -201,15 +201,15 @@ func (p *Peers) Close() {
 
 // run keeps the link to one peer open.
 func (p *Peers) run(ctx context.Context, x *Peer) {
-	const patience = time.Second // nodes that start together miss each other at first
-	wait, timeout, said, down := ReconnectMin, handshakeTimeout, "", time.Now()
+	const grace = time.Second // nodes that start together miss each other at first
+	wait, timeout, logged, down := ReconnectMin, handshakeTimeout, "", time.Now()
 	for ctx.Err() == nil {
 		begun, elsewhere := time.Now(), false
 		err := p.session(ctx, x, timeout)
 		if x.up.Swap(false) {
 			x.out.shut()
 			p.lost(x.id)
-			wait, timeout, said, down = ReconnectMin, handshakeTimeout, "", time.Now()
+			wait, timeout, logged, down = ReconnectMin, handshakeTimeout, "", time.Now()
 		} else {
 			if time.Since(begun) >= timeout {
 				timeout = min(2*timeout, handshakeTimeoutMax)
@@ -220,11 +220,11 @@ func (p *Peers) run(ctx context.Context, x *Peer) {
 		if ctx.Err() != nil {
 			return
 		}
-		if text := err.Error(); text != said && time.Since(down) > patience {
-			said = text
+		if text := err.Error(); text != logged && time.Since(down) > grace {
+			logged = text
 			p.log.Warn("no link to node", "node", x.id, "address", *x.address.Load(), "error", text)
 		}
-		if r := (*refusedError)(nil); (errors.As(err, &r) && r.forGood || errors.As(err, new(*certs.Mismatch))) && !elsewhere {
+		if r := (*refusedError)(nil); (errors.As(err, &r) && r.permanent || errors.As(err, new(*certs.Mismatch))) && !elsewhere {
 			wait = refusedRetry
 		}
 		select {
@@ -248,12 +248,12 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 	conn := l.conn
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if !x.out.opened(x.speaks.Load() >= partsSince) {
+	if !x.out.opened(x.version.Load() >= partsSince) {
 		return ctx.Err()
 	}
-	if self := p.self(); x.speaks.Load() < self.Oldest { // the store was marked while they greeted: leave came too early
+	if self := p.self(); x.version.Load() < self.Oldest { // the store was marked while they greeted: leave came too early
 		x.out.shut()
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, and node %d speaks versions up to %d: start a newer kvd there", self.Oldest, x.id, x.speaks.Load())
+		return kv.Errorf(kv.Denied, "the cluster is at version %d, and node %d speaks versions up to %d: start a newer kvd there", self.Oldest, x.id, x.version.Load())
 	}
 	x.up.Store(true)
 	p.duplicates.linkChanged(nil, true, time.Now())
@@ -292,7 +292,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 		err = kv.Errorf(kv.NotFound, "node %d was looked for, node %d of cluster %016x answers", x.id, back.Node, back.Cluster)
 	default:
 		if err = p.follow(back.Oldest); err == nil {
-			x.speaks.Store(back.common(&h))
+			x.version.Store(back.common(&h))
 			p.addresses.announce(x.id, back.Address)
 			return l, nil
 		}
@@ -303,7 +303,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 
 // Send queues a message of a loop's running turn; the loop calls flush after it.
 func (p *Peers) Send(x *Peer, m *node.Message) {
-	if uint32(m.Since()) <= x.speaks.Load() {
+	if uint32(m.Since()) <= x.version.Load() {
 		x.out.add(m)
 	}
 }
@@ -311,7 +311,7 @@ func (p *Peers) Send(x *Peer, m *node.Message) {
 // DropOlder ends the links in protocols older than one: their other ends have to greet again.
 func (p *Peers) DropOlder(oldest uint32) {
 	for _, x := range p.All() {
-		if x.speaks.Load() < oldest {
+		if x.version.Load() < oldest {
 			x.out.shut()
 		}
 	}

@@ -102,7 +102,7 @@ func TestLinksFallBackToTheFirstRelease(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	if got := p.Get(1).speaks.Load(); got != protocolFixed {
+	if got := p.Get(1).version.Load(); got != protocolFixed {
 		t.Errorf("the link speaks protocol %d", got)
 	}
 }
@@ -118,7 +118,7 @@ func TestARefusalByANewNodeIsNotTriedAgainInAnOldProtocol(t *testing.T) {
 	}()
 	h := sampleHandshake()
 	_, err := newLink(a).greet(&h)
-	if x, ok := err.(*refusedError); !ok || !x.forGood || x.older {
+	if x, ok := err.(*refusedError); !ok || !x.permanent || x.older {
 		t.Errorf("got %#v", err)
 	}
 }

@@ -28,7 +28,7 @@ type sender struct {
 	mu       sync.Mutex // held while something is delivered
 	instance instance   // that is heard
 	serial   uint64     // of the newest link; 0: there was none
-	speaks   uint32     // its protocol
+	version  uint32     // its protocol
 	open     bool       // the newest link has not ended
 	heard    time.Time  // when something came over it
 }
@@ -99,7 +99,7 @@ func (r *Receiver) DropOlder(oldest uint32) {
 	defer r.mu.Unlock()
 	for _, x := range r.peers {
 		x.mu.Lock()
-		if x.speaks < oldest {
+		if x.version < oldest {
 			x.serial++
 		}
 		x.mu.Unlock()
@@ -145,7 +145,7 @@ func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64,
 			return nil, 0, &duplicateError{node: h.Node, self: h.Address, other: x.instance}
 		}
 	}
-	x.instance, x.open, x.heard, x.speaks = instanceOf(h), true, now, h.Protocol
+	x.instance, x.open, x.heard, x.version = instanceOf(h), true, now, h.Protocol
 	x.serial++
 	r.learn(h.Node, h.Address)
 	return x, x.serial, nil
