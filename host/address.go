@@ -11,24 +11,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// addresses keeps right what is known of the nodes' addresses. All nodes may come back at other ones, and the registry can
-// only be changed by a majority that has found together again. So nodes that miss each other ask around by --join,
-// try what they hear (link.AddressBook), and each registers its address until the registry has it.
+// addresses keeps the addresses of the cluster's nodes up to date. All nodes may restart at new
+// addresses, but the registry can change only after a majority has reconnected. So a node that
+// cannot reach a peer queries the --join addresses and tries the addresses that they report (see
+// link.AddressBook). Each node also registers its own address until the registry contains it.
 type addresses struct {
 	book     *link.AddressBook
-	registry atomic.Pointer[[]kv.NodeInfo] // as last heard since the start; nil: not yet
+	registry atomic.Pointer[[]kv.NodeInfo] // latest registry received since startup, or nil
 }
 
 const (
-	peerSearchMin      = 500 * time.Millisecond // from one question to all of --join to the next, while a node is missing
+	peerSearchMin      = 500 * time.Millisecond // initial pause between rounds of --join queries
 	peerSearchMax      = 30 * time.Second
-	registerCheckEvery = 200 * time.Millisecond // how often this node's entry in the registry is looked at
-	registerBackoffMin = 2 * time.Second        // from one registration to the next: to some nodes the registry comes late
+	registerCheckEvery = 200 * time.Millisecond // interval between checks of this node's registry entry
+	// registerBackoffMin is the initial pause between registrations. The updated registry reaches
+	// some nodes late.
+	registerBackoffMin = 2 * time.Second
 	registerBackoffMax = time.Minute
 )
 
-// checkJoinList asks the nodes of --join who they are: nodes of another cluster are a mistake
-// that must not go on, and the others may have new addresses.
+// checkJoinList queries the identity of each node in --join. It fails if one belongs to another
+// cluster or is a duplicate of this node. Otherwise it records the nodes and their addresses, which
+// may have changed.
 func (h *Host) checkJoinList(ctx context.Context) error {
 	s := h.dir.Current()
 	peers := slices.Clone(s.Peers)
@@ -50,7 +54,8 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 	return h.dir.Update(func(s *Store) { s.Peers = peers })
 }
 
-// findMissingPeers asks around for as long as a node is missing.
+// findMissingPeers queries the --join addresses, with backoff, whenever a peer has no link. It runs
+// until ctx is done.
 func (h *Host) findMissingPeers(ctx context.Context, r *running) {
 	pause := peerSearchMin
 	for sleep(ctx, pause) {
@@ -63,7 +68,7 @@ func (h *Host) findMissingPeers(ctx context.Context, r *running) {
 	}
 }
 
-// sleep reports whether the context still stands after so long.
+// sleep waits for d and returns true, or returns false as soon as ctx is done.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -73,12 +78,12 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// saveRegistry takes over the registry, and writes it down for the next start.
+// saveRegistry publishes a new node registry and persists it in the background for the next start.
 func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 	h.addresses.registry.Store(&nodes)
 	h.group.Go(func() {
 		err := h.dir.Update(func(s *Store) {
-			newest := *h.addresses.registry.Load() // whichever write comes first
+			newest := *h.addresses.registry.Load() // the goroutines may run in any order
 			s.Peers = h.addresses.book.WithAnnounced(newest)
 			s.Address = cmp.Or(addressIn(newest, s.Node), s.Address)
 		})
@@ -88,7 +93,7 @@ func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 	})
 }
 
-// registeredAddress is the address of this node in the registry; empty if that was not heard yet.
+// registeredAddress returns this node's address in the registry, or "" if it is not known yet.
 func (h *Host) registeredAddress() string {
 	if nodes := h.addresses.registry.Load(); nodes != nil {
 		return addressIn(*nodes, h.dir.Current().Node)
@@ -105,9 +110,11 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 	return ""
 }
 
-// registerAddress registers this node's address whenever the registry has another one, whatever was answered or written down before.
+// registerAddress registers this node's address whenever the registry holds a different one. It
+// relies only on the registry, not on earlier responses or on the store file, and runs until ctx is
+// done.
 func (h *Host) registerAddress(ctx context.Context, r *running) {
-	r.peers.AwaitLink(ctx) // a copy of this node has ended by then
+	r.peers.AwaitLink(ctx) // a duplicate process has failed by now
 	pause, next, said := registerBackoffMin, time.Now(), ""
 	for sleep(ctx, registerCheckEvery) {
 		before := h.registeredAddress()
@@ -127,7 +134,8 @@ func (h *Host) registerAddress(ctx context.Context, r *running) {
 	}
 }
 
-// askCore asks the leader of the core, through another node if this one does not reach it.
+// askCore sends an admin request to the core's leader. If this node cannot serve it, askCore tries
+// each connected peer, starting with the presumed leader.
 func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*kv.AdminResponse, error) {
 	ask := func(call func(context.Context) (*kv.AdminResponse, error)) (a *kv.AdminResponse, err error, final bool) {
 		one, cancel := context.WithTimeout(ctx, peerCallTimeout)
@@ -150,10 +158,11 @@ func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*
 	return a, err
 }
 
-// elsewhere are the kinds of errors after which another node may know better.
+// retryElsewhere lists the error kinds after which a request may succeed on another node.
 var retryElsewhere = []kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous}
 
-// withCurrentAddresses is the registry as clients should see it: with the addresses at which the nodes are.
+// withCurrentAddresses returns a copy of the registry for clients, with each node's most recently
+// announced address in place of the registered one.
 func (h *Host) withCurrentAddresses(nodes []kv.NodeInfo) []kv.NodeInfo {
 	nodes = h.addresses.book.WithAnnounced(nodes)
 	self := h.dir.Current().Node

@@ -15,18 +15,18 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// Guard says what the callers of this node may do.
+// Guard returns the access guard, which authorizes the callers of this node.
 func (h *Host) Guard() *access.Guard { return h.guard }
 
-// admission is what a gRPC call has to pass before it is served.
+// admission returns the gRPC server options that check each call before it is served.
 func (h *Host) admission() []grpc.ServerOption {
 	h.watchDenials()
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
 
-// admitHeaders refuses a call before its body is read: one that its caller may not make, and that of a client that has come when
-// clients had all connections that they may have. Other nodes are always let in. It runs on the goroutine that reads the
-// connection, and must not block.
+// admitHeaders rejects a call before its body is read if the caller is not authorized, or if the
+// caller is a client whose connection exceeds the connection limit. Other nodes are exempt from
+// that limit. It runs on the goroutine that reads the connection and must not block.
 func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
 	rights := h.guard.CallerOf(ctx).Rights()
 	if from, ok := grpcpeer.FromContext(ctx); ok && rights.Known() == nil {
@@ -41,8 +41,9 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	return ctx, nil
 }
 
-// admitMessage checks a call again when its message is there, which the caller may have held back until its grant was gone. A
-// change of the cluster is logged by the node that the user has asked.
+// admitMessage authorizes a call again once its message has arrived, because the caller may have
+// delayed the message until after its grant was revoked. A call that changes the cluster is written
+// to the audit log of the node that the user contacted.
 func (h *Host) admitMessage(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	rights := h.guard.CallerOf(ctx).Rights()
 	refusal := rights.Method(info.FullMethod)

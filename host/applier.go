@@ -13,32 +13,34 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// applier brings committed entries into the engine: what was queued while it worked is one
-// batch. It also flushes the engine when the log is to be cut.
+// applier applies committed entries to the engine. Everything that is queued while one batch runs
+// becomes the next batch. It also flushes the engine so that the log can be truncated, and runs
+// garbage collection and placement planning.
 type applier struct {
 	engine  *mvcc.Engine
 	work    *queue[*node.Apply]
 	applied func([]*node.Apply)
 	flushed func([]node.Flushed)
-	full    func(bool) // to the node: the engine finds no space, or does again
+	full    func(bool) // notifies the node that the engine rejects or accepts writes
 	fail    func(error)
 	logger  hclog.Logger
 	metrics *applyMetrics
 
-	collects  *queue[*node.CollectTask] // old versions to be deleted, a bounded step each
+	collects  *queue[*node.CollectTask] // bounded steps of garbage collection
 	collected func(*node.CollectTask)
 
-	plans       *queue[*core.PlanTask] // apart from those: a repair waits for no disk
+	plans       *queue[*core.PlanTask] // separate, so that repairs never wait for the disk
 	planned     func(*core.PlanTask)
-	measureDisk func() // every second
+	measureDisk func() // called every second
 
-	waits  atomic.Bool   // for an error to pass, and the node knows it
-	wanted chan struct{} // a flush is asked for; has room for one
+	waits  atomic.Bool   // retrying a transient error; the node was notified
+	wanted chan struct{} // flush requests; capacity 1
 	end    chan struct{}
 	group  sync.WaitGroup
 }
 
-// applyBytesMax is how much is applied before the node hears of it, unless one run of entries has more.
+// applyBytesMax limits the size of a batch, and thus how much is applied before the node is
+// notified. A single larger run of entries is still applied as one batch.
 const applyBytesMax = 64 << 20
 
 func startApplier(a *applier) {
@@ -52,12 +54,12 @@ func startApplier(a *applier) {
 	a.group.Go(a.collector)
 }
 
-// close applies what is queued and ends.
+// close applies the queued entries and waits for the applier's goroutines to exit.
 func (a *applier) close() {
 	a.work.close()
 	a.collects.close()
 	a.plans.close()
-	close(a.end) // also ends a wait for space
+	close(a.end) // also interrupts a wait for disk space
 	a.group.Wait()
 }
 
@@ -70,7 +72,7 @@ func (a *applier) run() {
 		begun := time.Now()
 		if err := node.RunApplies(a.engine, work, a.wait); err != nil {
 			if a.ended() {
-				return // the log has it all; the next start applies it
+				return // the entries are in the log; the next start applies them
 			}
 			a.fail(err)
 			return
@@ -84,13 +86,15 @@ func (a *applier) run() {
 	}
 }
 
-// passes reports whether an error of the engine is over as soon as there is space, or more descriptors.
+// isTransient reports whether an engine error clears once disk space or file descriptors become
+// available.
 func isTransient(err error) bool {
 	k := kv.KindOf(err)
 	return k == kv.DiskFull || k == kv.Unavailable
 }
 
-// wait is how the applier meets an error that passes: it tries again until that is over or the end.
+// wait handles a transient engine error. It notifies the node the first time, pauses, and reports
+// whether to retry. It returns false once the applier is closed.
 func (a *applier) wait(err error) bool {
 	if !a.waits.Swap(true) {
 		a.logger.Error("the engine takes no writes now: this node gives its leaderships away and refuses writes until it does", "error", err)
@@ -113,8 +117,8 @@ func (a *applier) ended() bool {
 	}
 }
 
-// collector deletes old versions, one bounded step after the other, with pauses so that it
-// never takes more than half of a CPU.
+// collector deletes old versions in bounded steps. It pauses after each step for as long as the
+// step took, so it uses at most half a CPU.
 func (a *applier) collector() {
 	for {
 		tasks, ok := a.collects.take(nil)
@@ -134,7 +138,7 @@ func (a *applier) collector() {
 	}
 }
 
-// planner makes the plans of the core, while this node leads it.
+// planner computes placement plans while this node leads the core.
 func (a *applier) planner() {
 	for {
 		tasks, ok := a.plans.take(nil)
@@ -148,7 +152,7 @@ func (a *applier) planner() {
 	}
 }
 
-// flush asks for a flush of the engine, in the background.
+// flush requests a background flush of the engine.
 func (a *applier) flush() {
 	select {
 	case a.wanted <- struct{}{}:
@@ -156,8 +160,8 @@ func (a *applier) flush() {
 	}
 }
 
-// flusher flushes when asked to, and tells the node how far the log may be cut, also after
-// flushes that the engine made by itself.
+// flusher flushes the engine on request. After every flush, including those that the engine starts
+// by itself, it tells the node how far the log may be truncated.
 func (a *applier) flusher() {
 	const pollInterval = time.Second
 	tick := time.NewTicker(pollInterval)
@@ -170,7 +174,7 @@ func (a *applier) flusher() {
 			return
 		case <-a.wanted:
 			asked = true
-			if err := a.engine.Flush(); err != nil && !isTransient(err) { // sick says those
+			if err := a.engine.Flush(); err != nil && !isTransient(err) { // healthLogger logs transient errors
 				a.logger.Error("flushing the engine", "error", err)
 			}
 		case <-tick.C:
@@ -193,14 +197,15 @@ func (a *applier) reportFlushed() {
 		list = append(list, node.Flushed{Partition: p, Applied: applied})
 	})
 	if err != nil {
-		a.fail(err) // what the engine cannot say of all replicas it cannot say of any
+		a.fail(err) // without the full list, no replica's state is known
 		return
 	}
 	a.flushed(list)
 }
 
-// usable ends the node if the engine's disk failed: what it says of later writes cannot be trusted
-// (rule 57). A full disk passes, as too few descriptors do, and damage concerns the replicas that have it.
+// usable reports whether the engine can still be used. After a disk failure it fails the node,
+// because later writes cannot be trusted (rule 57). A full disk and a lack of file descriptors are
+// transient, and corruption affects only the damaged replicas.
 func (a *applier) usable() bool {
 	err := a.engine.FlushFailed()
 	if err == nil || isTransient(err) || kv.KindOf(err) == kv.Corruption {
@@ -210,15 +215,15 @@ func (a *applier) usable() bool {
 	return false
 }
 
-// healthLog logs what is wrong with the engine, once for each kind of error, and once when it is over. One
-// that comes and goes with every try is logged once.
+// healthLog logs an engine error once per error kind, and logs again when the engine has recovered.
+// An intermittent error is logged only once.
 type healthLog struct {
 	logger hclog.Logger
-	kind   kv.Kind // 0 = it is well
+	kind   kv.Kind // 0 if the engine is healthy
 	seen   time.Time
 }
 
-// recoveredAfter is how long nothing may be wrong before the engine counts as well again.
+// recoveredAfter is how long the engine must be free of errors to count as healthy again.
 const recoveredAfter = 5 * time.Second
 
 func (s *healthLog) note(now time.Time, err error) {

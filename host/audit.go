@@ -13,8 +13,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// watchDenials counts the requests that their callers may not make, and tells the log of them now and then. It comes before anybody
-// is served.
+// watchDenials sets up the metric and the rate-limited log message for requests that access control
+// denies. It must be called before any request is served.
 func (h *Host) watchDenials() {
 	count := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "kvd_denied_total", Help: "Requests and calls that were refused because the caller is unknown or lacks a grant.",
@@ -28,7 +28,7 @@ func (h *Host) watchDenials() {
 	}
 }
 
-// Audit logs the gRPC call of a user, if it has changed the cluster or may have.
+// Audit writes a user's gRPC call to the audit log if the call changed the cluster or may have.
 func (h *Host) Audit(ctx context.Context, user, call, request string, err *kv.Error) {
 	result := "done"
 	if err != nil {
@@ -46,8 +46,8 @@ func (h *Host) Audit(ctx context.Context, user, call, request string, err *kv.Er
 	h.options.Log.Named("audit").Info("admin call", "user", user, "from", from, "call", call, "request", request, "result", result)
 }
 
-// describeMessage is the fields of a message in one line. It shows nothing of tokens, and of bytes only the prefix of a grant:
-// the others are users' keys.
+// describeMessage formats the fields of a message as one line. It omits tokens, and it hides all
+// bytes fields except the prefix of a grant, because they contain user keys.
 func describeMessage(m protoreflect.Message) string {
 	var words []string
 	for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
@@ -72,7 +72,7 @@ func describeMessage(m protoreflect.Message) string {
 	return strings.Join(words, " ")
 }
 
-// userActions name the numbers of a ChangeUserRequest.
+// userActions maps the action codes of a ChangeUserRequest to their names.
 var userActions = map[kv.UserAction]string{
 	kv.UserAdd: "add", kv.UserDrop: "drop", kv.UserGrant: "grant", kv.UserRevoke: "revoke", kv.UserAddToken: "add-token", kv.UserRevokeToken: "revoke-token",
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Submit hands requests to the node, all at once, so that one wake-up serves them all. It
-// blocks for no answer; the slice is the caller's again when it returns, in any order.
+// Submit passes a batch of requests to the node, so that one wake-up serves them all. It does not
+// wait for the responses. The caller may reuse the slice afterwards, but Submit may have reordered
+// it.
 func (h *Host) Submit(batch []*kv.Submission) {
 	r := h.running.Load()
 	if r == nil {
@@ -25,7 +26,7 @@ func (h *Host) Submit(batch []*kv.Submission) {
 	r.loops.submit(batch)
 }
 
-// refuse answers those requests that why names a reason for, and returns the others.
+// refuse rejects each request for which why returns an error, and returns the remaining requests.
 func (h *Host) refuse(batch []*kv.Submission, why func(*kv.Request) *kv.Error) []*kv.Submission {
 	kept := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
@@ -45,21 +46,21 @@ func (h *Host) notRunning() *kv.Error {
 	return kv.Errorf(kv.Unavailable, "the node at %s is starting, or waits for the others of its cluster: try again", h.address)
 }
 
-// Cancel tells that nobody waits for a submission any more. The answer comes all the same, unless it has
-// come already.
+// Cancel reports that the caller no longer waits for a submission. The submission still receives
+// exactly one response.
 func (h *Host) Cancel(s *kv.Submission) {
 	if r := h.running.Load(); r != nil {
 		r.loops.cancel(atomic.LoadUint64(&s.Handle))
 	}
 }
 
-// Admin answers a question to the core or to this node. Its error is a *kv.Error.
+// Admin executes an admin request for the core or for this node. A non-nil error is a *kv.Error.
 func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse, error) {
 	r := h.running.Load()
 	if r == nil {
 		return nil, h.notRunning()
 	}
-	if req.NodeStatus != nil && req.NodeStatus.Slow { // it is wanted most when the loops are slow
+	if req.NodeStatus != nil && req.NodeStatus.Slow { // bypass the loops: they may be the slow part
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Slow: h.metrics.requests.slow.all()}}, nil
 	}
 	if a, err := h.answerStale(ctx, req); a != nil || err != nil {
@@ -75,7 +76,7 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	return a, err
 }
 
-// Info is this node's entry of the registry, with the address at which it is.
+// Info returns this node's registry entry, with its current address.
 func (h *Host) Info() kv.NodeInfo {
 	if r := h.running.Load(); r != nil {
 		info := *r.info.Load()
@@ -85,10 +86,11 @@ func (h *Host) Info() kv.NodeInfo {
 	return kv.NodeInfo{Address: h.address, Locality: h.options.Locality}
 }
 
-// AddressOf is where another node is, as this one believes; "" if it does not know.
+// AddressOf returns the most likely address of another node, or "" if none is known.
 func (h *Host) AddressOf(n kv.NodeID) string { return h.addresses.book.Find(n) }
 
-// Answered reports whether the oracle has answered this node since it started: the cluster is formed, and takes commands.
+// Answered reports whether the timestamp oracle has responded to this node since startup, which
+// means that the cluster is formed and accepts requests.
 func (h *Host) Answered() bool {
 	if r := h.running.Load(); r != nil {
 		return r.loops.sum(func(s *published) int64 { return s.answered.Load() }) > 0
@@ -96,7 +98,7 @@ func (h *Host) Answered() bool {
 	return false
 }
 
-// Observed is the newest timestamp that this node has observed.
+// Observed returns the newest timestamp that this node has observed.
 func (h *Host) Observed() kv.Timestamp {
 	if r := h.running.Load(); r != nil {
 		return r.loops.observed()
@@ -104,7 +106,8 @@ func (h *Host) Observed() kv.Timestamp {
 	return 0
 }
 
-// Enforce has the node go by the core's newest answer. Calls do not overlap.
+// Enforce installs the access policy and the quotas most recently received from the core. It must
+// not be called concurrently.
 func (h *Host) Enforce(a *kv.PolicyAnswer) {
 	if a.Policy != nil {
 		h.policy.Store(a.Policy)
@@ -113,10 +116,11 @@ func (h *Host) Enforce(a *kv.PolicyAnswer) {
 	h.quotas.Store(h.quotas.Load().next(a.Quotas, h.Policy(), time.Now()))
 }
 
-// Policy is who may do what; nil until the core has told it.
+// Policy returns the access policy, or nil if none has been received from the core yet.
 func (h *Host) Policy() *kv.Policy { return h.policy.Load() }
 
-// Quotas is how full the keyspaces with a quota are, as the core has told it last.
+// Quotas returns the limit and usage of each keyspace that has a quota, as last reported by the
+// core.
 func (h *Host) Quotas() []kv.Quota {
 	if q := h.quotas.Load(); q != nil {
 		return q.all

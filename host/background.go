@@ -9,17 +9,17 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// background is the pace of the engine's flushes and compactions.
+// background throttles the engine's flushes and compactions.
 type background struct {
 	now         func() kv.Instant
 	flushes     restStats
 	compactions restStats
 }
 
-// rests is what the pacers of one kind of work have in common.
+// restStats is the state shared by all pacers of one kind of background work.
 type restStats struct {
-	share atomic.Uint64 // the bits of the share that the last slice left: the next file begins with it
-	total atomic.Int64  // of rest, a time.Duration
+	share atomic.Uint64 // float64 bits of the latest CPU share; the next file starts with it
+	total atomic.Int64  // total time paused, as a time.Duration
 }
 
 func newBackground(now func() kv.Instant) *background {
@@ -30,7 +30,7 @@ func newBackground(now func() kv.Instant) *background {
 	return b
 }
 
-// pace makes the function that slows the work on one file down (mvcc.Options.Pace).
+// pace returns the function that throttles the work on one file. It implements mvcc.Options.Pace.
 func (b *background) pace(w mvcc.Background) func() {
 	r := &b.compactions
 	if w.Flush {
@@ -47,5 +47,5 @@ func (b *background) pace(w mvcc.Background) func() {
 	}
 }
 
-// seconds is how long the work has rested altogether.
+// seconds returns the total time that the work has paused.
 func (r *restStats) seconds() float64 { return time.Duration(r.total.Load()).Seconds() }

@@ -9,13 +9,15 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// behind reports whether so much waits for the log and for the engine that nothing may be added: each partition has its own bound, and there
-// may be thousands of them behind one disk that hangs.
+// behind reports whether the backlog of the log and the engine is too large to accept more writes.
+// The per-partition limits are not enough, because thousands of partitions may share one stalled
+// disk.
 func (r *running) behind() bool {
 	return r.disk.work.load()+r.applier.work.load() > r.backlogBytesMax
 }
 
-// refuseWrite is the answer to a request that would add to what waits.
+// refuseWrite returns the error for a request that would add to the backlog, or nil if the request
+// writes nothing.
 func (r *running) refuseWrite(q *kv.Request) *kv.Error {
 	if q.WriteBytes() == 0 {
 		return nil
@@ -23,8 +25,8 @@ func (r *running) refuseWrite(q *kv.Request) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "more than %d MiB wait for the disk of this node: try again a little later", r.backlogBytesMax>>20)
 }
 
-// receive brings in what another node says. While too much waits for the disks it is as if the network had lost the entries
-// for this node's logs: their leaders send them again.
+// receive passes messages from another node to the event loops. While the backlog is too large, it
+// drops Raft appends that carry entries, as a lossy network would; their leaders resend them.
 func (r *running) receive(from kv.NodeID, messages []node.Message, bytes int) bool {
 	if r.behind() {
 		messages = slices.DeleteFunc(messages, func(m node.Message) bool { return hasEntries(&m) })

@@ -20,7 +20,7 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// Times of a first start.
+// Timeouts and intervals for forming or joining a cluster.
 const (
 	peerCallTimeout   = time.Second
 	retryEvery        = 150 * time.Millisecond
@@ -28,18 +28,18 @@ const (
 	joinTimeout       = 5 * time.Second
 )
 
-// bootstrapper finds out, at a first start, which cluster this node belongs to.
+// bootstrapper founds or joins a cluster at a node's first start. It repeatedly queries the
+// identity of every node in --join:
+//   - If one of them already belongs to a cluster, this node joins that cluster as a new node.
+//   - If all have responded and all are empty, the node with the smallest address founds the
+//     cluster. It picks a random cluster ID, numbers the nodes by address, chooses the newest
+//     version that all support, and persists these decisions. It then notifies the other founders,
+//     and becomes a member only after all of them have acknowledged.
+//   - The other founders wait for that notification, and accept it if the list of founders matches
+//     their own --join list.
 //
-//	everybody listed in --join is asked: who are you?
-//	  one is a member already ──► this node asks to join, and comes as a new one
-//	  all have answered, and all are empty:
-//	     the one with the smallest address founds the cluster: draws its id, numbers the
-//	     nodes by address, chooses the newest version that all speak, writes that down,
-//	     tells the others until each has acknowledged, and only then is a member itself
-//	     the others wait to be told, and accept it if the founders are those that they know
-//
-// The founder's notes survive its crash, so the same cluster is founded in the end. Every step is
-// idempotent by the nonces of the stores.
+// The founding node's decisions survive a crash, so it eventually founds the same cluster. Every
+// step is idempotent, because nodes are identified by the nonces of their stores.
 type bootstrapper struct {
 	dir       *datadir.Dir
 	join      []string
@@ -51,22 +51,22 @@ type bootstrapper struct {
 	log       hclog.Logger
 
 	mu     sync.Mutex
-	heard  map[string]uint64 // by address in --join: the nonce of who answered last
+	heard  map[string]uint64 // nonce of the latest responder, by --join address
 	said   time.Time
-	warned time.Time // of certificates
+	warned time.Time // time of the last warning about a TLS mismatch
 }
 
-// introduction is what a node says of itself.
+// introduction is the identity and state that a node reports in a Hello call.
 type introduction = peerpb.Introduction
 
-// bootstrapConn is a connection for the calls of a first start.
+// bootstrapConn is a connection to another node for the Hello and Form calls.
 type bootstrapConn interface {
 	Hello(context.Context, *peerpb.HelloRequest) (*peerpb.HelloReply, error)
 	Form(context.Context, *peerpb.FormRequest) (*peerpb.FormReply, error)
 	Close() error
 }
 
-// run returns once the store belongs to a cluster.
+// run blocks until the store belongs to a cluster, an error occurs, or ctx is done.
 func (b *bootstrapper) run(ctx context.Context) error {
 	for {
 		if s := b.dir.Current(); s.IsMember() {
@@ -83,7 +83,7 @@ func (b *bootstrapper) run(ctx context.Context) error {
 	}
 }
 
-// step asks everybody and does what the answers allow.
+// step queries all nodes in --join and takes the next step that their responses allow.
 func (b *bootstrapper) step(ctx context.Context) error {
 	heard := b.hello(ctx)
 	if err := b.findDuplicate(ctx, heard); err != nil {
@@ -120,7 +120,8 @@ func (b *bootstrapper) step(ctx context.Context) error {
 	return b.foundCluster(answers)
 }
 
-// distinct has each node once that answered at an address of --join, and the addresses where nobody did.
+// distinct returns one response per node, even if the node is listed under several --join
+// addresses, and the addresses that did not respond.
 func (b *bootstrapper) distinct(heard []*introduction) (answers []*introduction, missing []string) {
 	seen := map[uint64]bool{}
 	for i, a := range b.join {
@@ -135,7 +136,8 @@ func (b *bootstrapper) distinct(heard []*introduction) (answers []*introduction,
 	return answers, missing
 }
 
-// hello asks who is at each address of --join; nil where nobody answers.
+// hello calls Hello on all --join addresses concurrently. The result has one element per address,
+// which is nil if that address did not respond.
 func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
@@ -156,7 +158,7 @@ func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 	return out
 }
 
-// ask asks who is at an address; nil if nobody answers.
+// helloAt returns the introduction of the node at an address, or nil if it does not respond.
 func (b *bootstrapper) helloAt(ctx context.Context, address string) (in *introduction) {
 	_ = b.withConn(address, func(c bootstrapConn) error {
 		r, err := c.Hello(ctx, &peerpb.HelloRequest{From: b.introduce(nil)})
@@ -168,8 +170,9 @@ func (b *bootstrapper) helloAt(ctx context.Context, address string) (in *introdu
 	return in
 }
 
-// noteAddresses keeps what another node of this cluster says of itself and of others, to be tried. Only a link proves it: this
-// may be a copy of that node, which will be refused.
+// noteAddresses records, as candidates, the addresses that another member of this cluster reports
+// for itself and for others. Only an established link confirms an address, because the responder
+// may be a duplicate process whose links will be refused.
 func (b *bootstrapper) noteAddresses(in *introduction, others []*peerpb.Whereabouts) {
 	if !b.isOther(in) {
 		return
@@ -180,7 +183,7 @@ func (b *bootstrapper) noteAddresses(in *introduction, others []*peerpb.Whereabo
 	}
 }
 
-// isOther reports whether it is another node of this cluster that introduces itself.
+// isOther reports whether an introduction comes from another node of this cluster.
 func (b *bootstrapper) isOther(in *introduction) bool {
 	s := b.dir.Current()
 	return s.IsMember() && in.GetClusterId() == s.Cluster && in.GetNodeId() != 0 && kv.NodeID(in.GetNodeId()) != s.Node
@@ -195,7 +198,8 @@ func (b *bootstrapper) withConn(address string, call func(bootstrapConn) error) 
 	return call(c)
 }
 
-// member is one of those that belong to a cluster, nil if there is none.
+// member returns a responder that belongs to a cluster, or nil if there is none. It prefers a
+// responder that lists this node as a founder.
 func member(answers []*introduction) *introduction {
 	var m *introduction
 	for _, a := range answers {
@@ -206,7 +210,8 @@ func member(answers []*introduction) *introduction {
 	return m
 }
 
-// found begins the founding if that is this node's task.
+// foundCluster persists a new cluster ID and the list of founders if this node has the smallest
+// address. Otherwise it logs what the node is waiting for.
 func (b *bootstrapper) foundCluster(answers []*introduction) error {
 	slices.SortFunc(answers, func(a, b *introduction) int { return cmp.Compare(a.GetAddress(), b.GetAddress()) })
 	s := b.dir.Current()
@@ -237,14 +242,15 @@ func (b *bootstrapper) foundCluster(answers []*introduction) error {
 	})
 }
 
-// coreVoters is how many of n founders hold the system partition: an odd number, 5 at most.
+// coreVoters returns how many of n founders hold a replica of the core: an odd number, at most 5.
 func coreVoters(n int) int {
 	const coreVotersMax = 5
 	n = min(n, coreVotersMax)
 	return n - (n+1)%2
 }
 
-// tellFounders tells each founder that it is one, and makes this node a member once all know.
+// notifyFounders sends the list of founders to every other founder, and makes this node a member
+// once all have accepted it.
 func (b *bootstrapper) notifyFounders(ctx context.Context, s *Store) error {
 	for _, n := range s.Founders {
 		if n.Nonce == s.Nonce {
@@ -258,7 +264,7 @@ func (b *bootstrapper) notifyFounders(ctx context.Context, s *Store) error {
 	return b.dir.Update(func(s *Store) { becomeFounder(s, s.Cluster, s.Founders) })
 }
 
-// tell sends a node the founders.
+// sendFounders sends the list of founders to the node at an address.
 func (b *bootstrapper) sendFounders(ctx context.Context, s *Store, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
@@ -275,7 +281,7 @@ func (b *bootstrapper) sendFounders(ctx context.Context, s *Store, address strin
 	})
 }
 
-// becomeFounder makes the store that of the founder with its nonce.
+// becomeFounder makes s a member of the cluster, as the founder whose nonce matches its own.
 func becomeFounder(s *Store, cluster uint64, founders []kv.NodeInfo) {
 	for _, n := range founders {
 		if n.Nonce == s.Nonce {
@@ -284,7 +290,7 @@ func becomeFounder(s *Store, cluster uint64, founders []kv.NodeInfo) {
 	}
 }
 
-// joinThrough asks a member to be taken into its cluster.
+// joinThrough asks an existing member to add this node to its cluster.
 func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) error {
 	address := member.GetAddress()
 	a, err := b.register(ctx, address)
@@ -301,8 +307,8 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 	})
 }
 
-// register tells the cluster, through a member, the address of this node. One that it does not
-// know gets a number.
+// register sends this node's address to the cluster through a member. The cluster assigns a node ID
+// if it does not know the node yet.
 func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -319,7 +325,7 @@ func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAn
 	return a.Join, nil
 }
 
-// say tells the operator what is waited for, but not all the time.
+// logProgress logs what the node is waiting for, at most once per bootstrapLogEvery.
 func (b *bootstrapper) logProgress(what string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -329,9 +335,10 @@ func (b *bootstrapper) logProgress(what string) {
 	}
 }
 
-// warnOfMismatch tells the operator, but not all the time, of a node that is missing at a first start only since its TLS does not fit.
+// warnOfMismatch logs a rate-limited warning if, at a first start, a node in --join is unreachable
+// only because its TLS configuration does not match.
 func (b *bootstrapper) warnOfMismatch(address string, err error) {
-	if !errors.As(err, new(*certs.Mismatch)) || b.dir.Current().IsMember() { // the links of a member say it
+	if !errors.As(err, new(*certs.Mismatch)) || b.dir.Current().IsMember() { // a member's links log the mismatch
 		return
 	}
 	b.mu.Lock()

@@ -15,8 +15,9 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// introduce says who this node is. An empty node that is a founder of this cluster hears of it
-// with the state "unspecified": it must not join, but wait to be told.
+// introduce returns this node's introduction for the caller to. If the caller is an empty node that
+// is listed as a founder of this cluster, the state is STORE_UNSPECIFIED: the caller must wait for
+// the list of founders instead of joining.
 func (b *bootstrapper) introduce(to *introduction) *introduction {
 	s := b.dir.Current()
 	in := &introduction{
@@ -33,8 +34,9 @@ func (b *bootstrapper) introduce(to *introduction) *introduction {
 	return in
 }
 
-// serveHello answers who this node is. A founder that has not been told yet, perhaps because the
-// one that founds has died, is told by whoever knows.
+// serveHello responds with this node's identity. If the caller is a founder that has not received
+// the list of founders yet, for example because the founding node crashed, serveHello sends it the
+// list.
 func (b *bootstrapper) serveHello(ctx context.Context, req *peerpb.HelloRequest) *peerpb.HelloReply {
 	in := b.introduce(req.GetFrom())
 	reply := &peerpb.HelloReply{From: in}
@@ -51,7 +53,7 @@ func (b *bootstrapper) serveHello(ctx context.Context, req *peerpb.HelloRequest)
 	return reply
 }
 
-// serveForm makes this node a founding member.
+// serveForm makes this node a founding member, or responds with the reason for refusing.
 func (b *bootstrapper) serveForm(req *peerpb.FormRequest) *peerpb.FormReply {
 	err := b.accept(req)
 	reply := &peerpb.FormReply{From: b.introduce(nil)}
@@ -73,7 +75,7 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 	var refused error
 	err := b.dir.Update(func(s *Store) {
 		switch {
-		case s.IsMember() && s.Cluster == req.GetClusterId(): // told again
+		case s.IsMember() && s.Cluster == req.GetClusterId(): // repeated request
 		case s.Cluster != 0 && s.Cluster != req.GetClusterId():
 			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x, or founds it: start all nodes with the same --join, and empty directories", b.address, s.Cluster)
 		case !slices.ContainsFunc(founders, func(n kv.NodeInfo) bool { return n.Nonce == s.Nonce }):
@@ -93,7 +95,8 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 	return refused
 }
 
-// sameList reports whether the founders are those that this node was told to form a cluster with.
+// checkFounders returns an error unless the founders are exactly the nodes in this node's --join
+// list.
 func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -117,14 +120,14 @@ func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 	return nil
 }
 
-// grpcBootstrapConn is a formConn by gRPC.
+// grpcBootstrapConn implements bootstrapConn over gRPC.
 type grpcBootstrapConn struct {
 	conn *grpc.ClientConn
 	peerpb.PeerClient
 	mismatch atomic.Pointer[certs.Mismatch]
 }
 
-// dialBootstrap connects to a node as the network says.
+// dialBootstrap connects to a node with the TLS settings of n.
 func (n *Network) dialBootstrap(address string) (bootstrapConn, error) {
 	c := &grpcBootstrapConn{}
 	conn, err := dialPeer(address, n.Dialer().Credentials(address, c.mismatch.Store))

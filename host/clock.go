@@ -7,23 +7,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Clock is the node's own monotonic clock (L20). A lease is safe if the clocks of two nodes
-// run at rates that differ by less than the margin allows, so this one runs at the rate of
-// the hardware, which no time daemon slews, and goes on while the machine sleeps:
+// Clock is the monotonic clock that a node uses for leases. A lease is safe if the clock rates of
+// two nodes differ by less than the allowed margin. This clock therefore runs at the hardware rate,
+// which no time daemon adjusts, and keeps running while the machine is suspended (L20):
 //
 //	Instant = MONOTONIC_RAW + (BOOTTIME - MONOTONIC)
 //
-// The second part is exactly the time spent asleep. So one clock errs to neither side, and the
-// leader and the supporter of the rule may use the same. Where the system has no such
-// clocks, Go's own monotonic time serves.
+// The second term is the time spent suspended. The clock has no bias in either direction, so both a
+// leader and the nodes that support it can use it. On systems without these clocks, it uses Go's
+// monotonic time.
 //
-// Readings never go back, from whatever goroutine they are taken.
+// Readings never decrease, even across goroutines.
 type Clock struct {
 	source func() kv.Instant
 	last   atomic.Int64
 }
 
-// NewClock makes a clock that begins at 1, so that 0 is never a reading.
+// NewClock returns a clock that starts at 1, so that 0 is never a valid reading.
 func NewClock() *Clock {
 	if source, ok := systemClock(); ok {
 		base := source() - 1
@@ -33,7 +33,8 @@ func NewClock() *Clock {
 	return &Clock{source: func() kv.Instant { return kv.Instant(time.Since(start)) + 1 }}
 }
 
-// Now is the time. It must be read after the inputs that it is to judge have arrived.
+// Now returns the current time. Call it after receiving the inputs that the reading will be applied
+// to.
 func (c *Clock) Now() kv.Instant {
 	now := int64(c.source())
 	for {

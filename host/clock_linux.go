@@ -9,8 +9,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// systemClock is MONOTONIC_RAW plus the time spent asleep. Two system calls a reading, about
-// a microsecond: it is read once a turn of the loop and once a batch of reads.
+// systemClock returns a function that reads MONOTONIC_RAW plus the time spent suspended, or false
+// if these clocks are unavailable. A reading costs two system calls, about a microsecond, so the
+// clock is read once per event-loop iteration and once per batch of reads.
 func systemClock() (func() kv.Instant, bool) {
 	var s sleepClock
 	if _, err := clockGet(unix.CLOCK_MONOTONIC_RAW); err != nil {
@@ -25,15 +26,16 @@ func systemClock() (func() kv.Instant, bool) {
 }
 
 type sleepClock struct {
-	start     time.Time // carries MONOTONIC, which is read without a system call
+	start     time.Time // provides MONOTONIC without a system call
 	bootStart int64     // BOOTTIME at start, ns
 
 	mu     sync.Mutex
-	asleep int64 // ns since start; never falls
+	asleep int64 // ns suspended since start; never decreases
 }
 
-// now brackets BOOTTIME by two readings of MONOTONIC: if the goroutine was not put aside in
-// between, the difference is the time asleep to within tolerance.
+// now returns the current reading. It reads BOOTTIME between two readings of MONOTONIC. Unless the
+// goroutine was descheduled in between, their difference is the time spent suspended, to within
+// tolerance.
 func (s *sleepClock) now() kv.Instant {
 	const (
 		tolerance = int64(50 * time.Microsecond)
@@ -48,7 +50,7 @@ func (s *sleepClock) now() kv.Instant {
 			break
 		}
 		after := int64(time.Since(s.start))
-		// Less than the tolerance is noise of the readings; sleep is never that short.
+		// A change below the tolerance is measurement noise; no suspension is that short.
 		if d := boot - s.bootStart - after; d > s.asleep+tolerance {
 			s.asleep = d
 		}

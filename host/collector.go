@@ -7,13 +7,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// collector asks the running host when somebody looks at /metrics.
+// collector reads metrics from the running host each time /metrics is scraped.
 type collector struct{ host *Host }
 
-// Describe sends nothing: the set of metrics is not fixed.
+// Describe sends no descriptors, because the set of metrics varies.
 func (c collector) Describe(chan<- *prometheus.Desc) {}
 
-// scrape takes the figures of one look. A label is a name and a value.
+// scrape receives the metrics of one scrape. A label is passed as a name followed by a value.
 type scrape chan<- prometheus.Metric
 
 func (s scrape) gauge(name, help string, value float64, label ...string) {
@@ -29,7 +29,7 @@ func (s scrape) add(t prometheus.ValueType, name, help string, value float64, la
 	s <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, label[:half], nil), t, value, label[half:]...)
 }
 
-// Collect reads everything at once.
+// Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	c.disks(out)
 	gauge, total := scrape(out).gauge, scrape(out).total
@@ -90,7 +90,7 @@ func (c collector) storage(r *running, out scrape) {
 	total("kvd_engine_write_stalls_total", "Times that writes had to wait for flushes or compactions.", float64(e.WriteStalls))
 }
 
-// replicas asks the node what it holds.
+// replicas reports metrics about the replicas on this node.
 func (c collector) replicas(r *running, out scrape) {
 	gauge := out.gauge
 	s, err := r.nodeStatus()
@@ -123,7 +123,7 @@ func (c collector) replicas(r *running, out scrape) {
 	gauge("kvd_apply_lag_entries", "Entries that are committed and not applied.", lag)
 }
 
-// cluster is what only the core's leader knows.
+// cluster reports the cluster-wide metrics, which only the core's leader has.
 func (c collector) cluster(r *running, out scrape) {
 	a, err := r.askSelf(&kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if err != nil {
@@ -158,7 +158,7 @@ func (c collector) cluster(r *running, out scrape) {
 	}
 }
 
-// disks are two, since the log may have one of its own.
+// disks reports the space of both the data and the log directory, which may be on different disks.
 func (c collector) disks(out scrape) {
 	for name, dir := range map[string]string{"data": c.host.options.Data, "log": c.host.dir.File(datadir.LogDirName)} {
 		if free, size, known := datadir.DiskSpace(dir); known {

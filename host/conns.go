@@ -15,19 +15,19 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// shares are how many of the files that the process may open each use of them can take.
+// fileShares divides the process's limit on open files among their uses.
 type fileShares struct {
-	engine    int // tables of the engine
-	clients   int // connections of clients
-	undecided int // connections that have said nothing yet, and as many that are refused
-	spare     int // connections of other nodes with gRPC, when clients have all of theirs
-	links     int // connections of other nodes without gRPC
-	admin     int // connections to the admin port
+	engine    int // the engine's table files
+	clients   int // client connections
+	undecided int // connections whose protocol is not known yet
+	spare     int // gRPC connections from nodes, beyond the client limit
+	links     int // incoming links from other nodes
+	admin     int // admin port connections
 }
 
-// shareOut sees to other nodes first: a cluster may have 190 of them where a process may open 1024 files. Clients get
-// what is left, but for a sixth or more of what the engine does not take: that is for the log and for connections to
-// other nodes.
+// divideFiles divides a limit on open files. Other nodes have priority: a limit of 1024 allows for
+// about 190 of them. At least a sixth of the files that the engine does not take is reserved for
+// the log and for outgoing connections. Clients get the remainder.
 func divideFiles(files int) fileShares {
 	const linksWanted = 256
 	engine := min(max(files/4, 100), 1000)
@@ -39,14 +39,15 @@ func divideFiles(files int) fileShares {
 		links:     max(min(rest/4, max(rest/16, linksWanted), link.ConnsMax), 8),
 		admin:     min(max(rest/32, 4), 1024),
 	}
-	// Besides those undecided, as many may be hearing why they are refused; on the admin port too.
+	// For each undecided connection, another may be receiving its refusal. The same holds for the
+	// admin port.
 	s.clients = max(rest-rest/6-2*s.undecided-s.spare-s.links-3*s.admin, 8)
 	return s
 }
 
-// filesMax is how many files the process may open.
+// filesMax returns the process's limit on open files.
 func filesMax() int {
-	const most = 1 << 20 // more makes no difference
+	const most = 1 << 20 // a higher limit makes no difference
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return most
@@ -54,13 +55,13 @@ func filesMax() int {
 	return int(min(uint64(limit.Cur), most))
 }
 
-// among is what each of so many ports for clients has of them.
+// perPort returns the shares of one port when clients are spread over the given number of ports.
 func (s fileShares) perPort(ports int) fileShares {
 	s.clients, s.undecided = max(s.clients/ports, 1), max(s.undecided/ports, 1)
 	return s
 }
 
-// openPort lets other nodes and clients in.
+// openPort starts accepting nodes and clients on the main port.
 func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 	s := divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports)
 	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
@@ -69,11 +70,12 @@ func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 	return h.open("listen", h.net.listener, protocols, o)
 }
 
-// OpenPort lets clients in on a port of their own, one of Limits.Ports. Its name is for people, and no other port's; one that was closed may be
-// opened again. Whoever calls it closes the listener.
+// OpenPort starts accepting clients on an additional port, which counts toward Limits.Ports. The
+// name labels the port in logs and metrics and must be unique among open ports; the name of a
+// closed port may be reused. The caller must close the returned listener.
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
 	o := h.clientPortOptions(divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports))
-	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC only its own
+	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC clients only the second
 	return h.open(name, l, protocols, o)
 }
 
@@ -87,14 +89,15 @@ func (h *Host) clientPortOptions(s fileShares) mux.Options {
 	return o
 }
 
-// knows reports whether a connection gets a client's place. Until the node has received the users,
-// any verified certificate does: closing those connections would only repeat their handshakes.
-// Their calls are checked all the same.
+// knows reports whether a connection may take a client slot. Until the node has received the list
+// of users, any verified certificate qualifies, because closing those connections would only make
+// them repeat their handshakes. Their calls are still authorized individually.
 func (h *Host) knows(p certs.Peer) bool {
 	return h.guard.Knows(p) || p.Name != "" && h.Policy() == nil
 }
 
-// openAdminPort lets in whoever asks over HTTP. Probes and collectors of metrics need no TLS, so each handler sees to what it requires.
+// openAdminPort starts accepting HTTP connections. Health probes and metrics scrapers need no TLS,
+// so each handler enforces its own requirements.
 func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 	s := divideFiles(filesMax())
 	return h.open("admin", l, nil, mux.Options{
@@ -102,16 +105,17 @@ func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 	})
 }
 
-// open listens on a port whose connections are counted.
+// open starts a multiplexing listener on a port and reports its connections and refusals as
+// metrics.
 func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
-	h.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // the metric is there before anything is refused
+	h.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
 	o.TLS, o.Refused = h.net.acceptor, func(r mux.Report) { h.noteRefusal(port, r) }
 	d := mux.OpenWith(l, protocols, o)
 	h.metrics.connections.opened(port, d)
 	return d
 }
 
-// connectionKind is the name of a kind of connections for people.
+// connectionKind returns the name of a connection kind for logs and metrics.
 func connectionKind(kind string) string {
 	switch kind {
 	case link.Magic:
@@ -119,10 +123,10 @@ func connectionKind(kind string) string {
 	case wire.PipeMagic:
 		return "pipe"
 	}
-	return strings.TrimSpace(kind) // of a port of HTTP
+	return strings.TrimSpace(kind) // an HTTP method, such as "GET "
 }
 
-// connections tells /metrics who is there.
+// connections exports the number of open connections on each port.
 type connections struct {
 	mu    sync.Mutex
 	ports map[string]*mux.Listener

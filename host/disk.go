@@ -13,19 +13,20 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// diskBatchBytesMax is how much one write to the log has, unless one append alone has more. The log takes no more than
-// wal.BatchBytesMax at once, and nobody is answered before all of a write is synced.
+// diskBatchBytesMax limits the size of one log write, unless a single append is larger. The log
+// accepts at most wal.BatchBytesMax at once, and no append is acknowledged until the whole write is
+// synced.
 const diskBatchBytesMax = 32 << 20
 
-// disk is the one writer of the log. What was queued while a sync ran is the next batch: one
-// write, one sync.
+// disk is the only writer of the log. It performs group commit: everything that is queued during
+// one sync becomes the next batch, with one write and one sync.
 type disk struct {
 	log       *wal.Log
 	work      *queue[diskWork]
 	stored    func(stored)
-	low       *node.LowWater       // what the loops need
-	grew      func(segment uint64) // the log has a new newest segment; nil: nobody asks
-	report    func(full bool)      // to the node
+	low       *node.LowWater       // oldest segment that each loop still needs
+	grew      func(segment uint64) // reports a new log segment; may be nil
+	report    func(full bool)      // notifies the node that the disk is or is no longer full
 	fail      func(error)
 	logger    hclog.Logger
 	probeFile wal.File
@@ -36,20 +37,20 @@ type disk struct {
 	group   sync.WaitGroup
 }
 
-// diskWork is one thing to be done, in order; exactly one part is set.
+// diskWork is one item in the disk's queue. Exactly one of append, release and probe is set.
 type diskWork struct {
 	append  *replication.Append
-	release uint64 // loop needs nothing below it
+	release uint64 // the given loop needs no segment below this one
 	loop    int
 	probe   bool
 }
 
-// bytes is what the work adds to a write.
+// bytes estimates how much the item adds to a log write.
 func (w diskWork) bytes() (n int64) {
 	if w.append == nil {
 		return 0
 	}
-	const each = 64 // what is around an entry or an append, and more
+	const each = 64 // upper bound on the overhead of an entry or append
 	for i := range w.append.Log.Entries {
 		n += each + int64(len(w.append.Log.Entries[i].Data))
 	}
@@ -57,7 +58,7 @@ func (w diskWork) bytes() (n int64) {
 }
 
 func startDisk(d *disk, probePath string) error {
-	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so that idle and busy nodes compare
+	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so idle and busy nodes are comparable
 	if err != nil {
 		return kv.Errorf(kv.Internal, "the file %s cannot be opened: %v", probePath, err)
 	}
@@ -73,7 +74,7 @@ func startDisk(d *disk, probePath string) error {
 	return nil
 }
 
-// close writes what is queued and ends.
+// close writes the queued work and waits for the disk's goroutines to exit.
 func (d *disk) close() {
 	d.work.close()
 	close(d.end)
@@ -83,14 +84,14 @@ func (d *disk) close() {
 
 func (d *disk) run() {
 	var buf []diskWork
-	several := false // the last batch had several appends: there are writers beside each other
+	several := false // the last batch had several items, so writers are concurrent
 	for {
 		work, ok := d.work.take(buf)
 		if !ok {
 			return
 		}
 		if several {
-			yield() // whoever is ready to add something does so first: a larger write
+			yield() // let runnable writers add to this batch
 			work = d.work.takeMore(work)
 		}
 		several = len(work) > 1
@@ -102,7 +103,7 @@ func (d *disk) run() {
 	}
 }
 
-// do works off what was queued; false: the disk cannot be used any more.
+// do executes a batch of work. It returns false if the disk has failed.
 func (d *disk) do(work []diskWork) bool {
 	batch, appends, sync := make([]wal.Append, 0, len(work)), make([]*replication.Append, 0, len(work)), false
 	var release uint64
@@ -127,7 +128,7 @@ func (d *disk) do(work []diskWork) bool {
 			return false
 		}
 		if positions == nil {
-			return true // the node stops while the disk is full
+			return true // the node is stopping while the disk is full
 		}
 		d.stored(stored{appends: appends, positions: positions})
 		d.reportGrowth(newestSegment(positions))
@@ -138,7 +139,7 @@ func (d *disk) do(work []diskWork) bool {
 	return !probe || sync || d.probe()
 }
 
-// reportGrowth says when the log has got to a new segment.
+// reportGrowth notifies the loops if the log has advanced to a new segment.
 func (d *disk) reportGrowth(segment uint64) {
 	if d.grew != nil && segment > d.health.segment {
 		d.health.segment = segment
@@ -146,7 +147,8 @@ func (d *disk) reportGrowth(segment uint64) {
 	}
 }
 
-// write writes the batch, however long the disk is full.
+// write writes a batch, and retries for as long as the disk is full. It returns nil, nil if the
+// disk is closed in the meantime.
 func (d *disk) write(batch []wal.Append, bytes int64, sync bool) ([][]wal.Position, error) {
 	for {
 		w := d.health.begin(bytes)
@@ -168,7 +170,8 @@ func (d *disk) write(batch []wal.Append, bytes int64, sync bool) ([][]wal.Positi
 	}
 }
 
-// becameFull gives the reserve up (rule S7): with it the node can still hand over what it leads.
+// becameFull reports a full disk and deletes the reserve file. The freed space lets the node
+// transfer its leaderships (rule S7).
 func (d *disk) becameFull(err error) {
 	d.health.fullAt.Store(int64(d.health.now()))
 	if !d.health.full.Swap(true) {
@@ -186,7 +189,7 @@ func (d *disk) release(segment uint64) bool {
 	switch err := d.log.ReleaseBefore(segment); {
 	case err == nil:
 	case kv.KindOf(err) == kv.DiskFull:
-		d.becameFull(err) // it is asked for again with the next segment
+		d.becameFull(err) // the release is repeated with the next segment
 	default:
 		d.fail(err)
 		return false
@@ -194,7 +197,8 @@ func (d *disk) release(segment uint64) bool {
 	return true
 }
 
-// probe makes a sync of its own, beside the log on the same disk.
+// probe writes and syncs the probe file to check the disk while the log is idle. It returns false
+// if the sync failed.
 func (d *disk) probe() bool {
 	w := d.health.begin(0)
 	var err error
@@ -208,12 +212,12 @@ func (d *disk) probe() bool {
 	return err == nil
 }
 
-// prepare has a zero-filled segment ready before the log needs it, and makes the reserve anew
-// when there is space again.
+// prepare creates a zero-filled segment before the log needs it, and recreates the reserve file
+// once space is available again.
 func (d *disk) prepare() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	ready := uint64(0) // the segment after which one is ready
+	ready := uint64(0) // segment whose successor is prepared
 	for {
 		if s := d.log.Stats().Segment; s != ready {
 			if err := d.log.PrepareNext(); err == nil {

@@ -9,39 +9,44 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Times of the disk (L9).
+// Thresholds and intervals for detecting a stalled or full disk, whose node must transfer its
+// leaderships (L9).
 const (
-	syncSlow       = 300 * time.Millisecond // a small write that takes longer is logged as hanging
-	probeAfter     = 500 * time.Millisecond // without any sync, one is made to see whether the disk still works
+	syncSlow       = 300 * time.Millisecond // a small write that takes longer is logged as stalled
+	probeAfter     = 500 * time.Millisecond // time without a sync after which the disk is probed
 	diskWatchEvery = 50 * time.Millisecond
 	fullRetry      = 100 * time.Millisecond
 	reserveRetry   = 5 * time.Second
 )
 
-// What a write may take longer for its bytes: sixteen times as long as the disk has needed for as many lately.
+// A large write gets extra time before it counts as stalled: paceSlack times as long as its size
+// takes at the disk's recent throughput, up to paceSlackMax.
 const (
-	paceSlack        = 16
-	paceSlackMax     = 16 * time.Second
-	paceAfter        = 10 * time.Second // so long after a write of tens of MiB, others may take as long: the engine writes the same again
+	paceSlack    = 16
+	paceSlackMax = 16 * time.Second
+	// For paceAfter after a write of at least paceAfterBytes, other writes get the same allowance,
+	// because the engine then writes the same data again.
+	paceAfter        = 10 * time.Second
 	paceAfterBytes   = 16 << 20
-	paceBytesMin     = 1 << 20 // shorter writes say more of the sync than of the bytes
+	paceBytesMin     = 1 << 20 // smaller writes measure sync latency, not throughput
 	bytesPerSecond   = 64 << 20
-	bytesPerSecondHi = 256 << 20 // a disk that was fast when nobody else used it may be slow the next time
+	bytesPerSecondHi = 256 << 20 // cap on the estimate: a fast disk may be slower under load
 )
 
-// diskHealth is what is watched. All times are since the disk was started: the wall clock may step.
+// diskHealth tracks the latency and state of the log's disk. All times are relative to started,
+// because the wall clock may jump.
 type diskHealth struct {
 	started  time.Time
-	writing  atomic.Pointer[writing] // nil: nothing is under way
+	writing  atomic.Pointer[writing] // write in progress, or nil
 	lastSync atomic.Int64            // a time.Duration
-	full     atomic.Bool             // a write found no space; until the reserve is back
-	fullAt   atomic.Int64            // when the last such write was: a time.Duration
-	retry    time.Duration           // between attempts to make the reserve anew
-	pace     float64                 // bytes a second of the larger writes lately; belongs to the writer
-	large    int64                   // bytes of the newest write of tens of MiB; belongs to the writer
-	largeAt  time.Duration           // when it was done
-	stalled  bool                    // a write hung, and what has queued up meanwhile is written; belongs to the writer
-	segment  uint64                  // the newest that the loops know of; belongs to the writer
+	full     atomic.Bool             // set by a write that found no space, until the reserve is restored
+	fullAt   atomic.Int64            // time of the last such write, as a time.Duration
+	retry    time.Duration           // interval between attempts to restore the reserve
+	pace     float64                 // recent throughput in bytes per second; writer only
+	large    int64                   // size of the latest large write; writer only
+	largeAt  time.Duration           // completion time of that write
+	stalled  bool                    // still writing the backlog of a stall; writer only
+	segment  uint64                  // newest segment reported to the loops; writer only
 
 	mu    sync.Mutex // guards meter
 	meter delay.Disk
@@ -54,16 +59,16 @@ func (h *diskHealth) times() delay.Times {
 	return h.meter.Times(kv.Instant(h.now()))
 }
 
-// writing is a write under way.
+// writing describes a write in progress.
 type writing struct {
 	since time.Duration
 	bytes int64
-	slow  time.Duration // one that takes longer hangs
+	slow  time.Duration // duration after which the write counts as stalled
 }
 
 func (h *diskHealth) now() time.Duration { return time.Since(h.started) }
 
-// begin notes a write of so many bytes, which is about to begin.
+// begin records the start of a write of the given size.
 func (h *diskHealth) begin(bytes int64) *writing {
 	w := &writing{since: h.now(), bytes: bytes}
 	if h.large > 0 && w.since-h.largeAt < paceAfter {
@@ -78,7 +83,7 @@ func (h *diskHealth) begin(bytes int64) *writing {
 	return w
 }
 
-// patience is how long a write of so many bytes may take.
+// allowedTime returns how long a write of the given size may take before it counts as stalled.
 func (h *diskHealth) allowedTime(bytes int64) time.Duration {
 	if h.pace == 0 {
 		h.pace = bytesPerSecond
@@ -86,8 +91,9 @@ func (h *diskHealth) allowedTime(bytes int64) time.Duration {
 	return syncSlow + min(paceSlackMax, time.Duration(paceSlack*float64(bytes)/h.pace*float64(time.Second)))
 }
 
-// end notes that a write is done; its pace counts if it has gone well. A write that hung says nothing of what others may take, nor do
-// the large ones after it, which are large because it hung: the watch would not see the next time.
+// end records the completion of a write and returns its duration. Only a successful sync updates
+// the throughput estimate. A stalled write, and the large writes that drain its backlog, raise no
+// allowance; otherwise the next stall would go unnoticed.
 func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	h.writing.Store(nil)
 	now := h.now()
@@ -96,7 +102,7 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	h.meter.End(kv.Instant(now), synced)
 	h.mu.Unlock()
 	large := w.bytes >= paceAfterBytes
-	hung := took > h.allowedTime(w.bytes) // whatever large writes before it have allowed
+	hung := took > h.allowedTime(w.bytes) // ignores the allowance from earlier large writes
 	h.stalled = hung || h.stalled && large
 	if large && !h.stalled {
 		h.large, h.largeAt = w.bytes, now
@@ -106,13 +112,14 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	}
 	h.lastSync.Store(int64(now))
 	if w.bytes >= paceBytesMin && !h.stalled {
-		const weight = 0.25 // of the newest
+		const weight = 0.25 // weight of the newest sample
 		h.pace += weight * (min(bytesPerSecondHi, float64(w.bytes)/max(took, time.Microsecond).Seconds()) - h.pace)
 	}
 	return took
 }
 
-// hanging is the write under way if it hangs, and for how long it is under way.
+// hanging returns the write in progress and its duration so far if it is stalled, and nil
+// otherwise.
 func (h *diskHealth) hanging() (w *writing, took time.Duration) {
 	if w = h.writing.Load(); w == nil {
 		return nil, 0
@@ -123,11 +130,11 @@ func (h *diskHealth) hanging() (w *writing, took time.Duration) {
 	return w, took
 }
 
-// watch logs writes that hang, and has an idle disk probed so that its figures stay current.
+// watch logs stalled writes, and probes an idle disk so that its latency figures stay current.
 func (d *disk) watch() {
 	tick := time.NewTicker(diskWatchEvery)
 	defer tick.Stop()
-	var hung *writing // nil: none was told of
+	var hung *writing // stalled write that was logged, or nil
 	asked := d.health.now()
 	for {
 		select {
@@ -148,12 +155,12 @@ func (d *disk) watch() {
 	}
 }
 
-// logHanging says that the write w hangs, or else that another one, hung, does no more.
+// logHanging logs that w is stalled or, if w is nil, that the stall of hung has ended.
 func (d *disk) logHanging(w, hung *writing, took time.Duration) {
 	if w != nil {
 		d.logger.Warn("the disk", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed", w.slow.Round(time.Millisecond))
 	} else {
-		took = d.health.now() - hung.since // to within a look or two
+		took = d.health.now() - hung.since // accurate to one or two watch intervals
 		d.logger.Warn("the disk", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
 	}
 }

@@ -1,48 +1,53 @@
-// Package host is the real world around a node: goroutines, sockets, the disk and the
-// clock. It drives the node's event loops, each with its node.Node (one, unless --loops says more), and
-// owns everything that they must not touch.
+// Package host runs a node in a real process. It owns the goroutines, sockets, disk and clock,
+// which the deterministic packages must not touch, and it drives the node's event loops. Each loop
+// owns one node.Node; there is one loop unless --loops asks for more.
 //
-//	clients ──Submit──►┌───────┐ one swap a turn ┌──────────────┐
+//	clients ──Submit──►┌───────┐ one swap per    ┌──────────────┐
 //	peers ──receive───►│ inbox │────────────────►│ loop         │ owns node.Node
-//	completions ──────►└───────┘                 │ events,Flush │
+//	completions ──────►└───────┘ iteration       │ events,Flush │
 //	                                             └──────┬───────┘ effects
 //	     ┌──────────────┬──────────────┬────────────────┼──────────────┬─────────────┐
 //	     ▼              ▼              ▼                ▼              ▼             ▼
-//	disk: one write  applier: one   readers: a     peers: one     snapshots:    answers
-//	and one sync of  engine batch   small pool,    link per       a connection  to clients
-//	all that waits   of all that    answer under   pair and       of their own,
-//	(log)            waits          the lease;     direction      at a limited rate
-//	                                scans rest
-//	                                (pacer.go)
+//	disk: one log    applier: one   readers: a     peers: one     snapshots:    responses
+//	write and one    engine batch   small pool;    link per       separate      to clients
+//	sync for all     for all        responds under node pair and  connections,
+//	queued appends   queued entries the lease      direction      rate limited
 //	     └─────Stored────┴──Applied─────┴──ReadDone──────┴──PeerLost────┴──Snapshot… ─► inbox
 //
-// What asks for few keys whose newest versions are at hand is read in the loop and not by the pool (loop.startReads); what
-// is not answered there comes back to the node in the next turn, which follows at once. What a follower
-// applies wakes nobody: it waits for a tick, or for work that somebody waits for. The engine's own
-// flushes and compactions rest as scans do (background.go).
+// A read of a few keys whose newest versions are cached runs in the loop instead of the reader pool
+// (loop.startReads). If the loop cannot respond directly, it returns the result to the node in the
+// next iteration, which starts immediately. Entries that a follower applies wake no goroutine: they
+// wait for a tick or for more urgent work. Scans and the engine's flushes and compactions are
+// throttled when CPUs are scarce (pacer.go, background.go).
 //
-// Around that: internal/datadir (what the directory says of itself, and its lock), bootstrap.go (how a
-// first start makes or finds a cluster), address.go (how nodes find each other again at new
-// addresses), ready.go (whether another node may be stopped), mux (several protocols on one port), internal/link (what travels between
-// nodes), conns.go and refusals.go (the bounds of the ports), tls.go (certificates), http.go (the admin port),
-// requestmetrics.go and slow.go (which all answers pass), host.go (the life of it all).
+// The rest of the package:
+//   - host.go and running.go start and stop the node.
+//   - internal/datadir locks the data directory and stores the node's identity.
+//   - bootstrap.go founds or joins a cluster at the first start.
+//   - address.go finds nodes again after their addresses change.
+//   - internal/link carries messages between nodes, and snapshots.go transfers replica snapshots.
+//   - mux serves several protocols on one port; conns.go and refusals.go limit its connections.
+//   - tls.go reloads certificates, and http.go serves the admin port.
+//   - ready.go decides whether this node is ready, so that the next node may be stopped.
+//   - requestmetrics.go and slow.go record every response.
 //
 // Invariants:
-//   - One goroutine, its loop, calls a node.Node. All else goes through the loop's inbox, which costs
-//     one lock for any number of things and one wake-up for a turn. Loops are what is drawn above
-//     once for each; loops.go brings everything to the one whose partition it is about.
-//   - A loop waits for no other: what loops say to each other goes from inbox to inbox. While one stands
-//     still the node does not ask for support (L9).
-//   - The clock is read after the inputs of a turn have been taken, never before (rule 17).
-//   - Log writes keep their order; what was synced is reported in that order; a failed sync
-//     ends the process (rule 57).
-//   - The incarnation is durable before the node is made, and a node never hears of what
-//     another incarnation began (rules 46, 52).
-//   - What a peer's older link delivered was delivered before a newer one begins: no message of
-//     an earlier process of the node comes after one of its present process.
-//   - Every goroutine has an owner that waits for it in Close; every queue has a bound, and what
-//     is beyond it is refused with a typed error or dropped as a network would drop it.
+//   - Only the loop's goroutine calls its node.Node. Other goroutines use the loop's inbox, which
+//     costs one lock per batch and one wake-up per iteration. Each loop has its own inbox, and
+//     loops.go routes every input to the loop that owns its partition.
+//   - A loop never waits for another loop; messages between loops go through their inboxes. While a
+//     loop is stalled, the node stops requesting support, so that it loses its leaderships (L9).
+//   - A loop reads the clock after it has taken the inputs of an iteration. An earlier reading
+//     could hide a pause of the process from a lease check (L17).
+//   - Log writes are performed and reported in order. A failed sync terminates the process, because
+//     the page cache can no longer be trusted (rule 57).
+//   - The new incarnation is durable before the node is created, and the node never receives the
+//     completion of work that an earlier incarnation started (rules 46 and 52).
+//   - All messages delivered from a peer's older link precede those from its newer link, so a
+//     message from an earlier incarnation never follows one from the current incarnation.
+//   - Every goroutine has an owner that waits for it in Close. Every queue is bounded; excess work
+//     is rejected with a typed error, or dropped as a network would drop it.
 //
-// The package decides nothing that the simulator does not decide as well: rules live in node
-// and below.
+// This package makes no protocol decision that the simulator does not also make: the rules are
+// implemented in package node and below.
 package host

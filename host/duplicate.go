@@ -10,15 +10,17 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// renewIncarnation gives the store a new incarnation, which this process's next handshakes say.
+// renewIncarnation durably increments the store's incarnation. Later handshakes of this process
+// carry the new value.
 func (h *Host) renewIncarnation() {
 	if err := h.dir.Update(func(s *Store) { s.Incarnation++ }); err != nil {
 		h.options.Log.Error("taking a new incarnation, since a node refuses this one for a copy of it; it is tried again", "error", err)
 	}
 }
 
-// findDuplicate looks for this node among those that answer at the addresses of --join, and at its own former address:
-// whoever is this node under another address is a copy. Of two that start together the one with the smaller address goes on.
+// findDuplicate returns an error if another process with this node's store responds at a --join
+// address or at this node's previous address. If two such processes start together, the one with
+// the smaller address waits for the other to exit and then continues.
 func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Introduction) error {
 	s := b.dir.Current()
 	other := b.duplicateOf(ctx, s, answers)
@@ -41,7 +43,8 @@ func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Intr
 	return kv.Errorf(kv.Denied, "%v", link.DuplicateError(s.Node, b.address, other.GetAddress()))
 }
 
-// copyOf is another process with this node's store, nil if none answers.
+// duplicateOf returns the introduction of another process that has this node's store, or nil if
+// none responds.
 func (b *bootstrapper) duplicateOf(ctx context.Context, s *Store, answers []*peerpb.Introduction) *peerpb.Introduction {
 	if s.Address != "" && s.Address != b.address && !slices.Contains(b.join, s.Address) {
 		ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)

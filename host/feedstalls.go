@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// feedRetryMax is how long a feed may go without another failed request before it counts as ended,
-	// or as served by another node. It exceeds the time that a request may wait in a partition.
+	// feedRetryMax is how long after its last failed request a feed is assumed to have ended or
+	// moved to another node. It exceeds the time that a request may wait in a partition.
 	feedRetryMax = kv.Instant(partition.WaitMaxDefault + 5*time.Second)
-	// feedStallsMax bounds the feeds that are tracked. Any of them suffices to report a partition.
+	// feedStallsMax limits the number of tracked feeds. One feed is enough to report its partition.
 	feedStallsMax = 1024
 )
 
-// feedStalls finds watches that make no progress. A node keeps no state for a watch, so it
-// recognizes one by the position that its requests ask for again and again.
+// feedStalls detects watches that make no progress. A node keeps no state per watch, so it
+// identifies a stalled watch by the position that its failing requests repeat.
 type feedStalls struct {
-	tracked atomic.Bool // failing is not empty; a successful request reads nothing else otherwise
+	tracked atomic.Bool // failing is not empty; lets successful requests skip mu
 	mu      sync.Mutex
 	failing map[feedPosition]feedFailures
 }
@@ -45,8 +45,8 @@ func feedOf(q *kv.Request) (_ feedPosition, wait time.Duration) {
 	return feedPosition{q.Partition, uint64(q.Revised.Changes.After)}, q.Revised.Changes.Wait
 }
 
-// answered notes the outcome of a request of kindWatch. Only errors that clients retry count, and a
-// request that was canceled while it waited for a change has not failed.
+// answered records the outcome of a watch request. Only errors that clients retry count as
+// failures. A request that was canceled while it waited for a change has not failed.
 func (f *feedStalls) answered(s *kv.Submission, err *kv.Error, clock func() kv.Instant) {
 	if err == nil && !f.tracked.Load() {
 		return
@@ -70,7 +70,8 @@ func (f *feedStalls) answered(s *kv.Submission, err *kv.Error, clock func() kv.I
 	f.tracked.Store(len(f.failing) > 0)
 }
 
-// stalled has one problem for each partition with a watch that has failed for kv.FeedStalledAfter.
+// stalled returns one problem for each partition with a watch that has been failing for at least
+// kv.FeedStalledAfter.
 func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,11 +11,13 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// roomEvery is how often free space is measured: as often as a heartbeat can pass it on.
+// roomEvery is the interval between measurements of free space. It matches the interval of the
+// heartbeats that carry the result.
 const roomEvery = 100 * time.Millisecond
 
-// headroom returns the bytes of a disk that new data must leave free. They are for the next segments
-// of the log, for flushes, and for compactions, which write their output before they delete their input.
+// headroom returns how many bytes of a disk new data must leave free. The space is needed for the
+// next log segments, for flushes, and for compactions, which write their output before they delete
+// their input.
 func (s *Storage) headroom(diskBytes int64) int64 {
 	if s.HeadroomBytes != 0 {
 		return s.HeadroomBytes
@@ -25,19 +27,21 @@ func (s *Storage) headroom(diskBytes int64) int64 {
 	return min(2*segment+2*s.MemTableBytes+min(diskBytes/100, 1<<30), diskBytes/4)
 }
 
-// compactionBytes returns the free space that the engine can count on, or 0 if that is not known.
+// compactionBytes returns the free space that the engine can rely on for compactions, or 0 if it is
+// unknown.
 func (h *Host) compactionBytes() int64 {
 	_, total, _ := datadir.DiskSpace(h.options.Data)
 	return max(h.options.Storage.headroom(total), 0)
 }
 
-// diskUse is one measurement of the disk that has the least room.
+// diskUse is a measurement of the disk that has the least space for new data.
 type diskUse struct {
 	headroom int64
-	room     int64 // free beyond the headroom, once all that the node has accepted is written
+	room     int64 // free bytes beyond the headroom, minus pending writes
 }
 
-// measureRoom returns nil if the room is not known. The log and the engine may be on different disks.
+// measureRoom measures the space for new data on the disks of the log and the engine, which may
+// differ, and returns the smaller result. It returns nil if the space is unknown.
 func (h *Host) measureRoom(r *running) (least *diskUse) {
 	pending := r.engine.UnflushedBytes() + r.applier.work.load() + 2*r.disk.work.load()
 	for _, dir := range [...]string{datadir.LogDirName, datadir.StateDirName} {
@@ -47,7 +51,7 @@ func (h *Host) measureRoom(r *running) (least *diskUse) {
 		}
 		u := &diskUse{headroom: h.options.Storage.headroom(total)}
 		if u.room = max(free-pending-u.headroom, 0); r.disk.health.full.Load() {
-			u.room = 0 // the free bytes are those of the released reserve
+			u.room = 0 // the free bytes come from the released reserve
 		}
 		if least == nil || u.room < least.room {
 			least = u
@@ -56,7 +60,8 @@ func (h *Host) measureRoom(r *running) (least *diskUse) {
 	return least
 }
 
-// watchRoom tells the loops how much room the disks have (rule S14), until ctx ends.
+// watchRoom reports the space available for new data to the loops until ctx is done. Leaders use it
+// to reject writes that would consume the headroom (rule S14).
 func (h *Host) watchRoom(ctx context.Context, r *running) {
 	if h.options.Storage.HeadroomBytes == Off {
 		return
@@ -64,7 +69,7 @@ func (h *Host) watchRoom(ctx context.Context, r *running) {
 	for told := int64(-1); ; {
 		u := h.measureRoom(r)
 		r.use.Store(u)
-		// Waking the loops is most of what an idle node costs, so small changes are not passed on.
+		// Waking the loops dominates the cost of an idle node, so small changes are not reported.
 		if u != nil && (told < 0 || max(u.room-told, told-u.room) > told/64) {
 			told = u.room
 			r.loops.every(func(n *node.Node, now kv.Instant) { n.Room(now, u.room) })
@@ -75,7 +80,7 @@ func (h *Host) watchRoom(ctx context.Context, r *running) {
 	}
 }
 
-// problems reports a disk without room, and warns before that.
+// problems returns a problem if the disk has no space for new data, or a warning if it has little.
 func (u *diskUse) problems() []kv.Problem {
 	const remedy = "free some space there, add nodes, drop a keyspace, or delete keys"
 	switch {
@@ -89,8 +94,8 @@ func (u *diskUse) problems() []kv.Problem {
 	return nil
 }
 
-// OutOfSpace reports whether a partition takes no new data because of its disks. A node without a
-// replica of it does not know, and reports false.
+// OutOfSpace reports whether a partition rejects new data because its replicas lack disk space. It
+// returns false if this node has no replica of the partition.
 func (h *Host) OutOfSpace(ctx context.Context, p kv.PartitionID) bool {
 	r := h.running.Load()
 	if r == nil {

@@ -6,11 +6,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// loopStuckAfter is how long a loop may go without a turn before it counts as stuck. A loop never
-// waits for a disk, and this exceeds the longest grace period for starved CPUs (L87).
+// loopStuckAfter is how long a loop may go without an iteration before it counts as stuck. A loop
+// never waits for a disk, and this exceeds the longest grace period for a node with starved CPUs
+// (L87).
 const loopStuckAfter = 5 * time.Second
 
-// Alive is nil unless the process should be restarted.
+// Alive returns an error if the process should be restarted, because the node has failed or an
+// event loop is stuck.
 func (h *Host) Alive() error {
 	select {
 	case <-h.failed:
@@ -29,7 +31,8 @@ func (h *Host) Alive() error {
 	return nil
 }
 
-// Ready is nil while clients should be sent here, and another node may be stopped.
+// Ready returns nil if this node can serve clients and another node may be stopped. Otherwise the
+// error says what the node is waiting for.
 func (h *Host) Ready() error {
 	if err := h.Alive(); err != nil {
 		return err
@@ -46,8 +49,8 @@ func (h *Host) Ready() error {
 	return h.notReady()
 }
 
-// Awaited are the addresses of Options.Join that did not answer when they were last asked, as long as this node
-// belongs to no cluster.
+// Awaited returns the addresses in Options.Join that did not respond to the latest query. It
+// returns nil once this node belongs to a cluster.
 func (h *Host) Awaited() (addresses []string) {
 	if h.dir.Current().IsMember() {
 		return nil

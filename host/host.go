@@ -25,11 +25,12 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// Host is one node in the real world: Open, Start, then Drain, FinishCalls and Close.
+// Host runs one node. Call Open and Start to start it, and Drain, FinishCalls and Close, in that
+// order, to stop it gracefully.
 type Host struct {
 	options   Options
 	dir       *datadir.Dir
-	address   string // under which others reach this node
+	address   string // advertised address
 	bootstrap *bootstrapper
 	addresses addresses
 	readiness readiness
@@ -41,31 +42,32 @@ type Host struct {
 	checks    checks
 
 	policy atomic.Pointer[kv.Policy]
-	quotas atomic.Pointer[quotas] // nil: no keyspace has one
+	quotas atomic.Pointer[quotas] // nil if no keyspace has a quota
 
-	running  atomic.Pointer[running] // nil until the node is made, and after Close
+	running  atomic.Pointer[running] // nil before Start creates the node and after Close
 	draining atomic.Bool
-	failed   chan struct{} // closed at the first failure that ends the node
+	failed   chan struct{} // closed at the first fatal error
 	failure  error
 	once     sync.Once
 	group    sync.WaitGroup
-	stop     context.CancelFunc // of what runs beside the node
+	stop     context.CancelFunc // stops the background tasks
 }
 
-// network is what the host listens on.
+// network holds the host's listeners and servers.
 type network struct {
 	listener net.Listener
-	mux      *mux.Listener // over the listener
+	mux      *mux.Listener // wraps listener
 	admin    net.Listener
 	server   *grpc.Server
 	http     *http.Server
-	console  http.Handler       // nil: there is none
-	acceptor *certs.Acceptor    // nil: no TLS
-	stopTLS  context.CancelFunc // nil until startTLS has begun to watch the certificates
+	console  http.Handler       // nil without a console
+	acceptor *certs.Acceptor    // nil without TLS
+	stopTLS  context.CancelFunc // stops the certificate watcher; nil before startTLS
 	refusals refusalLog
 }
 
-// Open checks the options, takes the data directory and the addresses. Nothing runs yet.
+// Open validates the options, locks the data directory and binds the listening addresses. The node
+// does not run until Start is called.
 func Open(o Options) (*Host, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -112,8 +114,8 @@ func (h *Host) listen() error {
 	return nil
 }
 
-// reachable is the address that others can use: the one given, with the port that was
-// found for 0, and with this machine's name in place of "any interface".
+// reachable returns the address to advertise for a listener. It combines the given host with the
+// actual port, and replaces a wildcard host with this machine's name.
 func reachable(actual, given string) string {
 	_, port, err := net.SplitHostPort(actual)
 	if err != nil {
@@ -128,13 +130,14 @@ func reachable(actual, given string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Address is where this node is reached.
+// Address returns the advertised address, at which clients and other nodes reach this node.
 func (h *Host) Address() string { return h.address }
 
-// ListenAddress is where this node listens: another one than Address if it advertises that.
+// ListenAddress returns the address that this node listens on, which may differ from the advertised
+// Address.
 func (h *Host) ListenAddress() string { return h.net.listener.Addr().String() }
 
-// AdminAddress is where the admin port listens, empty if there is none.
+// AdminAddress returns the address of the admin port, or "" if there is none.
 func (h *Host) AdminAddress() string {
 	if h.net.admin == nil {
 		return ""
@@ -142,11 +145,11 @@ func (h *Host) AdminAddress() string {
 	return h.net.admin.Addr().String()
 }
 
-// AddMetrics has the admin port tell of more.
+// AddMetrics registers a collector whose metrics the admin port serves.
 func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegister(c) }
 
-// Start brings the node up, and returns once it serves. At a first start it waits for the
-// others of its cluster for as long as the context lets it.
+// Start starts the node and returns once it is serving. At a first start it waits for the other
+// nodes of the cluster until ctx is done.
 func (h *Host) Start(ctx context.Context) error {
 	h.startTLS()
 	h.net.server = newServer(h.admission()...)
@@ -190,7 +193,7 @@ func (h *Host) Start(ctx context.Context) error {
 	return nil
 }
 
-// fail ends the node: its owner hears of it by Failed.
+// fail records the first fatal error and closes the Failed channel.
 func (h *Host) fail(err error) {
 	h.once.Do(func() {
 		h.failure = err
@@ -198,15 +201,15 @@ func (h *Host) fail(err error) {
 	})
 }
 
-// Failed is closed when the node cannot go on, for instance after a failed sync: the process must
-// end at once, without touching the disk. Failure says why.
+// Failed returns a channel that is closed after a fatal error, such as a failed sync. The process
+// must then exit immediately, without touching the disk. Failure returns the error.
 func (h *Host) Failed() <-chan struct{} { return h.failed }
 
-// Failure is why the node cannot go on; valid once Failed is closed.
+// Failure returns the fatal error. It is valid only after the Failed channel is closed.
 func (h *Host) Failure() error { return h.failure }
 
-// Drain gives leaderships away until none is left that another node could take, or the
-// context ends.
+// Drain transfers this node's leaderships to other nodes. It returns when no transferable
+// leadership remains, Timing.Drain has passed, or ctx is done.
 func (h *Host) Drain(ctx context.Context) {
 	const retryEvery = 20 * time.Millisecond
 	h.draining.Store(true)
@@ -240,9 +243,9 @@ func (h *Host) Drain(ctx context.Context) {
 	h.options.Log.Warn("some leaderships could not be handed over in time", "waited", h.options.Timing.Drain)
 }
 
-// FinishCalls closes the node's port to new connections, and waits until the gRPC calls in flight
-// have finished or ctx ends. Then it does the same on the admin port. Links between nodes stay
-// open, because those calls may need them. Close must follow.
+// FinishCalls closes the node's port to new connections and waits until the gRPC calls in flight
+// have finished or ctx is done. It then does the same for the admin port. Links between nodes stay
+// open, because those calls may need them. Close must be called afterwards.
 func (h *Host) FinishCalls(ctx context.Context) {
 	h.draining.Store(true)
 	if h.net.server == nil {
@@ -258,12 +261,12 @@ func (h *Host) FinishCalls(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	if h.net.http != nil {
-		_ = h.net.http.Shutdown(ctx) // it fails only if ctx ends
+		_ = h.net.http.Shutdown(ctx) // fails only if ctx is done
 	}
 }
 
-// Close ends everything in order; what was acknowledged is on the disk. It can be called
-// whatever became of Start.
+// Close stops the node and releases its ports and data directory. All acknowledged writes are on
+// disk. It may be called whether or not Start succeeded.
 func (h *Host) Close() error {
 	h.draining.Store(true)
 	h.stop()

@@ -16,18 +16,20 @@ import (
 
 func peerLabel(id kv.NodeID) string { return strconv.FormatUint(uint64(id), 10) }
 
-// SetConsole has the admin port serve / and all below /console/. It is called before Start.
+// SetConsole sets the handler for / and /console/ on the admin port. It must be called before
+// Start.
 func (h *Host) SetConsole(c http.Handler) { h.net.console = c }
 
 // Names returns the host names of this node, some of them with a port.
 func (h *Host) Names() []string {
-	machine, _ := os.Hostname() // without it there is one name less
+	machine, _ := os.Hostname() // on error, this name is empty
 	return []string{machine, h.Address(), h.options.Listen, h.options.Network.AdminListen}
 }
 
-// startHTTP serves the admin port: /livez, /readyz, /metrics, the console and, on the loopback interface,
-// /debug/pprof. The first three are public, and answer under any host name because load balancers
-// and scrapers use names that the node does not know. The others check the name of a plain request.
+// startHTTP serves the admin port: /livez, /readyz, /metrics, the console and, on the loopback
+// interface only, /debug/pprof. The first three are public and accept any Host header, because load
+// balancers and scrapers use names that the node does not know. The others check the Host header of
+// requests without TLS.
 func startHTTP(h *Host, listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Alive()) })

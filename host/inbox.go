@@ -12,21 +12,21 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// inbox collects everything that the loop is to hear of. Whoever has something adds any
-// amount of it under one lock; the loop takes all of it at once.
+// inbox collects the inputs of one event loop. A producer adds a whole batch under one lock, and
+// the loop takes everything at once.
 type inbox struct {
 	mu      sync.Mutex
-	room    sync.Cond // for receivers that wait for the loop to catch up
+	room    sync.Cond // signaled when the loop takes the queued messages
 	in      inputs
 	ids     requestIDs
-	waiting int  // receivers in room
-	awake   bool // a wake-up is on its way, or the loop is in a turn
+	waiting int  // receivers waiting on room
+	awake   bool // the loop is running, or a wake-up is pending
 	closed  bool
-	wake    chan struct{} // has room for one
+	wake    chan struct{} // capacity 1
 	metrics *requestMetrics
 }
 
-// inputs are what one turn of the loop works off, each list in the order of arrival.
+// inputs holds the work for one loop iteration. Each list is in arrival order.
 type inputs struct {
 	requests     []request
 	admins       []adminRequest
@@ -39,7 +39,7 @@ type inputs struct {
 	functions    []func(now kv.Instant)
 }
 
-// request is a submission whose Handle is its id.
+// request is an admitted submission. Its Handle is the request ID.
 type request struct {
 	*kv.Submission
 	bytes int64
@@ -51,39 +51,41 @@ type adminRequest struct {
 	answer chan adminAnswer
 }
 
-// received are messages of one node in the order in which they were sent.
+// received holds messages from one node, in the order in which they were sent.
 type received struct {
 	from     kv.NodeID
 	messages []node.Message
 }
 
-// stored are log writes that are processed, and durable where they had to be.
+// stored holds completed log writes. Those that requested a sync are durable.
 type stored struct {
 	appends   []*replication.Append
 	positions [][]wal.Position
 }
 
-// readDone is a read that a reader is done with. What is at hand is read in the loop, and does not come here (loop.startReads).
+// readDone is a read that the reader pool has finished. Reads served from the version cache run in
+// the loop and do not appear here (see loop.startReads).
 type readDone struct {
 	read    *node.Read
-	request *openRequest   // nil: it was an evaluation
-	charge  *memory.Charge // for its result
-	// back: the reader could not answer; the node has to go on with it.
+	request *openRequest   // nil if the read evaluated a write
+	charge  *memory.Charge // memory charged for the result
+	// back is set if the reader could not respond and the node must process the result.
 	back bool
 }
 
-// inboxMessageBytesMax is how much of the peers' messages may wait, in all loops' inboxes together, before
-// the receivers stop reading from their streams. Each loop has its part.
+// inboxMessageBytesMax limits the total size of peer messages queued in all inboxes. Each loop gets
+// an equal share; beyond it, the receivers stop reading from their links.
 const inboxMessageBytesMax = 64 << 20
 
-// newInbox is that of a loop; its requests count in a budget that all loops of the node share.
+// newInbox returns the inbox of one loop. Its requests count against a budget that all loops share.
 func newInbox(loop int, shared *budget, metrics *requestMetrics) *inbox {
 	b := &inbox{metrics: metrics, wake: make(chan struct{}, 1), ids: requestIDs{budget: shared, loop: uint64(loop) << loopShift}}
 	b.room.L = &b.mu
 	return b
 }
 
-// unlockAndWake ends an addition. It costs a channel operation only if the loop sleeps.
+// unlockAndWake releases b.mu after an addition and wakes the loop. It uses the channel only if the
+// loop is asleep.
 func (b *inbox) unlockAndWake() {
 	wake := !b.awake
 	b.awake = true
@@ -93,7 +95,8 @@ func (b *inbox) unlockAndWake() {
 	}
 }
 
-// take exchanges the collected inputs for an empty set, and takes back the ids of ended requests.
+// take swaps the collected inputs with an empty set and frees the IDs of ended requests. It reports
+// whether the inbox is closed.
 func (b *inbox) take(empty *inputs, ended []endedRequest) (closed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,7 +111,8 @@ func (b *inbox) take(empty *inputs, ended []endedRequest) (closed bool) {
 	return b.closed
 }
 
-// trySleep is called by the loop before it sleeps; false means that there is work.
+// trySleep marks the loop as asleep, or returns false if there is work. The loop calls it before it
+// blocks.
 func (b *inbox) trySleep() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -119,10 +123,10 @@ func (b *inbox) trySleep() bool {
 	return true
 }
 
-// wokenByTimer is called by the loop when it wakes by something else than the inbox.
+// wokenByTimer marks the loop as awake after its ticker, rather than the inbox, woke it.
 func (b *inbox) wokenByTimer() {
 	b.mu.Lock()
-	owed := b.awake // somebody has sent, or is about to send, a wake-up for this turn
+	owed := b.awake // a producer has sent or is about to send a wake-up
 	b.awake = true
 	b.mu.Unlock()
 	if owed {
@@ -134,7 +138,7 @@ func (in *inputs) empty() bool {
 	return len(in.requests)+len(in.admins)+len(in.cancels)+len(in.received)+len(in.stored)+len(in.applied)+len(in.reads)+len(in.functions) == 0
 }
 
-// reset keeps the room of the lists and drops what they pointed to.
+// reset empties the lists and drops their references, but keeps their capacity.
 func (in *inputs) reset() {
 	clear(in.requests)
 	clear(in.admins)
@@ -151,7 +155,8 @@ func (in *inputs) reset() {
 
 var errStopping = kv.Errorf(kv.Unavailable, "this node is stopping: ask another one")
 
-// submit takes requests in; those that there is no room for are answered at once.
+// submit queues requests for the loop. It immediately rejects those that exceed the budget or
+// arrive after close.
 func (b *inbox) submit(batch []*kv.Submission) {
 	refused, now := 0, stopwatch()
 	b.mu.Lock()
@@ -169,7 +174,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 			continue
 		}
 		s.Arrived = now
-		atomic.StoreUint64(&s.Handle, id) // its deadline may pass now: Cancel with 0 does nothing
+		atomic.StoreUint64(&s.Handle, id) // Cancel may run concurrently; it ignores handle 0
 		b.in.requests = append(b.in.requests, request{s, bytes})
 	}
 	err := errStopping
@@ -188,7 +193,7 @@ func (b *inbox) overloaded() *kv.Error {
 		x.open.Load(), x.bytes.Load(), x.max, x.bytesMax)
 }
 
-// admin takes an admin request in.
+// admin queues an admin request and returns its ID.
 func (b *inbox) admin(req *kv.AdminRequest, answer chan adminAnswer) (uint64, *kv.Error) {
 	b.mu.Lock()
 	if b.closed {
@@ -212,8 +217,8 @@ func (b *inbox) cancel(id uint64) {
 	b.unlockAndWake()
 }
 
-// receive takes messages of another node; it waits while the loop is behind, so that the
-// sender's stream fills up. False: the node stops.
+// receive queues messages from another node. It blocks while the loop is behind, which applies
+// backpressure to the sender. It returns false if the node is stopping.
 func (b *inbox) receive(from kv.NodeID, messages []node.Message, bytes int) bool {
 	b.mu.Lock()
 	for b.in.messageBytes > inboxMessageBytesMax/max(b.ids.budget.loops, 1) && !b.closed {
@@ -231,8 +236,9 @@ func (b *inbox) receive(from kv.NodeID, messages []node.Message, bytes int) bool
 	return true
 }
 
-// handOver takes a message of another loop of the same node. It never waits: loops that wait for
-// each other would wait for ever. What loops say to each other is bounded by what they ask.
+// handOver queues a message from another loop of this node. It never blocks, because loops that
+// wait for each other could deadlock. The number of such messages is bounded by the loops'
+// outstanding requests.
 func (b *inbox) handOver(self kv.NodeID, m node.Message) {
 	b.mu.Lock()
 	b.in.received = append(b.in.received, received{from: self, messages: []node.Message{m}})
@@ -245,7 +251,8 @@ func (b *inbox) storedNow(s stored) {
 	b.unlockAndWake()
 }
 
-// appliedNow hands applies back. The loop is not woken for lazy ones.
+// appliedNow returns completed applies to the loop. It does not wake the loop if all of them are
+// deferred.
 func (b *inbox) appliedNow(applies []*node.Apply) {
 	b.mu.Lock()
 	b.in.applied = append(b.in.applied, applies...)
@@ -256,13 +263,13 @@ func (b *inbox) appliedNow(applies []*node.Apply) {
 	b.unlockAndWake()
 }
 
-// allDeferred reports whether nobody waits for any of the applies.
+// allDeferred reports whether all applies are deferred, that is, no request waits for them.
 func allDeferred(as []*node.Apply) bool {
 	return !slices.ContainsFunc(as, func(a *node.Apply) bool { return !a.Deferred() })
 }
 
-// readsDone hands reads back. Without one that the node has to go on with, the loop is not
-// woken: the requests are forgotten in the next turn.
+// readsDone returns finished reads to the loop. It wakes the loop only if the node must process one
+// of them; otherwise the next iteration releases their requests.
 func (b *inbox) readsDone(done []readDone) {
 	urgent := false
 	for _, d := range done {
@@ -277,14 +284,15 @@ func (b *inbox) readsDone(done []readDone) {
 	b.mu.Unlock()
 }
 
-// do has the loop run fn at the start of its next turn: for what happens rarely.
+// do schedules fn to run at the start of the loop's next iteration. It is meant for rare events.
 func (b *inbox) do(fn func(now kv.Instant)) {
 	b.mu.Lock()
 	b.in.functions = append(b.in.functions, fn)
 	b.unlockAndWake()
 }
 
-// close makes the loop end after one more turn, and turns everybody away.
+// close rejects further requests and peer messages, and makes the loop exit after one more
+// iteration.
 func (b *inbox) close() {
 	b.mu.Lock()
 	b.closed = true

@@ -10,11 +10,11 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// What a node can tell of itself and of its cluster when things go wrong. Nothing here needs a leader, and nothing waits for an
-// event loop beyond the end of its context.
+// This file reports the state of a node and its cluster during an outage. No method here needs a
+// leader or waits for an event loop after its context is done.
 
-// KnownNodes are the nodes of the cluster as this one has last heard of them. While it waits for its cluster they are the addresses
-// of --join, without ids.
+// KnownNodes returns the nodes of the cluster as last known to this node. While the node is waiting
+// for its cluster, it returns the --join addresses, without IDs.
 func (h *Host) KnownNodes() []kv.NodeInfo {
 	if h.running.Load() == nil {
 		var nodes []kv.NodeInfo
@@ -29,22 +29,24 @@ func (h *Host) KnownNodes() []kv.NodeInfo {
 	return h.addresses.book.WithAnnounced(h.dir.Current().Peers)
 }
 
-// Samples are the sampled keys of the requests that this node has answered, and the time by which their intervals are numbered.
+// Samples returns the sampled keys of the requests that this node has served, and the current time
+// on the clock that numbers the sampling intervals.
 func (h *Host) Samples(r heat.Resolution, keysMax int) (samples []heat.Sample, unixNanos int64) {
 	now := steadyUnixNanos(stopwatch())
 	return h.metrics.requests.keys.Samples(now, r, keysMax), now
 }
 
-// SlowRequests are the newest requests that took long, the oldest first.
+// SlowRequests returns the most recent slow requests, oldest first.
 func (h *Host) SlowRequests() []kv.SlowRequest { return h.metrics.requests.slow.all() }
 
-// CoreState is the map and the newest events in this node's replica of the core, which may be behind.
+// CoreState returns the partition map and the most recent events from this node's replica of the
+// core, which may be stale.
 func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, error) {
 	r := h.running.Load()
 	if r == nil {
 		return nil, h.notRunning()
 	}
-	if err := h.Alive(); err != nil { // questions would pile up in the inbox
+	if err := h.Alive(); err != nil { // requests would pile up in a stuck loop's inbox
 		return nil, err
 	}
 	state := make(chan *kv.AdminResponse, 1)
@@ -62,14 +64,15 @@ func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, er
 
 var errLoopTimeout = kv.Errorf(kv.Timeout, "an event loop of the node did not answer in time")
 
-// Inspect is Admin for questions that change nothing: the answer is given up when the context ends.
+// Inspect is like Admin, but for read-only requests: it returns as soon as ctx is done, without
+// waiting for the event loop.
 func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	if err := h.Alive(); err != nil { // this bounds the goroutines that wait for a stuck loop
+	if err := h.Alive(); err != nil { // bounds the goroutines that wait for a stuck loop
 		return nil, err
 	}
 	var a *kv.AdminResponse
 	done := make(chan error, 1)
-	go func() { // it ends with the loop's next turn after the context
+	go func() { // exits at the loop's first iteration after ctx is done
 		var err error
 		a, err = h.Admin(ctx, q)
 		done <- err
@@ -82,7 +85,8 @@ func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 	}
 }
 
-// DialNode makes a gRPC connection to another node, with this node's certificate if it has one. The caller closes it.
+// DialNode returns a gRPC connection to another node, using this node's certificate if it has one.
+// The caller must close the connection.
 func (h *Host) DialNode(address string) (*grpc.ClientConn, error) {
 	return dialPeer(address, h.options.Network.Dialer().Credentials(address, nil))
 }

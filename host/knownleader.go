@@ -7,9 +7,9 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// KnownLeader returns the leader of a partition as this node's replica knows it, or 0 if it knows
-// none. It involves neither the disk nor another node. ok is false if the node runs no replica of
-// the partition, or ctx ends first.
+// KnownLeader returns the leader of a partition according to this node's replica, or 0 if the
+// replica knows of none. It uses neither the disk nor the network. ok is false if the node has no
+// running replica of the partition, or if ctx is done first.
 func (h *Host) KnownLeader(ctx context.Context, p kv.PartitionID) (leader kv.NodeID, ok bool) {
 	r := h.running.Load()
 	if r == nil {

@@ -17,15 +17,15 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// The layout of DATA/last-known, numbers big-endian. The file is a cache: it is not synced, and one
-// that is missing or damaged is ignored.
+// The layout of DATA/last-known. Numbers are big-endian. The file is a cache: it is not synced, and
+// it is ignored if it is missing or corrupt.
 //
 //	magic     8 bytes  "KVDKNOWN"
 //	time      8 bytes  Unix nanoseconds, by this node's clock
-//	length    4 bytes  of the status
+//	length    4 bytes  size of status
 //	status    a kvpb.StatusResponse
 //	topology  a kvpb.TopologyResponse
-//	crc       4 bytes  CRC32C of everything before
+//	crc       4 bytes  CRC32C of all preceding bytes
 const (
 	lastKnownFile        = "last-known"
 	lastKnownMagic       = "KVDKNOWN"
@@ -35,24 +35,26 @@ const (
 )
 
 // replicaTimeSlack is how far the time of an up-to-date replica of the core can trail the newest
-// timestamp: that time only moves when the oracle extends its bound.
+// timestamp. The replica's time advances only when the oracle extends its bound.
 const replicaTimeSlack = 3 * time.Second
 
-// clusterRecord is what the core's leader reported at one time. It is read only.
+// clusterRecord is the status and topology that the core's leader reported at one time. It is
+// immutable.
 type clusterRecord struct {
 	at       time.Time
 	status   *kv.Status
 	topology *kv.Topology
 }
 
-// lastKnown holds the newest clusterRecord, from which the node answers without the core's leader.
+// lastKnown holds the newest clusterRecord, which the node serves when the core's leader is
+// unreachable.
 type lastKnown struct {
 	load   sync.Once
 	record atomic.Pointer[clusterRecord]
 }
 
-// Remember keeps an answer of the core's leader for requests that are marked Local, also across a
-// restart. Calls do not overlap.
+// Remember stores a status and topology from the core's leader, in memory and on disk, to serve
+// requests that are marked Local. It must not be called concurrently.
 func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 	r := &clusterRecord{at: time.Now(), status: s, topology: t}
 	h.lastKnown.record.Store(r)
@@ -67,7 +69,7 @@ func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 	if err == nil {
 		err = os.Rename(path+".new", path)
 	}
-	if err != nil { // The log and the engine report a full or failing disk.
+	if err != nil { // the log and the engine report a full or failing disk
 		_ = os.Remove(path + ".new")
 	}
 }
@@ -83,8 +85,8 @@ func (h *Host) remembered() *clusterRecord {
 	return h.lastKnown.record.Load()
 }
 
-// answerStale answers a request that is marked Local. It returns nothing for other requests, and if
-// only the core's leader can answer.
+// answerStale serves a request that is marked Local from this node's last known state. It returns
+// nil, nil for other requests and for those that only the core's leader can serve.
 func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	switch {
 	case q.Status != nil && q.Status.Local:
@@ -105,8 +107,8 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 	return nil, nil
 }
 
-// staleTopology returns a copy of the newest map that this node has. It returns nil if the node has
-// none, or leads the core.
+// staleTopology returns a copy of this node's newest partition map. It returns nil if the node has
+// none or leads the core.
 func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 	var replica *kv.Topology
 	if a, err := h.CoreState(ctx, 1); err == nil {
@@ -121,9 +123,10 @@ func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 	return t
 }
 
-// mergeTopology takes the map from this node's replica of the core, unless that is behind the
-// record: it may have been removed from the core without knowing it. Sizes come from the record,
-// because only the core's leader has them. Either argument may be nil; replica is modified.
+// mergeTopology combines the partition map from this node's replica of the core with a stored
+// record. It prefers the replica's map unless that is older than the record, since the replica may
+// have been removed from the core without knowing it. Sizes come from the record, because only the
+// core's leader has them. Either argument may be nil; replica is modified.
 func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
 	switch {
 	case r == nil && replica == nil:
@@ -145,14 +148,15 @@ func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
 	}
 	for i, p := range t.Partitions {
 		info := reported[p.Descriptor.Partition]
-		info.Descriptor, info.Leader = p.Descriptor, 0 // The leader of that time may be gone.
+		info.Descriptor, info.Leader = p.Descriptor, 0 // the recorded leader may be outdated
 		t.Partitions[i] = info
 	}
 	t.Stale, t.Age = true, ageOf(r.at)
 	return t
 }
 
-// narrow reduces a map to one keyspace ("" = all), and reports whether that exists.
+// narrow restricts t to one keyspace and reports whether the keyspace exists. An empty name keeps
+// all keyspaces.
 func narrow(t *kv.Topology, keyspace string) bool {
 	if keyspace == "" {
 		return true
@@ -165,7 +169,8 @@ func narrow(t *kv.Topology, keyspace string) bool {
 	return true
 }
 
-// ageOf is positive even if the clock was set back, since an age of 0 means "not known".
+// ageOf returns the time since t. The result is positive even if the clock was set back, because an
+// age of 0 means unknown.
 func ageOf(t time.Time) time.Duration { return max(time.Since(t), 1) }
 
 func (r *clusterRecord) encode() ([]byte, error) {
@@ -181,7 +186,7 @@ func (r *clusterRecord) encode() ([]byte, error) {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), nil
 }
 
-// decodeClusterRecord returns nil if the file is damaged.
+// decodeClusterRecord decodes the last-known file. It returns nil if the file is corrupt.
 func decodeClusterRecord(b []byte) *clusterRecord {
 	end := len(b) - crc32.Size
 	if end < lastKnownHeaderBytes || string(b[:len(lastKnownMagic)]) != lastKnownMagic ||

@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// limiter bounds a rate: whoever sends waits until what was sent before has had its time.
+// limiter limits a rate in bytes per second. Each caller waits until the bytes sent before it have
+// used up their time.
 type limiter struct {
-	perSecond int64 // or Off
+	perSecond int64 // bytes per second, or Off
 
 	mu   sync.Mutex
-	next time.Time // when the next bytes may go
+	next time.Time // earliest time for the next send
 }
 
-// wait returns when n more bytes may go, or with the context's error.
+// wait blocks until n more bytes may be sent. It returns the context's error if ctx is done.
 func (l *limiter) wait(ctx context.Context, n int) error {
-	const burst = 100 * time.Millisecond // unused time that may be caught up
+	const burst = 100 * time.Millisecond // unused time that may be made up later
 	if l.perSecond == Off {
 		return ctx.Err()
 	}

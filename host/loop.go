@@ -13,9 +13,10 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// loop owns one node.Node, which is all of the server or a part of it. One turn is: take everything that has arrived, read the clock, hand it
-// to the node, Flush, and hand the effects to whoever does them. While a turn runs the next
-// one collects, so that batches grow by themselves as the load does.
+// loop is an event loop. It owns one node.Node, which holds some or all of the node's replicas.
+// Each iteration takes all queued inputs, reads the clock, passes the inputs to the node, calls
+// Flush, and dispatches the resulting effects. New inputs accumulate during an iteration, so
+// batches grow with the load.
 type loop struct {
 	node      *node.Node
 	self      kv.NodeID
@@ -25,36 +26,36 @@ type loop struct {
 	executors executors
 	requests  requestTable
 
-	in      inputs  // of the running turn
-	carried carried // of the last turn, for this one
+	in      inputs  // inputs of the current iteration
+	carried carried // left over from the previous iteration
 	scratch scratch
 	tickTimer
 	usage     usage
 	published published
 	logger    hclog.Logger
 
-	all     loops // of the node
-	index   int   // in all
+	all     loops // all loops of the node
+	index   int   // position in all
 	support kv.Instant
-	stalled bool // another loop, as loop 0 told its node
+	stalled bool // loop 0 only: another loop was reported as stalled
 }
 
-// carried is what a turn leaves to the next one, which follows at once.
+// carried holds the work that one iteration leaves for the next, which then starts immediately.
 type carried struct {
-	messages []node.Message // to this node
-	reads    []*node.Read   // done, of what was at hand
+	messages []node.Message // messages that the loop sent to itself
+	reads    []*node.Read   // finished reads from the version cache
 }
 
 func (o *carried) empty() bool { return len(o.messages)+len(o.reads) == 0 }
 
-// tickTimer is the loop's timer.
+// tickTimer schedules the loop's ticks.
 type tickTimer struct {
 	ticker    *time.Ticker
-	tickEvery time.Duration // of the ticker
-	tickAt    kv.Instant    // the next tick is not before
+	tickEvery time.Duration // current period of ticker
+	tickAt    kv.Instant    // earliest time of the next tick
 }
 
-// executors is where the effects go.
+// executors holds the components that carry out the node's effects.
 type executors struct {
 	disk      *disk
 	applier   *applier
@@ -63,31 +64,31 @@ type executors struct {
 	snapshots *snapshots
 	registry  func(info kv.NodeInfo, nodes []kv.NodeInfo)
 	versions  func(node.Versions)
-	fail      func(error) // ends the node
+	fail      func(error) // reports a fatal error
 }
 
-// scratch are buffers that a turn uses and the next one uses again.
+// scratch holds buffers that are reused across iterations.
 type scratch struct {
 	disk        []diskWork
 	reads       []readWork
-	cachedReads []readWork // at hand
+	cachedReads []readWork // reads served from the version cache
 	back        []*node.Read
 	touched     []*link.Peer
 }
 
-// published is what the loop publishes to other goroutines after each turn.
+// published holds the values that the loop publishes to other goroutines after each iteration.
 type published struct {
 	observed   atomic.Uint64
-	answered   atomic.Int64 // when the oracle last did; 0: never
+	answered   atomic.Int64 // time of the oracle's last response; 0 if none
 	iterations atomic.Uint64
 	inputs     atomic.Uint64
-	iteratedAt atomic.Int64 // when the last turn began, by the node's clock
-	open       atomic.Int64 // requests
+	iteratedAt atomic.Int64 // start of the last iteration, by the node's clock
+	open       atomic.Int64 // requests in flight
 	faulty     atomic.Int64
-	won        atomic.Int64 // leaderships
+	won        atomic.Int64 // leaderships won
 }
 
-// run turns until the inbox is closed.
+// run iterates until the inbox is closed.
 func (l *loop) run() {
 	l.tickEvery = tickInterval
 	l.ticker = time.NewTicker(tickInterval)
@@ -107,7 +108,7 @@ func (l *loop) run() {
 		l.usage.sleep()
 		select {
 		case <-l.inbox.wake:
-			runtime.Gosched() // whoever is about to add something does so first: a larger turn
+			runtime.Gosched() // let runnable producers add to this iteration
 		case <-l.ticker.C:
 			l.inbox.wokenByTimer()
 		}
@@ -115,10 +116,10 @@ func (l *loop) run() {
 	}
 }
 
-// trySleep is called before the loop sleeps; false means that there is work.
+// trySleep reports whether the loop has no work and may block.
 func (l *loop) trySleep() bool { return l.carried.empty() && l.inbox.trySleep() }
 
-// turn is one turn. now was read after the inputs were taken.
+// iterate runs one iteration. now must have been read after the inputs were taken.
 func (l *loop) iterate(now kv.Instant) {
 	n, in := l.node, &l.in
 	ticks := now >= l.tickAt
@@ -152,8 +153,8 @@ func (l *loop) iterate(now kv.Instant) {
 	l.published.open.Store(int64(l.requests.open))
 }
 
-// pace changes how often the ticker wakes the loop: more often at once, more seldom after a tick that
-// left nothing to do.
+// pace adjusts the ticker to the period that the node asks for. A shorter period takes effect
+// immediately, a longer one only after a tick.
 func (l *loop) pace(ticked bool) {
 	if every := l.node.TickEvery(); every < l.tickEvery || ticked && every > l.tickEvery {
 		l.tickEvery = every
@@ -174,8 +175,8 @@ func (l *loop) receive(now kv.Instant) {
 	}
 }
 
-// readsDone hands back to the node what was read and could not be answered, and forgets the requests of
-// what the readers have answered.
+// readsDone passes finished reads that still need a response to the node, and releases the requests
+// that the readers have responded to.
 func (l *loop) readsDone(now kv.Instant) {
 	back := append(l.scratch.back[:0], l.carried.reads...)
 	clear(l.carried.reads)
@@ -224,7 +225,7 @@ func (l *loop) admit(now kv.Instant) {
 	}
 }
 
-// answer ends a request.
+// answer sends the response to a request, unless it already has one, and releases the request.
 func (l *loop) answer(c *openRequest, resp *kv.Response, admin *kv.AdminResponse, err *kv.Error) {
 	if c.admin == nil {
 		c.answer(resp, err)
@@ -234,7 +235,7 @@ func (l *loop) answer(c *openRequest, resp *kv.Response, admin *kv.AdminResponse
 	l.requests.end(c)
 }
 
-// dispatch hands out the effects of a turn: first what others wait for.
+// dispatch hands the effects of an iteration to the executors, the most latency-sensitive first.
 func (l *loop) dispatch(e *node.Effects) {
 	l.published.observed.Store(uint64(l.node.Observed()))
 	l.published.answered.Store(int64(l.node.Answered()))
@@ -265,7 +266,7 @@ func (l *loop) dispatch(e *node.Effects) {
 	l.node.Recycle(e)
 }
 
-// dispatchRare is for the effects that most turns do not have.
+// dispatchRare handles the effects that most iterations do not produce.
 func (l *loop) dispatchRare(e *node.Effects) {
 	for i := range e.AdminReplies {
 		r := &e.AdminReplies[i]
@@ -313,7 +314,7 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	}
 }
 
-// send queues the messages for the peers, and wakes each sender once.
+// send queues outgoing messages and wakes the sending goroutine of each affected peer once.
 func (l *loop) send(e *node.Effects) {
 	var fresh kv.Instant
 	touched := l.scratch.touched[:0]
@@ -321,7 +322,7 @@ func (l *loop) send(e *node.Effects) {
 		s := &e.Sends[i]
 		if s.Guard != nil {
 			if fresh == 0 {
-				fresh = l.clock.Now() // after the turn that decided it (L17)
+				fresh = l.clock.Now() // check the lease after the iteration that used it (L17)
 			}
 			if !s.Guard.Holds(fresh) {
 				continue
@@ -347,7 +348,8 @@ func (l *loop) send(e *node.Effects) {
 	l.scratch.touched = touched[:0]
 }
 
-// startReads reads what is at hand, and gives the other reads to the pool. One that serves a request may answer it there.
+// startReads runs the reads that the version cache can serve, and passes the others to the reader
+// pool. A reader may respond to a request directly.
 func (l *loop) startReads(e *node.Effects) {
 	if len(e.Reads)+len(e.Digests) == 0 {
 		return
@@ -358,7 +360,7 @@ func (l *loop) startReads(e *node.Effects) {
 		w := readWork{read: r}
 		if r.Task.Serve {
 			if w.request = l.requests.get(uint64(r.Task.Request)); w.request == nil {
-				continue // nobody waits any more
+				continue // the request has ended
 			}
 		}
 		if r.RunAtHand(view) {
@@ -384,7 +386,8 @@ func (l *loop) startReads(e *node.Effects) {
 	l.scratch.reads, l.scratch.cachedReads = work[:0], here[:0]
 }
 
-// finishReads answers what was read here, by a clock that is read afterwards (L17).
+// finishReads responds to the reads that ran in the loop. It checks the lease against a clock
+// reading taken after the reads (L17).
 func (l *loop) finishReads(here []readWork) {
 	if len(here) == 0 {
 		return
@@ -394,7 +397,7 @@ func (l *loop) finishReads(here []readWork) {
 		w := &here[i]
 		if w.request != nil {
 			if l.requests.get(uint64(w.read.Task.Request)) != w.request {
-				continue // another read of this turn has answered it
+				continue // another read in this iteration has responded
 			}
 			if reply, ok := w.read.Finish(fresh); ok {
 				l.answer(w.request, reply.Response, nil, reply.Err)
@@ -405,7 +408,7 @@ func (l *loop) finishReads(here []readWork) {
 	}
 }
 
-// endRequests answers everybody who still waits when the node stops.
+// endRequests fails all requests that are still in flight when the node stops.
 func (l *loop) endRequests() {
 	for _, c := range l.requests.bySlot {
 		if c == nil {
@@ -415,8 +418,9 @@ func (l *loop) endRequests() {
 	}
 }
 
-// stoppedUnder is the answer to what is under way when the node stops; s is nil for an admin request. A write may be in the logs of
-// others by now: to say that nothing was done would have it done twice.
+// shutdownError returns the error for a request that is in flight when the node stops; s is nil for
+// an admin request. A write gets kv.Ambiguous, because it may already be in other nodes' logs.
+// Reporting it as failed could make the client apply it twice.
 func shutdownError(s *kv.Submission) *kv.Error {
 	switch {
 	case s == nil || !s.Request.Writes():

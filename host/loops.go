@@ -8,27 +8,27 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// loops are the event loops of a node. What comes from outside them is brought to the one that owns the
-// partition it is about (package node names it), or to all; what they have to say to each
-// other goes from inbox to inbox.
+// loops holds the event loops of a node. Its methods route each input to the loop that owns the
+// input's partition, as determined by package node, or to all loops. Loops communicate with each
+// other through their inboxes.
 type loops []*loop
 
-// of is the loop that owns a partition.
+// of returns the loop that owns a partition.
 func (ls loops) of(p kv.PartitionID) *loop { return ls[p.Loop(len(ls))] }
 
-// do has one loop run fn at the start of its next turn.
+// do schedules fn to run at the start of the loop's next iteration.
 func (l *loop) do(fn func(n *node.Node, now kv.Instant)) {
 	l.inbox.do(func(now kv.Instant) { fn(l.node, now) })
 }
 
-// every has all loops run fn.
+// every schedules fn to run on all loops.
 func (ls loops) every(fn func(n *node.Node, now kv.Instant)) {
 	for _, l := range ls {
 		l.do(fn)
 	}
 }
 
-// observed is the newest timestamp that any loop has observed.
+// observed returns the newest timestamp that any loop has observed.
 func (ls loops) observed() (t kv.Timestamp) {
 	for _, l := range ls {
 		t = max(t, kv.Timestamp(l.published.observed.Load()))
@@ -36,7 +36,7 @@ func (ls loops) observed() (t kv.Timestamp) {
 	return t
 }
 
-// sum adds up something that each loop counts.
+// sum returns the total of a published counter over all loops.
 func (ls loops) sum(count func(*published) int64) (n int64) {
 	for _, l := range ls {
 		n += count(&l.published)
@@ -44,7 +44,7 @@ func (ls loops) sum(count func(*published) int64) (n int64) {
 	return n
 }
 
-// split sorts things by the loop of their partition; within a loop they keep their order.
+// split groups items by the loop that owns their partition, preserving their order.
 func split[T any](ls loops, all []T, partition func(*T) kv.PartitionID) [][]T {
 	parts := make([][]T, len(ls))
 	for i := range all {
@@ -54,7 +54,7 @@ func split[T any](ls loops, all []T, partition func(*T) kv.PartitionID) [][]T {
 	return parts
 }
 
-// submit takes requests in.
+// submit queues each request on the loop that owns its partition.
 func (ls loops) submit(batch []*kv.Submission) {
 	if len(ls) == 1 {
 		ls[0].inbox.submit(batch)
@@ -67,15 +67,15 @@ func (ls loops) submit(batch []*kv.Submission) {
 	}
 }
 
-// cancel tells that nobody waits for an answer any more.
+// cancel notifies a request's loop that the caller no longer waits for the response.
 func (ls loops) cancel(id uint64) {
 	if i := int(id >> loopShift); i < len(ls) {
 		ls[i].inbox.cancel(id)
 	}
 }
 
-// receive brings the messages of another node to their loops; it waits while one of these is behind, so
-// that the sender's stream fills up. False: the node stops.
+// receive routes messages from another node to their loops. It blocks while one of those loops is
+// behind, which applies backpressure to the sender. It returns false if the node is stopping.
 func (ls loops) receive(from kv.NodeID, messages []node.Message, bytes int) bool {
 	if len(ls) == 1 {
 		return ls[0].inbox.receive(from, messages, bytes)
@@ -99,7 +99,7 @@ func (ls loops) receive(from kv.NodeID, messages []node.Message, bytes int) bool
 	return true
 }
 
-// stored tells each loop of its own log writes.
+// stored notifies each loop of its completed log writes.
 func (ls loops) stored(s stored) {
 	if len(ls) == 1 {
 		ls[0].inbox.storedNow(s)
@@ -117,7 +117,7 @@ func (ls loops) stored(s stored) {
 	}
 }
 
-// applied tells each loop of its own applies.
+// applied notifies each loop of its completed applies.
 func (ls loops) applied(applies []*node.Apply) {
 	if len(ls) == 1 {
 		ls[0].inbox.appliedNow(applies)
@@ -130,7 +130,7 @@ func (ls loops) applied(applies []*node.Apply) {
 	}
 }
 
-// readsDone hands reads back to their loops.
+// readsDone returns finished reads to their loops.
 func (ls loops) readsDone(done []readDone) {
 	if len(ls) == 1 {
 		ls[0].inbox.readsDone(done)
@@ -143,7 +143,8 @@ func (ls loops) readsDone(done []readDone) {
 	}
 }
 
-// admin asks the node and waits.
+// admin runs an admin request and waits for the response. If the request concerns all loops, it
+// merges their statuses.
 func (ls loops) admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse, error) {
 	at := node.AdminLoop(req, len(ls))
 	if at != node.EveryLoop {
@@ -160,7 +161,7 @@ func (ls loops) admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespo
 	return &kv.AdminResponse{Node: node.JoinStatus(parts)}, nil
 }
 
-// ask asks one loop and waits.
+// ask runs an admin request on one loop and waits for the response.
 func (l *loop) ask(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse, error) {
 	answer := make(chan adminAnswer, 1)
 	id, err := l.inbox.admin(req, answer)
@@ -172,7 +173,7 @@ func (l *loop) ask(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse
 	case a = <-answer:
 	case <-ctx.Done():
 		l.inbox.cancel(id)
-		a = <-answer // the loop answers what is canceled
+		a = <-answer // the loop also responds to canceled requests
 	}
 	if a.err != nil {
 		return nil, a.err
@@ -180,9 +181,10 @@ func (l *loop) ask(ctx context.Context, req *kv.AdminRequest) (*kv.AdminResponse
 	return a.resp, nil
 }
 
-// stalled reports whether a loop other than 0 had not turned for half of what nodes promise each
-// other when loop 0 turned last: the node must not renew then (L9). Not by this turn's time: after a pause of the
-// whole process one loop is the first to turn again.
+// stalled reports whether some loop was more than half the support duration behind loop 0 at loop
+// 0's last iteration. The node must then stop requesting support (L9). The comparison does not use
+// the current time, because after a pause of the whole process one loop always resumes before the
+// others.
 func (ls loops) stalled(support kv.Instant) bool {
 	last := kv.Instant(ls[0].published.iteratedAt.Load())
 	for _, l := range ls[1:] {
@@ -193,7 +195,8 @@ func (ls loops) stalled(support kv.Instant) bool {
 	return false
 }
 
-// sendLocal brings a message of this node to itself: this loop hears it in its next turn, another one at once.
+// sendLocal delivers a message that this node sends to itself. A message for this loop is processed
+// in its next iteration; a message for another loop goes to that loop's inbox immediately.
 func (l *loop) sendLocal(m *node.Message) {
 	if at := m.Loop(len(l.all)); at >= 0 && at != l.index {
 		l.all[at].inbox.handOver(l.self, *m)
@@ -202,7 +205,8 @@ func (l *loop) sendLocal(m *node.Message) {
 	l.carried.messages = append(l.carried.messages, *m)
 }
 
-// learnFromLoops brings in, before the node's tick, what the other loops do and have observed.
+// learnFromLoops runs before each tick. It passes the newest timestamp observed by any loop to the
+// node and, on loop 0, reports whether another loop is stalled.
 func (l *loop) learnFromLoops(now kv.Instant) {
 	if len(l.all) == 1 {
 		return
@@ -218,7 +222,7 @@ func (l *loop) learnFromLoops(now kv.Instant) {
 	}
 }
 
-// announceCoreLeader tells the other loops who leads the core.
+// announceCoreLeader notifies the other loops of the core's current leader.
 func (l *loop) announceCoreLeader(c *node.CoreLeader) {
 	for _, o := range l.all {
 		if o != l {
@@ -227,7 +231,7 @@ func (l *loop) announceCoreLeader(c *node.CoreLeader) {
 	}
 }
 
-// newestSegment is where a batch of log writes ends.
+// newestSegment returns the last log segment that a batch of writes reached.
 func newestSegment(positions [][]wal.Position) (segment uint64) {
 	for _, p := range positions {
 		if len(p) > 0 {

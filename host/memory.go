@@ -9,15 +9,17 @@ import (
 
 const (
 	memoryCheckEvery = 5 * time.Second
-	// quietAllocMax is how much a process may allocate between two looks and still count as idle.
+	// quietAllocMax is how many bytes the process may allocate between two checks and still count
+	// as idle.
 	quietAllocMax = 16 << 20
-	// busyAllocMin is how much it must have allocated before, to be worth a collection.
+	// busyAllocMin is how many bytes must have been allocated since the last forced collection to
+	// justify another.
 	busyAllocMin = 128 << 20
 )
 
-// returnMemory gives the memory of a busy time back once it is over. The runtime alone would wait two
-// minutes, and keep twice what is needed even then: with 10,000 idle partitions, what was left over from making them
-// was half of the process.
+// returnMemory returns memory to the operating system after a busy period. The runtime alone would
+// wait two minutes and then still keep twice the live heap. With 10,000 idle partitions, the
+// garbage from creating them would make up half of the process's memory.
 func returnMemory(ctx context.Context) {
 	sample := []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	allocated := func() uint64 {

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 )
 
-// The metrics of a node. What changes with every operation is counted where it happens; what can
-// be asked for is asked for when somebody looks (collector).
+// This file defines the metrics that are updated by each operation. Metrics that can be read on
+// demand are gathered at scrape time by collector.
 
 type diskMetrics struct {
 	syncSeconds  prometheus.Histogram
@@ -95,7 +95,7 @@ func newMetrics() *metrics {
 		count: vector("kvd_snapshots_total", "Snapshots of replicas that came to their end, by direction.", "direction"),
 		bytes: vector("kvd_snapshot_bytes_total", "Bytes of snapshots, counted while they are on their way.", "direction"),
 	}
-	m.snapshots.moved("sent", 0) // a rate needs a series from before its first step
+	m.snapshots.moved("sent", 0) // rate() needs a sample from before the first increase
 	m.snapshots.moved("received", 0)
 	m.requests.register(m.registry)
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -21,25 +21,27 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// SupportDurationDefault is D of a new cluster (L58).
+// SupportDurationDefault, 600 ms, is the support duration of a new cluster: how long one node's
+// promise not to elect other leaders lasts. The design rules call it D (L58).
 const SupportDurationDefault = datadir.SupportDefault
 
-// ReadMode says how a leader proves, before it answers a read, that it still leads.
+// ReadMode selects how a leader confirms that it still leads before it responds to a read.
 type ReadMode string
 
 // The read modes.
 const (
-	ReadLease  ReadMode = "lease"  // by its lease, which rests on clocks that run at about the same rate
-	ReadQuorum ReadMode = "quorum" // by asking a quorum each time: no clock matters
+	ReadLease  ReadMode = "lease"  // use the lease; requires clocks that run at about the same rate
+	ReadQuorum ReadMode = "quorum" // contact a quorum for each read; does not depend on clocks
 )
 
-// CommitMode says how a leader commits transactions over several partitions. All nodes take part in both.
+// CommitMode selects how a leader commits transactions that span several partitions. Every node can
+// participate in either protocol, whatever its own mode.
 type CommitMode string
 
 // The commit modes.
 const (
-	CommitAuto     CommitMode = "auto"      // in parallel if this node leads all partitions of the transaction, else in two phases
-	CommitTwoPhase CommitMode = "two-phase" // two consensus rounds, one after the other
+	CommitAuto     CommitMode = "auto"      // parallel if this node leads all partitions involved, otherwise two-phase
+	CommitTwoPhase CommitMode = "two-phase" // two sequential consensus rounds
 	CommitParallel CommitMode = "parallel"  // one consensus round in all partitions at once
 )
 
@@ -47,86 +49,96 @@ var commitModes = map[CommitMode]partition.CommitMode{
 	CommitAuto: partition.Auto, CommitTwoPhase: partition.TwoPhase, CommitParallel: partition.Parallel,
 }
 
-// Options say how a node runs. The zero value of a field means its default; Data and
-// Listen are required.
+// Options configures a node. Data and Listen are required; a zero value in any other field selects
+// its default.
 type Options struct {
 	Data     string
-	Listen   string   // host:port of the one port for clients and peers; port 0 = any free one
-	Join     []string // addresses of the nodes of the cluster; empty: only this one
-	Locality string   // "region=x,zone=y"
+	Listen   string   // host:port for clients and peers; port 0 picks a free port
+	Join     []string // addresses of the cluster's nodes; empty for a single node
+	Locality string   // for example "region=x,zone=y"
 	ReadMode ReadMode
 	Commit   CommitMode
-	Loops    int // event loops, each owning a part of the replicas; may be another number at each start
-	// Retention is how long old versions of keyspaces are kept that do not say how long; 0 = an hour.
+	Loops    int // number of event loops; may change between starts
+	// Retention is how long old versions are kept in keyspaces that have no retention of their own.
+	// The default is one hour.
 	Retention time.Duration
 	Network   Network
 	Limits    Limits
 	Storage   Storage
 	Timing    Timing
 	Log       hclog.Logger
-	// Services registers what clients are served with on the gRPC server, before it serves, and says which connections
-	// to the same port are served without gRPC.
+	// Services registers the client-facing services on the gRPC server before it starts serving. It
+	// returns the non-gRPC protocols to serve on the same port.
 	Services func(grpc.ServiceRegistrar, *Host) mux.Protocols
 	// Deprecated: Use Services. Doors is called only if Services is nil.
 	Doors func(grpc.ServiceRegistrar, *Host) mux.Protocols
-	// Admin sends an admin request to another node; nil: this node can found a
-	// cluster, but not join one.
+	// Admin sends an admin request to another node. If it is nil, this node can found a cluster but
+	// cannot join one.
 	Admin AdminCall
 }
 
-// AdminCall asks the node at an address, which passes on what it cannot answer itself.
+// AdminCall sends an admin request to the node at an address. That node forwards requests that it
+// cannot serve itself.
 type AdminCall func(ctx context.Context, address string, req *kv.AdminRequest) (*kv.AdminResponse, error)
 
-// Network is how a node is reached.
+// Network configures a node's addresses and transport security.
 type Network struct {
-	Advertise   string // address under which others reach this node; empty: that of Listen
-	AdminListen string // host:port of the HTTP admin port; empty: none
-	// Certs are those of this node: with them all connections are encrypted. nil: none are.
+	Advertise   string // address at which others reach this node; defaults to Listen
+	AdminListen string // host:port of the HTTP admin port; empty disables it
+	// Certs holds this node's certificates. If it is set, connections use TLS; if it is nil, none
+	// do.
 	Certs *certs.Folder
-	// Insecure allows plain connections, over which anybody may read and write: beyond the loopback interface, and beside encrypted ones.
+	// Insecure allows plaintext connections on non-loopback addresses, and alongside TLS if Certs
+	// is set. A plaintext connection has full read and write access.
 	Insecure bool
-	// Dial connects to other nodes, for tests that cut connections; nil: by TCP.
+	// Dial opens links to other nodes. Tests set it to simulate network failures. The default dials
+	// TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Limits bound what a node takes on.
+// Limits bounds the load that a node accepts.
 type Limits struct {
-	RequestsMax            int   // requests without an answer
-	RequestBytesMax        int64 // of the writes among them
-	MemoryBytes            int64 // the budget for requests, responses and watches; 0: none
-	SnapshotBytesPerSecond int64 // sent to other nodes, all snapshots together; or Off
-	Ports                  int   // that OpenPort opens: clients share their connections out among those and Listen
+	RequestsMax            int   // maximum number of requests in flight
+	RequestBytesMax        int64 // maximum total size of in-flight writes
+	MemoryBytes            int64 // budget for requests, responses and watches; 0 means unlimited
+	SnapshotBytesPerSecond int64 // total rate of outgoing snapshots, or Off
+	// Ports is the number of additional ports opened with OpenPort. The limit on client connections
+	// is divided equally among them and Listen.
+	Ports int
 }
 
-// Storage sizes what the node keeps, in bytes.
+// Storage sets the sizes of a node's caches and files, in bytes.
 type Storage struct {
-	CacheBytes      int64 // of the engine: a quarter for newest versions, an eighth for short scans, the rest for blocks
+	// CacheBytes is the total size of the engine's caches: a quarter for the newest versions, an
+	// eighth for short scans, and the rest for blocks.
+	CacheBytes      int64
 	MemTableBytes   int64
-	EntryCacheBytes int64 // newest log entries, in memory
-	LogKeepBytes    int64 // log that may stand before the engine is flushed for it
+	EntryCacheBytes int64 // in-memory cache of the newest log entries
+	LogKeepBytes    int64 // log size that triggers an engine flush
 	LogSegmentBytes int64
-	ReserveBytes    int64 // file that is given up when the disk is full
-	HeadroomBytes   int64 // of the disk, which new data must leave free; or Off
+	ReserveBytes    int64 // size of the reserve file, which is deleted when the disk is full
+	HeadroomBytes   int64 // disk space that new data must leave free, or Off
 }
 
-// Timing are the clocks of a cluster; tests shorten them.
+// Timing holds the timeouts and intervals of a node. Tests shorten them.
 type Timing struct {
-	Support     time.Duration // D of a new cluster; 0 = as the store says, or the default
-	Drain       time.Duration // how long leaders may take to move away before a stop
-	Retain      time.Duration // how often it is looked whether old versions can go; 0 = 30 s
-	SlowRequest time.Duration // from how long on a request is kept and logged as slow
-	// Wall is the wall clock, for tests that let much time pass; nil: time.Now.
+	Support     time.Duration // support duration; 0 uses the stored value or the default
+	Drain       time.Duration // time allowed for transferring leaderships before a stop
+	Retain      time.Duration // interval between checks for expired versions; default 30 s
+	SlowRequest time.Duration // latency at which a request is recorded as slow
+	// Wall returns the wall-clock time. Tests set it to skip ahead. The default is time.Now.
 	Wall func() time.Time
 	Core core.Options
 }
 
-// Off in place of a number of bytes switches a limit off.
+// Off disables a limit when it is used in place of a number of bytes.
 const Off = -1
 
-// PartitionBytesMin is the least size at which partitions may be split: sizes are estimated from blocks of the engine.
+// PartitionBytesMin is the smallest allowed split threshold. Partition sizes are estimated from
+// engine blocks, so smaller sizes cannot be measured.
 const PartitionBytesMin = 64 << 10
 
-// Defaults.
+// Default values of the options.
 const (
 	LoopsDefault                  = 1
 	RequestsMaxDefault            = 65_536
@@ -169,7 +181,7 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Validate refuses options that cannot work, with one sentence that names the option.
+// Validate checks the options. The error names the invalid option.
 func (o *Options) Validate() error {
 	for _, c := range []func() error{o.validateAddresses, o.validateLocality, o.validateLimits, o.validateRetention} {
 		if err := c(); err != nil {
@@ -221,8 +233,8 @@ func (o *Options) validateAddresses() error {
 	return nil
 }
 
-// CheckListen refuses to listen, by a setting of a name, on what is no address, or one that others reach without TLS although nobody has
-// said that the network is trusted.
+// CheckListen validates the listening address given for the flag name. It rejects a malformed
+// address, and a non-loopback address unless Certs or Insecure is set.
 func (n *Network) CheckListen(name, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || len(address) > kv.AddressBytesMax {
 		return kv.Errorf(kv.Invalid, "--%s %q is not of the form HOST:PORT, of %d bytes at most", name, address, kv.AddressBytesMax)
@@ -304,7 +316,8 @@ func (o *Options) validateLimits() error {
 	return nil
 }
 
-// params are the constants of liveness, for a support duration of d: its parts keep their proportion.
+// params returns the liveness parameters for the support duration d. The heartbeat interval scales
+// with d, and the election timeout is at least d.
 func (o *Options) params(d time.Duration) *replication.Params {
 	p := replication.DefaultParams()
 	if d != p.SupportDuration {
@@ -315,12 +328,13 @@ func (o *Options) params(d time.Duration) *replication.Params {
 	return &p
 }
 
-// partitionOptions bounds each partition by what the whole node may take on.
+// partitionOptions returns the options for each partition, whose request limit is capped by the
+// node's.
 func (o *Options) partitionOptions() partition.Options {
 	return partition.Options{RequestsMax: min(o.Limits.RequestsMax, partition.RequestsMaxDefault), Commit: commitModes[o.Commit], TimeAll: true}
 }
 
-// joinList is whom to ask at a first start; without --join this node alone.
+// joinList returns the distinct --join addresses, or only this node's address if there are none.
 func (o *Options) joinList(self string) []string {
 	var list []string
 	for _, a := range o.Join {

@@ -7,48 +7,55 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The pace of scans, and of the engine's flushes and compactions. Where CPUs are scarce such work takes from the share of the
-// short requests, and what it takes shows in their latency. So it works in slices; after each it lets others go first, in this process and
-// in others, and by how long that takes it sees whether anybody waits for a CPU. Then it takes a smaller
-// share, and rests.
+// Parameters for throttling scans and the engine's flushes and compactions. When CPUs are scarce,
+// such work increases the latency of short requests. It therefore runs in slices and yields to
+// other goroutines and processes after each one. A slow yield shows that others are waiting for a
+// CPU; the worker then reduces its CPU share by sleeping.
 const (
-	paceSlice    = 500 * time.Microsecond // of work, about
-	paceLate     = 200 * time.Microsecond // with a CPU to spare it is 5 to 50; on busy CPUs half are later
-	paceWorkMax  = 4 * paceSlice          // what a slice counts for at most: it may have waited for the disk, or for a CPU
-	paceRestMin  = 2 * time.Millisecond   // shorter rests come together: timers are no finer than 1 ms
-	paceRestMax  = 50 * time.Millisecond  // at once
-	paceAgeMax   = time.Second            // of a read: an older one rests no more, since somebody waits for it
-	paceShareMin = 0.02                   // of a CPU, whatever the others need
-	// paceDown and paceUp hold the share where a third of the slices find others waiting.
+	paceSlice = 500 * time.Microsecond // approximate length of a slice
+	// A yield that takes longer than paceLate indicates contention. With an idle CPU a yield takes
+	// 5 to 50 µs; on busy CPUs half of the yields exceed paceLate.
+	paceLate     = 200 * time.Microsecond
+	paceWorkMax  = 4 * paceSlice         // cap per slice, which may include waits for the disk or a CPU
+	paceRestMin  = 2 * time.Millisecond  // shorter sleeps are combined; timers have 1 ms resolution
+	paceRestMax  = 50 * time.Millisecond // longest single sleep
+	paceAgeMax   = time.Second           // older reads are no longer throttled: a client is waiting
+	paceShareMin = 0.02                  // minimum share of one CPU
+	// paceDown and paceUp scale the share after a slice with and without contention. The share
+	// settles where a third of the slices see contention.
 	paceDown = 0.7
 	paceUp   = 1.2
 )
 
-// pacer is the pace of one worker. It belongs to one goroutine.
+// pacer throttles one worker. It is not safe for concurrent use.
 type pacer struct {
-	now    func() kv.Instant
-	yield  func()                   // lets others go first
-	least  func(kv.Instant) float64 // of the share, at a time; nil: paceShareMin, and a read that is old rests no more
-	asked  kv.Instant               // when the read came
-	slept  time.Duration            // altogether
-	sleep  func(time.Duration)      // about so long
-	share  float64                  // of a CPU, from paceShareMin to 1
-	worked time.Duration            // in this slice
-	owed   time.Duration            // of rest; below 0 if the last one was longer
-	began  kv.Instant               // when the work went on
+	now   func() kv.Instant
+	yield func() // lets other goroutines and processes run
+	// least returns the minimum share at a given time. If it is nil, the minimum is paceShareMin,
+	// and reads older than paceAgeMax are not throttled.
+	least  func(kv.Instant) float64
+	asked  kv.Instant          // arrival time of the current read
+	slept  time.Duration       // total time slept
+	sleep  func(time.Duration) // sleeps for about the given time
+	share  float64             // share of one CPU, from paceShareMin to 1
+	worked time.Duration       // work done in the current slice
+	owed   time.Duration       // sleep that is due; negative after oversleeping
+	began  kv.Instant          // when work last resumed
 }
 
 func newPacer(now func() kv.Instant, sleep func(time.Duration)) *pacer {
 	return &pacer{now: now, sleep: sleep, share: 1, yield: func() { runtime.Gosched(); yield() }}
 }
 
-// begin goes on, with a read that came at asked, after a time that was neither work nor rest.
+// begin resumes work after an idle period, which counts as neither work nor sleep. asked is the
+// arrival time of the read.
 func (p *pacer) begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }
 
-// working is a clock that stands still during rests.
+// working returns the current time minus the time slept, that is, a clock that stops during sleeps.
 func (p *pacer) working() kv.Instant { return p.now().Add(-p.slept) }
 
-// pause ends the slice if it has lasted long enough, rests if that is due, and begins another.
+// pause ends the current slice if it has run long enough. It then yields, adjusts the share, and
+// sleeps if enough sleep is due.
 func (p *pacer) pause() {
 	now := p.now()
 	p.worked += time.Duration(now - p.began)
@@ -78,7 +85,8 @@ func (p *pacer) pause() {
 	p.began = now
 }
 
-// sleeper sleeps for one worker, until that is closed.
+// sleeper returns a sleep function for one goroutine. The function returns early once ended is
+// closed.
 func sleeper(ended <-chan struct{}) func(time.Duration) {
 	t := time.NewTimer(0)
 	return func(d time.Duration) {

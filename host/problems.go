@@ -10,24 +10,25 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// checkEvery is how often a node looks for problems of its own.
+// checkEvery is the interval between a node's checks of its own health.
 const checkEvery = time.Second
 
-// checks are the health checks that the host's owner has added.
+// checks holds the health checks added with AddCheck.
 type checks struct {
 	mu  sync.Mutex
 	all []func() []kv.Problem
 }
 
-// AddCheck has check called every second. The problems that it returns appear in the status of the
-// cluster until it stops returning them. It must not block.
+// AddCheck registers a health check that is called every second and must not block. The problems
+// that it returns appear in the cluster's status until it stops returning them.
 func (h *Host) AddCheck(check func() []kv.Problem) {
 	h.checks.mu.Lock()
 	defer h.checks.mu.Unlock()
 	h.checks.all = append(h.checks.all, check)
 }
 
-// watchProblems runs the checks until ctx ends. The node passes their results to the core's leader.
+// watchProblems runs the health checks until ctx is done. The node forwards the results to the
+// core's leader.
 func (h *Host) watchProblems(ctx context.Context, r *running) {
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
@@ -55,7 +56,8 @@ func (h *Host) problems() []kv.Problem {
 	return append(found, h.metrics.requests.feeds.stalled(stopwatch())...)
 }
 
-// expiredCerts can reach the core's leader, because connections that are open outlast a certificate.
+// expiredCerts returns a problem for each expired certificate. The report can still reach the
+// core's leader, because established connections outlive the certificate.
 func (h *Host) expiredCerts() (found []kv.Problem) {
 	if !h.HasCerts() {
 		return nil

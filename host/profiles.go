@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// profiles serves /debug/pprof to admins: it shows the command line, and can keep a CPU busy.
+// profiles returns the handler for /debug/pprof. It is restricted to admins, because it reveals the
+// command line and can keep a CPU busy.
 func (h *Host) profiles() http.HandlerFunc {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
@@ -28,7 +29,7 @@ func (h *Host) profiles() http.HandlerFunc {
 			if r.TLS != nil || hostname.Admit(w, r, names) {
 				mux.ServeHTTP(w, r)
 			}
-		case r.TLS == nil: // asking for a token here would have it sent in the clear
+		case r.TLS == nil: // a prompt would make the client send its token unencrypted
 			http.Error(w, "profiles are for admins: use https, with a certificate or a token", http.StatusForbidden)
 		case err.Kind == kv.Unavailable:
 			http.Error(w, err.Message, http.StatusServiceUnavailable)

@@ -5,19 +5,19 @@ import (
 	"sync/atomic"
 )
 
-// queue hands things from many goroutines to one that takes all there are at once, or as much of it as it can
-// work off in one go.
+// queue is a multi-producer, single-consumer queue. The consumer takes all queued items at once, up
+// to an optional size limit.
 type queue[T any] struct {
 	mu     sync.Mutex
 	filled sync.Cond
 	items  []T
 	closed bool
-	idle   bool // the taker sleeps: the next put wakes it
+	idle   bool // the consumer is waiting; the next put wakes it
 
-	size  func(T) int64 // bytes of an item; nil: they do not count
-	max   int64         // bytes taken at once, unless one item alone has more
-	bytes atomic.Int64  // of items; changes under mu, as taken does
-	taken atomic.Int64  // bytes of what was taken last
+	size  func(T) int64 // size of an item in bytes; nil if sizes are not tracked
+	max   int64         // batch size limit; a single item may exceed it
+	bytes atomic.Int64  // total size of items; written under mu
+	taken atomic.Int64  // size of the consumer's current batch; written under mu
 }
 
 func newQueue[T any]() *queue[T] {
@@ -26,14 +26,14 @@ func newQueue[T any]() *queue[T] {
 	return q
 }
 
-// newSizedQueue hands out no more than max bytes at once.
+// newSizedQueue returns a queue whose batches are limited to max bytes.
 func newSizedQueue[T any](size func(T) int64, max int64) *queue[T] {
 	q := newQueue[T]()
 	q.size, q.max = size, max
 	return q
 }
 
-// put adds items; after close they are dropped.
+// put appends items to the queue. It drops them if the queue is closed.
 func (q *queue[T]) put(items ...T) {
 	bytes := q.sum(items)
 	q.mu.Lock()
@@ -49,7 +49,7 @@ func (q *queue[T]) put(items ...T) {
 	}
 }
 
-// sum is how many bytes items have.
+// sum returns the total size of items.
 func (q *queue[T]) sum(items []T) (n int64) {
 	if q.size != nil {
 		for _, x := range items {
@@ -59,8 +59,8 @@ func (q *queue[T]) sum(items []T) (n int64) {
 	return n
 }
 
-// take waits until there is something and returns all of it, or the first of it; buf, which must be empty,
-// becomes the next buffer. ok is false once the queue is closed and empty.
+// take blocks until the queue has items and returns as many as fit in a batch. buf must be empty
+// and is reused as a buffer. ok is false once the queue is closed and empty.
 func (q *queue[T]) take(buf []T) (items []T, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -81,7 +81,7 @@ func (q *queue[T]) take(buf []T) (items []T, ok bool) {
 	return items, true
 }
 
-// takeFirst moves the first items to buf, one at least.
+// takeFirst moves as many items to buf as fit in a batch, and at least one.
 func (q *queue[T]) takeFirst(buf []T) []T {
 	n, bytes := 0, int64(0)
 	for _, x := range q.items {
@@ -100,7 +100,8 @@ func (q *queue[T]) takeFirst(buf []T) []T {
 	return buf
 }
 
-// takeMore adds what has come since to items, without waiting, unless both are too much together.
+// takeMore appends the items queued since the last take to items, without blocking. It appends
+// nothing if the combined size would exceed the batch limit.
 func (q *queue[T]) takeMore(items []T) []T {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -114,17 +115,18 @@ func (q *queue[T]) takeMore(items []T) []T {
 	return items
 }
 
-// len is how many items wait.
+// len returns the number of queued items.
 func (q *queue[T]) len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.items)
 }
 
-// load is how many bytes wait, and were taken last. It costs no lock.
+// load returns the size of the queued items plus that of the consumer's current batch. It takes no
+// lock.
 func (q *queue[T]) load() int64 { return q.bytes.Load() + q.taken.Load() }
 
-// close lets the taker finish what is queued and then end.
+// close stops accepting items. The consumer still receives those already queued.
 func (q *queue[T]) close() {
 	q.mu.Lock()
 	q.closed = true

@@ -12,14 +12,17 @@ import (
 )
 
 const (
-	// countedAfter is how long a write takes until it is in the core's figure: it is applied, reported and summed up.
+	// countedAfter is how long a write takes to appear in the core's usage figure: it must be
+	// applied, reported and summed.
 	countedAfter = 900 * time.Millisecond
-	// deletionBytesMin is how far deletions may take a keyspace beyond its quota at least. Each leaves a version behind.
+	// deletionBytesMin is the minimum amount by which deletions may take a keyspace over its quota.
+	// Each deletion adds a tombstone version.
 	deletionBytesMin = 1 << 30
 )
 
-// quotas refuses the writes to keyspaces that are full (rule U4). The core's figures are a second or two old, so the node adds what
-// it has let in since. But for those counters it is read only.
+// quotas rejects writes to keyspaces that have reached their quota (rule U4). The core's usage
+// figures are one or two seconds old, so the node adds the bytes that it has admitted since. Except
+// for those counters, a quotas value is immutable.
 type quotas struct {
 	all        []kv.Quota
 	byID       map[kv.KeyspaceID]*quota
@@ -29,13 +32,14 @@ type quotas struct {
 type quota struct {
 	kv.Quota
 	name     string
-	admitted *atomic.Int64 // bytes that this node has ever let in
-	counted  int64         // of these, what Bytes includes
-	mark     int64         // admitted at markedAt: it becomes counted
+	admitted *atomic.Int64 // total bytes admitted by this node
+	counted  int64         // part of admitted that Bytes already includes
+	mark     int64         // value of admitted at markedAt; the next value of counted
 	markedAt time.Time
 }
 
-// next is the quotas by new figures; nil if there are none. q may be nil.
+// next returns the quotas updated with new figures from the core, or nil if no keyspace has a
+// quota. q may be nil.
 func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 	if len(all) == 0 {
 		return nil
@@ -57,14 +61,14 @@ func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 	return n
 }
 
-// growth is what a request adds to one keyspace.
+// growth is the number of bytes that a request adds to one keyspace.
 type growth struct {
 	quota *quota
 	bytes int64
-	puts  bool // more than deletions
+	puts  bool // the request does more than delete
 }
 
-// admit counts a request in, or says why it is refused.
+// admit counts a request's writes against the quotas, or returns the error that rejects it.
 func (q *quotas) admit(r *kv.Request) *kv.Error {
 	all := make([]growth, 0, 4)
 	r.EachWrite(func(key kv.Key, bytes int, grows bool) {
@@ -80,7 +84,7 @@ func (q *quotas) admit(r *kv.Request) *kv.Error {
 		}
 	}
 	for _, g := range all {
-		if r.Prepare == nil { // its commit is counted
+		if r.Prepare == nil { // a prepare is counted as part of its commit
 			g.quota.admitted.Add(g.bytes)
 		}
 	}
@@ -121,7 +125,7 @@ var (
 	quotaUsedBytes = prometheus.NewDesc("kvd_keyspace_used_bytes", "What counts against the quota of a keyspace.", []string{"keyspace"}, nil)
 )
 
-// quotaCollector tells the quotas as metrics.
+// quotaCollector exports quotas and their usage as metrics.
 type quotaCollector struct{ quotas *atomic.Pointer[quotas] }
 
 // Describe implements prometheus.Collector.

@@ -12,11 +12,14 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-const readChunkMax = 64 // short reads that share one view of the engine
+const readChunkMax = 64 // maximum number of short reads that share one engine view
 
-// readers is the pool that reads the engine off the loop. There are three lanes: for short reads, for long work
-// that is not paced (evaluations of spans and encodings of large commits, which hold latches, and digests), and for scans, which
-// are (see pacer). One worker takes short reads only, so that they never wait for others.
+// readers is the goroutine pool that reads the engine outside the event loops. It has three lanes:
+//   - laneShort is for short reads. One worker serves only this lane, so short reads never wait for
+//     long ones.
+//   - laneLong is for long work that is not throttled: digests, and the span evaluations and
+//     encodings of large commits, which hold latches.
+//   - laneScan is for scans, which a pacer throttles.
 type readers struct {
 	engine     *mvcc.Engine
 	memory     *memory.Budget
@@ -25,11 +28,11 @@ type readers struct {
 	digestDone func(*node.DigestTask)
 
 	mu     sync.Mutex
-	queues [3][]readWork // by lane
-	filled sync.Cond     // laneShort or laneLong
-	scans  sync.Cond     // laneScan
+	queues [3][]readWork // indexed by lane
+	filled sync.Cond     // signals work in laneShort or laneLong
+	scans  sync.Cond     // signals work in laneScan
 	closed bool
-	ending context.Context // done with closed: nobody rests or waits for memory any more
+	ending context.Context // canceled by close; interrupts sleeps and waits for memory
 	end    context.CancelFunc
 	group  sync.WaitGroup
 }
@@ -42,15 +45,16 @@ const (
 	laneScan
 )
 
-// readWork is work for a reader: a read, with the request that it may answer, or a digest.
+// readWork is one task for a reader: either a digest, or a read and the request that it may respond
+// to.
 type readWork struct {
 	read    *node.Read
 	request *openRequest
 	digest  *node.DigestTask
-	at      kv.Instant // of a scan: when it came
+	at      kv.Instant // arrival time; set for scans only
 	charge  *memory.Charge
 	credit  memory.Credited
-	refused bool // its wait for memory has timed out; its result says so
+	refused bool // the wait for memory timed out; the result holds the error
 }
 
 func startReaders(r *readers) {
@@ -70,7 +74,7 @@ func startReaders(r *readers) {
 	}
 }
 
-// put hands reads to the pool.
+// put queues work for the pool.
 func (r *readers) put(work []readWork) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +88,7 @@ func (r *readers) put(work []readWork) {
 		added[l]++
 	}
 	if added[laneLong] > 0 {
-		r.filled.Broadcast() // a worker that may take the long ones must be among those that wake
+		r.filled.Broadcast() // Signal might wake only the worker for short reads
 	} else if added[laneShort] > 0 {
 		r.filled.Signal()
 	}
@@ -106,7 +110,7 @@ func (w *readWork) lane() lane {
 	return laneShort
 }
 
-// close lets the workers finish what is queued and ends them.
+// close waits for the workers to finish the queued work and exit.
 func (r *readers) close() {
 	r.mu.Lock()
 	r.closed = true
@@ -117,7 +121,8 @@ func (r *readers) close() {
 	r.group.Wait()
 }
 
-// take waits for work: a chunk of short reads, or one of another lane. Empty: the pool is closed.
+// take blocks until there is work for w, and returns a chunk of short reads or a single task from
+// another lane. It returns nil once the pool is closed.
 func (r *readers) take(chunk []readWork, w *worker) []readWork {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,7 +139,7 @@ func (r *readers) take(chunk []readWork, w *worker) []readWork {
 	}
 }
 
-// cut takes what is first in a lane.
+// dequeue moves the next chunk of a lane to chunk. r.mu must be held.
 func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 	q := r.queues[l]
 	switch {
@@ -157,15 +162,15 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 	return chunk
 }
 
-// worker takes work from some lanes, the first one first.
+// worker is one goroutine of the pool. It serves its lanes in order of priority.
 type worker struct {
 	lanes  []lane
-	filled *sync.Cond // of these lanes
-	pace   *pacer     // nil: it does not rest
+	filled *sync.Cond // signals work in these lanes
+	pace   *pacer     // nil if the worker is not throttled
 
-	chunk  []readWork // scratch
+	chunk  []readWork // reused buffer
 	reads  []*node.Read
-	meters [readChunkMax]readMeter // by place in chunk
+	meters [readChunkMax]readMeter // indexed like chunk
 }
 
 func (w *worker) work(r *readers) {
@@ -179,8 +184,8 @@ func (w *worker) work(r *readers) {
 	}
 }
 
-// run reads a chunk at one view of the engine, and answers what may be answered by a clock that
-// is read afterwards (L17).
+// run executes a chunk against one view of the engine. It responds to requests directly if the
+// lease holds at a clock reading taken after the reads (L17).
 func (w *worker) run(r *readers) {
 	w.reads = w.reads[:0]
 	done := make([]readDone, 0, len(w.chunk))
@@ -189,7 +194,7 @@ func (w *worker) run(r *readers) {
 		case x.digest != nil:
 			x.digest.Run()
 			r.digestDone(x.digest)
-		case x.request != nil && x.request.answered.Load(): // nobody waits any more
+		case x.request != nil && x.request.answered.Load(): // the request has ended
 			done = append(done, readDone{read: x.read, request: x.request})
 			x.read = nil
 			x.charge.Release()
@@ -218,7 +223,7 @@ func (w *worker) run(r *readers) {
 			if reply, ok := x.read.Finish(fresh); ok {
 				d.back, d.charge = false, nil
 				if id, _ := x.recipient(); id == nil {
-					x.charge.Release() // a caller on this node needs the room for its own charge
+					x.charge.Release() // a local caller needs the memory for its own charge
 				}
 				x.request.answer(reply.Response, reply.Err)
 				x.charge.Release()

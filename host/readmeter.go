@@ -9,30 +9,32 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// readMeter charges what one read keeps. A read that serves a request and finds no room drops its
-// result, waits outside of the pool and runs again. Other reads, which an event loop waits for, fail.
+// readMeter charges the memory budget for the rows that one read retains. If the budget is
+// exhausted, a read that serves a request drops its result, waits outside the pool, and runs again.
+// Other reads fail, because an event loop is waiting for them.
 type readMeter struct {
 	budget *memory.Budget
-	charge *memory.Charge // nil until the read outgrows free
+	charge *memory.Charge // nil until the read exceeds free
 	urgent bool
-	free   int64 // needs no charge
+	free   int64 // bytes allowed without a charge
 	credit memory.Credited
 	held   int64
-	want   int64 // to wait for; 0: there was room
+	want   int64 // bytes to wait for; 0 if the budget sufficed
 }
 
-// meterStep is by how much a charge grows, so that a row costs no lock.
+// meterStep is the minimum growth of a charge, so that most rows take no lock.
 const meterStep = 512 << 10
 
 // begin prepares the meter for a read.
 func (m *readMeter) begin(b *memory.Budget, x *readWork) {
 	*m = readMeter{budget: b, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
-	if _, held := x.recipient(); held > b.Share() { // a client that does not read gets no allowance
+	if _, held := x.recipient(); held > b.Share() { // a client that is not reading gets a smaller allowance
 		m.free = memory.SmallBytesMax / 64
 	}
 }
 
-// recipient identifies the client of a read, and tells how much memory it holds.
+// recipient returns the identity of the read's client connection and the memory that the connection
+// holds.
 func (w *readWork) recipient() (id any, held int64) {
 	if w.request != nil {
 		if r, ok := w.request.submission.Caller.(memory.Recipient); ok {
@@ -45,7 +47,7 @@ func (w *readWork) recipient() (id any, held int64) {
 // Keep implements mvcc.Meter.
 func (m *readMeter) Keep(total int) error {
 	if err := m.cover(memory.RowCost(total)); err != nil {
-		m.want = min(4*m.want, m.budget.Max()) // the rest of the read is not known
+		m.want = min(4*m.want, m.budget.Max()) // the final size of the read is unknown
 		return err
 	}
 	return nil
@@ -78,10 +80,11 @@ func (m *readMeter) cover(total int64) *kv.Error {
 	return nil
 }
 
-// end charges the response of a read that has run. It reports false if the read has to wait.
+// end charges the budget for the response of a finished read. It returns false if the read must
+// wait for memory and run again.
 func (m *readMeter) end(x *readWork) bool {
 	res := x.read.Result
-	// The response to a write with an ID may be that of a commit, which must not be refused.
+	// The response to a write with an ID may report a commit, so it must not be rejected.
 	if x.request != nil && res.Response != nil && x.read.Task.Known == nil && !x.request.submission.Request.UsesWriteID() {
 		if err := m.cover(memory.ResponseCost(res.Response)); err != nil {
 			x.read.Result = view.Failed(err)
@@ -94,8 +97,8 @@ func (m *readMeter) end(x *readWork) bool {
 	return m.want == 0 || m.urgent
 }
 
-// prepareRead notes the credit of a read's caller, and releases the charge for an earlier read of the
-// same request, whose result this one replaces.
+// prepareRead records the memory credit of a read's caller. It also releases the charge for an
+// earlier read of the same request, whose result this read replaces.
 func (t *requestTable) prepareRead(w *readWork) {
 	r := t.get(uint64(w.read.Task.Request))
 	if r == nil || r.submission == nil {
@@ -105,11 +108,13 @@ func (t *requestTable) prepareRead(w *readWork) {
 	w.credit, _ = r.submission.Caller.(memory.Credited)
 }
 
-// readWaitMax is how long a read waits for memory. The node that forwarded it may hold memory that
-// this node's holders wait for; the refusal makes it give that up.
+// readWaitMax is how long a read waits for memory. The timeout breaks deadlocks between nodes: the
+// forwarding node may hold memory that requests on this node are waiting for, and it releases that
+// memory when the read fails.
 const readWaitMax = 5 * time.Second
 
-// awaitMemory hands a read back to the pool once there is memory for it, or with its refusal.
+// awaitMemory waits in a new goroutine until memory is available or the wait times out, and then
+// queues the read again.
 func (r *readers) awaitMemory(x readWork, bytes int64) {
 	r.group.Go(func() {
 		ctx, cancel := context.WithTimeout(r.ending, readWaitMax)

@@ -12,35 +12,43 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// readiness says whether this node does its part in the cluster, so that the next one may be stopped: the core is in reach,
-// the registry has the node's address, each replica that the core gives it has caught up, and it takes part in elections.
+// readiness records whether this node participates fully in the cluster, so that the next node may
+// be stopped. That requires that the core is reachable, the registry has the node's address, every
+// replica assigned to the node has caught up, and the node votes in elections.
 //
-// All of that is looked at until it is so. From then on the core alone has to stay in reach: what other nodes lose is no
-// reason to send clients away from this one. A node that has lost the core begins anew.
+// These conditions are checked until they all hold. After that, only the core must stay reachable,
+// because failures of other nodes are no reason to send clients away from this one. A node that
+// loses contact with the core starts over.
 type readiness struct {
-	waits atomic.Pointer[string] // what is waited for; empty: nothing
+	waits atomic.Pointer[string] // what the node is waiting for; empty if it is ready
 }
 
 const (
-	readyCheckMin = 25 * time.Millisecond // from one look to the next, at first
+	readyCheckMin = 25 * time.Millisecond // initial pause between checks
 	readyCheckMax = 500 * time.Millisecond
-	// lookShare keeps the looks of a node with many partitions from being most of what the core does.
+	// readyPauseFactor is the minimum ratio of the pause after a check to the check's duration. It
+	// keeps a node with many partitions from dominating the core's load.
 	readyPauseFactor = 5
-	// lookPauseMax keeps one slow look from putting off the next for long.
+	// readyPauseMax keeps one slow check from delaying the next for long.
 	readyPauseMax = 3 * time.Second
-	// coreSilenceMax is longer than the core takes to find a new leader, and than its idle nodes leave it alone.
+	// coreSilenceMax is how long the core may be unresponsive before the node becomes unready. It
+	// exceeds both an election in the core and the interval at which an idle node contacts the
+	// core.
 	coreSilenceMax = 10 * time.Second
-	// leaderPatience is how long a partition may have no leader before that counts as the fault of others.
+	// leaderlessWaitMax is how long a leaderless partition keeps this node unready. After that,
+	// other nodes are assumed to be the cause.
 	leaderlessWaitMax = 10 * time.Second
-	// toComePatience is how long a new node waits for replicas of others, after its own last lacked something.
+	// newReplicasWaitMax is how long a new node waits to be assigned more replicas after its own
+	// have caught up.
 	newReplicasWaitMax = 2 * time.Minute
-	// gonePatience is when the core knows of a node that it is silent.
+	// missingNodeWait is the time that the core needs to notice an unresponsive node.
 	missingNodeWait = 5 * time.Second
-	// readyPatience is how long a question waits for a yes: the node says that it is ready a moment before all has been looked at.
+	// readyWaitMax is how long a readiness query waits for a positive result. The node prints its
+	// ready line shortly before the first check completes.
 	readyWaitMax = 300 * time.Millisecond
 )
 
-// watchReadiness keeps looking.
+// watchReadiness updates h.readiness until ctx is done.
 func (h *Host) watchReadiness(ctx context.Context, r *running) {
 	var l *readinessCheck
 	pause, settledBefore := readyCheckMin, false
@@ -64,12 +72,13 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 	}
 }
 
-// untilNextLook is the pause after a look that took so long.
+// untilNextCheck returns the pause before the next check, given the duration of the last one.
 func untilNextCheck(pause, took time.Duration) time.Duration {
 	return min(max(pause, readyPauseFactor*took), readyPauseMax)
 }
 
-// notReady is what is waited for, as an error.
+// notReady returns an error that says what the node is waiting for, or nil if the node becomes
+// ready within readyWaitMax.
 func (h *Host) notReady() error {
 	for end := time.Now().Add(readyWaitMax); ; time.Sleep(readyCheckMin) {
 		waits := h.readiness.waits.Load()
@@ -85,7 +94,7 @@ func (h *Host) notReady() error {
 	}
 }
 
-// coreAnswered is when the core last answered this node; 0: not yet.
+// coreAnswered returns when the core last responded to this node, or 0 if it has not responded yet.
 func (r *running) coreAnswered() (at kv.Instant) {
 	for _, l := range r.loops {
 		at = max(at, kv.Instant(l.published.answered.Load()))
@@ -93,7 +102,8 @@ func (r *running) coreAnswered() (at kv.Instant) {
 	return at
 }
 
-// coreSilent says since when the core has not answered, if that is too long.
+// coreSilent returns a description of the problem if the core has never responded or has been
+// unresponsive for too long, and "" otherwise.
 func (h *Host) coreSilent(r *running) string {
 	at := r.coreAnswered()
 	silent := time.Duration(r.clock.Now() - at)
@@ -110,17 +120,17 @@ func (h *Host) coreSilent(r *running) string {
 	return said
 }
 
-// readinessCheck compares what this node has with what the core gives it.
+// readinessCheck compares this node's replicas with those that the core has assigned to it.
 type readinessCheck struct {
 	host         *Host
 	running      *running
 	begun        time.Time
-	settled      bool // before, since the start: what was to come has come
+	settled      bool // the node has been ready before, so it awaits no new replicas
 	done         bool
-	incompleteAt time.Time                      // when this node's own replicas last lacked something, or the look began
-	leaderless   map[kv.PartitionID]time.Time   // since when
-	commits      map[kv.PartitionID]kv.LogIndex // of the leaders, at the last look
-	silent       map[kv.NodeID]bool             // leaders that are live, but gave no answer at the last look
+	incompleteAt time.Time                      // when a local replica was last behind; initially begun
+	leaderless   map[kv.PartitionID]time.Time   // when each partition was first seen without a leader
+	commits      map[kv.PartitionID]kv.LogIndex // the leaders' commit indexes at the last check
+	silent       map[kv.NodeID]bool             // live leaders that did not respond at the last check
 }
 
 func newReadinessCheck(h *Host, r *running, settledBefore bool) *readinessCheck {
@@ -128,7 +138,7 @@ func newReadinessCheck(h *Host, r *running, settledBefore bool) *readinessCheck 
 	return &readinessCheck{host: h, running: r, begun: now, incompleteAt: now, settled: settledBefore, leaderless: map[kv.PartitionID]time.Time{}}
 }
 
-// run says what is missing.
+// run performs one check. It returns what the node is waiting for, or "" if the node is ready.
 func (c *readinessCheck) run(ctx context.Context) string {
 	h := c.host
 	listed := h.registeredAddress()
@@ -143,7 +153,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	if c.commits, c.silent, err = c.askLeaders(ctx, a.Topology); err != nil {
 		return fmt.Sprintf("waiting for the cluster's core to say which leaders are live: %v", err)
 	}
-	own, err := c.running.nodeStatus() // after the leaders: what they had then, this node may have by now
+	own, err := c.running.nodeStatus() // queried last, so it can have reached the leaders' indexes
 	if err != nil {
 		return err.Error()
 	}
@@ -163,9 +173,9 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	case len(lacks) > 0:
 		c.incompleteAt = time.Now()
 		return summary(lacks)
-	case listed == "": // it comes with the core's replica, or after the first report
+	case listed == "": // arrives with the core's replica or after the first report
 		return "waiting for the cluster's registry"
-	case c.running.clock.Now() < c.running.votesFrom: // a node that stops now could not hand over to this one
+	case c.running.clock.Now() < c.running.votesFrom: // a stopping node could not transfer leadership here yet
 		return "waiting until this node may vote again after its start"
 	case others && c.awaitsMore(member):
 		return c.awaitsReplicas(ctx, a.Topology)
@@ -173,7 +183,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	return ""
 }
 
-// summary names the first few things.
+// summary joins the first few descriptions and counts the rest.
 func summary(lacks []string) string {
 	const namedMax = 3
 	if len(lacks) > namedMax {
@@ -182,8 +192,8 @@ func summary(lacks []string) string {
 	return strings.Join(lacks, "; ")
 }
 
-// askLeaders is up to where the partitions are committed, of those whose leaders answer, and which leaders do not
-// although they are live.
+// askLeaders queries the partitions' leaders. It returns the commit index of each partition whose
+// leader responded, and the leaders that did not respond although the core considers them live.
 func (c *readinessCheck) askLeaders(ctx context.Context, t *kv.Topology) (map[kv.PartitionID]kv.LogIndex, map[kv.NodeID]bool, error) {
 	commits, asked, silent := map[kv.PartitionID]kv.LogIndex{}, map[kv.NodeID]bool{}, map[kv.NodeID]bool{}
 	for _, p := range t.Partitions {
@@ -202,7 +212,7 @@ func (c *readinessCheck) askLeaders(ctx context.Context, t *kv.Topology) (map[kv
 			}
 		}
 	}
-	if len(silent) == 0 || c.host.options.Admin == nil { // without Admin nobody can be asked, ever
+	if len(silent) == 0 || c.host.options.Admin == nil { // without Admin, other nodes can never be queried
 		return commits, nil, nil
 	}
 	a, err := c.host.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})
@@ -220,7 +230,7 @@ func (c *readinessCheck) askLeaders(ctx context.Context, t *kv.Topology) (map[kv
 // roleLeader is the role of a leader in a kv.ReplicaStatus.
 const roleLeader = "leader"
 
-// nodeStatus is what a node says of its replicas.
+// nodeStatus returns the status of a node's replicas.
 func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.NodeStatus, error) {
 	x := c.running.peers.Get(id)
 	switch {
@@ -231,7 +241,8 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
-	// The mark lets the call in when clients have all connections. Each node answers this question itself.
+	// PassOn marks the call as coming from a node, which exempts it from the limit on client
+	// connections. The target serves this request itself, so it needs no forwarding.
 	a, err := c.host.options.Admin(wire.PassOn(ctx), c.host.addresses.book.Find(id), &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
 		return nil, err
@@ -239,8 +250,9 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 	return a.Node, nil
 }
 
-// shortOf says what this node's replica of a partition is short of. It has caught up if it has what its leader had at this
-// look, or at the one before: while there is load it is always a little behind.
+// replicaShortfall describes why this node's replica of a partition is not ready, or returns "". A
+// replica has caught up if it has applied its leader's commit index from this check or from the
+// previous one; under load it always lags slightly.
 func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeStatus, before map[kv.PartitionID]kv.LogIndex) string {
 	p := info.Descriptor.Partition
 	mine, _ := info.Descriptor.ReplicaOn(own.Info.ID)
@@ -275,13 +287,15 @@ func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeSt
 	return ""
 }
 
-// awaitsMore says whether replicas of others are worth waiting for. What lies elsewhere may lack replicas for ever: a node
-// that has some of its own, all caught up, does not wait for that long.
+// awaitsMore reports whether the node should wait to be assigned more replicas. Other partitions
+// may stay under-replicated forever, so a node whose own replicas have all caught up waits for at
+// most newReplicasWaitMax.
 func (c *readinessCheck) awaitsMore(member bool) bool {
 	return !c.settled && (!member || time.Since(c.incompleteAt) < newReplicasWaitMax)
 }
 
-// awaitsReplicas says whether a node whose disk is new may still be given replicas, in place of those that were lost.
+// awaitsReplicas describes why a node with a new disk may still be assigned replicas to replace
+// lost ones, or returns "".
 func (c *readinessCheck) awaitsReplicas(ctx context.Context, t *kv.Topology) string {
 	h := c.host
 	replacesNode := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.Replaced && n.Address == h.address })

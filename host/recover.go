@@ -22,14 +22,16 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// A data directory has the plan of a recovery under the first name while it is applied, and no node starts from it
-// then. Afterwards it has the second name, as a record of what may be missing.
+// A recovery plan is stored as recoveringName while it is being applied, which prevents the node
+// from starting. Afterwards it is renamed to recoveredName, as a record of the data that may have
+// been lost.
 const (
 	recoveringName = "recovering.plan"
 	recoveredName  = "recovered.plan"
 )
 
-// refuseRecovering keeps a node from starting with half of a plan.
+// refuseRecovering returns an error if a recovery plan has been only partly applied to the
+// directory.
 func refuseRecovering(d *datadir.Dir) error {
 	if _, err := os.Stat(d.File(recoveringName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -37,10 +39,11 @@ func refuseRecovering(d *datadir.Dir) error {
 	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was cut short: run the same kvd recover again; its plan is in %s", d.Path(), d.File(recoveringName))
 }
 
-// Survivor is the data directory of a stopped node, locked for a recovery: Describe, then Check, Begin and Apply.
+// Survivor is the data directory of a stopped node, locked for recovery. Call Describe to gather
+// the input for a plan, then Check, Begin and Apply to execute the plan.
 type Survivor struct{ dir *datadir.Dir }
 
-// OpenSurvivor takes the lock of a data directory. Unlike a start it makes no new one.
+// OpenSurvivor locks an existing data directory. Unlike Open, it never creates one.
 func OpenSurvivor(path string) (*Survivor, error) {
 	if _, err := os.Stat(filepath.Join(path, datadir.StoreName)); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "%s is no data directory of kvd (%v): give what the node had as --data", path, err)
@@ -56,13 +59,13 @@ func OpenSurvivor(path string) (*Survivor, error) {
 	return &Survivor{d}, nil
 }
 
-// Close gives the lock back.
+// Close releases the lock on the directory.
 func (s *Survivor) Close() { s.dir.Close() }
 
-// Store is what the directory says of itself.
+// Store returns the contents of the directory's store file.
 func (s *Survivor) Store() *Store { return s.dir.Current() }
 
-// Describe says what the store holds, and leaves it as it is.
+// Describe returns a description of the node's replicas without modifying the directory.
 func (s *Survivor) Describe() (*recovery.Description, error) {
 	if err := refuseRecovering(s.dir); err != nil {
 		return nil, err
@@ -103,7 +106,8 @@ func (s *Survivor) engineOptions() mvcc.Options {
 	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: divideFiles(filesMax()).engine}
 }
 
-// Begun is the plan that was begun here and not finished, nil if there is none.
+// Begun returns the plan that was begun but not finished in this directory, or nil if there is
+// none.
 func (s *Survivor) Begun() (*recovery.Plan, error) {
 	path := s.dir.File(recoveringName)
 	b, err := os.ReadFile(path)
@@ -120,11 +124,11 @@ func (s *Survivor) Begun() (*recovery.Plan, error) {
 	return plan, nil
 }
 
-// Has reports whether the store belongs to the cluster that a plan makes.
+// Has reports whether the store already belongs to the new cluster that the plan creates.
 func (s *Survivor) Has(plan *recovery.Plan) bool { return s.Store().Cluster == plan.Core.Cluster }
 
-// Check refuses a plan that was not made for this store as it is. With restarted, a node may have run since it was
-// described, if it still holds the same.
+// Check returns an error unless the plan was made for this store in its current state. If restarted
+// is true, the node may have run since it was described, provided that its data is unchanged.
 func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 	st, path := s.Store(), s.dir.Path()
 	described, ok := plan.Survivor(st.Node)
@@ -149,7 +153,8 @@ func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 	return err
 }
 
-// Begin binds the store to a plan that Check has accepted.
+// Begin durably records a plan that Check has accepted. The node cannot start until Apply has
+// finished.
 func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if s.Has(plan) {
 		return nil
@@ -157,7 +162,7 @@ func (s *Survivor) Begin(plan *recovery.Plan) error {
 	return s.incompleteError(datadir.WriteDurably(s.dir.File(recoveringName), plan.Encode()))
 }
 
-// Apply does what is left to do of the plan that was begun.
+// Apply executes the remaining steps of the plan that Begin recorded.
 func (s *Survivor) Apply() error {
 	plan, err := s.Begun()
 	if plan == nil {
@@ -166,7 +171,8 @@ func (s *Survivor) Apply() error {
 	if err := s.rewrite(plan); err != nil {
 		return s.incompleteError(err)
 	}
-	// A founder without a replica of the core would make its first one again.
+	// Clear Founders, because a founder without a replica of the core would recreate its initial
+	// replica.
 	err = s.dir.Update(func(st *Store) {
 		st.Cluster, st.Founders, st.Peers = plan.Core.Cluster, nil, plan.Core.Nodes
 		st.Versions = st.Join(node.Versions{Reached: plan.Core.Version})
@@ -198,8 +204,9 @@ func (s *Survivor) incompleteError(err error) error {
 	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; once the cause is gone, run the same command again", s.dir.Path(), kv.AsError(err).Message)
 }
 
-// CheckLost refuses a plan if a node that it counts as lost answers at its address. Silence proves nothing.
-// own are the certificates of a survivor, or nil.
+// CheckLost returns an error if a node that the plan counts as lost still responds at its address.
+// A nil result does not prove that the nodes are lost. own holds a survivor's certificates and may
+// be nil.
 func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) error {
 	network := Network{Certs: own, Insecure: true}
 	ctx, cancel := context.WithTimeout(ctx, 2*peerCallTimeout)

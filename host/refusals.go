@@ -10,10 +10,10 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 )
 
-// refusalsEvery is how often the log is told at most of one reason at one port.
+// refusalsEvery is the minimum interval between log lines for the same port and reason.
 const refusalsEvery = time.Minute
 
-// refusalLog keeps refusals from flooding the log.
+// refusalLog rate-limits the log lines about refused connections and denied requests.
 type refusalLog struct {
 	mu    sync.Mutex
 	lines map[refusalCause]refusalLine
@@ -22,11 +22,12 @@ type refusalLog struct {
 type refusalCause struct{ port, reason string }
 
 type refusalLine struct {
-	unlogged int // since the log was told
+	unlogged int // refusals since the last log line
 	loggedAt time.Time
 }
 
-// due counts a refusal. If it is time for a line, it returns how many that stands for; else 0.
+// due counts a refusal. If a log line is due, it returns the number of refusals that the line
+// covers; otherwise it returns 0.
 func (l *refusalLog) due(cause refusalCause, now time.Time) (refused int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,12 +42,12 @@ func (l *refusalLog) due(cause refusalCause, now time.Time) (refused int) {
 	return refused
 }
 
-// noteRefusal counts a refusal at a port, and tells the log of it now and then.
+// noteRefusal counts a refused connection in the metrics and logs it, subject to the rate limit.
 func (h *Host) noteRefusal(port string, r mux.Report) {
 	kind := connectionKind(r.Kind)
 	h.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
 	if n := h.net.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
-		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // it may quote a stranger's hello or certificate
+		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
 		h.options.Log.Named("connections").Warn("connections are refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n)
 	}
 }

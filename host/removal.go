@@ -10,12 +10,14 @@ import (
 
 const (
 	removalCheckEvery = 500 * time.Millisecond
-	// removalSilence is how long the core may be silent before a node asks whether it still belongs to the cluster.
+	// removalSilence is how long the core may be unresponsive before a node checks whether it still
+	// belongs to the cluster.
 	removalSilence = 3 * time.Second
 )
 
-// AwaitRemoval returns kv.Denied once the cluster has removed or replaced this node, which has started, or else the context's error.
-// Nobody sends anything to such a node, so it has to ask.
+// AwaitRemoval blocks until the cluster has removed or replaced this node, and then returns a
+// kv.Denied error. If ctx is done first, it returns the context's error. The cluster sends nothing
+// to a removed node, so AwaitRemoval polls. Call it after Start.
 func (h *Host) AwaitRemoval(ctx context.Context) error {
 	for pause := removalCheckEvery; sleep(ctx, pause); {
 		pause = removalCheckEvery
@@ -37,8 +39,8 @@ func (h *Host) AwaitRemoval(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// isRemoved reports whether a node is listed as removed, or was forgotten since. A node that has just joined may be missing in
-// an old status too, but then so are all later ones.
+// isRemoved reports whether a status lists a node as removed or no longer lists it at all. A stale
+// status may also omit a node that has just joined, but then it omits all higher IDs too.
 func isRemoved(s *kv.Status, id kv.NodeID) bool {
 	if i := slices.IndexFunc(s.Nodes, func(n kv.NodeReport) bool { return n.Info.ID == id }); i >= 0 {
 		return s.Nodes[i].Info.Replaced

@@ -11,26 +11,27 @@ import (
 
 var processStart = time.Now()
 
-// stopwatch is the clock of latencies. Unlike that of leases it takes no system call.
+// stopwatch returns the time on the clock used for latencies. Unlike the lease clock, it needs no
+// system call.
 func stopwatch() kv.Instant { return kv.Instant(time.Since(processStart)) }
 
-// steadyUnixNanos is a reading of the stopwatch as a time of day that never jumps.
+// steadyUnixNanos converts a stopwatch reading to a Unix time that never jumps.
 func steadyUnixNanos(t kv.Instant) int64 { return processStart.UnixNano() + int64(t) }
 
-// requestKind is what latencies are told apart by.
+// requestKind classifies requests for the latency metrics.
 type requestKind uint8
 
 const (
 	kindGet requestKind = iota
 	kindScan
-	kindCommit      // in one partition
-	kindTransaction // over several
+	kindCommit      // commit in one partition
+	kindTransaction // commit across several partitions
 	kindOutcome
-	kindRange // this and the next two: of revisioned keyspaces
+	kindRange // this and the next two kinds are for revisioned keyspaces
 	kindRevise
 	kindLease
 	kindOther
-	kindWatch // it waits for a change, so its time says nothing
+	kindWatch // waits for changes, so its latency is not recorded
 )
 
 var requestKindNames = [kindWatch]string{"get", "scan", "commit", "transaction", "outcome", "range", "revise", "lease", "other"}
@@ -61,9 +62,10 @@ func kindOf(q *kv.Request) requestKind {
 	return kindOther
 }
 
-// requestMetrics gives all answers to clients, and counts them. The kinds are few, so the series are arrays.
+// requestMetrics delivers every response to its caller and records it in the metrics. The series
+// are stored in arrays because there are few kinds.
 type requestMetrics struct {
-	byError [kv.KindMax + 1]prometheus.Counter // 0: no error
+	byError [kv.KindMax + 1]prometheus.Counter // index 0 counts successes
 	seconds [kindWatch]prometheus.Observer
 	refused prometheus.Counter
 	slow    slowLog
@@ -89,14 +91,15 @@ func (m *requestMetrics) register(r prometheus.Registerer) {
 	r.MustRegister(answers, seconds, m.refused, m.slow.count)
 }
 
-// refuse answers a request that was not taken in.
+// refuse responds to a request that was not admitted.
 func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
 	m.refused.Inc()
 	m.byError[err.Kind].Inc()
 	s.Caller.Answer(nil, err)
 }
 
-// answer answers one that was. Where its time went is told only to who has asked.
+// answer records and delivers the response to an admitted request. It strips the timing breakdown
+// unless the request asked for a trace.
 func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
 	var failed kv.Kind
 	var timing *kv.Timing
@@ -108,7 +111,7 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 	m.byError[failed].Inc()
 	if kind := kindOf(s.Request); kind != kindWatch {
 		now := stopwatch()
-		if failed != kv.NotLeader && failed != kv.WrongPartition { // those come again, to the right place
+		if failed != kv.NotLeader && failed != kv.WrongPartition { // redirected requests are sampled at their new target
 			m.keys.Add(steadyUnixNanos(now), s.Request)
 		}
 		elapsed := time.Duration(now - s.Arrived)
@@ -122,7 +125,7 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 	switch {
 	case timing == nil || s.Request.Trace:
 	case err != nil:
-		bare := *err // several requests may have the same
+		bare := *err // the error may be shared by several requests
 		bare.Timing, err = nil, &bare
 	default:
 		resp.Timing = nil

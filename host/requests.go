@@ -7,14 +7,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// openRequest is one request that is not answered yet. It belongs to the loop, but for answered.
+// openRequest is a request in flight. The loop owns it; readers may only respond to it, which
+// answered arbitrates.
 type openRequest struct {
 	id         uint64           // loop << loopShift | generation << slotBits | slot
 	submission *kv.Submission   // nil for admin requests
-	admin      chan adminAnswer // for admin requests, instead of submission; has room for one
+	admin      chan adminAnswer // set instead of submission for admin requests; capacity 1
 	bytes      int64
-	charge     *memory.Charge // for what was read for it
-	reading    int            // reads of this request that a reader has and may answer
+	charge     *memory.Charge // memory charged for the request's read result
+	reading    int            // reads in the pool that may respond to this request
 	answered   atomic.Bool
 	metrics    *requestMetrics
 }
@@ -24,7 +25,7 @@ type adminAnswer struct {
 	err  *kv.Error
 }
 
-// answer gives the answer unless another goroutine has done so.
+// answer delivers the response unless another goroutine has already responded.
 func (r *openRequest) answer(resp *kv.Response, err *kv.Error) {
 	if r.answered.CompareAndSwap(false, true) {
 		r.metrics.answer(r.submission, resp, err)
@@ -32,20 +33,22 @@ func (r *openRequest) answer(resp *kv.Response, err *kv.Error) {
 }
 
 const (
-	slotBits  = 20
-	slotMask  = 1<<slotBits - 1
-	loopShift = 58 // above it the id names the loop; the bits below it are not in use, down to the generation: one is node.InboundRequest
+	slotBits = 20
+	slotMask = 1<<slotBits - 1
+	// The bits of a request ID from loopShift up hold the loop's index. The bits between the
+	// generation and loopShift are unused here; node.InboundRequest is one of them.
+	loopShift = 58
 )
 
-// budget bounds the requests of all loops of a node.
+// budget limits the number and size of the requests in flight on all loops of a node.
 type budget struct {
 	loops         int
 	open, bytes   atomic.Int64
 	max, bytesMax int64
 }
 
-// take counts one more request, if there is room for it. A request that is larger than everything that may be
-// passes when nothing else waits.
+// take reserves capacity for one request and reports whether it fits. A request that exceeds
+// bytesMax by itself is admitted when no other writes are in flight.
 func (b *budget) take(bytes int64) bool {
 	if b.open.Add(1) > b.max {
 		b.open.Add(-1)
@@ -63,15 +66,15 @@ func (b *budget) give(bytes int64) {
 	b.open.Add(-1)
 }
 
-// requestIDs gives out the ids of a loop's requests. It is guarded by the inbox's lock.
+// requestIDs allocates the request IDs of one loop. The inbox's lock guards it.
 type requestIDs struct {
 	budget     *budget
-	loop       uint64 // in its place in an id
+	loop       uint64 // loop index, shifted by loopShift
 	free       []uint32
-	generation []uint32 // by slot
+	generation []uint32 // indexed by slot
 }
 
-// take reserves an id, if there is room for a request of that size.
+// take allocates an ID if the budget admits a request of the given size.
 func (s *requestIDs) take(bytes int64) (id uint64, ok bool) {
 	if !s.budget.take(bytes) {
 		return 0, false
@@ -81,7 +84,7 @@ func (s *requestIDs) take(bytes int64) (id uint64, ok bool) {
 	case len(s.free) > 0:
 		slot = s.free[len(s.free)-1]
 		s.free = s.free[:len(s.free)-1]
-	default: // the budget is not above slotMask
+	default: // the budget keeps the slot within slotMask
 		slot = uint32(len(s.generation))
 		s.generation = append(s.generation, 0)
 	}
@@ -94,22 +97,22 @@ func (s *requestIDs) give(f endedRequest) {
 	s.budget.give(f.bytes)
 }
 
-// endedRequest is a request that ended.
+// endedRequest identifies a finished request whose ID and budget can be freed.
 type endedRequest struct {
 	id    uint64
 	bytes int64
 }
 
-// requestTable holds the open requests by slot. It belongs to the loop.
+// requestTable holds the requests in flight, indexed by slot. Only the loop accesses it.
 type requestTable struct {
 	bySlot  []*openRequest
 	pool    []*openRequest // ended requests, for reuse
-	ended   []endedRequest // since the last turn
+	ended   []endedRequest // ended since the last iteration
 	open    int
 	metrics *requestMetrics
 }
 
-// add opens the request of an id.
+// add registers a request under its ID.
 func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnswer, bytes int64) *openRequest {
 	slot := int(id & slotMask)
 	for len(t.bySlot) <= slot {
@@ -128,7 +131,7 @@ func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnsw
 	return r
 }
 
-// get is the open request of an id, nil if it has ended.
+// get returns the request with the given ID, or nil if it has ended.
 func (t *requestTable) get(id uint64) *openRequest {
 	slot := int(id & slotMask)
 	if slot >= len(t.bySlot) {
@@ -140,7 +143,8 @@ func (t *requestTable) get(id uint64) *openRequest {
 	return nil
 }
 
-// hold keeps the charge for a read's result until its request ends, in place of an earlier one.
+// hold keeps the memory charge for a read's result until the request ends. It releases any earlier
+// charge of that request.
 func (t *requestTable) hold(id uint64, c *memory.Charge) {
 	if r := t.get(id); r != nil {
 		r.charge, c = c, r.charge
@@ -148,7 +152,7 @@ func (t *requestTable) hold(id uint64, c *memory.Charge) {
 	c.Release()
 }
 
-// end forgets an answered request as soon as no reader has it.
+// end releases a request if it has been responded to and no reader still uses it.
 func (t *requestTable) end(r *openRequest) {
 	if r.reading > 0 || !r.answered.Load() {
 		return

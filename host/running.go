@@ -22,7 +22,7 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// running is a started node with everything that works for it.
+// running holds the components of a started node.
 type running struct {
 	loops     loops
 	engine    *mvcc.Engine
@@ -34,17 +34,17 @@ type running struct {
 	receiver  *link.Receiver
 	snapshots *snapshots
 	clock     *Clock
-	info      atomic.Pointer[kv.NodeInfo] // of the registry
-	votesFrom kv.Instant                  // after a restart it votes for nobody until then (rule L6)
-	ended     chan struct{}               // closed when no loop turns any more
-	use       atomic.Pointer[diskUse]     // nil: not known
-	sizing    chan struct{}               // of one: held while the engine is asked for a size
+	info      atomic.Pointer[kv.NodeInfo] // this node's registry entry
+	votesFrom kv.Instant                  // after a restart, the node does not vote before this time (L6)
+	ended     chan struct{}               // closed when all loops have exited
+	use       atomic.Pointer[diskUse]     // nil if unknown
+	sizing    chan struct{}               // semaphore that allows one engine size query at a time
 
-	backlogBytesMax int64 // may wait for the disks: as much as the writes of all requests may have
+	backlogBytesMax int64 // limit on the disk backlog; equals Limits.RequestBytesMax
 }
 
-// startNode opens what the disk holds and makes the node (rule 52): log, engine, incarnation,
-// node, and only then the streams.
+// startNode recovers the node from its disk and starts it. The order is fixed by rule 52: open the
+// log, open the engine, persist the new incarnation, create the node, and only then open the links.
 func (h *Host) startNode() (*running, error) {
 	log, recovered, err := h.openLog()
 	if err != nil {
@@ -80,9 +80,9 @@ func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	s := h.dir.Current()
 	o := wal.Options{
 		FS: wal.OSFS{}, Dir: dir, StoreID: s.StoreID, SegmentBytes: int(h.options.Storage.LogSegmentBytes), SpareBytes: h.options.Storage.ReserveBytes,
-		Run: func() uint64 { return h.dir.Current().Incarnation }, // assemble raises it
+		Run: func() uint64 { return h.dir.Current().Incarnation }, // incremented by assemble
 	}
-	open := wal.Create // datadir.Open has refused a lost log
+	open := wal.Create // datadir.Open has already rejected a lost log
 	if found, err := wal.Exists(o.FS, dir); err != nil {
 		return nil, nil, kv.Errorf(kv.Internal, "the log's folder %s cannot be read: %v", dir, err)
 	} else if found {
@@ -101,7 +101,7 @@ func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	return log, recovered, nil
 }
 
-// logRecovered says what was wrong with the log.
+// logRecovered logs the corruption and the torn write, if any, that log recovery found.
 func logRecovered(logger hclog.Logger, r *wal.Recovered) {
 	for _, d := range r.Damage {
 		logger.Error("the log is damaged", "damage", d)
@@ -112,7 +112,8 @@ func logRecovered(logger hclog.Logger, r *wal.Recovered) {
 	}
 }
 
-// logEngineWait says that the engine stands still for want of space, which can keep a node from starting, and that it goes on.
+// logEngineWait logs that the engine is blocked on a full disk, which can keep a node from
+// starting, or that it has resumed.
 func logEngineWait(log hclog.Logger, dir string, forSpace bool) {
 	if forSpace {
 		log.Error("the disk is full: the engine waits until some space is free", "data", dir)
@@ -121,7 +122,8 @@ func logEngineWait(log hclog.Logger, dir string, forSpace bool) {
 	log.Info("the engine has space and goes on", "data", dir)
 }
 
-// assemble makes everything that works for the node, and the node, and starts it all.
+// assemble persists a new incarnation, creates the loops and the components around them, and starts
+// them all.
 func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) error {
 	err := h.dir.Update(func(s *Store) {
 		s.Formatted = true
@@ -156,7 +158,7 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 	return nil
 }
 
-// introducer makes the handshakes of this process.
+// handshakeSource returns a function that builds this process's current handshake.
 func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
 	return func() link.Handshake {
@@ -166,7 +168,8 @@ func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 	}
 }
 
-// makeLoops makes a node for each loop, each from its part of what the disk holds.
+// makeLoops creates the event loops, each with a node.Node that recovers its share of the stored
+// replicas.
 func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Recovered) error {
 	replicas, err := r.engine.Replicas()
 	if err != nil {
@@ -220,7 +223,8 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 
 var errStopScan = kv.Errorf(kv.Canceled, "enough")
 
-// connectParts ties the parts to the loops and to each other.
+// connectParts creates the applier, readers, links and snapshot transfers, and connects them to the
+// loops and to each other.
 func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	log, ls := h.options.Log, r.loops
 	h.connectDisk(r)
@@ -276,7 +280,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	}
 }
 
-// connectDisk ties the disk to the loops that share it.
+// connectDisk connects the log writer to the loops that share it.
 func (h *Host) connectDisk(r *running) {
 	d, ls := r.disk, r.loops
 	d.stored, d.low = ls.stored, node.NewLowWater(len(ls))
@@ -299,7 +303,7 @@ func (h *Host) connectDisk(r *running) {
 	d.reportGrowth(d.log.Stats().Segment)
 }
 
-// stop ends everything, in an order in which nobody is left waiting.
+// stop shuts the components down, in an order that leaves no goroutine blocked.
 func (r *running) stop() error {
 	for _, l := range r.loops {
 		l.inbox.close()
@@ -317,7 +321,7 @@ func (r *running) stop() error {
 	return err
 }
 
-// nodeStatus is what the node knows of itself.
+// nodeStatus returns the status of this node's replicas.
 func (r *running) nodeStatus() (*kv.NodeStatus, error) {
 	a, err := r.askSelf(&kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {

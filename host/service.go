@@ -12,8 +12,8 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// service is what nodes ask of each other by gRPC. Who asks who this node is gets an answer from the beginning;
-// snapshots and links are taken once the node runs.
+// service implements the gRPC service between nodes. It serves Hello and Form from the start, but
+// accepts snapshots only once the node is running.
 type service struct {
 	peerpb.UnimplementedPeerServer
 	host *Host
@@ -21,7 +21,7 @@ type service struct {
 
 var errStarting = status.Error(codes.Unavailable, "the node is starting")
 
-// Bulk takes a snapshot.
+// Bulk receives a replica snapshot.
 func (s *service) Bulk(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.BulkAck]) error {
 	r := s.host.running.Load()
 	if r == nil {
@@ -30,7 +30,7 @@ func (s *service) Bulk(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bu
 	return r.snapshots.bulk(stream)
 }
 
-// Hello says who this node is.
+// Hello returns this node's identity.
 func (s *service) Hello(ctx context.Context, req *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
 	return s.host.bootstrap.serveHello(ctx, req), nil
 }
@@ -40,7 +40,8 @@ func (s *service) Form(_ context.Context, req *peerpb.FormRequest) (*peerpb.Form
 	return s.host.bootstrap.serveForm(req), nil
 }
 
-// serveLink takes the messages of another node, once this one runs.
+// serveLink receives messages over a link from another node. It refuses the link if this node is
+// not running yet.
 func (h *Host) serveLink(c net.Conn) {
 	r := h.running.Load()
 	if r == nil {

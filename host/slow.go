@@ -13,19 +13,20 @@ import (
 
 const (
 	slowKeyBytesMax = 256
-	slowLineEvery   = time.Second // when the disk hangs, all requests are slow
+	slowLineEvery   = time.Second // rate limit: a stalled disk makes every request slow
 )
 
-// slowLog keeps the newest requests that took long, and logs some of them. The log gets no keys: they are the users'.
+// slowLog keeps the most recent slow requests and logs a sample of them. Log lines omit keys, which
+// are user data.
 type slowLog struct {
-	from   time.Duration // 0: it is not open
+	from   time.Duration // latency threshold; 0 before open is called
 	logger hclog.Logger
 	count  prometheus.Counter
 
 	mu       sync.Mutex
 	newest   []kv.SlowRequest
-	logged   int64 // UnixNanos of the last line
-	unlogged int   // since then
+	logged   int64 // time of the last log line, in Unix nanoseconds
+	unlogged int   // slow requests since that line
 }
 
 func (l *slowLog) open(from time.Duration, logger hclog.Logger) { l.from, l.logger = from, logger }

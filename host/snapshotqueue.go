@@ -10,27 +10,27 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// Limits of the snapshots that are sent.
+// Limits on outgoing snapshots.
 const (
-	snapshotsSentMax   = 2 // at once, each to another node; more wait
+	snapshotsSentMax   = 2 // concurrent transfers, each to a different node
 	snapshotsQueuedMax = 1024
-	// snapshotSilenceMax is how long a snapshot may stand still. Then it is given up, so that one which is under way is
-	// known to go on, however long it takes.
+	// snapshotSilenceMax is how long a transfer may make no progress before it is aborted. A
+	// transfer that is still in flight is therefore known to be progressing, however long it takes.
 	snapshotSilenceMax = 30 * time.Second
 )
 
-// snapshotQueue hands out the snapshots that are to be sent, in the order in which they came, but only one at a time to
-// each node: one that hangs holds up nobody else. That of the core, which is small and which the cluster needs first,
-// waits for none.
+// snapshotQueue starts outgoing snapshots in FIFO order, but only one at a time per target node, so
+// that a stalled node does not block the others. A snapshot of the core bypasses the queue, because
+// it is small and the cluster needs it first.
 type snapshotQueue struct {
 	stream func(context.Context, *node.SendSnapshot)
 	ctx    context.Context
 	cancel context.CancelFunc
-	group  sync.WaitGroup // a goroutine for each snapshot on its way
+	group  sync.WaitGroup // one goroutine per transfer in flight
 
 	mu      sync.Mutex
 	waiting []*node.SendSnapshot
-	busy    []kv.NodeID // are being sent one
+	busy    []kv.NodeID // targets of the transfers in flight
 }
 
 func newSnapshotQueue(stream func(context.Context, *node.SendSnapshot)) *snapshotQueue {
@@ -39,7 +39,7 @@ func newSnapshotQueue(stream func(context.Context, *node.SendSnapshot)) *snapsho
 	return s
 }
 
-// add queues a snapshot; false: too many wait already.
+// add queues a snapshot. It returns false if the queue is full.
 func (s *snapshotQueue) add(x *node.SendSnapshot) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,7 +55,7 @@ func (s *snapshotQueue) add(x *node.SendSnapshot) bool {
 	return true
 }
 
-// next begins what can begin; s.mu is held.
+// next starts as many waiting transfers as the limits allow. s.mu must be held.
 func (s *snapshotQueue) next() {
 	for len(s.busy) < snapshotsSentMax && s.ctx.Err() == nil {
 		i := slices.IndexFunc(s.waiting, func(x *node.SendSnapshot) bool { return !slices.Contains(s.busy, x.To) })
@@ -75,7 +75,7 @@ func (s *snapshotQueue) next() {
 	}
 }
 
-// close breaks off what is on its way, and drops what waits.
+// close aborts the transfers in flight and drops the waiting ones.
 func (s *snapshotQueue) close() {
 	s.mu.Lock()
 	s.cancel()
@@ -83,7 +83,7 @@ func (s *snapshotQueue) close() {
 	s.group.Wait()
 }
 
-// idleTimeout is a context that ends when nothing has moved for too long.
+// idleTimeout wraps a context that is canceled when a transfer makes no progress for too long.
 type idleTimeout struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -100,7 +100,7 @@ func withIdleTimeout(ctx context.Context, limit time.Duration) *idleTimeout {
 	return w
 }
 
-// moved begins the time anew, pause stops it.
+// moved restarts the timeout after progress, and pause suspends it.
 func (w *idleTimeout) moved() { w.timer.Reset(w.limit) }
 func (w *idleTimeout) pause() { w.timer.Stop() }
 
@@ -109,7 +109,8 @@ func (w *idleTimeout) end() {
 	w.cancel(nil)
 }
 
-// why is the reason for an error, if that is the end of the context.
+// why returns the cause of the context's cancellation in place of a non-nil err, if the context is
+// done.
 func (w *idleTimeout) why(err error) error {
 	if err != nil && w.ctx.Err() != nil {
 		return context.Cause(w.ctx)

@@ -23,36 +23,36 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// Limits of snapshots.
+// Limits on snapshot transfers.
 const (
-	snapshotsReceivedMax = 4    // at once; more are refused, and tried again
-	snapshotShareMin     = 0.15 // of a CPU, for each, whatever others need: a missing replica is a risk
+	snapshotsReceivedMax = 4    // concurrent incoming transfers; senders of others must retry
+	snapshotShareMin     = 0.15 // minimum CPU share per transfer: a missing replica is a risk
 )
 
-// snapshots streams replicas to other nodes, and takes in those that come. Each has a
-// connection of its own, so that it never stands in the way of the log (L8).
+// snapshots sends replica snapshots to other nodes and receives theirs. Each transfer has its own
+// connection, so that it never delays heartbeats or log replication (L8).
 //
-// On the wire: a Bulk stream whose first chunk has the header [handshake length 4][handshake]
-// [partition 8][span start][span end][system prefix][MsgSnap], texts with their length in front;
-// then the engine's chunks, which carry their own checksums and end with totals.
+// A transfer is a Bulk stream. Its first chunk carries the header [handshake][partition 8][span
+// start][span end][system prefix][MsgSnap], in which every field but the partition is
+// length-prefixed. The engine's chunks follow; they carry their own checksums and end with totals.
 type snapshots struct {
-	full      func() bool // the disk: a snapshot would end half taken in
+	full      func() bool // reports a full disk, which could not hold a snapshot
 	engine    *mvcc.Engine
-	self      func() link.Handshake      // without To
-	peer      func(kv.NodeID) *link.Peer // nil if it is not known
+	self      func() link.Handshake      // returns a handshake without To
+	peer      func(kv.NodeID) *link.Peer // returns nil for an unknown node
 	sent      func(s node.SendSnapshot, ok bool)
 	received  func(from kv.NodeID, s *node.Snapshot)
-	damaged   func(p kv.PartitionID, err error) // a replica that cannot be read to be sent
+	damaged   func(p kv.PartitionID, err error) // reports a replica that is too corrupt to send
 	dialer    *certs.Dialer
 	limit     *limiter
 	logger    hclog.Logger
 	admit     func([]byte) (link.Handshake, error)
 	metrics   *snapshotMetrics
-	receiving chan struct{} // a token for each that is being received
+	receiving chan struct{} // one token per incoming transfer
 	incoming  incomingSnapshots
 
 	sending    *snapshotQueue
-	discards   *queue[*node.Snapshot] // received ones that are done with
+	discards   *queue[*node.Snapshot] // received snapshots that are no longer needed
 	discarding sync.WaitGroup
 }
 
@@ -77,7 +77,7 @@ func (s *snapshots) send(x node.SendSnapshot) {
 
 func (s *snapshots) discard(x *node.Snapshot) { s.discards.put(x) }
 
-// discardAll frees what received snapshots hold on the disk.
+// discardAll deletes the files of discarded snapshots until the queue is closed.
 func (s *snapshots) discardAll() {
 	for {
 		work, ok := s.discards.take(nil)
@@ -92,7 +92,7 @@ func (s *snapshots) discardAll() {
 	}
 }
 
-// stream sends one snapshot and tells the node how that ended.
+// stream sends one snapshot and reports the result to the node.
 func (s *snapshots) stream(ctx context.Context, x *node.SendSnapshot) {
 	begun := time.Now()
 	s.logger.Info("sending a snapshot", "partition", x.Args.Partition, "to", x.To)
@@ -150,15 +150,16 @@ func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes i
 	return bytes, w.why(err)
 }
 
-// unreadable tells the node of damage that was met here.
+// unreadable reports the replica as damaged if err indicates local corruption.
 func (s *snapshots) unreadable(x *node.SendSnapshot, err error) {
 	if kv.KindOf(err) == kv.Corruption {
 		s.damaged(x.Args.Partition, err)
 	}
 }
 
-// pace makes the function that does the work on each chunk of one snapshot. That gives way to requests where CPUs are scarce,
-// as compactions do. Who switches the rate limit off wants speed instead.
+// pace returns a function that runs the work for each chunk of one snapshot. Like a compaction,
+// that work yields to requests when CPUs are scarce. Turning the rate limit off also turns this
+// throttling off, because the operator has then asked for speed.
 func (s *snapshots) pace(ctx context.Context) func(work func()) {
 	if s.limit.perSecond == Off {
 		return func(work func()) { work() }
@@ -193,7 +194,7 @@ func (s *snapshots) pump(w *idleTimeout, x *node.SendSnapshot, stream grpc.Clien
 		s.metrics.moved("sent", len(data))
 	}
 	w.moved()
-	if errors.Is(err, io.EOF) { // the other side has ended the stream, and says why
+	if errors.Is(err, io.EOF) { // the receiver closed the stream; fetch its error
 		if _, why := stream.CloseAndRecv(); why != nil {
 			return bytes, why
 		}
@@ -216,7 +217,7 @@ func (s *snapshots) header(x *node.SendSnapshot, protocol uint32) ([]byte, error
 	return kv.AppendBytes(b, raw), nil
 }
 
-// bulkHeader is what a snapshot says of itself before it begins.
+// bulkHeader is the decoded header of a snapshot transfer.
 type bulkHeader struct {
 	from    kv.NodeID
 	args    mvcc.SnapshotArgs
@@ -246,7 +247,8 @@ func (s *snapshots) decodeHeader(b []byte) (bulkHeader, error) {
 	return x, nil
 }
 
-// bulk takes in one snapshot. It is whole and verified before the node hears of it.
+// bulk receives one snapshot. It passes the snapshot to the node only when it is complete and
+// verified.
 func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.BulkAck]) error {
 	select {
 	case s.receiving <- struct{}{}:
@@ -292,8 +294,9 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	return in.SendAndClose(&peerpb.BulkAck{Bytes: uint64(bytes)})
 }
 
-// incomingSnapshots are the replicas that are being sent a snapshot. A second one, which a new leader sends while that of the one
-// before it is on its way, would be in vain: the first is as good.
+// incomingSnapshots tracks the replicas that are receiving a snapshot. A new leader may send a
+// second snapshot while its predecessor's is still in flight. The second is refused, because the
+// first is just as useful.
 type incomingSnapshots struct {
 	mu   sync.Mutex
 	from map[replicaKey]kv.NodeID
@@ -304,7 +307,8 @@ type replicaKey struct {
 	replica   kv.ReplicaID
 }
 
-// begin notes a snapshot until it has arrived, or refuses it.
+// begin registers an incoming snapshot, or returns an error if the replica is already receiving
+// one. The caller must call arrived when the transfer ends.
 func (c *incomingSnapshots) begin(h *bulkHeader) (arrived func(), err error) {
 	to := replicaKey{h.args.Partition, kv.ReplicaID(h.message.GetTo())}
 	c.mu.Lock()
@@ -323,7 +327,7 @@ func (c *incomingSnapshots) begin(h *bulkHeader) (arrived func(), err error) {
 	}, nil
 }
 
-// fill reads chunks until the last.
+// fill adds received chunks to sink until the snapshot is complete.
 func fill(sink *mvcc.SnapshotSink, paced func(func()), recv func() (*peerpb.Chunk, error)) (bytes int64, err error) {
 	for done := false; !done; {
 		c, err := recv()
@@ -341,11 +345,11 @@ func fill(sink *mvcc.SnapshotSink, paced func(func()), recv func() (*peerpb.Chun
 	return bytes, nil
 }
 
-// refusal makes a typed refusal travel.
+// refusal converts a kv error to a gRPC status for the sender.
 func refusal(err error) error {
 	code := codes.FailedPrecondition
 	if kv.KindOf(err) == kv.NotFound || kv.KindOf(err) == kv.Unavailable {
-		code = codes.Unavailable // may go away by itself
+		code = codes.Unavailable // may be temporary
 	}
 	return status.Error(code, kv.AsError(err).Message)
 }

@@ -8,21 +8,22 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// reclaimEvery is also how long the garbage collection of a span must have paused before the span is compacted.
+// reclaimEvery is the interval between attempts to reclaim space. It is also how long garbage
+// collection in a span must have been idle before the span is compacted.
 const reclaimEvery = 5 * time.Second
 
-// reclaimSpace returns the space of collected garbage to the filesystem, until ctx ends.
+// reclaimSpace returns the space of garbage-collected data to the filesystem, until ctx is done.
 func (h *Host) reclaimSpace(ctx context.Context, r *running) {
 	for sleep(ctx, reclaimEvery) {
-		// An unhealthy engine is reported by the disk watch.
+		// The applier already reports an unhealthy engine.
 		if err := r.engine.Reclaim(ctx); err != nil && ctx.Err() == nil && r.engine.Health() == nil {
 			h.options.Log.Warn("the space of deleted data could not be reclaimed", "error", err)
 		}
 	}
 }
 
-// Defragment collects the garbage of this node's replica of a revisioned keyspace, compacts its
-// files, and returns when that is done.
+// Defragment garbage-collects this node's replica of a revisioned keyspace, compacts its files, and
+// returns when both are done.
 func (h *Host) Defragment(ctx context.Context, k kv.Keyspace, p kv.PartitionID) *kv.Error {
 	r := h.running.Load()
 	if r == nil {
@@ -39,8 +40,8 @@ func (h *Host) Defragment(ctx context.Context, k kv.Keyspace, p kv.PartitionID) 
 }
 
 // ReplicaBytes estimates the size of this node's replica of a partition. stored counts the keys and
-// values of all versions. onDisk is what they take in the engine's files, including deleted versions
-// whose space has not come back. ok is false if the node runs no such replica.
+// values of all versions. onDisk is their size in the engine's files, including deleted versions
+// whose space has not been reclaimed. ok is false if the node has no such running replica.
 func (h *Host) ReplicaBytes(ctx context.Context, p kv.PartitionID) (stored, onDisk int64, ok bool) {
 	r := h.running.Load()
 	if r == nil {
@@ -64,7 +65,8 @@ func (h *Host) ReplicaBytes(ctx context.Context, p kv.PartitionID) (stored, onDi
 	return s.stored, r.fileBytes(ctx, s.span), true
 }
 
-// askLoop runs ask on the loop of a partition. It returns the zero value if ctx or the node ends first.
+// askLoop runs ask on the loop that owns a partition and returns its result. It returns the zero
+// value if ctx is done or the node stops first.
 func askLoop[T any](ctx context.Context, r *running, p kv.PartitionID, ask func(*node.Node) T) (result T) {
 	found := make(chan T, 1)
 	r.loops.of(p).do(func(n *node.Node, _ kv.Instant) { found <- ask(n) })
@@ -76,11 +78,11 @@ func askLoop[T any](ctx context.Context, r *running, p kv.PartitionID, ask func(
 	return result
 }
 
-// sizeTimeout keeps a status request from waiting for a disk that hangs.
+// sizeTimeout keeps a status request from waiting for a stalled disk.
 const sizeTimeout = 250 * time.Millisecond
 
-// fileBytes returns 0 if the engine does not respond before ctx ends. One goroutine at a time waits
-// for the engine, and ends when that responds or closes.
+// fileBytes returns the size of a span in the engine's files, or 0 if ctx is done first. At most
+// one goroutine waits for the engine; it exits when the engine responds or closes.
 func (r *running) fileBytes(ctx context.Context, s kv.Span) int64 {
 	select {
 	case r.sizing <- struct{}{}:

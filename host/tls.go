@@ -11,14 +11,16 @@ import (
 )
 
 const (
-	// certsLookEvery is how often the files of the certificates are read.
+	// certsCheckEvery is the interval at which the certificate files are reloaded.
 	certsCheckEvery = 2 * time.Second
-	// From expiryWarnBefore its end on, the log warns of a certificate every expiryWarnEvery.
+	// Starting expiryWarnBefore before a certificate expires, a warning is logged every
+	// expiryWarnEvery.
 	expiryWarnBefore = 30 * 24 * time.Hour
 	expiryWarnEvery  = 6 * time.Hour
 )
 
-// Dialer encrypts the connections to other nodes; nil: they are plain.
+// Dialer returns the TLS dialer for connections to other nodes, or nil if the node has no
+// certificates.
 func (n *Network) Dialer() *certs.Dialer {
 	if n.Certs == nil {
 		return nil
@@ -26,13 +28,14 @@ func (n *Network) Dialer() *certs.Dialer {
 	return n.Certs.NodeDialer(n.Insecure)
 }
 
-// takesPlain reports whether connections without TLS are served.
+// acceptsPlaintext reports whether connections without TLS are served.
 func (n *Network) acceptsPlaintext() bool { return n.Certs == nil || n.Insecure }
 
-// HasCerts reports whether the ports of this node speak TLS.
+// HasCerts reports whether this node has certificates and thus serves TLS.
 func (h *Host) HasCerts() bool { return h.options.Network.Certs != nil }
 
-// ReloadCerts reads the certificates of a node that has some now, and not only in a moment.
+// ReloadCerts reloads the certificates immediately instead of at the next periodic check. It may be
+// called only if HasCerts is true.
 func (h *Host) ReloadCerts() {
 	folder, log := h.options.Network.Certs, h.options.Log.Named("certs")
 	if changed, err := folder.Reload(); err != nil {
@@ -43,7 +46,8 @@ func (h *Host) ReloadCerts() {
 	}
 }
 
-// startTLS prepares for handshakes, and keeps the certificates current until the host is closed.
+// startTLS sets up the TLS acceptor, and reloads the certificates periodically until the host is
+// closed.
 func (h *Host) startTLS() {
 	folder := h.options.Network.Certs
 	if folder == nil {

@@ -14,23 +14,25 @@ import (
 
 const usageEvery = 500 * time.Millisecond
 
-// usage measures how much of the CPUs is in use, for one event loop. More CPUs are of no use to the loop than the one on
-// which it turns, so its own time counts as well.
+// usage measures CPU utilization as seen by one event loop. A loop can use only one CPU, so the
+// result is the larger of the process's utilization and the fraction of time that the loop was
+// busy.
 type usage struct {
-	at    kv.Instant    // when it was last measured
-	cpu   time.Duration // of the process, by then
-	awake time.Duration // how long the loop was since, up to woke
-	woke  time.Time     // when it last began to turn
-	limit string        // the file with the limit of the process's cgroup
+	at    kv.Instant    // time of the last measurement
+	cpu   time.Duration // CPU time of the process at that time
+	awake time.Duration // busy time of the loop between at and woke
+	woke  time.Time     // when the loop last woke up
+	limit string        // path of the cgroup's CPU limit file
 }
 
 func newUsage() usage {
-	groups, _ := os.ReadFile("/proc/self/cgroup") // nobody has it but Linux: then there is no limit
+	groups, _ := os.ReadFile("/proc/self/cgroup") // Linux only; other systems have no limit
 	return usage{limit: cgroupLimit(string(groups))}
 }
 
-// cgroupLimit is the file that limits the CPU time of a process, by the list of its cgroups. Version 2 has one, with the
-// number 0. In a container it is "/" as a rule, and the container sees its own limit there.
+// cgroupLimit returns the path of the cpu.max file, given the contents of /proc/self/cgroup. Cgroup
+// version 2 lists a single group, with ID 0. In a container that group is usually "/", which holds
+// the container's own limit.
 func cgroupLimit(groups string) string {
 	for line := range strings.Lines(groups) {
 		if group, ok := strings.CutPrefix(line, "0::"); ok {
@@ -40,28 +42,30 @@ func cgroupLimit(groups string) string {
 	return ""
 }
 
-// cpus is how many CPUs the process may use. Of a limit Go knows only the next whole number, and 2 at least: a node that may use
-// one CPU would look half idle when it can do no more. The limit may change while the process runs.
+// cpus returns the number of CPUs that the process may use, which may be fractional. GOMAXPROCS is
+// not enough, because Go rounds a cgroup limit up, to at least 2: a saturated node limited to one
+// CPU would look half idle. The limit is read each time because it may change.
 func (u *usage) cpus() float64 {
 	cpus := float64(runtime.GOMAXPROCS(0))
 	text, err := os.ReadFile(u.limit)
 	if err != nil {
 		return cpus
 	}
-	var quota, period float64 // in microseconds; without a limit the quota is the word "max"
+	var quota, period float64 // in microseconds; the quota is "max" if there is no limit
 	if n, _ := fmt.Sscan(string(text), &quota, &period); n == 2 && quota > 0 && period > 0 {
 		return min(cpus, quota/period)
 	}
 	return cpus
 }
 
-// wake and sleep are called when the loop begins to turn, and before it waits for work. One that always has work reads no clock
-// for that.
+// wake records that the loop has started working, and sleep that it is about to block. A loop that
+// always has work calls neither, so it pays for no clock readings.
 func (u *usage) wake() { u.woke = time.Now() }
 
 func (u *usage) sleep() { u.awake += time.Since(u.woke) }
 
-// measure says now and then how much was in use since the last time, in thousandths.
+// measure returns the utilization since the last measurement, in thousandths. ok is false for the
+// first measurement and if less than usageEvery has passed.
 func (u *usage) measure(now kv.Instant) (share int, ok bool) {
 	span := time.Duration(now - u.at)
 	if span < usageEvery {
@@ -72,7 +76,7 @@ func (u *usage) measure(now kv.Instant) (share int, ok bool) {
 		return 0, false
 	}
 	cpu := time.Duration(r.Utime.Nano() + r.Stime.Nano())
-	u.sleep() // up to now
+	u.sleep() // count the busy time up to now
 	u.wake()
 	process := time.Duration(float64(cpu-u.cpu) / u.cpus())
 	first := u.at == 0

@@ -5,11 +5,12 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// Version is the cluster version, as far as this node knows.
+// Version returns the cluster version as known to this node.
 func (h *Host) Version() kv.Version { return h.dir.Current().Version() }
 
-// mark writes down what the node has to know of the cluster's versions before it goes on. From then
-// on nobody is heard, nor sent anything, who does not speak the version that the store is marked for.
+// markVersions durably records the cluster's versions in the store and then notifies the loops.
+// From then on, the node exchanges no messages with peers that do not support the version that the
+// store is marked for.
 func (h *Host) markVersions(r *running, v node.Versions) error {
 	was := h.dir.Current().Versions
 	now := was.Join(v)

@@ -15,21 +15,22 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// What both ends of a connection between nodes, and the server for clients, are set to. Fixed
-// windows switch off gRPC's own probing of the bandwidth, which costs a ping a read.
+// gRPC settings for connections between nodes and for the server that clients use. Fixed window
+// sizes disable gRPC's bandwidth estimation, which costs a ping per read.
 const (
 	streamWindowBytes = 8 << 20
 	connWindowBytes   = 32 << 20
 	socketBufferBytes = 128 << 10
 	headerBytesMax    = 64 << 10
-	// peerSilenceMax is how long sent data may go unacknowledged: then the connection is broken
-	// (TCP_USER_TIMEOUT), and a new one finds out whether the other side is back.
+	// peerSilenceMax is how long sent data may go unacknowledged before the connection is closed
+	// (TCP_USER_TIMEOUT). A new connection then finds out whether the peer is back.
 	peerSilenceMax = 3 * time.Second
-	// idleMax is after how long without a call a connection of gRPC is closed. Its client opens another when it needs one.
+	// idleMax is how long a gRPC connection may go without calls before it is closed. The client
+	// reconnects when it needs to.
 	idleMax = 5 * time.Minute
 )
 
-// dialPeer makes a connection to another node; it connects with the first call.
+// dialPeer returns a gRPC connection to another node. It connects lazily, at the first call.
 func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(creds),
@@ -49,7 +50,7 @@ func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.Cli
 	)
 }
 
-// newServer makes the one gRPC server of a node, for peers and clients.
+// newServer returns the node's gRPC server, which serves both peers and clients.
 func newServer(admission ...grpc.ServerOption) *grpc.Server {
 	return grpc.NewServer(append(slices.Concat(wire.ServerOptions(), admission),
 		grpc.Creds(certs.ServerCredentials()),

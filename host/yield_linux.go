@@ -2,7 +2,8 @@ package host
 
 import "syscall"
 
-// yield lets other threads and processes that are ready to run use this CPU first; with a CPU to
-// spare it returns at once. It is for the moment before an expensive step that what they are about
-// to add can share. A raw call, so that Go's scheduler does not hand the goroutine's place to another.
+// yield lets other runnable threads and processes use this CPU first. It returns immediately if a
+// CPU is idle. Call it before an expensive step whose cost their work could share, such as a sync.
+// It uses a raw system call so that the Go scheduler does not hand this goroutine's processor to
+// another thread.
 func yield() { _, _, _ = syscall.RawSyscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) }

@@ -4,5 +4,5 @@ package host
 
 import "runtime"
 
-// yield lets other goroutines that are ready to run go first.
+// yield lets other runnable goroutines run first.
 func yield() { runtime.Gosched() }

@@ -7,20 +7,20 @@ import (
 	"sync"
 )
 
-// Ports lie below those that operating systems give to outgoing connections (from 32768 on
-// Linux, from 49152 on others). A server's port is free while the server is down, and must not
-// have gone to a connection when it comes back.
+// The ports are below the ephemeral range, which starts at 32768 on Linux and at 49152 elsewhere.
+// Otherwise an outgoing connection could take a server's port while the server is down.
 const (
 	portFirst = 20_000
 	portLast  = 32_000
 )
 
-// reservations holds a UDP socket on every port that was handed out, until this process ends. A TCP
-// port is free while its server is down; the socket keeps other callers, in any process, from taking it.
+// reservations holds a UDP socket on every port that was handed out, until this process exits. The
+// TCP port is free while its server is down; the UDP socket keeps other callers of FreeAddresses,
+// in any process, from taking it.
 var reservations sync.Map
 
-// FreeAddresses are n addresses on the loopback interface on which nobody listens at the moment, and
-// which FreeAddresses gives to nobody else while this process runs.
+// FreeAddresses returns n loopback addresses that are currently unused. They stay reserved against
+// other calls of FreeAddresses until this process exits.
 func FreeAddresses(n int) ([]string, error) { return freeAddresses(n, portFirst, portLast) }
 
 func freeAddresses(n, first, last int) ([]string, error) {
@@ -37,7 +37,7 @@ func freeAddresses(n, first, last int) ([]string, error) {
 	return out, nil
 }
 
-// reserve reports whether an address was free and is now reserved.
+// reserve tries to reserve an address and reports whether it succeeded.
 func reserve(address string) bool {
 	token, err := net.ListenPacket("udp", address)
 	if err != nil {

@@ -1,18 +1,19 @@
-// Package child runs other programs as child processes of this one: kvd nodes, and the servers that kvd is measured
-// beside.
+// Package child runs programs as child processes: kvd nodes, and the servers that benchmarks
+// compare kvd with.
 //
 //	Start ──► Process ── standard error ──► log file
-//	             │              └── the line that says that it serves ──► WaitReady
+//	             │              └── ready line ──► WaitReady
 //	             ├── Signal, Kill, Wait
-//	             └── Stop: SIGTERM to several at once, SIGKILL to those that are late
+//	             └── Stop: SIGTERM to several processes, then SIGKILL after a timeout
 //
-// What it owns: one goroutine a process, which waits for its end and closes its log, and ends with both.
+// Each process has one goroutine, which waits for it to exit and then closes its log.
 //
 // Invariants:
-//   - No process outlives the one that started it. Where that one dies without a word, the kernel signals its children
-//     (on Linux; other systems have no such thing).
-//   - Signals go to the process that was started, never to another one that has got its number since.
-//   - What is written to a log is never lost on the way, and a log that cannot be written stops nobody.
+//   - No child outlives its parent. On Linux, the kernel signals the children if the parent dies
+//     unexpectedly; other systems have no such mechanism.
+//   - Signals reach only the process that was started, never a later process that reuses its PID.
+//   - No output is dropped on its way to the log file, and a log file that cannot be written does
+//     not stop the child.
 //
-// It never decides what to run, nor what an end means: its callers do.
+// Callers decide which programs to run and how to interpret their exit.
 package child

@@ -6,15 +6,16 @@ import (
 	"strings"
 )
 
-// logWriter writes what a process says to its log, and hands out the first line by which it says that it serves.
+// logWriter copies a process's standard error to its log file and reports the first ready line.
 type logWriter struct {
 	file   *os.File
 	serves func(line string) bool
-	ready  chan<- string // has room for one line; nil once that was sent
-	line   []byte        // the beginning of a line whose end is still to come
+	ready  chan<- string // capacity 1; nil after the ready line was sent
+	line   []byte        // incomplete last line
 }
 
-// Write never fails: the process would lose its standard error.
+// Write implements io.Writer. It never fails, because an error would close the process's standard
+// error.
 func (w *logWriter) Write(b []byte) (int, error) {
 	_, _ = w.file.Write(b)
 	for rest := b; w.ready != nil; {

@@ -5,9 +5,9 @@ import (
 	"syscall"
 )
 
-// EndWithParent has the kernel signal a command that is to be started when this process dies before it. By "this
-// process" the kernel means the thread that starts it, and Go ends a thread only with a goroutine that has locked itself
-// to it and never unlocks: such a goroutine must not start a command.
+// EndWithParent configures cmd, before it is started, to receive the signal s if this process dies
+// first. The kernel actually watches the thread that starts the command. Go terminates a thread
+// only if a goroutine exits while locked to it, so such a goroutine must not start the command.
 func EndWithParent(cmd *exec.Cmd, s syscall.Signal) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}

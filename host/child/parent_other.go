@@ -7,5 +7,6 @@ import (
 	"syscall"
 )
 
-// EndWithParent does nothing: only Linux can tie a process to the life of another.
+// EndWithParent does nothing on this platform: only Linux can signal a process when its parent
+// dies.
 func EndWithParent(*exec.Cmd, syscall.Signal) {}

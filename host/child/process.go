@@ -12,27 +12,32 @@ import (
 	"time"
 )
 
-// Options are what Start does beyond starting.
+// Options configures Start.
 type Options struct {
-	// Log is a file to which standard error is appended; "": standard error goes where the command says.
+	// Log is the file to which standard error is appended. If it is empty, the command's Stderr is
+	// left unchanged.
 	Log string
-	// Serves tells the line of the log by which the process says that it serves; nil: it begins with "ready ", as that of kvd.
+	// Serves reports whether a log line is the ready line, by which the process announces that it
+	// is serving. The default matches the prefix "ready ", which kvd prints.
 	Serves func(line string) bool
-	// Orphaned is the signal that the process gets if this one dies before it; 0: SIGKILL.
+	// Orphaned is the signal that the process receives if its parent dies first. The default is
+	// SIGKILL.
 	Orphaned syscall.Signal
 }
 
-// Process is a child process, running or ended.
+// Process is a child process that is running or has exited.
 type Process struct {
 	cmd   *exec.Cmd
-	ready chan string   // the line by which it says that it serves; closed at its end
-	ended chan struct{} // closed when it is gone and its log is complete
+	ready chan string   // receives the ready line; closed on exit
+	ended chan struct{} // closed once the process has exited and its log is complete
 }
 
-// outputDelay is how long the output of a process is waited for after its end: its own children may have it open.
+// outputDelay is how long to wait for a process's output after it exits. Its own children may still
+// hold the pipe open.
 const outputDelay = 10 * time.Second
 
-// Start starts a prepared command. Whoever calls it ends the process, by Kill, Stop, or a signal and Wait.
+// Start starts a prepared command. The caller must end the process with Kill, with Stop, or with a
+// signal followed by Wait.
 func Start(cmd *exec.Cmd, o Options) (*Process, error) {
 	p := &Process{cmd: cmd, ready: make(chan string, 1), ended: make(chan struct{})}
 	if o.Orphaned == 0 {
@@ -40,7 +45,7 @@ func Start(cmd *exec.Cmd, o Options) (*Process, error) {
 	}
 	EndWithParent(cmd, o.Orphaned)
 	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, outputDelay)
-	var file *os.File // nil without a log; closing it then is harmless
+	var file *os.File // nil without a log; closing a nil file is harmless
 	if o.Log != "" {
 		var err error
 		if file, err = os.OpenFile(o.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640); err != nil {
@@ -58,19 +63,19 @@ func Start(cmd *exec.Cmd, o Options) (*Process, error) {
 	go func() {
 		defer close(p.ended)
 		defer close(p.ready)
-		_ = cmd.Wait() // State says how it ended
+		_ = cmd.Wait() // State reports the exit status
 		_ = file.Close()
 	}()
 	return p, nil
 }
 
-// PID is the number of the process.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Ended is closed when the process is gone and its log is complete.
+// Ended returns a channel that is closed once the process has exited and its log is complete.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// Running reports whether the process is still there.
+// Running reports whether the process has not exited yet.
 func (p *Process) Running() bool {
 	select {
 	case <-p.ended:
@@ -80,7 +85,7 @@ func (p *Process) Running() bool {
 	}
 }
 
-// State is how the process ended; nil while it runs.
+// State returns the exit status of the process, or nil while it is running.
 func (p *Process) State() *os.ProcessState {
 	if p.Running() {
 		return nil
@@ -88,10 +93,11 @@ func (p *Process) State() *os.ProcessState {
 	return p.cmd.ProcessState
 }
 
-// ErrEnded is the error of WaitReady for a process that will never be ready.
+// ErrEnded is returned by WaitReady if the process exited without becoming ready.
 var ErrEnded = errors.New("ended before it was ready")
 
-// WaitReady waits until the process says in its log that it serves, and returns that line. It has one caller.
+// WaitReady waits for the ready line in the process's log and returns it. The line is delivered
+// only once, so there must be only one caller.
 func (p *Process) WaitReady(ctx context.Context, timeout time.Duration) (string, error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -108,7 +114,7 @@ func (p *Process) WaitReady(ctx context.Context, timeout time.Duration) (string,
 	}
 }
 
-// Signal sends a signal. That the process is gone is no error.
+// Signal sends a signal to the process. It is not an error if the process has already exited.
 func (p *Process) Signal(s syscall.Signal) error {
 	if err := p.cmd.Process.Signal(s); !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -116,13 +122,14 @@ func (p *Process) Signal(s syscall.Signal) error {
 	return nil
 }
 
-// Kill ends the process without warning, even a suspended one, and waits until it is gone.
+// Kill sends SIGKILL, which also ends a suspended process, and waits for the process to exit.
 func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // it may be gone
+	_ = p.cmd.Process.Kill() // it may have exited already
 	<-p.ended
 }
 
-// Wait waits until the process has ended, and returns its exit code; -1 if a signal ended it.
+// Wait waits up to timeout for the process to exit and returns its exit code, which is -1 if a
+// signal ended it.
 func (p *Process) Wait(timeout time.Duration) (code int, err error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -134,11 +141,12 @@ func (p *Process) Wait(timeout time.Duration) (code int, err error) {
 	}
 }
 
-// Stop asks all these processes to end, and kills those that still run after patience. A nil one was never started.
+// Stop sends SIGTERM to all the processes and kills those that are still running after timeout. It
+// ignores nil processes.
 func Stop(timeout time.Duration, all ...*Process) {
 	for _, p := range all {
 		if p != nil {
-			_ = p.Signal(syscall.SIGTERM) // one that cannot be asked is killed
+			_ = p.Signal(syscall.SIGTERM) // on error, the process is killed below
 		}
 	}
 	deadline := time.Now().Add(timeout)

@@ -6,23 +6,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// readyPrefix begins the line by which kvd says that it serves.
+// readyPrefix starts the line that kvd prints once it is serving.
 const readyPrefix = "ready "
 
-// readyFormat is read by scripts, too.
+// readyFormat is also parsed by scripts, so it must not change.
 const readyFormat = readyPrefix + "listen=%s admin=%s node=%d"
 
-// Ready is what a kvd node says in its log as soon as it serves.
+// Ready holds the fields of the line that a kvd node logs once it is serving.
 type Ready struct {
-	Address string // for clients and other nodes
-	Admin   string // of the admin port
+	Address string // address for clients and other nodes
+	Admin   string // address of the admin port
 	Node    kv.NodeID
 }
 
-// String is the line of the log.
+// String formats the ready line.
 func (r Ready) String() string { return fmt.Sprintf(readyFormat, r.Address, r.Admin, r.Node) }
 
-// ParseReady reads the line.
+// ParseReady parses a ready line.
 func ParseReady(line string) (r Ready, err error) {
 	if _, err := fmt.Sscanf(line, readyFormat, &r.Address, &r.Admin, &r.Node); err != nil {
 		return r, fmt.Errorf("is ready with %q, which cannot be read: %w", line, err)

@@ -14,7 +14,7 @@ func writesKeys(q *kv.Request) bool {
 	return q.Writes()
 }
 
-// reads reports whether a request reads keys. A watch does not: it waits.
+// reads reports whether a request reads keys. Watches do not count, because they mostly wait.
 func reads(q *kv.Request) bool {
 	if r := q.Revised; r != nil {
 		return r.Range != nil || r.Transaction != nil && operationKey(r.Transaction, false, 0) != nil
@@ -22,7 +22,8 @@ func reads(q *kv.Request) bool {
 	return q.Read != nil && len(q.Read.Keys) > 0 || q.Scan != nil && q.Scan.Feed == nil && !q.IsDraw()
 }
 
-// anyKey is a random one of the keys that a request writes, or else reads. A range counts as its first key.
+// anyKey returns a random key that the request writes or, if it writes none, reads. A range is
+// represented by its start key.
 func anyKey(q *kv.Request) kv.Key {
 	switch {
 	case q.Read != nil:
@@ -48,8 +49,8 @@ func anyWrite(c *kv.Commit) kv.Key {
 	return chosen[rand.IntN(len(chosen))].Key
 }
 
-// operationKey is the key of an operation that writes, or of one that reads; nil if there is none. The search skips so many
-// operations at first, and goes round.
+// operationKey returns the key of a write operation, or of a read operation if write is false. It
+// returns nil if there is none. The search starts at index skip and wraps around.
 func operationKey(t *kv.Transaction, write bool, skip int) kv.Key {
 	for _, list := range [...][]kv.Operation{t.Then, t.Else} {
 		for i := range list {

@@ -1,8 +1,10 @@
-// Package heat samples the keys of the requests that a node answers, for the console's heat map.
+// Package heat samples the keys of the requests that a node serves, for the console's heat map.
 //
-// Time is cut into intervals, at two resolutions. For each interval a Sampler counts all reads and all writes, and keeps a uniform
-// sample of the keys of each (reservoir sampling). So its memory is bounded whatever the load, and the busier a node is, the smaller
-// the share of requests that take a lock. It has no goroutine and no timer: an interval begins with its first request.
+// Time is divided into intervals, at two resolutions. For each interval, a Sampler counts all reads
+// and writes and keeps a uniform sample of the keys of each (reservoir sampling). Its memory is
+// therefore bounded at any load, and the busier the node, the smaller the fraction of requests that
+// take a lock. It uses no goroutine or timer: the first request of an interval resets that
+// interval's sample.
 package heat
 
 import (
@@ -15,24 +17,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The bounds of a Sampler. Together they allow for 7 MB.
+// The limits of a Sampler. Together they bound its memory to about 7 MB.
 const (
-	Intervals   = 60  // that are kept of each resolution
-	KeysMax     = 256 // in one Sample
-	KeyBytesMax = 96  // longer keys are cut off
+	Intervals   = 60  // intervals kept per resolution
+	KeysMax     = 256 // keys per Sample
+	KeyBytesMax = 96  // longer keys are truncated
 )
 
-// Resolution is the length of intervals.
+// Resolution selects the length of the sampling intervals.
 type Resolution uint8
 
 // The resolutions.
 const (
 	Fine Resolution = iota
 	Coarse
-	Resolutions // how many there are
+	Resolutions // number of resolutions
 )
 
-// Interval is how long one interval lasts.
+// Interval returns the length of one interval.
 func (r Resolution) Interval() time.Duration {
 	if r == Fine {
 		return 5 * time.Second
@@ -40,23 +42,24 @@ func (r Resolution) Interval() time.Duration {
 	return time.Minute
 }
 
-// Number is that of the interval with a time, counted from the Unix epoch.
+// Number returns the number of the interval that contains a time, counted from the Unix epoch.
 func (r Resolution) Number(unixNanos int64) int64 { return unixNanos / int64(r.Interval()) }
 
-// Sample is the reads, or the writes, of one interval.
+// Sample describes either the reads or the writes of one interval.
 type Sample struct {
-	Number    int64 // of the interval
+	Number    int64 // interval number
 	Write     bool
-	PerSecond float64  // requests: all are counted
-	Keys      []string // full keys in random order, so the first few are a uniform sample too
+	PerSecond float64  // request rate, counting all requests
+	Keys      []string // full keys in random order, so any prefix is also a uniform sample
 }
 
-// Sampler keeps the samples of one node. Its zero value is ready, and any goroutine may use it.
+// Sampler holds the samples of one node. The zero value is ready to use, and it is safe for
+// concurrent use.
 type Sampler struct {
-	reads, writes [Resolutions][Intervals]reservoir // rings, by the number of the interval
+	reads, writes [Resolutions][Intervals]reservoir // ring buffers, indexed by interval number
 }
 
-// Add counts a request, unless it has nothing to do with keys.
+// Add records a request. It ignores requests that neither read nor write keys.
 func (s *Sampler) Add(unixNanos int64, q *kv.Request) {
 	rings := &s.reads
 	if writesKeys(q) {
@@ -70,12 +73,14 @@ func (s *Sampler) Add(unixNanos int64, q *kv.Request) {
 	}
 }
 
-// Samples are those of the newest intervals that had requests, with at most so many keys each.
+// Samples returns the samples of the recent intervals that had requests, with at most keysMax keys
+// each.
 func (s *Sampler) Samples(unixNanos int64, r Resolution, keysMax int) []Sample {
 	var all []Sample
 	newest := r.Number(unixNanos)
 	for number := max(newest-Intervals+1, 0); number <= newest; number++ {
-		// The newest interval is not over. A few requests in its first moment are no high rate.
+		// The newest interval is incomplete. Count it as at least one second long, so that a few
+		// early requests do not appear as a high rate.
 		elapsed := min(max(time.Duration(unixNanos)-time.Duration(number)*r.Interval(), time.Second), r.Interval())
 		for _, rings := range [...]*[Resolutions][Intervals]reservoir{&s.reads, &s.writes} {
 			if count, keys := rings[r][number%Intervals].read(number, keysMax); count > 0 {
@@ -86,9 +91,9 @@ func (s *Sampler) Samples(unixNanos int64, r Resolution, keysMax int) []Sample {
 	return all
 }
 
-// reservoir is a Sample in the making.
+// reservoir accumulates one Sample.
 type reservoir struct {
-	number atomic.Int64 // of the interval; it changes under mu
+	number atomic.Int64 // interval number; written under mu
 	count  atomic.Int64
 
 	mu   sync.Mutex
@@ -115,7 +120,8 @@ func (r *reservoir) begin(number int64) {
 	}
 }
 
-// keep puts a key in a random place. The one that was there moves to the end while there is room.
+// keep stores a key at a random position. The key that was there moves to the end, or is evicted if
+// the reservoir is full.
 func (r *reservoir) keep(key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,20 +8,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Engine is the log as the storage engine wants it. After Fatalf the engine must not go on: the
-// process ends, and until then the goroutine that met the fault stands still.
+// Engine adapts a logger to the interface that the storage engine expects.
 type Engine struct {
 	To   hclog.Logger
-	Fail func(error) // ends the node
+	Fail func(error) // reports a fatal error to the host
 }
 
-// Infof is what the engine says about its work.
+// Infof logs the engine's informational messages at debug level.
 func (l Engine) Infof(format string, args ...any) { l.To.Debug(fmt.Sprintf(format, args...)) }
 
-// Errorf is what went wrong and can be gone on with.
+// Errorf logs an error that the engine can recover from.
 func (l Engine) Errorf(format string, args ...any) { l.To.Error(fmt.Sprintf(format, args...)) }
 
-// Fatalf ends the node.
+// Fatalf reports a fatal error through Fail. The engine must not continue, so Fatalf blocks the
+// calling goroutine until the process exits.
 func (l Engine) Fatalf(format string, args ...any) {
 	l.Fail(kv.Errorf(kv.Internal, "the engine cannot go on: %s", fmt.Sprintf(format, args...)))
 	select {}

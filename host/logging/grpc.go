@@ -8,8 +8,9 @@ import (
 	"google.golang.org/grpc/grpclog"
 )
 
-// grpcLogger is the log as gRPC wants it. What gRPC calls a warning or information is about single connections,
-// and its callers hear of it.
+// grpcLogger adapts a logger to grpclog.LoggerV2. It lowers the level of gRPC's warnings and
+// informational messages, because they concern single connections and the affected callers receive
+// the errors anyway.
 type grpcLogger struct {
 	to      hclog.Logger
 	atFatal func()
@@ -19,50 +20,50 @@ var _ grpclog.LoggerV2 = grpcLogger{}
 
 func (l grpcLogger) say(level hclog.Level, text string) { l.to.Log(level, strings.TrimSpace(text)) }
 
-// V reports whether details are wanted.
+// V reports whether messages of the given verbosity are logged.
 func (l grpcLogger) V(detail int) bool { return detail <= 0 || l.to.IsTrace() }
 
-// Info is what happens to connections.
+// Info logs at trace level.
 func (l grpcLogger) Info(args ...any) { l.say(hclog.Trace, fmt.Sprint(args...)) }
 
-// Infoln is Info.
+// Infoln logs at trace level.
 func (l grpcLogger) Infoln(args ...any) { l.say(hclog.Trace, fmt.Sprintln(args...)) }
 
-// Infof is Info.
+// Infof logs at trace level.
 func (l grpcLogger) Infof(format string, args ...any) {
 	l.say(hclog.Trace, fmt.Sprintf(format, args...))
 }
 
-// Warning is of interest to those who look for a fault.
+// Warning logs at debug level.
 func (l grpcLogger) Warning(args ...any) { l.say(hclog.Debug, fmt.Sprint(args...)) }
 
-// Warningln is Warning.
+// Warningln logs at debug level.
 func (l grpcLogger) Warningln(args ...any) { l.say(hclog.Debug, fmt.Sprintln(args...)) }
 
-// Warningf is Warning.
+// Warningf logs at debug level.
 func (l grpcLogger) Warningf(format string, args ...any) {
 	l.say(hclog.Debug, fmt.Sprintf(format, args...))
 }
 
-// Error is an error to everybody.
+// Error logs at error level.
 func (l grpcLogger) Error(args ...any) { l.say(hclog.Error, fmt.Sprint(args...)) }
 
-// Errorln is Error.
+// Errorln logs at error level.
 func (l grpcLogger) Errorln(args ...any) { l.say(hclog.Error, fmt.Sprintln(args...)) }
 
-// Errorf is Error.
+// Errorf logs at error level.
 func (l grpcLogger) Errorf(format string, args ...any) {
 	l.say(hclog.Error, fmt.Sprintf(format, args...))
 }
 
-// Fatal is the last word: gRPC ends the process when it returns.
+// Fatal logs at error level and calls atFatal. gRPC exits the process when Fatal returns.
 func (l grpcLogger) Fatal(args ...any) {
 	l.Error(args...)
 	l.atFatal()
 }
 
-// Fatalln is Fatal.
+// Fatalln is like Fatal.
 func (l grpcLogger) Fatalln(args ...any) { l.Fatal(fmt.Sprintln(args...)) }
 
-// Fatalf is Fatal.
+// Fatalf is like Fatal.
 func (l grpcLogger) Fatalf(format string, args ...any) { l.Fatal(fmt.Sprintf(format, args...)) }

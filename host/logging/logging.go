@@ -1,13 +1,12 @@
-// Package logging brings everything that a node's process has to say into one log. That log is an hclog.Logger:
-// it is what the packages of the server side are given and write to. Libraries that want a logger of their own kind get an
-// adapter, and there is one for each kind:
+// Package logging routes all log output of a node's process to one hclog.Logger, which the
+// server-side packages use directly. Libraries with their own logger interface get an adapter:
 //
-//	slog, and with it package log ─► slog.go
-//	gRPC                          ─► grpc.go
-//	the storage engine            ─► engine.go
+//	slog and the standard log package ─► slog.go
+//	gRPC                              ─► grpc.go
+//	the storage engine                ─► engine.go
 //
-// Package client is made for other programs, which hand it a slog.Logger. The deterministic packages write no
-// log: they return what is worth saying.
+// Package client is meant for other programs and takes a slog.Logger. The deterministic packages do
+// not log; they return the events worth logging to their caller.
 package logging
 
 import (
@@ -17,9 +16,8 @@ import (
 	"google.golang.org/grpc/grpclog"
 )
 
-// Adopt has what libraries say by themselves go to the log of this process: those that use the standard
-// packages log and slog, as net/http does, and gRPC. That one ends the process after a fatal error, and atFatal runs
-// right before.
+// Adopt redirects the global loggers of gRPC and of the standard packages log and slog, which
+// net/http uses, to log. gRPC exits the process after a fatal error; atFatal runs just before that.
 func Adopt(log hclog.Logger, atFatal func()) {
 	slog.SetLogLoggerLevel(slog.LevelWarn)
 	slog.SetDefault(Slog(log))

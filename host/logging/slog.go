@@ -8,13 +8,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// slogHandler is the log as package slog wants it.
+// slogHandler adapts a logger to slog.Handler.
 type slogHandler struct {
 	to   hclog.Logger
 	args []any
 }
 
-// Slog lets those write to the log who know package slog, as the client's router does.
+// Slog returns a slog.Logger that writes to the given logger, for packages such as client/router.
 func Slog(to hclog.Logger) *slog.Logger { return slog.New(slogHandler{to: to}) }
 
 func levelOf(l slog.Level) hclog.Level {
@@ -29,7 +29,7 @@ func levelOf(l slog.Level) hclog.Level {
 	return hclog.Error
 }
 
-// Enabled reports whether the log takes messages of a level.
+// Enabled reports whether messages of the given level are logged.
 func (h slogHandler) Enabled(_ context.Context, l slog.Level) bool {
 	return levelOf(l) >= h.to.GetLevel()
 }
@@ -45,7 +45,7 @@ func (h slogHandler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// WithAttrs is a handler that adds attributes to every message.
+// WithAttrs returns a handler that adds attrs to every message.
 func (h slogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	h.args = slices.Clone(h.args)
 	for _, a := range attrs {
@@ -54,7 +54,7 @@ func (h slogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return h
 }
 
-// WithGroup names the part of the program that speaks.
+// WithGroup returns a handler that uses name as the logger's subsystem name.
 func (h slogHandler) WithGroup(name string) slog.Handler {
 	h.to = h.to.Named(name)
 	return h

@@ -12,44 +12,48 @@ import (
 
 // conn is an accepted connection.
 //
-// It may be served provisionally, until its first call decides (Admit), and ends soon without one. A spare one has come for Accept
-// when clients had all connections that they may have: another node may stay, and so may a client if there is room by then.
-// An anonymous one is encrypted, and its certificate, if any, is nobody's: it has AnonymousBytesMax to show a token.
+// A provisional connection is served only until its first call decides whether it may stay (see
+// Admit), and is closed soon if it makes no call. There are two kinds:
+//   - A spare connection arrived for Accept when the client limit was reached. It may stay if it
+//     comes from another node, or if a client slot has become free by then.
+//   - An anonymous connection uses TLS but has no certificate of a known user or node. It must
+//     present a token within its first AnonymousBytesMax bytes.
 type conn struct {
-	net.Conn // socket, or TLS over it
+	net.Conn // socket, or a TLS connection over it
 	socket   net.Conn
 	listener *Listener
 	peer     certs.Peer
-	protocol string // Calls or a magic; Undecided before that is known
-	first    []byte // read already, and to be read again
+	protocol string // Calls or a magic; initially Undecided
+	first    []byte // sniffed bytes that Read must return first
 
 	provisional atomic.Bool
 	refused     atomic.Bool
 	inPreface   atomic.Bool
 	ended       atomic.Bool
-	ending      *timeout // of a provisional one
+	ending      *timeout // closes a provisional connection
 	anonymous   bool
-	read        int           // bytes, while it is anonymous
-	decided     chan struct{} // closed once it is admitted or has ended
+	read        int           // bytes read while anonymous
+	decided     chan struct{} // closed once the connection is admitted or closed
 	deciding    sync.Once
 }
 
-// encryptedConn is a conn with TLS. It is a type of its own since net/http and package certs know TLS by the methods.
+// encryptedConn is a conn with TLS. It is a separate type because net/http and package certs detect
+// TLS by a connection's methods.
 type encryptedConn struct {
 	*conn
 	tls *certs.Conn
 }
 
-// ConnectionState is what the handshake has established.
+// ConnectionState returns the result of the TLS handshake.
 func (c encryptedConn) ConnectionState() tls.ConnectionState { return c.tls.ConnectionState() }
 
-// WritePair is that of certs.Conn.
+// WritePair calls certs.Conn.WritePair.
 func (c encryptedConn) WritePair(head, body []byte) error { return c.tls.WritePair(head, body) }
 
-// served is the connection as those get it who serve it.
+// served returns the net.Conn to pass to the connection's handler.
 func (c *conn) served() net.Conn {
 	if c.protocol != Calls && !c.anonymous {
-		return c.Conn // any wrapper would lose writev
+		return c.Conn // a wrapper would disable writev
 	}
 	if t, ok := c.Conn.(*certs.Conn); ok {
 		return encryptedConn{c, t}
@@ -57,7 +61,8 @@ func (c *conn) served() net.Conn {
 	return c
 }
 
-// place finds room for a connection that has said what it speaks; false: there is none.
+// reserveSlot reserves a slot for a connection whose protocol is known. It returns false if none is
+// available.
 func (c *conn) reserveSlot(public bool) bool {
 	l := c.listener
 	switch {
@@ -90,8 +95,10 @@ func (c *conn) endAfter(d time.Duration) {
 	})
 }
 
-// Admit reports whether a caller who is known may be served on the connection with this RemoteAddr. All may but
-// clients above the bounds, whose connection ends soon: they are to be told TooMany. ofNode: another node calls.
+// Admit reports whether an authenticated caller may be served on the connection whose RemoteAddr is
+// from. ofNode says that the caller is another node. Only clients over the connection limit are
+// rejected; the caller of Admit should send them TooMany, and their connection is closed shortly
+// afterwards.
 func Admit(from net.Addr, ofNode bool) bool {
 	a, ok := from.(provisionalAddr)
 	if !ok || !a.conn.provisional.Load() {
@@ -104,14 +111,15 @@ func Admit(from net.Addr, ofNode bool) bool {
 		c.decide()
 		return true
 	}
-	if !c.refused.Swap(true) { // further calls buy no time
+	if !c.refused.Swap(true) { // further calls do not extend the timeout
 		c.report(c.protocol, ReasonTooMany, TooMany)
 		c.ending.restart(refuseTimeout)
 	}
 	return false
 }
 
-// provisionalAddr is where a provisional connection comes from. It is all that gRPC tells of a connection, so it leads to that.
+// provisionalAddr is the remote address of a provisional connection. gRPC exposes only the
+// addresses of a connection, so the address carries a pointer to it.
 type provisionalAddr struct {
 	net.Addr
 	conn *conn
@@ -125,7 +133,8 @@ func (c *conn) RemoteAddr() net.Addr {
 	return c.socket.RemoteAddr()
 }
 
-// SetDeadline implements net.Conn. A gRPC server sets a deadline for the preface, and at no other time.
+// SetDeadline implements net.Conn. A gRPC server sets a deadline only while it waits for the HTTP/2
+// preface, so a deadline marks that phase.
 func (c *conn) SetDeadline(t time.Time) error {
 	c.inPreface.Store(!t.IsZero())
 	return c.Conn.SetDeadline(t)
@@ -141,9 +150,10 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// end closes the socket; whoever serves the connection notices, and closes it. Any goroutine may call it.
+// end closes the socket. The connection's handler then gets an error and calls Close. end is safe
+// to call from any goroutine.
 func (c *conn) end() {
-	_ = c.socket.Close() // it may be closed already
+	_ = c.socket.Close() // it may already be closed
 	c.ended.Store(true)
 	c.decide()
 }
@@ -165,7 +175,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.read += n
 		return n, err
 	}
-	<-c.decided // an error now would end the connection before a refusal is written
+	<-c.decided // an error now would close the connection before its refusal is sent
 	if c.provisional.Load() {
 		return 0, net.ErrClosed
 	}

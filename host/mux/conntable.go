@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-// connTable knows the open connections, each as one of a kind, and keeps them within their bounds.
+// connTable tracks the open connections by kind and enforces their limits.
 type connTable struct {
 	bounds     map[string]bound // by kind
-	clientsMax int              // connections of all kinds that are for clients; 0 = no bound of their own
+	clientsMax int              // limit across all client kinds; 0 means no combined limit
 
 	mu        sync.Mutex
 	shut      bool
 	conns     map[*conn]*entry
 	count     map[string]int // by kind
-	encrypted map[string]int // those of them with TLS
+	encrypted map[string]int // TLS connections, by kind
 	clients   int
 }
 
 type bound struct {
 	max     int
-	clients bool       // connections of this kind count as clients'
-	byAge   *list.List // of a kind whose oldest gives way: each *conn, the oldest first
+	clients bool       // this kind counts toward clientsMax
+	byAge   *list.List // each *conn, oldest first; only for kinds that evict their oldest
 }
 
 type entry struct {
 	kind       string
 	encrypted  bool
 	since      time.Time
-	ageElement *list.Element // in byAge
+	ageElement *list.Element // element of the kind's byAge list
 }
 
-// add takes in a connection that has said nothing yet; false: the listener is closed.
+// add registers a new connection as Undecided. It returns false if the listener is closed.
 func (t *connTable) add(c *conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,8 +43,8 @@ func (t *connTable) add(c *conn) bool {
 	return !t.shut
 }
 
-// hasRoom reports whether one more connection may be undecided. If there are too many the oldest is closed, once it
-// had the time to say something.
+// hasRoom reports whether another Undecided connection may be added. At the limit, it closes and
+// returns the oldest one, provided that this has had evictionGrace to send its first bytes.
 func (t *connTable) hasRoom() (closed *conn, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,8 +64,9 @@ func (t *connTable) makeRoom(kind string, grace time.Duration) (closed *conn, ok
 	return oldest, true
 }
 
-// setAnonymous makes a connection an anonymous one, if need be in place of the oldest. That one had time enough: as many handshakes have
-// been made since as there may be such connections. false: the connection is closed.
+// setAnonymous changes a connection's kind to Anonymous. At the limit, it closes and returns the
+// oldest anonymous connection. That connection needs no grace period, because a full limit's worth
+// of handshakes has completed since its own. ok is false if c or the listener is closed.
 func (t *connTable) setAnonymous(c *conn) (closed *conn, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +78,8 @@ func (t *connTable) setAnonymous(c *conn) (closed *conn, ok bool) {
 	return closed, true
 }
 
-// setKind makes a connection one of another kind; false: there are too many of that, and nothing has changed.
+// setKind changes a connection's kind. It returns false and changes nothing if that would exceed a
+// limit, or if c or the listener is closed.
 func (t *connTable) setKind(c *conn, kind string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,7 +91,7 @@ func (t *connTable) setKind(c *conn, kind string) bool {
 	return true
 }
 
-// forget forgets a connection that was closed, if it is still known.
+// forget removes a closed connection from the table, if it is still there.
 func (t *connTable) forget(c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,7 +147,8 @@ func (t *connTable) endPrefaces() {
 	}
 }
 
-// close lets nobody in any more and closes all connections but those of known callers that Accept has handed out.
+// close rejects new connections and closes all existing ones, except those of known callers that
+// Accept has returned.
 func (t *connTable) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

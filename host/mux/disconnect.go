@@ -2,7 +2,8 @@ package mux
 
 import "net"
 
-// localAddr leads from the peer of a gRPC call to its connection.
+// localAddr is a local address that points to its connection, so that a gRPC handler can find the
+// connection from the call's peer information.
 type localAddr struct {
 	net.Addr
 	conn *conn
@@ -15,7 +16,7 @@ func (c *conn) LocalAddr() net.Addr { return localAddr{c.socket.LocalAddr(), c} 
 // ignores an address that is not from a Listener.
 func Disconnect(local net.Addr) {
 	if a, ok := local.(localAddr); ok {
-		a.conn.end() // its reader reports the end
+		a.conn.end() // the connection's reader sees the error
 	}
 }
 

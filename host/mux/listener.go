@@ -1,20 +1,23 @@
-// Package mux listens on one port for several protocols. The first bytes of a connection tell them apart:
+// Package mux serves several protocols on one port. It identifies the protocol of a connection by
+// its first bytes:
 //
-//	                                          ┌─ one of Protocols ─► its function
+//	                                          ┌─ one of Protocols ─► its Serve function
 //	Listener.Accept ─► sniff ─┬───────────────┤
-//	                          └─ TLS ─► sniff ┴─ anything else ─► Accept ─► gRPC, which reads those bytes again
+//	                          └─ TLS ─► sniff ┴─ anything else ─► Accept ─► gRPC, which rereads those bytes
 //
 // Invariants:
-//   - Of each protocol there is a bounded number of connections, and of all that clients may open together.
-//     Those of other nodes are counted apart: no client takes their place.
-//   - Whoever is above a bound is told so in its own protocol. One that speaks gRPC is told with its first call
-//     (conn.go): only that shows whether it comes from another node.
-//   - A connection that says nothing is closed after a while, and sooner if there are too many. So is an encrypted one that does
-//     not show whose it is, and it takes no client's place meanwhile.
-//   - Where TLS is required, nobody who serves ever sees a plain connection.
-//   - Close ends those that Accept has not handed out, and waits for those who serve them.
+//   - The number of connections is limited per protocol and for all clients together. Connections
+//     from other nodes are counted separately, so clients cannot crowd them out.
+//   - A connection over a limit is refused in its own protocol. A gRPC connection is refused at its
+//     first call (see conn.go), because only a call shows whether it comes from another node.
+//   - A connection that sends nothing is closed after a timeout, or sooner if there are too many.
+//     The same holds for a TLS connection that does not authenticate, which takes no client slot in
+//     the meantime.
+//   - If TLS is required, no handler ever sees a plaintext connection.
+//   - Close closes the connections that Accept has not returned, and waits for their handlers.
 //
-// Of what is said it knows only as much as a refusal needs (refuse.go).
+// The package understands only as much of each protocol as it needs to send a refusal (see
+// refuse.go).
 package mux
 
 import (
@@ -32,49 +35,53 @@ import (
 	"github.com/kvd-db/kvd/certs"
 )
 
-// MagicBytes is the length of every magic.
+// MagicBytes is the length of a magic: the first bytes of a connection, which identify its
+// protocol.
 const MagicBytes = 4
 
-// Protocols are the protocols without gRPC, by the magic that opens their connections.
+// Protocols maps a magic to the non-gRPC protocol whose connections start with it.
 type Protocols map[string]Protocol
 
-// Protocol is one of them.
+// Protocol describes how to serve one non-gRPC protocol.
 type Protocol struct {
-	Serve     func(net.Conn) // after the magic; the connection is closed when it returns
-	ConnsMax  int            // further connections are refused
-	Clients   bool           // clients speak it: its connections count against Options.ClientsMax
-	NodesOnly bool           // over TLS it takes a node's certificate
-	Public    bool           // anybody may speak it: its connections are never anonymous
+	Serve     func(net.Conn) // called after the magic is read; the connection closes on return
+	ConnsMax  int            // connections beyond this number are refused
+	Clients   bool           // connections count toward Options.ClientsMax
+	NodesOnly bool           // TLS connections need a node certificate
+	Public    bool           // needs no authentication, so connections are never Anonymous
 	Refuse    Refusal
 }
 
-// Options bound what comes to a Listener. The zero value of a field is its default.
+// Options sets the limits and the TLS configuration of a Listener. A zero value in any field
+// selects its default.
 type Options struct {
-	ClientsMax   int // connections of clients, whatever they speak; default: no bound but those of the protocols
-	CallsMax     int // connections for Accept
-	SpareMax     int // further ones of them, for other nodes; negative: none
-	UndecidedMax int // connections that have not said yet what they speak; as many may be hearing why they are refused
-	// SilenceMax is how long what Accept's connections have sent may go unacknowledged (TCP_USER_TIMEOUT);
-	// default: as the system has it.
+	ClientsMax   int // limit on client connections across all protocols; default none
+	CallsMax     int // limit on connections returned by Accept
+	SpareMax     int // extra connections for nodes beyond that limit; negative for none
+	UndecidedMax int // limit on Undecided connections, and separately on Refused ones
+	// SilenceMax is how long data sent on a connection returned by Accept may go unacknowledged
+	// (TCP_USER_TIMEOUT). The default is the system's.
 	SilenceMax time.Duration
-	Refuse     Refusal // for connections above CallsMax and SpareMax
-	// Refused hears of each connection that is refused, and of each error of accepting. It must not block.
+	Refuse     Refusal // refuses connections beyond CallsMax and SpareMax
+	// Refused is called for each refused connection and each accept error. It must not block.
 	Refused func(Report)
 
-	TLS           *certs.Acceptor // nil: handshakes are refused
-	ALPN          []string        // the protocols that a handshake may agree on, the preferred one first
-	EncryptedOnly bool            // plain connections are refused
-	// Knows reports whether a handshake has shown a node or a user. If not, the connection is anonymous until Admit. nil: all are known.
+	TLS           *certs.Acceptor // if nil, TLS handshakes are refused
+	ALPN          []string        // protocols that a handshake may negotiate, preferred first
+	EncryptedOnly bool            // refuse plaintext connections
+	// Knows reports whether a TLS handshake identified a node or a user. If not, the connection is
+	// Anonymous until Admit is called. If Knows is nil, all peers count as known.
 	Knows        func(certs.Peer) bool
 	AnonymousMax int
 }
 
-// Kinds of connections, besides the magics of Protocols. None is as long as a magic.
+// Connection kinds other than the magics of Protocols. None has the length of a magic, so they
+// cannot collide.
 const (
 	Undecided = "undecided"
-	Calls     = "calls"     // handed out by Accept
-	Spare     = "spare"     // so too, above the bound of Calls
-	Anonymous = "anonymous" // served, whatever it speaks, until it has shown whose it is
+	Calls     = "calls"     // returned by Accept
+	Spare     = "spare"     // returned by Accept, but beyond the limit for Calls
+	Anonymous = "anonymous" // served provisionally, in any protocol, until it authenticates
 	Refused   = "refused"
 )
 
@@ -83,40 +90,44 @@ const (
 	spareMaxDefault     = 64
 	undecidedMaxDefault = 4096
 	anonymousMaxDefault = 1024
-	// sniffTimeout is how long a connection may take to say what it is, its handshake included. An anonymous one has as long again.
-	// Like callTimeout, it grows while the node or its clients are slow (timeout.go).
+	// sniffTimeout is how long a connection may take to send its magic, including the TLS
+	// handshake. An anonymous connection gets the same time again to authenticate. Like
+	// callTimeout, it grows while the node or its clients are slow (see timeout.go).
 	sniffTimeout = 5 * time.Second
-	// speakTime is what it has of that when others wait for its place.
+	// evictionGrace is the time that a connection gets to send its magic when others are waiting
+	// for its slot.
 	evictionGrace = 100 * time.Millisecond
 	// callTimeout is how long a spare connection may take to make its first call.
 	callTimeout = time.Second
-	// refuseTimeout is how long it may take to hear why it is closed.
+	// refuseTimeout is how long a refused connection stays open to receive the reason.
 	refuseTimeout = time.Second
 )
 
-// AnonymousBytesMax is how much is read of an anonymous connection.
+// AnonymousBytesMax is the number of bytes read from an anonymous connection before it must have
+// authenticated.
 const AnonymousBytesMax = 4 << 10
 
-// Listener is, to gRPC, a listener that accepts only what is gRPC's.
+// Listener multiplexes one port. As a net.Listener, it returns only the connections that match none
+// of its Protocols, which are normally gRPC.
 type Listener struct {
 	net.Listener
 	options   Options
 	protocols Protocols
 	conns     connTable
 	delays    delays
-	accepted  chan net.Conn // for Accept
+	accepted  chan net.Conn // connections waiting for Accept
 	end       chan struct{}
-	stopped   chan struct{} // closed when accepting has ended
+	stopped   chan struct{} // closed when the accept loop has exited
 	closing   sync.Once
 	group     sync.WaitGroup
-	err       error // why accepting ended; valid once stopped is closed
+	err       error // error that ended the accept loop; valid once stopped is closed
 }
 
-// Open begins to accept what comes to l, which Close closes. No magic may be one that an HTTP/2 preface or a
-// TLS hello begins with.
+// Open starts accepting connections from l; closing the Listener closes l. No magic may match the
+// start of an HTTP/2 preface or a TLS ClientHello.
 func Open(l net.Listener, protocols Protocols) *Listener { return OpenWith(l, protocols, Options{}) }
 
-// OpenWith is Open with bounds.
+// OpenWith is like Open, but takes Options.
 func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
 	if o.Refused == nil {
 		o.Refused = func(Report) {}
@@ -152,7 +163,7 @@ func (l *Listener) run() {
 		case errors.Is(err, net.ErrClosed):
 			l.err = err
 			return
-		default: // no file descriptor is left, or the like: it may pass
+		default: // probably temporary, such as running out of file descriptors
 			l.options.Refused(Report{Kind: Undecided, Reason: ReasonTooMany, Why: err.Error()})
 			select {
 			case <-l.end:
@@ -163,8 +174,8 @@ func (l *Listener) run() {
 	}
 }
 
-// take takes a connection in, on a goroutine of its own until it is handed out. In a crowd it waits, and with it
-// whoever comes next, until others have said what they speak.
+// take registers a new connection and dispatches it on its own goroutine. While there are too many
+// Undecided connections it blocks, which also blocks the accept loop.
 func (l *Listener) take(socket net.Conn) {
 	const pollInterval = time.Millisecond
 	for {
@@ -189,7 +200,8 @@ func (l *Listener) take(socket net.Conn) {
 	})
 }
 
-// sniff reads the first bytes of a connection; of an encrypted one, those after the handshake.
+// sniff returns the first MagicBytes of a connection. For a TLS connection, it performs the
+// handshake and returns the first decrypted bytes.
 func (l *Listener) sniff(c *conn) ([]byte, error) {
 	began := time.Now()
 	silent := l.delays.after(sniffTimeout, func() {
@@ -203,7 +215,8 @@ func (l *Listener) sniff(c *conn) ([]byte, error) {
 	}
 	l.delays.observe(time.Since(began))
 	if certs.IsHello(first) && l.options.TLS != nil {
-		// The deadline is a formality: the timeout ends the wait for a slot, by c.decided.
+		// The deadline is only a backstop: the timeout above ends the wait for a handshake slot by
+		// closing c.decided.
 		t, err := l.options.TLS.Accept(c.socket, first, l.options.ALPN, began.Add(2*timeoutMax), c.decided)
 		if err != nil {
 			return nil, err
@@ -217,7 +230,8 @@ func (l *Listener) sniff(c *conn) ([]byte, error) {
 	return first, nil
 }
 
-// dispatch serves a connection, refuses it, or hands it out to Accept.
+// dispatch serves a connection, refuses it, or passes it to Accept. It returns true in the last
+// case.
 func (l *Listener) dispatch(c *conn) (handedOut bool) {
 	first, err := l.sniff(c)
 	if err != nil {
@@ -225,7 +239,7 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 		return false
 	}
 	if certs.IsHello(first) {
-		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest)) // any answer that is no TLS tells it
+		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest)) // any non-TLS response tells the client that TLS is off
 		return false
 	}
 	c.protocol = string(first)
@@ -258,10 +272,10 @@ func (l *Listener) handOut(c *conn) bool {
 	}
 }
 
-// Counts is how many connections there are of each kind, and how many of those are encrypted.
+// Counts returns the number of connections of each kind, and how many of them use TLS.
 func (l *Listener) Counts() (all, encrypted map[string]int) { return l.conns.counts() }
 
-// Accept is the next connection that speaks gRPC.
+// Accept returns the next connection that matches none of the Protocols.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.accepted:
@@ -271,7 +285,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends the connections of Protocols too, and waits for those who serve them.
+// Close stops accepting, closes the connections of Protocols, and waits for their handlers to
+// return.
 func (l *Listener) Close() error {
 	err := l.stopAccepting()
 	l.conns.close()
@@ -279,8 +294,8 @@ func (l *Listener) Close() error {
 	return err
 }
 
-// Graceful returns the listener with a Close that only stops accepting. A server closes its
-// listener first when it shuts down gracefully, and the connections of Protocols must outlast that.
+// Graceful returns a view of the listener whose Close only stops accepting. A server closes its
+// listener at the start of a graceful shutdown, and the connections of Protocols must outlive that.
 func (l *Listener) Graceful() net.Listener { return graceful{l} }
 
 type graceful struct{ *Listener }
@@ -288,8 +303,8 @@ type graceful struct{ *Listener }
 // Close implements net.Listener.
 func (g graceful) Close() error { return g.stopAccepting() }
 
-// stopAccepting closes the port. gRPC does not begin to stop while a connection owes its preface,
-// so such connections get only a little longer.
+// stopAccepting closes the port. A gRPC server does not start shutting down while it waits for a
+// connection's preface, so such connections are closed after callTimeout.
 func (l *Listener) stopAccepting() (err error) {
 	l.closing.Do(func() {
 		err = l.Listener.Close()

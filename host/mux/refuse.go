@@ -12,27 +12,27 @@ import (
 	"time"
 )
 
-// Report is one connection that was refused.
+// Report describes a refused connection.
 type Report struct {
-	Kind   string   // of the connection
-	Reason string   // one of a few words, for metrics
-	Why    string   // a sentence
-	From   net.Addr // nil: not known
+	Kind   string   // connection kind
+	Reason string   // one of the Reason constants, for metrics
+	Why    string   // explanation for the log
+	From   net.Addr // nil if unknown
 }
 
-// The reasons that a Listener has.
+// The reasons for which a Listener refuses a connection.
 const (
-	ReasonTooMany     = "too_many"    // a bound on connections, or on open files
-	ReasonSilent      = "silent"      // it has not said in time what it speaks
-	ReasonPlain       = "plain"       // no TLS where that is required
+	ReasonTooMany     = "too_many"    // a limit on connections or open files was reached
+	ReasonSilent      = "silent"      // the connection did not identify its protocol in time
+	ReasonPlain       = "plain"       // plaintext where TLS is required
 	ReasonNoCerts     = "no_certs"    // TLS at a node without certificates
-	ReasonCertificate = "certificate" // this side does not accept the other's
-	ReasonHandshake   = "handshake"   // any other failure of TLS, such as a refusal by the other side
-	ReasonNotNode     = "not_node"    // a client speaks what only nodes may
-	ReasonAnonymous   = "anonymous"   // it has not shown in time whose it is
+	ReasonCertificate = "certificate" // this node rejected the peer's certificate
+	ReasonHandshake   = "handshake"   // any other TLS failure, such as a rejection by the peer
+	ReasonNotNode     = "not_node"    // a client used a protocol reserved for nodes
+	ReasonAnonymous   = "anonymous"   // the connection did not authenticate in time
 )
 
-// TooMany is why connections above a bound are refused.
+// TooMany is the message sent to connections that exceed a limit.
 const TooMany = "this node has as many connections as it may have: close some that are not needed, or start it with a higher limit of open files (ulimit -n)"
 
 const (
@@ -40,17 +40,19 @@ const (
 	nodesOnly = "only nodes may open this connection, and a client's certificate makes no node: use one of kvd cert node"
 )
 
-// Refusal tells the other side why its connection is closed at once. nil: it is not told.
+// Refusal sends the peer the reason why its connection is about to be closed. With a nil Refusal,
+// the connection is closed without a reason.
 type Refusal func(c net.Conn, why string)
 
 func (c *conn) report(kind, reason, why string) {
 	c.listener.options.Refused(Report{Kind: kind, Reason: reason, Why: why, From: c.socket.RemoteAddr()})
 }
 
-// refusedBytesMax is how much of what a refused connection says is read and dropped.
+// refusedBytesMax limits how many bytes are read and discarded from a refused connection.
 const refusedBytesMax = 1 << 20
 
-// refuse tells why a connection is about to be closed.
+// refuse reports a refusal and, if possible, sends the reason to the peer. The caller closes the
+// connection.
 func (c *conn) refuse(reason, why string, sendRefusal Refusal) {
 	c.report(c.protocol, reason, why)
 	if sendRefusal == nil || !c.listener.conns.setKind(c, Refused) {
@@ -59,16 +61,16 @@ func (c *conn) refuse(reason, why string, sendRefusal Refusal) {
 	_ = c.SetDeadline(time.Now().Add(refuseTimeout))
 	sendRefusal(c.Conn, why)
 	if t, ok := c.socket.(*net.TCPConn); ok && t.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, t, refusedBytesMax) // a socket closed with unread bytes would take back what was sent
+		_, _ = io.CopyN(io.Discard, t, refusedBytesMax) // closing with unread data would discard the refusal
 	}
 }
 
-// refuseUndecided reports why a connection has not come to say what it speaks.
+// refuseUndecided handles an error that occurred before a connection's protocol was known.
 func (c *conn) refuseUndecided(err error) {
-	alreadySent := func(net.Conn, string) {} // by an alert of TLS
+	alreadySent := func(net.Conn, string) {} // the TLS alert carried the reason
 	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET): // it has left, as a check of the port does
-	case errors.Is(err, net.ErrClosed): // it was reported by whoever has closed it
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET): // the peer disconnected, as port probes do
+	case errors.Is(err, net.ErrClosed): // already reported by the goroutine that closed it
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.refuse(ReasonCertificate, err.Error(), alreadySent)
 	default:
@@ -76,7 +78,8 @@ func (c *conn) refuseUndecided(err error) {
 	}
 }
 
-// plainRefusal is how to tell a plain connection that it must be encrypted.
+// plainRefusal returns the Refusal that tells a plaintext connection, in its own protocol, that TLS
+// is required.
 func plainRefusal(first []byte, p Protocol) Refusal {
 	switch {
 	case string(first) == http2Preface[:MagicBytes]:
@@ -87,14 +90,14 @@ func plainRefusal(first []byte, p Protocol) Refusal {
 	return RefuseHTTP(http.StatusBadRequest)
 }
 
-// RefuseHTTP answers in HTTP/1.1 with a status.
+// RefuseHTTP returns a Refusal that sends an HTTP/1.1 response with the given status.
 func RefuseHTTP(status int) Refusal {
 	return func(c net.Conn, why string) {
 		_, _ = fmt.Fprintf(c, "HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n", status, http.StatusText(status), len(why)+1, why)
 	}
 }
 
-// What refuseGRPC needs of HTTP/2 (RFC 9113).
+// The HTTP/2 constants that refuseGRPC needs (RFC 9113).
 const (
 	http2Preface   = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 	frameHeadBytes = 9
@@ -102,11 +105,11 @@ const (
 	frameSettings  = 4
 	frameGoAway    = 7
 	flagAck        = 1
-	flagsEnd       = 1 | 4 // of the stream, and of its headers
+	flagsEnd       = 1 | 4 // END_STREAM and END_HEADERS
 )
 
-// refuseGRPC answers all calls with the code Unauthenticated until the deadline. So a connection that must not be served never comes
-// near the gRPC server, and any client of gRPC still shows the reason.
+// refuseGRPC responds to every call with the code Unauthenticated until the connection's deadline.
+// The connection never reaches the gRPC server, but any gRPC client can still display the reason.
 func refuseGRPC(c net.Conn, why string) {
 	var answer []byte
 	for _, field := range [][2]string{{":status", "200"}, {"content-type", "application/grpc"}, {"grpc-status", "16"}, {"grpc-message", why}} {
@@ -117,7 +120,7 @@ func refuseGRPC(c net.Conn, why string) {
 	var head [frameHeadBytes]byte
 	var answered uint32
 	for skip := int64(len(http2Preface) - MagicBytes); ; skip = int64(binary.BigEndian.Uint32(head[:]) >> 8) {
-		_, _ = io.CopyN(io.Discard, in, skip) // the next read fails too
+		_, _ = io.CopyN(io.Discard, in, skip) // on error, the next read fails too
 		if _, err := io.ReadFull(in, head[:]); err != nil {
 			break
 		}
@@ -130,15 +133,15 @@ func refuseGRPC(c net.Conn, why string) {
 		}
 	}
 	_ = c.SetDeadline(time.Now().Add(evictionGrace))
-	writeFrame(c, frameGoAway, 0, 0, binary.BigEndian.AppendUint64(nil, uint64(answered)<<32)) // later calls were not looked at
+	writeFrame(c, frameGoAway, 0, 0, binary.BigEndian.AppendUint64(nil, uint64(answered)<<32)) // later calls were not processed
 }
 
 func writeFrame(c net.Conn, kind, flags byte, stream uint32, body []byte) {
 	b := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))<<8|uint32(kind)), flags)
-	_, _ = c.Write(append(binary.BigEndian.AppendUint32(b, stream), body...)) // whoever has gone needs no reason
+	_, _ = c.Write(append(binary.BigEndian.AppendUint32(b, stream), body...)) // a disconnected peer needs no reason
 }
 
-// appendLiteral appends a string of HPACK (RFC 7541, 5.2).
+// appendLiteral appends an HPACK string literal (RFC 7541, section 5.2).
 func appendLiteral(b []byte, s string) []byte {
 	const short = 127
 	if b = append(b, byte(min(len(s), short))); len(s) >= short {

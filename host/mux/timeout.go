@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Timeouts for the gRPC servers behind a Listener. They cannot adapt, so they are long enough for a
-// starved client, and the bounds on connections limit what a stalled one can hold.
+// Timeouts for the gRPC servers behind a Listener. They are fixed, so they are long enough for a
+// CPU-starved client. The connection limits bound the resources that stalled clients can hold.
 const (
 	// PrefaceTimeout is how long a client may take to finish its HTTP/2 preface. gRPC's clients
 	// give up after 20 s, so the node is never the first to do so.
@@ -17,16 +17,18 @@ const (
 )
 
 const (
-	// A timeout grows by delayFactor times the longest recent delay, up to timeoutMax. In a crowd
-	// the delays grow steadily, so the timeout stays ahead of the last connection in the queue.
+	// A timeout is extended by delayFactor times the longest recent delay, up to timeoutMax. During
+	// a connection storm the delays grow steadily, so the timeout stays ahead of the last
+	// connection in the queue.
 	delayFactor = 4
 	timeoutMax  = time.Minute
-	// delayWindow is how long a delay counts at least. It counts less than twice as long.
+	// delayWindow is the minimum time for which a delay is remembered. The maximum is twice as
+	// long.
 	delayWindow = 30 * time.Second
 )
 
-// delays remembers how slow new connections have been lately, whether the node or its clients were
-// the cause. A connection that never makes progress adds nothing.
+// delays tracks how long recent connections took to set up, whether the node or the client was the
+// cause. A connection that never makes progress is not recorded.
 type delays struct {
 	mu                sync.Mutex
 	since             time.Time     // start of the current window
@@ -47,7 +49,8 @@ func (d *delays) observe(delay time.Duration) time.Duration {
 	return max(d.current, d.previous)
 }
 
-// after calls expired once base has passed, plus the extension that recent delays call for then.
+// after returns a timeout that calls expired once base has passed, plus an extension for the recent
+// delays at that time.
 func (d *delays) after(base time.Duration, expired func()) *timeout {
 	t := &timeout{delays: d, expired: expired}
 	t.restart(base)
@@ -60,7 +63,7 @@ type timeout struct {
 	expired func()
 
 	mu         sync.Mutex
-	timer      *time.Timer // nil: stopped or expired
+	timer      *time.Timer // nil once stopped or expired
 	base       time.Duration
 	began, due time.Time
 }
@@ -88,8 +91,9 @@ func (t *timeout) fire() {
 	}
 }
 
-// isOver rearms the timer unless the time is up. A timer that fires late counts as a delay: the
-// process was not running, and the bytes may be waiting in the socket.
+// isOver reports whether the timeout has expired, and rearms the timer if not. A timer that fires
+// late counts as a delay: the process was not running, and the awaited bytes may already be in the
+// socket.
 func (t *timeout) isOver() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout ends a connection when data sent on it goes unacknowledged for so long. gRPC does it itself, but only
-// where it sees a *net.TCPConn.
+// setUserTimeout makes the kernel close a connection whose sent data goes unacknowledged for d.
+// gRPC sets this option itself, but only on an unwrapped *net.TCPConn.
 func setUserTimeout(c net.Conn, d time.Duration) {
 	s, ok := c.(syscall.Conn)
 	if !ok || d <= 0 {
@@ -17,9 +17,9 @@ func setUserTimeout(c net.Conn, d time.Duration) {
 	}
 	raw, err := s.SyscallConn()
 	if err != nil {
-		return // it is closed
+		return // the connection is closed
 	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds())) // it fails only for what is no TCP
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds())) // fails only for non-TCP sockets
 	})
 }

@@ -7,5 +7,6 @@ import (
 	"time"
 )
 
-// setUserTimeout has no equal here: gRPC's own pings find a connection that is dead.
+// setUserTimeout does nothing on this platform. gRPC's keepalive pings detect dead connections
+// instead.
 func setUserTimeout(net.Conn, time.Duration) {}

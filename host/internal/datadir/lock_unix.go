@@ -14,8 +14,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lockDirectory takes the lock file of a data directory. The lock ends with the process,
-// however that ends.
+// lockDirectory acquires the lock file of a data directory and writes the process ID to it. The
+// operating system releases the lock when the process exits, even after a crash.
 func lockDirectory(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {

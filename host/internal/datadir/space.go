@@ -4,7 +4,8 @@ package datadir
 
 import "syscall"
 
-// DiskSpace is how many bytes of the disk with a folder are free for this process, and how many it has, if that is known.
+// DiskSpace returns the bytes available to this process and the total size of the disk that holds
+// dir. known is false if they cannot be determined.
 func DiskSpace(dir string) (free, size int64, known bool) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

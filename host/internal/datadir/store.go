@@ -17,7 +17,7 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Names below a data directory (rule S8).
+// Names of the entries in a data directory (rule S8).
 const (
 	StoreName    = "store"
 	lockName     = "lock"
@@ -26,38 +26,38 @@ const (
 	ProbeName    = "probe"
 )
 
-// Store is what a data directory says of itself: to whom it belongs, and what was promised
-// from it. It lives in DATA/store; storecodec.go is its layout.
+// Store is the content of the file DATA/store: the identity of the node that owns the directory,
+// and the state that the node must remember across restarts. storecodec.go defines its layout.
 type Store struct {
 	StoreID     uint64
-	Nonce       uint64 // drawn when the store was made: a wiped disk has another
-	Cluster     uint64 // 0: of no cluster yet
+	Nonce       uint64 // random, chosen at creation; changes if the disk is wiped
+	Cluster     uint64 // 0 until the node founds or joins a cluster
 	Node        kv.NodeID
 	Incarnation uint64
-	Support     time.Duration // D, a constant of the cluster (L7)
-	// Formatted says that the first state of this node is durable in the log: from then on an
-	// empty log is a lost log.
+	Support     time.Duration // support duration; the same on all nodes (L7)
+	// Formatted is set once the node's initial state is durable in the log. From then on, an empty
+	// log means that the log was lost.
 	Formatted bool
-	Address   string        // of this node in the registry, as last heard
-	Founders  []kv.NodeInfo // of a cluster that this node helps to found; empty for one that joined
-	Peers     []kv.NodeInfo // the registry as last heard
+	Address   string        // this node's last known address in the registry
+	Founders  []kv.NodeInfo // the cluster's founders; empty if this node joined later
+	Peers     []kv.NodeInfo // last known node registry
 	node.Versions
 }
 
 // IsMember reports whether the store belongs to a cluster.
 func (s *Store) IsMember() bool { return s.Node != 0 }
 
-// Forming reports whether this node has begun to found a cluster and is not sure yet that
-// all others know.
+// Forming reports whether this node has started to found a cluster but the other founders have not
+// all acknowledged it yet.
 func (s *Store) Forming() bool { return s.Cluster != 0 && s.Node == 0 }
 
-// Dir is an open data directory. Whoever has it has its lock.
+// Dir is an open, locked data directory. It is safe for concurrent use.
 type Dir struct {
 	path  string
 	lock  *os.File
-	fresh bool // the store was made by this process
+	fresh bool // this process created the store
 
-	mu    sync.Mutex // guards store, and orders the writes of its file
+	mu    sync.Mutex // guards store and serializes writes of its file
 	store Store
 }
 
@@ -73,8 +73,8 @@ type Options struct {
 	Support time.Duration
 }
 
-// Open takes the lock of a data directory and reads what it says of itself; in an
-// empty one it makes a store that belongs to nobody.
+// Open locks a data directory and reads its store file. In an empty directory it creates a store
+// that belongs to no cluster.
 func Open(o Options) (*Dir, error) {
 	path := o.Path
 	if err := durable.MkdirAll(path, 0o750); err != nil {
@@ -117,7 +117,8 @@ func (d *Dir) load(support time.Duration) error {
 	return nil
 }
 
-// complete insists that what this store keeps elsewhere is there: a folder that is a disk of its own may not be mounted.
+// checkComplete verifies that the log and the engine's files exist. Either directory may be on a
+// separate disk that is not mounted.
 func (d *Dir) checkComplete() error {
 	if found, err := wal.Exists(wal.OSFS{}, d.File(LogDirName)); err != nil || !found {
 		return lostError(d, "log", LogDirName, err)
@@ -154,7 +155,7 @@ func (d *Dir) create(support time.Duration) error {
 	return d.Update(func(s *Store) { *s = Store{StoreID: RandomID(), Nonce: RandomID(), Support: support} })
 }
 
-// RandomID is a random number that is not 0.
+// RandomID returns a random nonzero number.
 func RandomID() uint64 {
 	for {
 		if id := rand.Uint64(); id != 0 {
@@ -163,7 +164,7 @@ func RandomID() uint64 {
 	}
 }
 
-// Current is a copy of the store as it is on the disk.
+// Current returns a shallow copy of the store as last persisted.
 func (d *Dir) Current() *Store {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -171,7 +172,7 @@ func (d *Dir) Current() *Store {
 	return &s
 }
 
-// Update changes the store; it returns when that is durable.
+// Update applies change to the store and returns once the result is durable.
 func (d *Dir) Update(change func(*Store)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -200,7 +201,7 @@ func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
 // Close releases the lock.
 func (d *Dir) Close() { _ = d.lock.Close() }
 
-// WriteDurably replaces a file in one step: after a crash it is the old one or the new one.
+// WriteDurably atomically replaces a file: after a crash, it has either its old or its new content.
 func WriteDurably(path string, content []byte) error {
 	temp := path + ".new"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
@@ -224,8 +225,8 @@ func WriteDurably(path string, content []byte) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// holds is the name of something in a folder that somebody uses it for; empty if there is only what file systems
-// and tools leave everywhere, or no such folder.
+// firstEntry returns the name of the first entry in dir, ignoring those that file systems and tools
+// create, such as lost+found. It returns "" if there is none or dir does not exist.
 func firstEntry(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -239,7 +240,7 @@ func firstEntry(dir string) (string, error) {
 	return "", nil
 }
 
-// String names the store for people.
+// String describes the store for use in messages.
 func (s *Store) String() string {
 	if !s.IsMember() {
 		return "a store of no cluster"

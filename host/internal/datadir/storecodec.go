@@ -10,26 +10,26 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// The layout of DATA/store, numbers big-endian. All formats have the same head and tail, so that
-// a newer file is told from a damaged one:
+// The layout of DATA/store. Numbers are big-endian. All formats share the same header and trailer,
+// so that a newer file can be distinguished from a corrupt one:
 //
 //	magic   8 bytes  "KVDSTORE"
 //	format  4 bytes  2, or 3 once the store is marked for a version above 7
-//	length  4 bytes  of the body
+//	length  4 bytes  size of the body
 //	body
-//	crc     4 bytes  CRC32C of everything before
+//	crc     4 bytes  CRC32C of all preceding bytes
 //
 //	body  = only in format 3: marked 4, reached 4 (versions); then in both:
 //	        store id 8, nonce 8, cluster 8, node 8, incarnation 8, support 8 (ns),
 //	        flags 1 (1 = formatted), address, founders, peers
 //	address         = length uvarint, bytes
-//	founders, peers = count uvarint, then entries of the node registry as kv.AppendNodeInfo lays them out
+//	founders, peers = count uvarint, then registry entries encoded by kv.AppendNodeInfo
 const (
 	storeMagic = "KVDSTORE"
-	// StoreFormat is the newest layout of a data directory that this program knows.
+	// StoreFormat is the newest format of a data directory that this program supports.
 	StoreFormat = 3
-	// storeFormatFirst is that of the first release, whose programs refuse every newer one. A store keeps it for
-	// as long as one may go back to them.
+	// storeFormatFirst is the format of the first release, which rejects all newer formats. A store
+	// keeps this format for as long as a rollback to that release is possible.
 	storeFormatFirst = 2
 	storeHeaderBytes = len(storeMagic) + 8
 	storeTailBytes   = 4
@@ -77,7 +77,8 @@ func appendNodes(b []byte, nodes []kv.NodeInfo) []byte {
 	return b
 }
 
-// decodeStore reads a store file. Its errors go on after the name of the file.
+// decodeStore decodes a store file. Its error messages are predicates, to be appended to the file's
+// name.
 func decodeStore(b []byte) (Store, error) {
 	damaged := kv.Errorf(kv.Corruption, "is damaged: start this node with an empty directory, and it comes back as a new node")
 	if len(b) < storeHeaderBytes+storeTailBytes || len(b) > storeBytesMax || string(b[:len(storeMagic)]) != storeMagic {
@@ -106,7 +107,8 @@ func decodeStore(b []byte) (Store, error) {
 	return s, nil
 }
 
-// decodeVersions reads what comes first, so that the rest of a newer program's store need not be known.
+// decodeVersions decodes the versions at the start of the body. They come first so that a store
+// written by a newer program can be rejected without parsing the rest.
 func decodeVersions(format uint32, d *kv.Decoder) (node.Versions, error) {
 	switch {
 	case format > StoreFormat:

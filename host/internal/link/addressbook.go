@@ -9,21 +9,22 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// AddressBook is where the nodes of the cluster may be. The registry may be older than what a node says of itself, or newer: so
-// all that was heard is kept, and tried in turn until the node itself answers.
+// AddressBook records the candidate addresses of the cluster's nodes. The registry may be older or
+// newer than the address that a node announces, so the book keeps several addresses per node, which
+// are tried in turn until the node responds. It is safe for concurrent use.
 type AddressBook struct {
 	mu    sync.Mutex
 	nodes map[kv.NodeID]*nodeAddresses
 }
 
-// nodeAddresses is where one node may be.
+// nodeAddresses holds the candidate addresses of one node.
 type nodeAddresses struct {
-	registered string   // in the registry
-	announced  string   // by the node itself, and not found to be wrong; empty: nothing
-	tries      []string // where to look for it, the first one next
+	registered string   // address in the registry
+	announced  string   // address announced by the node; cleared if dialing it fails
+	tries      []string // candidates, in the order in which they will be tried
 }
 
-// triesMax is how many addresses of one node are kept.
+// triesMax is the number of candidate addresses kept per node.
 const triesMax = 4
 
 func NewAddressBook() *AddressBook { return &AddressBook{nodes: map[kv.NodeID]*nodeAddresses{}} }
@@ -37,7 +38,8 @@ func (b *AddressBook) of(id kv.NodeID) *nodeAddresses {
 	return p
 }
 
-// setRegistry takes over the registry. What a node has said itself is tried before: it registers that as soon as it can.
+// setRegistry records the addresses in the registry and forgets replaced nodes. An address that a
+// node announced itself keeps priority, because the node will register it as soon as it can.
 func (b *AddressBook) setRegistry(nodes []kv.NodeInfo) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -54,7 +56,7 @@ func (b *AddressBook) setRegistry(nodes []kv.NodeInfo) {
 	}
 }
 
-// announce notes what a node says of itself over a link.
+// announce records the address that a node reported in a link handshake, and tries it first.
 func (b *AddressBook) announce(id kv.NodeID, address string) {
 	if id == 0 || address == "" {
 		return
@@ -66,7 +68,7 @@ func (b *AddressBook) announce(id kv.NodeID, address string) {
 	p.prefer(address)
 }
 
-// Suggest notes where a node may be as well: that is tried after all that is known already.
+// Suggest adds a candidate address for a node, to be tried after those already known.
 func (b *AddressBook) Suggest(id kv.NodeID, address string) {
 	if id == 0 || address == "" {
 		return
@@ -79,13 +81,13 @@ func (b *AddressBook) Suggest(id kv.NodeID, address string) {
 	}
 }
 
-// prefer makes an address the next to be tried.
+// prefer moves an address to the front of the candidates.
 func (p *nodeAddresses) prefer(address string) {
 	others := slices.DeleteFunc(p.tries, func(a string) bool { return a == address })
 	p.tries = append([]string{address}, others[:min(len(others), triesMax-1)]...)
 }
 
-// Find is where to look for a node now; empty if nothing is known of it.
+// Find returns the address to try next for a node, or "" if none is known.
 func (b *AddressBook) Find(id kv.NodeID) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -95,7 +97,8 @@ func (b *AddressBook) Find(id kv.NodeID) string {
 	return ""
 }
 
-// notFound says that a node was not found at an address. It reports whether there is another one to try.
+// notFound records that a node was not reached at an address. It reports whether there is another
+// address to try.
 func (b *AddressBook) notFound(id kv.NodeID, address string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,7 +118,7 @@ func (b *AddressBook) notFound(id kv.NodeID, address string) bool {
 	return p.tries[0] != address
 }
 
-// All is where each node is, as far as it is known here.
+// All returns the best known address of each node.
 func (b *AddressBook) All() []*peerpb.Whereabouts {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -128,7 +131,8 @@ func (b *AddressBook) All() []*peerpb.Whereabouts {
 	return list
 }
 
-// WithAnnounced is the registry with what its nodes have said of themselves since.
+// WithAnnounced returns a copy of the registry in which announced addresses replace the registered
+// ones.
 func (b *AddressBook) WithAnnounced(nodes []kv.NodeInfo) []kv.NodeInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()

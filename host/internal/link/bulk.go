@@ -8,42 +8,46 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// A message of tens of MiB would hold up all that is sent after it, heartbeats above all (L8). So such messages are bulk messages:
-// they wait apart, the sender encodes them and not the loop, and they travel in parts, between which the others go.
-// Who speaks no protocol with parts gets each in one piece.
+// A message of tens of MiB would delay everything sent after it, including heartbeats, which must
+// never wait (L8). Such bulk messages therefore have their own queue. The link's sending goroutine,
+// not the event loop, encodes them, and sends them in parts that are interleaved with other
+// messages. A peer whose protocol version has no parts receives each bulk message in one frame.
 
 const (
-	bulkBytesMin = 1 << 20   // so many bytes of values make a bulk message
-	bulkBytesMax = 512 << 20 // may wait for one peer; the log and the requests hold them anyway
-	partsSince   = 8         // the first protocol with parts
+	bulkBytesMin = 1 << 20   // size of values at which a message counts as bulk
+	bulkBytesMax = 512 << 20 // queue limit per peer; the log and requests retain the data anyway
+	partsSince   = 8         // first protocol version with parts
 
-	// framePart begins a frame with a part of what node.AppendBulk lays out; no message begins so:
-	// [framePart][bytes to come, with those of this part, 4, big-endian][bytes].
+	// framePart is the first byte of a frame that holds a part of the output of node.AppendBulk. No
+	// regular message starts with this byte. The layout is [framePart][remaining bytes including
+	// this part, 4, big-endian][bytes].
 	framePart     byte = 0xff
 	partHeadBytes      = 1 + 4
 )
 
-// bulkQueue are the messages for one peer that travel in parts, one after the other, and the appends that must stay behind them.
+// bulkQueue holds the bulk messages for one peer, which are sent one at a time, and the Raft
+// appends that must not overtake them.
 type bulkQueue struct {
-	waiting    []*node.Message // the first one may be under way
-	bytes      int             // of values in waiting
-	rest       [][]byte        // what is left to be sent of the first one; nil: it is not encoded yet
-	left       int             // bytes in rest
-	othersSent bool            // others were sent since the last part
+	waiting    []*node.Message // the first may be partly sent
+	bytes      int             // total size of the values in waiting
+	rest       [][]byte        // unsent encoding of the first message; nil until it is encoded
+	left       int             // size of rest
+	othersSent bool            // other messages were sent since the last part
 }
 
-// takes reports whether a message travels as bulk.
+// carries reports whether a message belongs in this queue: it is large, or it appends to the same
+// Raft log as a queued message.
 func (f *bulkQueue) carries(m *node.Message) bool {
 	log := m.AppendsTo()
 	return m.Bulk() >= bulkBytesMin || log != 0 && slices.ContainsFunc(f.waiting, func(w *node.Message) bool { return w.AppendsTo() == log })
 }
 
-// add queues a message; false: there is no room.
+// add queues a message. It returns false if the queue is full.
 func (f *bulkQueue) add(m *node.Message) bool {
 	if f.bytes > bulkBytesMax {
 		return false
 	}
-	kept := *m // the loop uses its own again
+	kept := *m // copy, because the loop reuses m
 	f.waiting = append(f.waiting, &kept)
 	f.bytes += m.Bulk()
 	return true
@@ -70,7 +74,7 @@ func (f *bulkQueue) part(b []byte) []byte {
 	return b
 }
 
-// encoded has the first message sent, now that it is laid out.
+// encoded stores the encoding of the first message, so that its parts can be sent.
 func (f *bulkQueue) encoded(pieces [][]byte) {
 	f.rest = pieces
 	for _, p := range pieces {
@@ -78,20 +82,21 @@ func (f *bulkQueue) encoded(pieces [][]byte) {
 	}
 }
 
-// sent forgets the first message.
+// sent removes the first message from the queue.
 func (f *bulkQueue) sent() {
 	f.bytes -= f.waiting[0].Bulk()
 	f.waiting[0], f.rest = nil, nil
 	f.waiting = f.waiting[1:]
 }
 
-// assembly puts the parts of messages together that come over one link.
+// assembly reassembles bulk messages from the parts that arrive on one link.
 type assembly struct {
 	whole []byte
-	left  int // bytes to come
+	left  int // bytes still to be received
 }
 
-// messages reads the messages that a batch of frames completes, and tells their bytes.
+// messages decodes a batch of frames. It returns the messages that the batch completes and their
+// encoded size.
 func (a *assembly) messages(b []byte) (messages []node.Message, bytes int, err error) {
 	n, err := countFrames(b)
 	if err != nil {
@@ -122,7 +127,7 @@ func (a *assembly) messages(b []byte) (messages []node.Message, bytes int, err e
 	return messages, bytes, nil
 }
 
-// add takes a part, and returns the message once it is whole.
+// add appends a part. It returns the encoded message once it is complete, and nil before that.
 func (a *assembly) add(frame []byte) (whole []byte, err error) {
 	if len(frame) <= partHeadBytes {
 		return nil, kv.Errorf(kv.Corruption, "a part of a message between nodes is empty")

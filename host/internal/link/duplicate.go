@@ -11,27 +11,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Two processes may be the same node: a machine was cloned, or a copy of a data directory was started beside the
-// original or instead of it. Each would acknowledge and vote for both. They are told apart by what each process says of itself:
+// Two processes can claim the same node ID if a machine was cloned, or if a copy of a data
+// directory was started alongside or instead of the original. Each would acknowledge writes and
+// vote on behalf of both. A receiver tells them apart by the incarnation, instance ID and address
+// in their handshakes. When a different process connects under a known node ID:
+//   - It is accepted as a restart if its incarnation is higher and the link of the known process
+//     has closed or been silent for a while.
+//   - Otherwise it is refused as a duplicate, and the refusal identifies the known process.
 //
-//	who was heard under a node's id ──► incarnation, instance, address
-//	  another instance, of a larger incarnation, while nothing came from the first for a while:  a restart, heard
-//	  another instance otherwise: a copy, which is told who is there, and why it is not heard
-//
-// An incarnation is durable before anybody hears of it, so no restart of the same directory ever comes with one
-// that is known already: an older or an equal one proves a copy, also when the original has gone. What such a
-// copy does not know, the original may have acknowledged.
+// An incarnation is durable before any peer sees it, so a restart from the same directory never
+// reuses one. An equal or lower incarnation therefore proves that the directory is a copy, even if
+// the original is gone. Such a copy may lack writes that the original acknowledged.
 
-// instance is one process of a node, as it says itself.
+// instance identifies one process of a node, as reported in its handshake.
 type instance struct {
 	incarnation uint64
-	id          uint64 // drawn at its start; 0: not said (protocol 7), and its address must do
+	id          uint64 // random per process; 0 in protocol 7, where address is used instead
 	address     string
 }
 
 func instanceOf(h *Handshake) instance { return instance{h.Incarnation, h.Instance, h.Address} }
 
-// same reports whether both are one process.
+// same reports whether l and o are the same process.
 func (l instance) same(o instance) bool {
 	if l.id != 0 && o.id != 0 {
 		return l.id == o.id
@@ -39,7 +40,7 @@ func (l instance) same(o instance) bool {
 	return l.incarnation == o.incarnation && l.address == o.address
 }
 
-// yields reports which of two instances ends when both are heard by somebody: both come to the same answer.
+// yields reports whether l must exit in favor of o. Both processes reach the same decision.
 func (l instance) yields(o instance) bool {
 	if l.incarnation != o.incarnation {
 		return l.incarnation < o.incarnation
@@ -47,15 +48,16 @@ func (l instance) yields(o instance) bool {
 	return l.id < o.id
 }
 
-// duplicateError tells a process that another one is heard as the same node.
+// duplicateError notifies a process that a peer has accepted another process under the same node
+// ID.
 type duplicateError struct {
 	node  kv.NodeID
-	self  string // the address of who is told
+	self  string // address of the refused process
 	other instance
 }
 
-// DuplicateError returns the error for a process at address self that has found another process with
-// its node ID at address other.
+// DuplicateError returns the error for a process at address self that has found another process
+// with its node ID at address other.
 func DuplicateError(node kv.NodeID, self, other string) error {
 	return &duplicateError{node: node, self: self, other: instance{address: other}}
 }
@@ -69,8 +71,9 @@ func (e *duplicateError) Error() string {
 		e.node, there, e.self, there, e.self)
 }
 
-// decodeReleasedDuplicate finds in the refusal of a peer that speaks protocol 7 that it hears another process, of a
-// newer incarnation. It does not say at which address.
+// decodeReleasedDuplicate parses the refusal that a protocol 7 peer sends when it has accepted a
+// process with a newer incarnation. That text does not include the other process's address. It
+// returns nil for any other refusal.
 func decodeReleasedDuplicate(why, self string) *duplicateError {
 	e := &duplicateError{self: self}
 	var mine uint64
@@ -80,7 +83,8 @@ func decodeReleasedDuplicate(why, self string) *duplicateError {
 	return e
 }
 
-// The answer to a copy: [verdictDuplicate][incarnation 8][instance 8][node 8][address], all of the one that is heard.
+// The response to a duplicate is [verdictDuplicate][incarnation 8][instance 8][node 8][address].
+// All fields describe the accepted process.
 const (
 	verdictDuplicate   = byte(4)
 	duplicateHeadBytes = 24
@@ -93,7 +97,8 @@ func (e *duplicateError) append(b []byte) []byte {
 	return append(b, e.other.address...)
 }
 
-// refuseDuplicate tells the sender, who speaks a protocol, that another one is heard in its place.
+// refuseDuplicate notifies the sender, in its protocol version, that another process has been
+// accepted under its node ID.
 func (l *link) refuseDuplicate(protocol uint32, e *duplicateError) error {
 	if protocol == protocolFixed {
 		return l.refuse(protocol, kv.Errorf(kv.Denied, "%v", e))
@@ -102,7 +107,7 @@ func (l *link) refuseDuplicate(protocol uint32, e *duplicateError) error {
 	return e
 }
 
-// decodeDuplicate reads what an answer says after its verdict.
+// decodeDuplicate decodes the bytes that follow verdictDuplicate.
 func decodeDuplicate(b []byte, self string) error {
 	if len(b) < duplicateHeadBytes || len(b) > duplicateHeadBytes+kv.AddressBytesMax {
 		return errors.New("the answer to the handshake cannot be read")
@@ -112,27 +117,30 @@ func decodeDuplicate(b []byte, self string) error {
 	}}
 }
 
-// duplicatePatience is how long a process that yields to nobody goes on when nobody hears it. It is longer with a long
-// support duration: for so long a peer takes a machine that has vanished for one that lives.
+// duplicateGracePeriod is how long a process that is refused as a duplicate, but need not yield,
+// keeps retrying before it acts. The period is at least twice the support duration, because a peer
+// considers a vanished machine alive for one support duration.
 const duplicateGracePeriod = 3 * time.Second
 
-// duplicateWatch decides in a process that was told of another one whether it must end. One that yields ends at once. The
-// other one goes on as long as any node hears it: its copy finds it there, and ends. Without a link it is a
-// latecomer, which everybody refuses for the one that was there.
+// duplicateWatch decides whether this process must exit after a peer has refused it as a duplicate.
+// The process that yields exits immediately. The other one continues as long as it has a link to
+// any node, since its duplicate will be refused by that node and exit. If it has no link for the
+// grace period, it arrived second everywhere and exits.
 //
-// Peers that have heard the copy go on refusing this process when the copy has ended. To them it becomes a restart,
-// by a new incarnation.
+// Peers that accepted the duplicate keep refusing this process after the duplicate has exited. The
+// process then takes a new incarnation, so that they accept it as a restart.
 type duplicateWatch struct {
 	self             func() Handshake
 	fail             func(error)
-	renewIncarnation func() // takes a new incarnation for the handshakes to come
+	renewIncarnation func() // increments the incarnation for later handshakes
 
 	mu         sync.Mutex
-	aloneSince time.Time // that this process was refused so and had no link; zero: not
-	refusedAt  time.Time // that it was refused first, although others hear it; zero: not
+	aloneSince time.Time // first refusal while no link was open; zero if none
+	refusedAt  time.Time // first refusal while other links were open; zero if none
 }
 
-// linkChanged takes the error of a link, or nil for a new one, while this process has links or none.
+// linkChanged is called with the error of a failed link, or with nil when a link opens. linked says
+// whether this process has any open link.
 func (t *duplicateWatch) linkChanged(err error, linked bool, now time.Time) {
 	if t == nil {
 		return
@@ -164,7 +172,7 @@ func (t *duplicateWatch) linkChanged(err error, linked bool, now time.Time) {
 	}
 }
 
-// linked reports whether any node hears this one.
+// linked reports whether any outgoing link is open.
 func (p *Peers) linked() bool {
 	for _, x := range p.All() {
 		if x.up.Load() {
@@ -174,8 +182,8 @@ func (p *Peers) linked() bool {
 	return false
 }
 
-// AwaitLink waits until another node hears this one, or for so long that a copy has ended: its address must not get
-// into the registry.
+// AwaitLink blocks until a link to another node is open, or for long enough that this process would
+// have failed if it were a duplicate. It keeps a duplicate's address out of the registry.
 func (p *Peers) AwaitLink(ctx context.Context) {
 	const pollInterval = 20 * time.Millisecond
 	for end := time.Now().Add(2 * duplicateGracePeriod); len(p.All()) > 0 && !p.linked() && time.Now().Before(end); {

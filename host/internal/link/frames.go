@@ -7,15 +7,16 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// Over a link travel frames, each [length 4, big-endian][message as node.AppendMessage lays it out].
+// A link carries frames of the form [length 4, big-endian][message encoded by node.AppendMessage].
 const frameHeadBytes = 4
 
-// Limits of what travels between nodes, in bytes.
+// Size limits for messages between nodes, in bytes.
 const (
-	// chunkBytes is where a batch of messages is closed; one message may be larger.
+	// chunkBytes is the size at which a batch of messages is closed. A single message may be
+	// larger.
 	chunkBytes = 256 << 10
-	// MessageBytesMax is the largest gRPC message: a commit of the largest size in one raft
-	// message, with room to spare.
+	// MessageBytesMax is the maximum size of a message, on a link or over gRPC. It fits the largest
+	// commit in one Raft message, with some headroom.
 	MessageBytesMax = kv.CommitBytesMax + 32<<20
 )
 

@@ -12,31 +12,34 @@ import (
 // the encoding of the messages in them.
 const Protocol = kv.VersionNewest
 
-// Handshake opens every stream between two nodes: who speaks, and to whom he means to
-// speak. It is the first frame of a link, and the header of Bulk.
+// Handshake identifies the sender and the intended receiver of a stream between two nodes. It is
+// the first frame of a link and part of the header of a snapshot transfer.
 //
 //	[magic "KVDP"][protocol 4][cluster 8][node 8][incarnation 8][support 8][oldest protocol 8]
-//	[to node 8][address: length uvarint, bytes][instance 8][what newer programs add]
+//	[to node 8][address: length uvarint, bytes][instance 8][fields added by newer versions]
 //
-// Both sides say which protocols they speak, and use the newest that is common to them. Protocol 7
-// knew one only: it has its store's format in place of the oldest, and ends after the address.
+// Both sides state the range of protocol versions that they support, and use the newest common one.
+// Protocol 7 has no range: its handshake holds the store format in place of the oldest version, and
+// ends after the address.
 type Handshake struct {
-	Protocol    uint32 // the newest that the sender speaks on this stream
-	Oldest      uint32 // that the sender accepts; Protocol if that is 7
+	Protocol    uint32 // newest version that the sender offers on this stream
+	Oldest      uint32 // oldest version that the sender accepts; 7 if Protocol is 7
 	Cluster     uint64
 	Node        kv.NodeID
 	Incarnation uint64
 	Support     time.Duration
 	To          kv.NodeID
 	Address     string
-	Instance    uint64 // drawn at each start of a process; 0: not said (protocol 7)
+	Instance    uint64 // random per process; 0 in protocol 7
 }
 
 const (
 	handshakeMagic = "KVDP"
-	// protocolFixed is the one protocol whose speakers refuse every other.
+	// protocolFixed is the protocol version of the first release, whose nodes reject every other
+	// version.
 	protocolFixed = kv.VersionOldest
-	// StoreFormatFixed is the store format that they insist on.
+	// StoreFormatFixed is the store format that nodes of the first release require their peers to
+	// report.
 	StoreFormatFixed = 2
 )
 
@@ -79,13 +82,14 @@ func decodeHandshake(b []byte) (Handshake, error) {
 		return h, d.Finish()
 	}
 	h.Oldest, h.Instance = uint32(min(oldest, math.MaxUint32)), d.Uint64()
-	return h, d.Err() // a newer program may say more
+	return h, d.Err() // newer versions may append fields
 }
 
-// common is the newest protocol that both sides of a stream speak.
+// common returns the newest protocol version that both sides support.
 func (h *Handshake) common(self *Handshake) uint32 { return min(h.Protocol, self.Protocol) }
 
-// check refuses a peer that this node must not listen to. The sentence is for that peer's log.
+// check returns an error if this node must not accept the peer that sent h. The message is written
+// for that peer's log.
 func (h *Handshake) check(self *Handshake) *kv.Error {
 	switch {
 	case h.Cluster != self.Cluster:
@@ -100,7 +104,8 @@ func (h *Handshake) check(self *Handshake) *kv.Error {
 	return h.checkProtocol(self)
 }
 
-// checkProtocol refuses a peer with which no protocol is common: it, or this node, missed an upgrade.
+// checkProtocol returns an error if the two nodes have no protocol version in common, which means
+// that one of them missed an upgrade.
 func (h *Handshake) checkProtocol(self *Handshake) *kv.Error {
 	switch {
 	case h.Protocol < self.Oldest:

@@ -11,39 +11,42 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// link is one end of a connection without gRPC between two nodes, which carries messages one way:
+// link is one end of a connection that carries messages from one node to another:
 //
-//	sender    [linkMagic] frame(handshake)                frames ...
-//	receiver              frame(verdict, handshake or why)          pulse, at most one a second
+//	sender    [Magic] frame(handshake)                             frames ...
+//	receiver           frame(verdict, handshake or reason)         pulse, at most one per second
 //
-// A frame is [length 4, big-endian][bytes], a message or part of a large one (bulk.go). A pulse is a byte: the sender learns from it that
-// the receiver lives and reads, so that a connection to a machine that has vanished ends.
+// A frame is [length 4, big-endian][bytes] and holds a message or a part of a bulk message (see
+// bulk.go). A pulse is a single keepalive byte. It tells the sender that the receiver is alive and
+// reading, so that a connection to a vanished machine times out.
 type link struct {
 	conn    net.Conn
 	in      *bufio.Reader
 	pulseAt time.Time // when the next pulse is due
 }
 
-// Magic opens a link.
+// Magic is the first four bytes of a link, by which the listener recognizes the protocol.
 const Magic = "KVDX"
 
-// ConnsMax is how many links there may be.
+// ConnsMax is the maximum number of incoming links.
 const ConnsMax = 4096
 
-// What the first byte of a receiver's answer says.
+// Values of the first byte of the receiver's handshake response. Each refusal is followed by a
+// message.
 const (
-	verdictWelcome byte = 0 // its handshake follows
-	verdictLater   byte = 1 // a sentence follows: it may go away by itself
-	verdictRefused byte = 2 // a sentence follows: only an operator can help, or another protocol
-	verdictFinal   byte = 3 // a sentence follows: only an operator can help
+	verdictWelcome byte = 0 // accepted; the receiver's handshake follows
+	verdictLater   byte = 1 // refused, possibly temporarily
+	verdictRefused byte = 2 // refused until an operator intervenes or the protocol changes
+	verdictFinal   byte = 3 // refused until an operator intervenes
 )
 
 const (
 	linkBufferBytes   = 256 << 10
 	handshakeBytesMax = 64 << 10
 	pulseEvery        = time.Second
-	// linkSilenceMax ends a link over which nothing comes: heartbeats alone are ten a second. It exceeds
-	// a promise and the longest grace period together, so the end of a link never ends a leadership.
+	// linkSilenceMax is how long a link may be silent before it is closed; heartbeats alone arrive
+	// ten times per second. It exceeds the support duration plus the longest grace period, so this
+	// timeout never ends a leadership.
 	linkSilenceMax = 5 * time.Second
 )
 
@@ -51,13 +54,13 @@ func newLink(c net.Conn) *link {
 	return &link{conn: c, in: bufio.NewReaderSize(c, linkBufferBytes)}
 }
 
-// handshake reads the first frame.
+// handshake reads the first frame, which holds the sender's encoded handshake.
 func (l *link) handshake() ([]byte, error) {
 	_ = l.conn.SetReadDeadline(time.Now().Add(handshakeTimeoutMax))
 	return l.frame(handshakeBytesMax)
 }
 
-// frame reads one frame of bounded size.
+// frame reads one frame of at most bytesMax bytes.
 func (l *link) frame(bytesMax int) ([]byte, error) {
 	var head [frameHeadBytes]byte
 	if _, err := io.ReadFull(l.in, head[:]); err != nil {
@@ -72,8 +75,8 @@ func (l *link) frame(bytesMax int) ([]byte, error) {
 	return b, err
 }
 
-// read waits for frames and returns all that have come whole, heads included, in one piece of
-// memory of just their size.
+// read blocks until a frame has arrived. It returns all complete buffered frames, including their
+// headers, in a new slice of exactly their size.
 func (l *link) read() ([]byte, error) {
 	head, err := l.in.Peek(frameHeadBytes)
 	if err != nil {
@@ -92,7 +95,7 @@ func (l *link) read() ([]byte, error) {
 	return frames, err
 }
 
-// wholeFrames is how many bytes of b are frames that are there whole.
+// wholeFrames returns the total length of the complete frames at the start of b.
 func wholeFrames(b []byte) (n int) {
 	for len(b)-n >= frameHeadBytes {
 		size := frameHeadBytes + int(binary.BigEndian.Uint32(b[n:]))
@@ -104,7 +107,7 @@ func wholeFrames(b []byte) (n int) {
 	return n
 }
 
-// pulse tells the sender, now and then, that what it sends is read.
+// pulse sends a keepalive byte to the sender if one is due.
 func (l *link) pulse(now time.Time) error {
 	if now.Before(l.pulseAt) {
 		return nil
@@ -115,12 +118,13 @@ func (l *link) pulse(now time.Time) error {
 	return err
 }
 
-// welcome ends the handshake at the receiver.
+// welcome accepts the link by responding with the receiver's handshake.
 func (l *link) welcome(self *Handshake) error {
 	return l.answer(self.Append([]byte{verdictWelcome}))
 }
 
-// refuse tells the sender, who speaks a protocol, why it is not heard, and returns that.
+// refuse sends why to the sender, with the verdict that suits its protocol version, and returns
+// why.
 func (l *link) refuse(protocol uint32, why error) error {
 	verdict := verdictRefused
 	switch k := kv.KindOf(why); {
@@ -139,17 +143,17 @@ func (l *link) answer(b []byte) error {
 	return err
 }
 
-// refusedError is a receiver's refusal.
+// refusedError is the sender's error for a link that the receiver refused.
 type refusedError struct {
 	why       string
-	permanent bool // until an operator has done something
-	older     bool // it may be that the receiver knows protocol 7 only
+	permanent bool // persists until an operator intervenes
+	older     bool // the receiver may support only protocol 7
 }
 
 func (e *refusedError) Error() string { return e.why }
 
-// greet opens a link at the sender, and returns the receiver's handshake. The caller sets the
-// deadline of the connection, and a successful handshake clears it.
+// greet performs the sender's side of the handshake and returns the receiver's handshake. The
+// caller sets the connection's deadline; greet clears it on success.
 func (l *link) greet(h *Handshake) (Handshake, error) {
 	raw := h.Append(nil)
 	b := binary.BigEndian.AppendUint32([]byte(Magic), uint32(len(raw)))
@@ -176,7 +180,7 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 	return decodeHandshake(answer[1:])
 }
 
-// watch reads pulses until the link ends or nothing comes for too long.
+// watch reads pulses until the link fails or is silent for linkSilenceMax.
 func (l *link) watch() error {
 	var b [64]byte
 	for {
@@ -187,10 +191,11 @@ func (l *link) watch() error {
 	}
 }
 
-// Refuse tells another node why it is not heard now.
+// Refuse rejects an incoming link with a temporary error. The connection's Magic must have been
+// read.
 func Refuse(c net.Conn, why string) {
-	l := &link{conn: c, in: bufio.NewReader(c)} // it may be anybody: no large buffer
-	if _, err := l.handshake(); err == nil {    // unread, it would make the answer vanish
+	l := &link{conn: c, in: bufio.NewReader(c)} // the peer is unverified, so use a small buffer
+	if _, err := l.handshake(); err == nil {    // closing with unread data would discard the response
 		_ = l.refuse(protocolFixed, kv.Errorf(kv.Unavailable, "%s", why))
 	}
 }

@@ -6,28 +6,29 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// outboxBytesMax is how much may wait for one peer, beside bulk messages; what is beyond it is dropped, and the node hears of that.
+// outboxBytesMax limits the bytes queued for one peer, excluding bulk messages. Further messages
+// are dropped, and the node is notified.
 const outboxBytesMax = 64 << 20
 
-// outbox is what waits to be sent to one peer. Heartbeats overtake everything (L8).
+// outbox queues the messages for one peer. Heartbeats overtake all other messages (L8).
 //
-// Invariant: while the stream is not open nothing is kept: a message is sent by the stream
-// that was open when it was made, or not at all.
+// Invariant: nothing is queued while the link is down. A message is sent on the link that was open
+// when it was added, or not at all.
 type outbox struct {
 	mu     sync.Mutex
 	filled sync.Cond
 	open   bool
 	closed bool
-	idle   bool     // the sender sleeps
-	fresh  bool     // something was added since the last flush
-	lost   bool     // something was dropped since the last flush
-	urgent []byte   // frames
-	chunks [][]byte // frames, closed at chunkBytes
-	bytes  int      // in chunks
+	idle   bool     // the sending goroutine is waiting for messages
+	fresh  bool     // a message was added since the last flush
+	lost   bool     // a message was dropped since the last flush
+	urgent []byte   // frames of urgent messages
+	chunks [][]byte // other frames, in batches of about chunkBytes
+	bytes  int      // total size of chunks
 	spare  [][]byte // buffers for reuse
 
 	bulk  bulkQueue
-	parts bool // the peer puts parts together
+	parts bool // the peer can reassemble bulk messages from parts
 }
 
 func newOutbox() *outbox {
@@ -36,12 +37,12 @@ func newOutbox() *outbox {
 	return o
 }
 
-// add queues a message. The sender hears of it at flush.
+// add queues a message. The sending goroutine is not woken until flush.
 func (o *outbox) add(m *node.Message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.open {
-		o.lost = o.lost || m.Bulk() >= bulkBytesMin // or the node would wait long for it to arrive
+		o.lost = o.lost || m.Bulk() >= bulkBytesMin // report it, or the node would wait out a long timeout
 		return
 	}
 	if m.Urgent() {
@@ -82,7 +83,8 @@ func (o *outbox) buffer() []byte {
 	return b
 }
 
-// flush wakes the sender for what was added, and reports whether something was dropped.
+// flush wakes the sending goroutine if messages were added, and reports whether any were dropped
+// since the last flush.
 func (o *outbox) flush() (lost bool) {
 	o.mu.Lock()
 	wake := o.fresh && o.idle
@@ -98,8 +100,8 @@ func (o *outbox) flush() (lost bool) {
 	return lost
 }
 
-// take waits for the next batch of frames, nil once the outbox is shut. sent is the previous
-// batch, whose buffer can be used again.
+// take blocks until a batch of frames is ready and returns it. It returns nil once the outbox is
+// shut. sent is the previous batch, whose buffer may be reused.
 func (o *outbox) take(sent []byte) []byte {
 	for {
 		b, load := o.next(sent)
@@ -109,12 +111,13 @@ func (o *outbox) take(sent []byte) []byte {
 		if !o.parts {
 			return appendFrame(nil, load)
 		}
-		o.bulkEncoded(node.AppendBulk(load)) // without the lock: loops wait for it
+		o.bulkEncoded(node.AppendBulk(load)) // encode without the lock, which event loops need
 		sent = nil
 	}
 }
 
-// next is the next batch of frames, or a bulk message that is to be encoded.
+// next blocks until there is work, and returns either a batch of frames or a bulk message that must
+// be encoded. Both are nil once the outbox is shut.
 func (o *outbox) next(sent []byte) (frames []byte, load *node.Message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -156,7 +159,8 @@ func (o *outbox) next(sent []byte) (frames []byte, load *node.Message) {
 	}
 }
 
-// bulkEncoded has the first bulk message sent, now that it is encoded.
+// bulkEncoded stores the encoding of the first bulk message, unless the link has closed in the
+// meantime.
 func (o *outbox) bulkEncoded(pieces [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -165,7 +169,8 @@ func (o *outbox) bulkEncoded(pieces [][]byte) {
 	}
 }
 
-// opened begins to keep messages: there is a stream now, whose other end may put parts together. False: the outbox is closed.
+// opened starts queuing messages for a new link. parts says whether the peer can reassemble bulk
+// messages. It returns false if the outbox is closed.
 func (o *outbox) opened(parts bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -173,7 +178,8 @@ func (o *outbox) opened(parts bool) bool {
 	return o.open
 }
 
-// shut drops everything: the stream has ended.
+// shut drops all queued messages because the link has ended. A later call of opened resumes
+// queuing.
 func (o *outbox) shut() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -182,7 +188,7 @@ func (o *outbox) shut() {
 	o.filled.Broadcast()
 }
 
-// close shuts the outbox for ever.
+// close shuts the outbox permanently.
 func (o *outbox) close() {
 	o.mu.Lock()
 	o.closed = true
@@ -190,7 +196,7 @@ func (o *outbox) close() {
 	o.shut()
 }
 
-// queued is how many bytes wait.
+// queued returns the number of queued bytes.
 func (o *outbox) queued() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()

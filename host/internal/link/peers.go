@@ -17,30 +17,30 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// Times of the links between nodes.
+// Timeouts and reconnect backoff for connections between nodes.
 const (
 	ReconnectMin   = 20 * time.Millisecond
 	ReconnectMax   = 250 * time.Millisecond
 	ConnectTimeout = time.Second
-	refusedRetry   = time.Second // after a refusal that will not go away by itself
-	// A handshake may take handshakeTimeout at first. Each attempt that runs out of time doubles that, up
-	// to handshakeTimeoutMax, so that nodes with starved CPUs still connect (L88).
+	refusedRetry   = time.Second // backoff after a permanent refusal
+	// The first handshake may take handshakeTimeout. Each attempt that times out doubles the
+	// timeout, up to handshakeTimeoutMax, so that nodes with starved CPUs can still connect (L88).
 	handshakeTimeout    = 2 * time.Second
 	handshakeTimeoutMax = 16 * time.Second
 )
 
-// Peers are the links from this node to all others: one a node, for this direction.
+// Peers maintains one outgoing link to each other node. It is safe for concurrent use.
 type Peers struct {
-	self       func() Handshake // without To
+	self       func() Handshake // returns a handshake without To
 	lost       func(kv.NodeID)
 	log        hclog.Logger
 	dial       func(ctx context.Context, address string) (net.Conn, error)
-	dialer     *certs.Dialer             // encrypts what dial opens
-	follow     func(oldest uint32) error // before anything is sent to a node that accepts no older protocol
-	duplicates *duplicateWatch           // nil: nobody is told
-	addresses  *AddressBook              // where they are looked for
+	dialer     *certs.Dialer             // adds TLS to the connections that dial opens
+	follow     func(oldest uint32) error // see Options.Follow
+	duplicates *duplicateWatch           // nil if Options.Fail is not set
+	addresses  *AddressBook              // candidate addresses of the peers
 
-	mu     sync.Mutex // guards changes of byID
+	mu     sync.Mutex // serializes updates of byID
 	byID   atomic.Pointer[map[kv.NodeID]*Peer]
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -48,13 +48,13 @@ type Peers struct {
 	closed bool
 }
 
-// Peer is the link to one node.
+// Peer is the outgoing link to one node. It persists across reconnects.
 type Peer struct {
 	id      kv.NodeID
 	out     *outbox
-	address atomic.Pointer[string] // where it was looked for last
+	address atomic.Pointer[string] // most recently dialed address
 	cancel  context.CancelFunc
-	version atomic.Uint32 // the protocol of the newest link
+	version atomic.Uint32 // protocol version of the newest link
 	sent    atomic.Int64
 	drops   atomic.Int64
 	up      atomic.Bool
@@ -77,13 +77,13 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// Get is the peer of an id, nil if it is not known.
+// Get returns the peer with the given ID, or nil if it is unknown.
 func (p *Peers) Get(id kv.NodeID) *Peer { return (*p.byID.Load())[id] }
 
-// All are the peers, in no order.
+// All returns all peers. The caller must not modify the map.
 func (p *Peers) All() map[kv.NodeID]*Peer { return *p.byID.Load() }
 
-// Status tells which nodes are reached.
+// Status reports for each peer, in ID order, whether its link is open.
 func (p *Peers) Status() []kv.PeerStatus {
 	var all []kv.PeerStatus
 	for id, x := range p.All() {
@@ -93,7 +93,8 @@ func (p *Peers) Status() []kv.PeerStatus {
 	return all
 }
 
-// Connect takes over the registry: new nodes, and new addresses. Nodes that were replaced are forgotten.
+// Connect applies a node registry. It starts links to new nodes, records changed addresses, and
+// drops the nodes that were replaced.
 func (p *Peers) Connect(nodes []kv.NodeInfo) {
 	p.addresses.setRegistry(nodes)
 	p.mu.Lock()
@@ -154,13 +155,13 @@ func (x *Peer) stop() {
 	x.out.close()
 }
 
-// locate finds out where to look for a peer now.
+// locate selects the address at which to dial a peer next.
 func (p *Peers) locate(x *Peer) {
 	address := p.addresses.Find(x.id)
 	x.address.Store(&address)
 }
 
-// Missing are the nodes to which no link is open, by id.
+// Missing returns the sorted IDs of the peers without an open link.
 func (p *Peers) Missing() []kv.NodeID {
 	var ids []kv.NodeID
 	for id, x := range p.All() {
@@ -172,7 +173,7 @@ func (p *Peers) Missing() []kv.NodeID {
 	return ids
 }
 
-// Reached are the nodes to which a link is open, a certain one first.
+// Reached returns the IDs of the peers with an open link. If first is among them, it comes first.
 func (p *Peers) Reached(first kv.NodeID) []kv.NodeID {
 	var ids []kv.NodeID
 	for id, x := range p.All() {
@@ -187,7 +188,7 @@ func (p *Peers) Reached(first kv.NodeID) []kv.NodeID {
 	return ids
 }
 
-// Close ends all links and waits for their goroutines.
+// Close closes all links and waits for their goroutines to exit.
 func (p *Peers) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -199,9 +200,9 @@ func (p *Peers) Close() {
 	p.group.Wait()
 }
 
-// run keeps the link to one peer open.
+// run keeps a link to one peer open, reconnecting with backoff until ctx is done.
 func (p *Peers) run(ctx context.Context, x *Peer) {
-	const grace = time.Second // nodes that start together miss each other at first
+	const grace = time.Second // delays warnings: nodes that start together miss each other at first
 	wait, timeout, logged, down := ReconnectMin, handshakeTimeout, "", time.Now()
 	for ctx.Err() == nil {
 		begun, elsewhere := time.Now(), false
@@ -235,7 +236,7 @@ func (p *Peers) run(ctx context.Context, x *Peer) {
 	}
 }
 
-// session opens a link and sends until it breaks.
+// session opens a link and sends messages until the link fails.
 func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) error {
 	p.locate(x)
 	l, err := p.open(ctx, x, Protocol, timeout)
@@ -251,7 +252,7 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 	if !x.out.opened(x.version.Load() >= partsSince) {
 		return ctx.Err()
 	}
-	if self := p.self(); x.version.Load() < self.Oldest { // the store was marked while they greeted: leave came too early
+	if self := p.self(); x.version.Load() < self.Oldest { // the store was marked during the handshake
 		x.out.shut()
 		return kv.Errorf(kv.Denied, "the cluster is at version %d, and node %d speaks versions up to %d: start a newer kvd there", self.Oldest, x.id, x.version.Load())
 	}
@@ -269,10 +270,11 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 		x.sent.Add(int64(len(frames)))
 	}
 	_ = conn.Close()
-	return <-ended // no watcher outlives its link, or it would shut the next one's outbox
+	return <-ended // a surviving watcher would shut the next link's outbox
 }
 
-// open makes a link in a protocol, or an older one that the peer prefers, and checks who answers.
+// open dials a peer, offers the given protocol version, and verifies the peer's identity. The peer
+// may choose an older version.
 func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time.Duration) (*link, error) {
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -301,14 +303,16 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 	return nil, err
 }
 
-// Send queues a message of a loop's running turn; the loop calls flush after it.
+// Send queues a message for a peer, or drops it if the link's protocol version is too old for it.
+// The event loop must call Flush at the end of its iteration.
 func (p *Peers) Send(x *Peer, m *node.Message) {
 	if uint32(m.Since()) <= x.version.Load() {
 		x.out.add(m)
 	}
 }
 
-// DropOlder ends the links in protocols older than one: their other ends have to greet again.
+// DropOlder closes the outgoing links whose protocol version is below oldest, which forces a new
+// handshake.
 func (p *Peers) DropOlder(oldest uint32) {
 	for _, x := range p.All() {
 		if x.version.Load() < oldest {
@@ -317,7 +321,7 @@ func (p *Peers) DropOlder(oldest uint32) {
 	}
 }
 
-// Flush ends a loop's turn for a peer that was sent something.
+// Flush starts sending the messages queued for a peer, and calls Options.Lost if any were dropped.
 func (p *Peers) Flush(x *Peer) {
 	if x.out.flush() {
 		x.drops.Add(1)

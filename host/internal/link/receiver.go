@@ -9,28 +9,28 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// Receiver is the other end of the peers' links: what they send goes to the inbox.
+// Receiver serves the incoming links of a node and delivers their messages.
 type Receiver struct {
-	self    func() Handshake // without To
+	self    func() Handshake // returns a handshake without To
 	deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
 	learn   func(kv.NodeID, string)
-	follow  func(oldest uint32) error // before anything is taken from a node that accepts no older protocol
+	follow  func(oldest uint32) error // see Options.Follow
 
 	mu    sync.Mutex
 	peers map[kv.NodeID]*sender
 }
 
-// sender is a node that sends to this one, whatever the link.
+// sender is the receiver's state for one remote node, across all of that node's links.
 //
-// Invariant: what a link has delivered was delivered before a newer link began, so no message
-// of an earlier process of a peer comes after one of its present process.
+// Invariant: a link delivers nothing after a newer link has begun, so a message from an earlier
+// process of the node never follows one from its current process.
 type sender struct {
-	mu       sync.Mutex // held while something is delivered
-	instance instance   // that is heard
-	serial   uint64     // of the newest link; 0: there was none
-	version  uint32     // its protocol
-	open     bool       // the newest link has not ended
-	heard    time.Time  // when something came over it
+	mu       sync.Mutex // held during delivery
+	instance instance   // the accepted process
+	serial   uint64     // serial number of the newest link; 0 if none
+	version  uint32     // protocol version of the newest link
+	open     bool       // the newest link is still open
+	heard    time.Time  // when the newest link last delivered data
 }
 
 // NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
@@ -39,7 +39,9 @@ func NewReceiver(o Options) *Receiver {
 	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, peers: map[kv.NodeID]*sender{}}
 }
 
-// Serve takes the messages of one link until it ends, or a newer one of the same node takes its place.
+// Serve performs the handshake on a connection whose Magic has been read, and then delivers its
+// messages. It returns when the link fails, a newer link from the same node replaces it, or the
+// node stops.
 func (r *Receiver) Serve(c net.Conn) error {
 	l := newLink(c)
 	raw, err := l.handshake()
@@ -56,7 +58,7 @@ func (r *Receiver) Serve(c net.Conn) error {
 	}
 	defer x.end(serial)
 	back := r.self()
-	if err := h.checkProtocol(&back); err != nil { // the store was marked since: leave came too early
+	if err := h.checkProtocol(&back); err != nil { // the store may have been marked since Admit
 		return l.refuse(h.Protocol, err)
 	}
 	back.To, back.Protocol = h.Node, h.common(&back)
@@ -82,7 +84,8 @@ func (r *Receiver) Serve(c net.Conn) error {
 	}
 }
 
-// accept delivers what a link brought; false: a newer link has come, or this node stops.
+// accept delivers messages from a link. It returns false if a newer link has replaced this one or
+// the node is stopping.
 func (r *Receiver) accept(x *sender, serial uint64, from kv.NodeID, messages []node.Message, bytes int) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -93,7 +96,8 @@ func (r *Receiver) accept(x *sender, serial uint64, from kv.NodeID, messages []n
 	return r.deliver(from, messages, bytes)
 }
 
-// DropOlder ends the links of nodes that speak no protocol as new as that: what they say next is not heard.
+// DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no
+// further messages.
 func (r *Receiver) DropOlder(oldest uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,14 +110,14 @@ func (r *Receiver) DropOlder(oldest uint32) {
 	}
 }
 
-// end notes that a link has ended.
+// end records that the link with the given serial number has closed.
 func (x *sender) end(serial uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.open = x.open && x.serial != serial
 }
 
-// Admit reads a handshake and refuses those that this node must not listen to.
+// Admit decodes a handshake and returns an error if this node must not accept its sender.
 func (r *Receiver) Admit(raw []byte) (Handshake, error) {
 	h, err := decodeHandshake(raw)
 	if err != nil {
@@ -126,9 +130,10 @@ func (r *Receiver) Admit(raw []byte) (Handshake, error) {
 	return h, r.follow(h.Oldest)
 }
 
-// begin makes this the node's link, once what an older one is delivering is delivered. A link of an earlier process
-// is refused, and one of a copy: another process that is no restart, or that comes while the one that is heard
-// lives. A machine that has vanished leaves its link open: it counts for as long as this node's promise to it runs.
+// begin makes a new link the sender's current one, after any delivery in progress on the older link
+// has finished. It refuses a different process as a duplicate if that process's incarnation is not
+// higher, or if the accepted process is still alive. A vanished machine leaves its link open, so a
+// silent link counts as alive only for the support duration.
 func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64, duplicate *duplicateError) {
 	r.mu.Lock()
 	x = r.peers[h.Node]
