@@ -9,17 +9,17 @@ groups:
         expr: >-
           up{job=~"kvd.*"} or up{app_kubernetes_io_name="kvd"}
           or (up and on (job, namespace, pod, instance) last_over_time(kvd_build_info[1d]))
-      # Targets vanish together with their pods, so this also looks at the recent past.
+      # Targets disappear together with their pods, so this also looks at the recent past.
       - alert: KvdClusterDown
         expr: count by (job, namespace) (kvd:up or last_over_time(kvd_build_info[1d])) unless count by (job, namespace) (kvd:up == 1)
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "No node of {{ $labels.job }} answers. Start the nodes, or check the way from Prometheus to them."}
+        annotations: {summary: "No node of {{ $labels.job }} responds. Start the nodes, or check the network path from Prometheus to them."}
       - alert: KvdNodeDown
         expr: kvd:up == 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} does not answer. Start it, or replace it."}
+        annotations: {summary: "{{ $labels.instance }} is not responding. Restart or replace it."}
       - alert: KvdCoreLeaderless
         expr: count by (job, namespace) (kvd_build_info) unless count by (job, namespace) (kvd_partitions)
         for: 1m
@@ -39,22 +39,22 @@ groups:
         expr: max by (job, namespace) (kvd_problems{sort="unresolved transactions"}) > 0
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "Transactions of {{ $labels.job }} stay unresolved, and block their keys. See kvcli status and kvcli locks."}
+        annotations: {summary: "Transactions of {{ $labels.job }} remain unresolved and block their keys. See kvcli status and kvcli locks."}
       - alert: KvdClusterTimeWrong
         expr: max by (job, namespace) (kvd_problems{sort="cluster time"}) > 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "The time of {{ $labels.job }} and the clocks of its nodes disagree. See kvcli status."}
+        annotations: {summary: "The cluster time of {{ $labels.job }} disagrees with the clocks of its nodes. See kvcli status."}
       - alert: KvdWatchesStalled
         expr: max by (job, namespace) (kvd_problems{sort="stalled feeds"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Watches of {{ $labels.job }} make no progress. See kvcli status."}
+        annotations: {summary: "Watches of {{ $labels.job }} are making no progress. See kvcli status."}
       - alert: KvdMajorityInOneDomain
         expr: max by (job, namespace) (kvd_problems{sort="failure domains"}) > 0
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "Partitions of {{ $labels.job }} would not survive the loss of one failure domain, although its nodes allow that. See kvcli status."}
+        annotations: {summary: "Partitions of {{ $labels.job }} would not survive the loss of one failure domain, although a safer placement is possible. See kvcli status."}
       - alert: KvdHistoryLarge
         expr: max by (job, namespace) (kvd_problems{sort="history"}) > 0
         for: 30m
@@ -69,12 +69,12 @@ groups:
         expr: max by (job, namespace) (kvd_problems{sort="keyspaces"}) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A keyspace of {{ $labels.job }} has reached its quota, and takes only deletions. See kvcli status."}
+        annotations: {summary: "A keyspace of {{ $labels.job }} has reached its quota and accepts only deletions. See kvcli status."}
       - alert: KvdDiskFull
         expr: max by (job, namespace) (kvd_problems{sort="disk space"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "A disk of {{ $labels.job }} has no room for new data. See kvcli status."}
+        annotations: {summary: "A disk of {{ $labels.job }} has no space for new data. See kvcli status."}
       - alert: KvdUnhealthy
         expr: max by (job, namespace) (kvd_problems{sort=~"nodes|damaged replicas|repairs|troubles"}) > 0
         for: 30m
@@ -84,7 +84,7 @@ groups:
         expr: kvd_replicas_damaged > 0
         for: 0m
         labels: {severity: warning}
-        annotations: {summary: "The disk of {{ $labels.instance }} has lost or changed data. Replace it."}
+        annotations: {summary: "The disk of {{ $labels.instance }} has lost or corrupted data. Replace the disk."}
       - alert: KvdDiskLow
         expr: kvd_disk_free_bytes / kvd_disk_size_bytes < 0.1
         for: 5m
@@ -94,7 +94,7 @@ groups:
         expr: histogram_quantile(0.99, rate(kvd_log_sync_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Syncs of the log on {{ $labels.instance }} take {{ $value | humanizeDuration }} (p99)."}
+        annotations: {summary: "Log syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }} (p99)."}
       - alert: KvdRequestsSlow
         expr: histogram_quantile(0.99, rate(kvd_request_duration_seconds_bucket{request=~"get|commit|transaction|revise"}[5m])) > 0.25
         for: 10m
@@ -109,12 +109,12 @@ groups:
         expr: rate(kvd_requests_refused_total[5m]) > 0 or rate(kvd_connections_refused_total{reason="too_many"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} turns requests or connections away. Their errors name the limit."}
+        annotations: {summary: "{{ $labels.instance }} is rejecting requests or connections. The errors name the limit that was reached."}
       - alert: KvdConnectionsRefused
         expr: rate(kvd_connections_refused_total{reason!="too_many"}[5m]) > 0.1
         for: 30m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} goes on refusing connections ({{ $labels.reason }}). Its log says from where."}
+        annotations: {summary: "{{ $labels.instance }} keeps refusing connections ({{ $labels.reason }}). Its log shows their source addresses."}
       - alert: KvdCertificateExpiresSoon
         expr: kvd_certificate_expires_seconds < 30 * 86400
         for: 1h
@@ -124,19 +124,19 @@ groups:
         expr: kvd_certificate_expires_seconds < 3 * 86400
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "Renew the {{ $labels.certificate }} certificate of {{ $labels.instance }} now: once it has expired, no connection opens."}
+        annotations: {summary: "Renew the {{ $labels.certificate }} certificate of {{ $labels.instance }} now. Once it expires, new connections fail."}
       - alert: KvdLeadersFlap
         expr: sum by (job, namespace) (increase(kvd_leader_changes_total[15m])) > 4 * sum by (job, namespace) (kvd_leaders)
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "Partitions of {{ $labels.job }} change their leaders again and again. The logs say why."}
+        annotations: {summary: "Partitions of {{ $labels.job }} keep changing leaders. The node logs give the reasons."}
       - alert: KvdWritesStall
         expr: rate(kvd_engine_write_stalls_total[5m]) > 0
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "The engine of {{ $labels.instance }} cannot keep up with the writes."}
+        annotations: {summary: "The storage engine of {{ $labels.instance }} cannot keep up with the writes."}
       - alert: KvdNodeRestarts
         expr: changes(process_start_time_seconds[30m]) > 2 and on (job, instance) kvd:up
         for: 0m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} starts again and again. See its log."}
+        annotations: {summary: "{{ $labels.instance }} keeps restarting. See its log."}
