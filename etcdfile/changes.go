@@ -14,21 +14,21 @@ import (
 
 // place is where a change stands in the tree "key": at a revision, and there at a position. Its key is 8 bytes, an underscore and 8 bytes, and
 // a "t" if the change is a deletion.
-type place struct {
+type revisionKey struct {
 	revision kv.Revision
 	position uint64
 	deleted  bool
 }
 
 const (
-	placeBytes = 17
-	separator  = '_'
-	tombstone  = 't'
+	revisionKeyBytes = 17
+	separator        = '_'
+	tombstone        = 't'
 )
 
-func parsePlace(b []byte) (p place, ok bool) {
-	p.deleted = len(b) == placeBytes+1 && b[placeBytes] == tombstone
-	if len(b) != placeBytes && !p.deleted || b[8] != separator {
+func parseRevisionKey(b []byte) (p revisionKey, ok bool) {
+	p.deleted = len(b) == revisionKeyBytes+1 && b[revisionKeyBytes] == tombstone
+	if len(b) != revisionKeyBytes && !p.deleted || b[8] != separator {
 		return p, false
 	}
 	p.revision, p.position = kv.Revision(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint64(b[9:])
@@ -36,15 +36,15 @@ func parsePlace(b []byte) (p place, ok bool) {
 }
 
 // errEnough ends a visit that went well.
-var errEnough = errors.New("enough")
+var errStopIteration = errors.New("enough")
 
 // Changes yields all changes in the order of revisions. Of what was compacted there is only what was the newest. A change is good until the
 // next one. One without a key only says that the store was at its revision: etcdutl snapshot restore --bump-revision writes that.
 func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 	return func(yield func(*kv.Change, error) bool) {
 		var c kv.Change
-		err := f.each(treeKey, func(key, value []byte) error {
-			at, ok := parsePlace(key)
+		err := f.each(bucketKey, func(key, value []byte) error {
+			at, ok := parseRevisionKey(key)
 			c = kv.Change{Deleted: at.deleted}
 			if !ok || parseKeyValue(value, &c.KeyValue) != nil {
 				return kv.Errorf(kv.Invalid, "it is damaged: there is no change at %x", key)
@@ -57,11 +57,11 @@ func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 				return kv.Errorf(kv.Invalid, "it is damaged: the key %q has the revisions %d and %d and version %d", c.Key, c.CreateRevision, c.ModRevision, c.Version)
 			}
 			if !yield(&c, nil) {
-				return errEnough
+				return errStopIteration
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil && !errors.Is(err, errStopIteration) {
 			yield(nil, err)
 		}
 	}
@@ -70,17 +70,17 @@ func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 // Leases yields all leases, without their keys: those have them in Lease.
 func (f *File) Leases() iter.Seq2[kv.LeaseState, error] {
 	return func(yield func(kv.LeaseState, error) bool) {
-		err := f.each(treeLease, func(key, value []byte) error {
+		err := f.each(bucketLease, func(key, value []byte) error {
 			l, err := parseLease(value)
 			if err != nil || l.ID == 0 || l.TTL <= 0 {
 				return kv.Errorf(kv.Invalid, "it is damaged: there is no lease at %x", key)
 			}
 			if !yield(l, nil) {
-				return errEnough
+				return errStopIteration
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil && !errors.Is(err, errStopIteration) {
 			yield(kv.LeaseState{}, err)
 		}
 	}

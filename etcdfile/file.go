@@ -11,16 +11,16 @@ import (
 
 // The names of trees, and of what is in the tree "meta".
 const (
-	treeKey     = "key"
-	treeLease   = "lease"
-	treeMeta    = "meta"
-	treeMembers = "members"
-	treeRemoved = "members_removed"
-	treeCluster = "cluster"
-	treeAuth    = "auth"
-	treeAlarm   = "alarm"
-	treeUsers   = "authUsers"
-	treeRoles   = "authRoles"
+	bucketKey     = "key"
+	bucketLease   = "lease"
+	bucketMeta    = "meta"
+	bucketMembers = "members"
+	bucketRemoved = "members_removed"
+	bucketCluster = "cluster"
+	bucketAuth    = "auth"
+	bucketAlarm   = "alarm"
+	bucketUsers   = "authUsers"
+	bucketRoles   = "authRoles"
 
 	metaScheduled = "scheduledCompactRev" // up to where a compaction has begun
 	metaFinished  = "finishedCompactRev"
@@ -28,9 +28,9 @@ const (
 
 // File is a store's file, open for reading.
 type File struct {
-	close func() error
-	pages pages
-	trees map[string]tree
+	close   func() error
+	pages   pages
+	buckets map[string]bucket
 
 	// Checked: the file ends with a checksum, and that is right. etcdctl snapshot save writes one; a copy of member/snap/db has none.
 	Checked bool
@@ -39,7 +39,7 @@ type File struct {
 }
 
 // tree is where a tree is: at a page, or within the element that names it.
-type tree struct {
+type bucket struct {
 	root   uint64
 	inline []byte
 }
@@ -68,7 +68,7 @@ func read(file *os.File) (*File, error) {
 	info, err := file.Stat()
 	switch {
 	case err != nil:
-		return nil, unreadable(err)
+		return nil, readError(err)
 	case !info.Mode().IsRegular():
 		return nil, kv.Errorf(kv.Invalid, "it is no file")
 	}
@@ -100,11 +100,11 @@ func readAt(file io.ReaderAt, size int64) (*File, error) {
 func (f *File) check() error {
 	h := sha256.New()
 	if _, err := io.Copy(h, io.NewSectionReader(f.pages.file, 0, f.pages.size)); err != nil {
-		return unreadable(err)
+		return readError(err)
 	}
 	var want [sha256.Size]byte
 	if _, err := f.pages.file.ReadAt(want[:], f.pages.size); err != nil {
-		return unreadable(err)
+		return readError(err)
 	}
 	if !bytes.Equal(h.Sum(nil), want[:]) {
 		return kv.Errorf(kv.Invalid, "it is damaged: its checksum is another one; save the snapshot again, with etcdctl snapshot save")
@@ -115,28 +115,28 @@ func (f *File) check() error {
 
 // find finds the trees.
 func (f *File) find() error {
-	f.trees = map[string]tree{}
+	f.buckets = map[string]bucket{}
 	err := f.pages.walk(f.pages.root, func(flags uint32, name, value []byte) (bool, error) {
 		const headBytes = 16 // the root's page, and a number that etcd does not use
 		if flags&leafBucket == 0 || len(value) < headBytes {
 			return false, f.pages.damaged(f.pages.root, "it names no tree")
 		}
-		x := tree{root: order.Uint64(value)}
+		x := bucket{root: order.Uint64(value)}
 		if x.root == 0 {
 			x.inline = bytes.Clone(value[headBytes:])
 		}
-		f.trees[string(name)] = x
+		f.buckets[string(name)] = x
 		return true, nil
 	})
 	if err != nil {
 		return err
 	}
-	if _, ok := f.trees[treeKey]; !ok {
+	if _, ok := f.buckets[bucketKey]; !ok {
 		return kv.Errorf(kv.Invalid, "it has no keys as etcd stores them since version 3")
 	}
-	return f.each(treeMeta, func(name, value []byte) error {
+	return f.each(bucketMeta, func(name, value []byte) error {
 		if n := string(name); n == metaScheduled || n == metaFinished {
-			at, ok := parsePlace(value)
+			at, ok := parseRevisionKey(value)
 			if !ok {
 				return kv.Errorf(kv.Invalid, "it is damaged: %s is %x", n, value)
 			}
@@ -148,7 +148,7 @@ func (f *File) find() error {
 
 // each visits the elements of a tree, if there is one. They are good for that call.
 func (f *File) each(name string, do func(key, value []byte) error) error {
-	x, ok := f.trees[name]
+	x, ok := f.buckets[name]
 	if !ok {
 		return nil
 	}
@@ -167,7 +167,7 @@ type Others struct{ Members, Alarms, Users, Roles int }
 
 // Others counts it.
 func (f *File) Others() (o Others, err error) {
-	for name, n := range map[string]*int{treeMembers: &o.Members, treeAlarm: &o.Alarms, treeUsers: &o.Users, treeRoles: &o.Roles} {
+	for name, n := range map[string]*int{bucketMembers: &o.Members, bucketAlarm: &o.Alarms, bucketUsers: &o.Users, bucketRoles: &o.Roles} {
 		if err := f.each(name, func(_, _ []byte) error { *n++; return nil }); err != nil {
 			return o, err
 		}

@@ -27,7 +27,7 @@ const (
 
 	pageBytesMin, pageBytesMax = 512, 64 << 10
 	// longBytesMax bounds a page with those that it takes beside itself: the longest value that etcd can be set to take is far below.
-	longBytesMax = 1 << 30
+	pageTotalBytesMax = 1 << 30
 	// depthMax bounds the way from the root to a leaf. A branch has two elements or more.
 	depthMax = 64
 )
@@ -88,7 +88,7 @@ func (p *pages) read(id uint64, buf []byte) (page, error) {
 	}
 	buf = buf[:p.bytes]
 	if _, err := p.file.ReadAt(buf, int64(id)*p.bytes); err != nil {
-		return nil, unreadable(err)
+		return nil, readError(err)
 	}
 	more := uint64(order.Uint32(buf[12:]))
 	switch {
@@ -96,7 +96,7 @@ func (p *pages) read(id uint64, buf []byte) (page, error) {
 		return nil, p.damaged(id, "another page is in its place")
 	case more == 0:
 		return buf, nil
-	case more >= p.count-id || (int64(more)+1)*p.bytes > longBytesMax:
+	case more >= p.count-id || (int64(more)+1)*p.bytes > pageTotalBytesMax:
 		return nil, p.damaged(id, "it is too long")
 	}
 	long := (int64(more) + 1) * p.bytes
@@ -105,12 +105,12 @@ func (p *pages) read(id uint64, buf []byte) (page, error) {
 	}
 	buf = buf[:long]
 	if _, err := p.file.ReadAt(buf, int64(id)*p.bytes); err != nil {
-		return nil, unreadable(err)
+		return nil, readError(err)
 	}
 	return buf, nil
 }
 
-func unreadable(err error) *kv.Error { return kv.Errorf(kv.Invalid, "it cannot be read: %v", err) }
+func readError(err error) *kv.Error { return kv.Errorf(kv.Invalid, "it cannot be read: %v", err) }
 
 func (p *pages) damaged(id uint64, why string) *kv.Error {
 	return kv.Errorf(kv.Invalid, "it is damaged at page %d: %s; save the snapshot again, with etcdctl snapshot save", id, why)

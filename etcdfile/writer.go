@@ -23,7 +23,7 @@ type Writer struct {
 	tx      *bbolt.Tx
 	keys    *bbolt.Bucket
 	base    sorter
-	last    place
+	last    revisionKey
 	pending int // bytes since the newest commit
 }
 
@@ -34,7 +34,7 @@ const pendingMax = 8 << 20
 func Create(below, prefix string) (*Writer, error) {
 	dir, err := os.MkdirTemp(below, prefix)
 	if err != nil {
-		return nil, unwritten(err)
+		return nil, writeError(err)
 	}
 	w := &Writer{dir: dir, base: sorter{path: filepath.Join(dir, "base"), memoryBytes: memoryBytesDefault}}
 	w.db, err = bbolt.Open(filepath.Join(dir, "db"), 0o600, &bbolt.Options{
@@ -43,7 +43,7 @@ func Create(below, prefix string) (*Writer, error) {
 	if err == nil {
 		err = w.begin()
 	}
-	for _, name := range []string{treeKey, treeLease, treeMeta, treeMembers, treeRemoved, treeCluster, treeAlarm, treeAuth, treeUsers, treeRoles} {
+	for _, name := range []string{bucketKey, bucketLease, bucketMeta, bucketMembers, bucketRemoved, bucketCluster, bucketAlarm, bucketAuth, bucketUsers, bucketRoles} {
 		if err == nil {
 			_, err = w.tx.CreateBucketIfNotExists([]byte(name))
 		}
@@ -53,12 +53,12 @@ func Create(below, prefix string) (*Writer, error) {
 	}
 	if err != nil {
 		w.Close()
-		return nil, unwritten(err)
+		return nil, writeError(err)
 	}
 	return w, nil
 }
 
-func unwritten(err error) *kv.Error {
+func writeError(err error) *kv.Error {
 	return kv.Errorf(kv.Internal, "the snapshot's file cannot be written: %v", err)
 }
 
@@ -87,7 +87,7 @@ func (w *Writer) commit() error {
 	if err := w.begin(); err != nil {
 		return err
 	}
-	w.pending, w.keys = 0, w.tx.Bucket([]byte(treeKey))
+	w.pending, w.keys = 0, w.tx.Bucket([]byte(bucketKey))
 	w.keys.FillPercent = 1 // keys ascend
 	return nil
 }
@@ -95,7 +95,7 @@ func (w *Writer) commit() error {
 // Base adds a key that was there at the revision of the newest compaction. They come in any order.
 func (w *Writer) Base(x *kv.KeyValue) error {
 	if err := w.base.add(uint64(x.ModRevision), func(b []byte) []byte { return appendKeyValue(b, x) }); err != nil {
-		return unwritten(err)
+		return writeError(err)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (w *Writer) Change(c *kv.Change) error {
 		err = w.put(c.ModRevision, c.Deleted, appendKeyValue(nil, &x))
 	}
 	if err != nil {
-		return unwritten(err)
+		return writeError(err)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (w *Writer) writeBase() error {
 }
 
 func (w *Writer) put(at kv.Revision, deleted bool, value []byte) error {
-	next := place{revision: at, deleted: deleted}
+	next := revisionKey{revision: at, deleted: deleted}
 	if at == w.last.revision {
 		next.position = w.last.position + 1
 	}
@@ -139,8 +139,8 @@ func (w *Writer) put(at kv.Revision, deleted bool, value []byte) error {
 func (w *Writer) Lease(l *kv.LeaseState) error {
 	seconds := uint64((l.TTL + time.Second - 1) / time.Second)
 	value := appendNumber(appendNumber(nil, fieldLeaseID, uint64(l.ID)), fieldLeaseTTL, seconds)
-	if err := w.tx.Bucket([]byte(treeLease)).Put(binary.BigEndian.AppendUint64(nil, uint64(l.ID)), value); err != nil {
-		return unwritten(err)
+	if err := w.tx.Bucket([]byte(bucketLease)).Put(binary.BigEndian.AppendUint64(nil, uint64(l.ID)), value); err != nil {
+		return writeError(err)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (w *Writer) Lease(l *kv.LeaseState) error {
 // Finish completes the file of a store that was compacted up to a revision, 0 = never, and whose log had come to an index in a term.
 func (w *Writer) Finish(compacted kv.Revision, index kv.LogIndex, term kv.Term) error {
 	err := w.writeBase()
-	meta := w.tx.Bucket([]byte(treeMeta))
+	meta := w.tx.Bucket([]byte(bucketMeta))
 	put := func(name string, value []byte) {
 		if err == nil {
 			err = meta.Put([]byte(name), value)
@@ -158,15 +158,15 @@ func (w *Writer) Finish(compacted kv.Revision, index kv.LogIndex, term kv.Term) 
 	put("term", binary.BigEndian.AppendUint64(nil, uint64(term)))
 	put("storageVersion", []byte(Version))
 	if compacted != 0 {
-		put(metaScheduled, place{revision: compacted}.append(nil))
-		put(metaFinished, place{revision: compacted}.append(nil))
+		put(metaScheduled, revisionKey{revision: compacted}.append(nil))
+		put(metaFinished, revisionKey{revision: compacted}.append(nil))
 	}
 	if err == nil {
 		err = w.tx.Commit()
 		w.tx = nil
 	}
 	if err != nil {
-		return unwritten(err)
+		return writeError(err)
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ func (w *Writer) Send(begin func(bytes int64) io.Writer) error {
 	})
 }
 
-func (p place) append(b []byte) []byte {
+func (p revisionKey) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(p.revision))
 	b = binary.BigEndian.AppendUint64(append(b, separator), p.position)
 	if p.deleted {

@@ -34,15 +34,15 @@ type Batch struct {
 }
 
 // keptBatch has the memory of a batch used again up to this size: with long values most are larger than Pebble expects.
-var keptBatch = pebble.WithMaxRetainedSizeBytes(8 << 20)
+var batchRetention = pebble.WithMaxRetainedSizeBytes(8 << 20)
 
 // NewBatch begins an empty batch.
-func (e *Engine) NewBatch() *Batch { return e.newBatch(e.db.NewBatch(keptBatch)) }
+func (e *Engine) NewBatch() *Batch { return e.newBatch(e.db.NewBatch(batchRetention)) }
 
 // NewBatchOf begins one for so many bytes of keys and values: it need not grow, by copying tens of MiB at once (kv.AppendInSteps).
 func (e *Engine) NewBatchOf(bytes int) *Batch {
 	const around = 8 // each eighth byte is for what is around them
-	return e.newBatch(e.db.NewBatchWithSize(bytes+bytes/around, keptBatch))
+	return e.newBatch(e.db.NewBatchWithSize(bytes+bytes/around, batchRetention))
 }
 
 func (e *Engine) newBatch(p *pebble.Batch) *Batch {
@@ -126,7 +126,7 @@ func (b *Batch) PutFirst(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, to
 	if err := checkVersion(k, ts, value); err != nil {
 		return err
 	}
-	b.willHave(appendDataKey(nil, k, ts))
+	b.markResolved(appendDataKey(nil, k, ts))
 	return b.setVersion(k, ts, id, value, tombstone)
 }
 
@@ -135,13 +135,13 @@ func (b *Batch) resolvedBefore(k kv.Key, ts kv.Timestamp) (bool, error) {
 	ek := appendDataKey(nil, k, ts)
 	there, err := b.hasVersion(ek, k)
 	if err == nil {
-		b.willHave(ek)
+		b.markResolved(ek)
 	}
 	return there, err
 }
 
 // willHave notes that a version is resolved in this batch.
-func (b *Batch) willHave(ek []byte) {
+func (b *Batch) markResolved(ek []byte) {
 	if b.resolved == nil {
 		b.resolved = map[string]bool{}
 	}
@@ -394,7 +394,7 @@ func (b *Batch) Commit() error {
 	if err := b.e.health.flushError(); err != nil {
 		return err // nothing was done: the batch is as it was
 	}
-	if err := b.e.awaitRoom(b.Len(), b.pause); err != nil {
+	if err := b.e.waitForCapacity(b.Len(), b.pause); err != nil {
 		return err
 	}
 	for _, rows := range [...]*pendingRows{&b.locks, &b.records} {

@@ -30,7 +30,7 @@ const (
 )
 
 // reserving makes a blobFile of a new file, where space can be reserved.
-func reserving(f vfs.File, h *health) (vfs.File, error) {
+func newBlobFile(f vfs.File, h *health) (vfs.File, error) {
 	if runtime.GOOS != "linux" || f.Fd() == vfs.InvalidFd {
 		return f, nil
 	}

@@ -74,7 +74,7 @@ func TestBlobFileOnARealDisk(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "000001.blob")
 		f, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
 		must(t, err)
-		f, err = reserving(f, &health{})
+		f, err = newBlobFile(f, &health{})
 		must(t, err)
 		for _, part := range [][]byte{want[:syncAt], want[syncAt:]} {
 			_, err = f.Write(bytes.Clone(part))

@@ -23,7 +23,7 @@ type Changed struct {
 //
 // It goes over the span once, and passes over blocks that hold nothing in between. It holds about twice as many bytes as it returns.
 func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
-	c := oldest{r: r, after: after, bytes: bytes}
+	c := changeScan{r: r, after: after, bytes: bytes}
 	return c.read(s, upTo)
 }
 
@@ -31,19 +31,19 @@ func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (c
 // each version and which only a single version may exceed. If it returns no version and complete
 // is below upTo, the versions of the timestamp after complete do not fit: see ChangesAt.
 func (r *Reader) BoundedChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
-	c := oldest{r: r, after: after, bytes: bytes, overhead: kv.ChangeOverheadBytes, strict: true}
+	c := changeScan{r: r, after: after, bytes: bytes, overhead: kv.ChangeOverheadBytes, strict: true}
 	return c.read(s, upTo)
 }
 
 // ChangesAt returns the versions of one timestamp in a span, by key, within the bound of
 // BoundedChangesAfter. resume is the first key that did not fit; nil: there is none.
 func (r *Reader) ChangesAt(s kv.Span, at kv.Timestamp, bytes int) (changes []Changed, resume kv.Key, err error) {
-	c := oldest{r: r, after: at - 1, bytes: bytes, overhead: kv.ChangeOverheadBytes, piece: true}
+	c := changeScan{r: r, after: at - 1, bytes: bytes, overhead: kv.ChangeOverheadBytes, piece: true}
 	changes, _, err = c.read(s, at)
 	return changes, c.resume, err
 }
 
-func (c *oldest) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, complete kv.Timestamp, err error) {
+func (c *changeScan) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, complete kv.Timestamp, err error) {
 	if s.IsEmpty() || c.after >= upTo {
 		return nil, upTo, nil
 	}
@@ -82,7 +82,7 @@ func compareChanges(a, b Changed) int {
 
 // oldest looks for the oldest versions that fit into so many bytes. Versions come in the order of keys. When it holds twice as much as
 // may stay, the newest ones are dropped: from then on nothing that is as new is looked at.
-type oldest struct {
+type changeScan struct {
 	r       *Reader
 	lo, hi  []byte
 	after   kv.Timestamp
@@ -95,7 +95,7 @@ type oldest struct {
 	piece    bool   // there is one timestamp, and the search ends at the first key that does not fit
 	resume   kv.Key // that key
 
-	found  []found
+	found  []foundVersion
 	sizes  []sizeAt // drop sorts these: versions are too large for that
 	size   int      // of found
 	kept   int      // of what was left when something was dropped last
@@ -106,7 +106,7 @@ type oldest struct {
 }
 
 // found is a version that may be among the oldest.
-type found struct {
+type foundVersion struct {
 	Changed
 	size  int  // of key and value; of a later one it may be too low by an id
 	later bool // a long value: it and the id are not read yet
@@ -117,7 +117,7 @@ type sizeAt struct {
 	size int
 }
 
-func (c *oldest) find() error {
+func (c *changeScan) find() error {
 	if err := c.open(c.lo); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *oldest) find() error {
 }
 
 // open begins, or goes on, at an engine key.
-func (c *oldest) open(at []byte) error {
+func (c *changeScan) open(at []byte) error {
 	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(c.after, c.upTo))})
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func (c *oldest) open(at []byte) error {
 }
 
 // older moves from a version that is too new to one of the same key that may be not, or else to the next key.
-func (c *oldest) older() error {
+func (c *changeScan) older() error {
 	ek := c.it.Key()
 	c.prefix = append(c.prefix[:0], ek[:splitKey(ek)]...)
 	for range versionStepsMax {
@@ -178,10 +178,10 @@ func (c *oldest) older() error {
 }
 
 // take keeps the version at which the iterator stands, and moves on.
-func (c *oldest) take(k kv.Key, ts kv.Timestamp) error {
-	x := found{}
+func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
+	x := foundVersion{}
 	if lv := c.it.LazyValue(); lv.Len() > copyBytesMax {
-		x = found{size: len(k) + lv.Len() - 1 - idBytes, later: true}
+		x = foundVersion{size: len(k) + lv.Len() - 1 - idBytes, later: true}
 		x.Key = bytes.Clone(k)
 	} else {
 		b, err := c.it.ValueAndErr()
@@ -192,7 +192,7 @@ func (c *oldest) take(k kv.Key, ts kv.Timestamp) error {
 		if err != nil {
 			return err
 		}
-		x = found{Changed: Changed{Version: v}, size: len(k) + len(v.Value)}
+		x = foundVersion{Changed: Changed{Version: v}, size: len(k) + len(v.Value)}
 		both := append(append(make([]byte, 0, x.size), k...), v.Value...)
 		if x.Key = both[:len(k):len(k)]; !v.Tombstone {
 			x.Value = both[len(k):]
@@ -215,7 +215,7 @@ func (c *oldest) take(k kv.Key, ts kv.Timestamp) error {
 }
 
 // drop leaves only the oldest versions that fit. Those of one timestamp stay or go together.
-func (c *oldest) drop() {
+func (c *changeScan) drop() {
 	c.sizes = c.sizes[:0]
 	for i := range c.found {
 		c.sizes = append(c.sizes, sizeAt{c.found[i].Timestamp, c.found[i].size})
@@ -229,7 +229,7 @@ func (c *oldest) drop() {
 		}
 		if sum > c.bytes && (i > 0 || c.strict && next > 1) {
 			c.dropped, c.upTo = true, c.sizes[i].ts-1
-			c.found = slices.DeleteFunc(c.found, func(x found) bool { return x.Timestamp > c.upTo })
+			c.found = slices.DeleteFunc(c.found, func(x foundVersion) bool { return x.Timestamp > c.upTo })
 			break
 		}
 		i, c.size = next, sum
@@ -238,7 +238,7 @@ func (c *oldest) drop() {
 }
 
 // fetch reads the long values, which were left out: most of those that are found on the way do not stay.
-func (c *oldest) fetch() error {
+func (c *changeScan) fetch() error {
 	for i := range c.found {
 		x := &c.found[i]
 		if !x.later {

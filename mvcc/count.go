@@ -56,7 +56,7 @@ const countsMax = 256
 //
 // Invariant: all of them were counted in states that show every replaced or deleted replica, as of replaced, the newest batch that did
 // such a thing. Views that may be older neither add to them nor use them.
-type rememberedCounts struct {
+type countCache struct {
 	mu       sync.Mutex
 	replaced uint64
 	counts   map[countedSpan]int64
@@ -70,7 +70,7 @@ type countedSpan struct {
 }
 
 // nearest is the count of the span with the same end that begins last, at or before s.
-func (c *rememberedCounts) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (start kv.Key, n int64, ok bool) {
+func (c *countCache) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (start kv.Key, n int64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if seen < c.replaced {
@@ -89,7 +89,7 @@ func (c *rememberedCounts) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (sta
 	return kv.Key(c.ring[best].start), c.counts[c.ring[best]], true
 }
 
-func (c *rememberedCounts) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
+func (c *countCache) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := countedSpan{string(s.Start), string(s.End), ts}
@@ -110,7 +110,7 @@ func (c *rememberedCounts) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64)
 }
 
 // forget drops all, before batch n can be seen.
-func (c *rememberedCounts) forget(n uint64) {
+func (c *countCache) forget(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.replaced, c.counts, c.ring, c.next = n, nil, nil, 0

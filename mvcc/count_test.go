@@ -76,7 +76,7 @@ func TestCountsOfPages(t *testing.T) {
 }
 
 func TestFewCountsAreRemembered(t *testing.T) {
-	var c rememberedCounts
+	var c countCache
 	s := kv.Span{Start: kv.Key("a")}
 	for i := range kv.Timestamp(3*countsMax + 7) {
 		c.put(s, i+1, int64(i), 0)

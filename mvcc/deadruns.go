@@ -184,7 +184,7 @@ func (d *deadRuns) merge(i int) {
 //
 // A run ends at its last tombstone, so that puts at the tail of an empty queue do not split it. It
 // begins with the pass if it can, so that it touches the run that the scan has just skipped.
-type streak struct {
+type runDetector struct {
 	runs    *deadRuns
 	reverse bool
 	run     deadRun // its span reaches to the far end of the pass
@@ -194,7 +194,7 @@ type streak struct {
 }
 
 // dead notes a key whose newest version is a tombstone.
-func (s *streak) dead(k kv.Key, ts kv.Timestamp) {
+func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	switch {
 	case s.runs == nil:
 		return
@@ -210,7 +210,7 @@ func (s *streak) dead(k kv.Key, ts kv.Timestamp) {
 }
 
 // stop ends the row, before a key that may be present or at the end of the pass.
-func (s *streak) stop() {
+func (s *runDetector) stop() {
 	if s.claim != nil {
 		x := s.run
 		if s.reverse {

@@ -140,7 +140,7 @@ func (e *Engine) Abandon() error {
 
 // Compact rewrites the whole store into one sorted level. It is expensive.
 func (e *Engine) Compact() error {
-	defer e.pace.noRest()()
+	defer e.pace.suspendPacing()()
 	e.flushes = 0
 	lo, hi := appendPrefix(nil, 0x00, nil), appendPrefix(nil, 0xff, nil)
 	return wrapError("compacting", e.db.Compact(context.Background(), lo, hi, false))

@@ -28,7 +28,7 @@ func wrapError(what string, err error) error {
 		return kv.Errorf(kv.Corruption, "%s: %s: what is damaged is never served; replace the replicas on this store", what, text)
 	case noSpace(err):
 		return kv.Errorf(kv.DiskFull, "%s: %v: free space on the disk of the data directory, or raise its quota", what, err)
-	case tooFew(err):
+	case resourceShortage(err):
 		return kv.Errorf(kv.Unavailable, "%s: %v: try again, and let the process have more open files (ulimit -n) and memory", what, err)
 	case errors.Is(err, pebble.ErrClosed), errors.Is(err, os.ErrClosed):
 		return kv.Errorf(kv.Closed, "%s: the store is closed", what)
@@ -41,7 +41,7 @@ func wrapError(what string, err error) error {
 func noSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // tooFew reports whether the process or the machine has too little of something at the moment: that says nothing of the disk.
-func tooFew(err error) bool {
+func resourceShortage(err error) bool {
 	for _, e := range [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR} {
 		if errors.Is(err, e) {
 			return true

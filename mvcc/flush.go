@@ -37,7 +37,7 @@ func (f *flushing) begin(e *Engine) (done <-chan struct{}, all bool, err error) 
 // Flush makes everything committed so far durable. It fails, instead of waiting, while the
 // disk refuses writes.
 func (e *Engine) Flush() error {
-	defer e.pace.noRest()()
+	defer e.pace.suspendPacing()()
 	for all := false; !all; {
 		failed := e.health.nextFailure()
 		e.health.gate.set(true) // first: a flush that fails at once closes the gate again, and it stays so
@@ -71,8 +71,8 @@ func (e *Engine) FlushAsync() error {
 
 const (
 	// roomCheckPart: after this part of a memtable has been committed, the store's metrics are read again.
-	roomCheckPart     = 8
-	roomCheckInterval = 5 * time.Millisecond // while there is no room
+	capacityCheckDivisor  = 8
+	capacityCheckInterval = 5 * time.Millisecond // while there is no room
 )
 
 // awaitRoom waits while flushes or compactions are too far behind for a batch of so many bytes. Pebble would too, but with its locks, and
@@ -80,13 +80,13 @@ const (
 //
 // A batch with a pause function always checks, and calls it while it waits. It does not count
 // toward the check, so that the small batches that overtake it do not have to wait.
-func (e *Engine) awaitRoom(bytes int, pause func()) error {
-	part := int64(e.opts.MemTableBytes / roomCheckPart)
+func (e *Engine) waitForCapacity(bytes int, pause func()) error {
+	part := int64(e.opts.MemTableBytes / capacityCheckDivisor)
 	if e.opts.Deterministic || pause == nil && e.uncheckedBytes.Add(int64(bytes)) < part {
 		return nil
 	}
 	for waits := false; ; waits = true {
-		why := behind(e.pebbleMetrics.newest(e), uint64(e.opts.MemTableBytes))
+		why := stallReason(e.pebbleMetrics.newest(e), uint64(e.opts.MemTableBytes))
 		if why == "" {
 			e.uncheckedBytes.Store(0)
 			return nil
@@ -104,7 +104,7 @@ func (e *Engine) awaitRoom(bytes int, pause func()) error {
 		if e.health.ending.Load() {
 			return kv.Errorf(kv.Closed, "committing a batch: the store is closed")
 		}
-		for range roomCheckInterval / time.Millisecond {
+		for range capacityCheckInterval / time.Millisecond {
 			if time.Sleep(time.Millisecond); pause != nil {
 				pause()
 			}
@@ -113,7 +113,7 @@ func (e *Engine) awaitRoom(bytes int, pause func()) error {
 }
 
 // behind is why writes must wait, empty if they need not.
-func behind(m *pebble.Metrics, memTable uint64) string {
+func stallReason(m *pebble.Metrics, memTable uint64) string {
 	switch {
 	case m.MemTable.Size >= memTablesQueuedMax*memTable:
 		return "flushes are behind"

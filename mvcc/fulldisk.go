@@ -28,12 +28,12 @@ func (fs fullDiskFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		if fs.health.flushError() != nil && !fs.health.ending.Load() {
 			time.Sleep(fullRetryPause)
 		}
-		err := fs.health.retryWhileTooFew(func() (err error) {
+		err := fs.health.retryOnShortage(func() (err error) {
 			f, err = fs.FS.Create(name, category)
 			return err
 		})
 		if err == nil && isBlob(name) {
-			if f, err = reserving(f, fs.health); err != nil {
+			if f, err = newBlobFile(f, fs.health); err != nil {
 				_ = fs.Remove(name) // else the next start does
 			}
 		}
@@ -87,7 +87,7 @@ func (h *health) retryWhileFull(do func() error) error {
 		if full != waits && h.waits != nil {
 			h.waits(full)
 		}
-		if waits = full; !full && !tooFew(err) {
+		if waits = full; !full && !resourceShortage(err) {
 			return err
 		}
 		if failed == nil {
@@ -106,19 +106,19 @@ func (h *health) retryWhileFull(do func() error) error {
 
 // How long a file is asked for that the process cannot open, or read, because it has too few descriptors or too little memory.
 const (
-	tooFewPause = 20 * time.Millisecond
-	tooFewTries = 100
+	shortagePause = 20 * time.Millisecond
+	shortageTries = 100
 )
 
 // retryWhileTooFew tries again for some seconds while the process has too few descriptors or too little memory: others will free some.
 // A deterministic store leaves that to its owner.
-func (h *health) retryWhileTooFew(do func() error) error {
+func (h *health) retryOnShortage(do func() error) error {
 	for tries := 1; ; tries++ {
 		err := do()
-		if !tooFew(err) || tries == tooFewTries || h.gate != nil || h.ending.Load() {
+		if !resourceShortage(err) || tries == shortageTries || h.gate != nil || h.ending.Load() {
 			return err
 		}
-		time.Sleep(tooFewPause)
+		time.Sleep(shortagePause)
 	}
 }
 

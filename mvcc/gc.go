@@ -103,7 +103,7 @@ func (g *collector) run() error {
 		}
 		ek := it.Key()
 		g.prefix = append(g.prefix[:0], ek[:splitKey(ek)]...)
-		garbage, err := g.suspect(it)
+		garbage, err := g.hasGarbage(it)
 		if err != nil {
 			return err
 		}
@@ -127,7 +127,7 @@ func (g *collector) run() error {
 
 // suspect reports whether the visible versions of the key at which it stands hold garbage:
 // a second one at or below the threshold, or a tombstone there.
-func (g *collector) suspect(it *pebble.Iterator) (bool, error) {
+func (g *collector) hasGarbage(it *pebble.Iterator) (bool, error) {
 	for steps := 0; ; steps++ {
 		_, ts, err := splitDataKey(it.Key())
 		if err != nil {

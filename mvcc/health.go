@@ -62,7 +62,7 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 				log.Errorf("background work of the store failed: %v", err)
 			}
 			h.report(e)
-			if h.isOfFlush(err) {
+			if h.isFlushError(err) {
 				h.flushFailed(wrapError("flushing", err))
 			}
 		},
@@ -124,7 +124,7 @@ func (h *health) flushEnded(err error) {
 }
 
 // isOfFlush reports whether an error is the one that the last flush ended with.
-func (h *health) isOfFlush(err error) bool {
+func (h *health) isFlushError(err error) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.ended != nil && errors.Is(err, h.ended)

@@ -160,7 +160,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	}
 	if err == nil {
 		s.e.retained.set(s.args.Partition, state)
-		done := s.e.pace.noRest() // all commits wait for a memtable that overlaps
+		done := s.e.pace.suspendPacing() // all commits wait for a memtable that overlaps
 		err = s.e.versionCache.replace(func() error {
 			_, err := s.e.db.IngestAndExcise(context.Background(), s.tables.paths, nil, nil, s.excise)
 			return err
@@ -170,7 +170,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		err = wrapError("taking in a snapshot", err)
 	}
 	if err != nil {
-		s.tables.backTo(was)
+		s.tables.rollback(was)
 		return err
 	}
 	s.tables.paths = nil

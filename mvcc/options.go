@@ -93,7 +93,7 @@ const (
 	memTablesQueuedMax = 4
 	// memTablesBeyond is room for what is committed between two looks, and for a flush that is asked for then: at Pebble's own
 	// limit all that has its locks waits for as long as the disk is full.
-	memTablesBeyond = 4
+	memTablesSlack = 4
 	// l0SublevelsCompacted is from how many on L0 is compacted. Measured with 5,000,000 small
 	// overwrites of 50,000 keys: with 2 a third to two thirds more is compacted, for a tenth more CPU a put.
 	l0SublevelsCompacted = 4
@@ -124,7 +124,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 		FormatMajorVersion:          pebbleFormat,
 		DisableWAL:                  true,
 		MemTableSize:                uint64(o.MemTableBytes),
-		MemTableStopWritesThreshold: memTablesQueuedMax + memTablesBeyond,
+		MemTableStopWritesThreshold: memTablesQueuedMax + memTablesSlack,
 		L0CompactionThreshold:       l0SublevelsCompacted,
 		L0StopWritesThreshold:       2 * l0SublevelsMax,
 		BlockPropertyCollectors:     blockProperties,

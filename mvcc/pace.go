@@ -35,14 +35,14 @@ const (
 
 	// compactionShare is half of what puts at full speed on two CPUs need in the long run. If a compaction lasts, L0 grows beyond
 	// what it is compacted from, and the share with each sublevel, since every read looks into all of them.
-	compactionShare   = 0.03
-	l0SublevelsWell   = l0SublevelsCompacted
-	l0SublevelsBehind = 3 * l0SublevelsCompacted
+	compactionShare    = 0.03
+	l0SublevelsHealthy = l0SublevelsCompacted
+	l0SublevelsBehind  = 3 * l0SublevelsCompacted
 	// Levels below L0 that are behind show as debt, and make L0 grow in the end. So the debt counts as well. It is normal
 	// that four sublevels cause a debt of some GB in a store of 100 GB.
-	debtBytesWell  = 2 << 30
-	debtSizePart   = 8 // an eighth of the store is added to it
-	debtTimesWorst = 4 // so much of that is behind
+	debtBytesHealthy = 2 << 30
+	debtSizePart     = 8 // an eighth of the store is added to it
+	debtTimesWorst   = 4 // so much of that is behind
 )
 
 // pace is what the flushes and compactions of one store are paced by.
@@ -78,27 +78,27 @@ func (p *pace) end() {
 }
 
 // noRest lets nobody rest until the returned function is called: somebody waits.
-func (p *pace) noRest() (done func()) {
+func (p *pace) suspendPacing() (done func()) {
 	p.waiters.Add(1)
 	return func() { p.waiters.Add(-1) }
 }
 
 func (p *pace) flushShare(now kv.Instant) float64 {
-	if p.must(now) {
+	if p.urgent(now) {
 		return 1
 	}
 	return flushShareFor(p.queuedBytes.Load(), p.memTable)
 }
 
 func (p *pace) compactionShare(now kv.Instant) float64 {
-	if p.must(now) {
+	if p.urgent(now) {
 		return 1
 	}
 	return compactionShareFor(p.sublevels.Load(), p.debtBytes.Load(), p.tableBytes.Load())
 }
 
 // must reports whether somebody waits; else it looks at the store if that is due.
-func (p *pace) must(now kv.Instant) bool {
+func (p *pace) urgent(now kv.Instant) bool {
 	db := p.db.Load()
 	if db == nil || p.waiters.Load() > 0 || p.ending.Load() {
 		return true
@@ -126,9 +126,9 @@ func flushShareFor(queued, memTable uint64) float64 {
 
 // compactionShareFor is the least share of each compaction, by the sublevels of L0 and by the bytes of debt and of all tables.
 func compactionShareFor(sublevels int64, debt, tables uint64) float64 {
-	well := debtBytesWell + float64(tables)/debtSizePart
+	well := debtBytesHealthy + float64(tables)/debtSizePart
 	behind := max(
-		between(float64(sublevels), l0SublevelsWell, l0SublevelsBehind),
+		between(float64(sublevels), l0SublevelsHealthy, l0SublevelsBehind),
 		between(float64(debt), well, debtTimesWorst*well),
 	)
 	return compactionShare + (1-compactionShare)*behind

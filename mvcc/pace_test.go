@@ -21,8 +21,8 @@ func TestSharesOfBackgroundWork(t *testing.T) {
 			t.Errorf("memtables for %v: a flush has a share of %v, want %v", x.queued, s, x.least)
 		}
 	}
-	if l0SublevelsWell < l0SublevelsCompacted || l0SublevelsBehind >= l0SublevelsMax {
-		t.Errorf("L0 is compacted from %d on, well to %d and behind from %d on, and writes stop at %d", l0SublevelsCompacted, l0SublevelsWell, l0SublevelsBehind, l0SublevelsMax)
+	if l0SublevelsHealthy < l0SublevelsCompacted || l0SublevelsBehind >= l0SublevelsMax {
+		t.Errorf("L0 is compacted from %d on, well to %d and behind from %d on, and writes stop at %d", l0SublevelsCompacted, l0SublevelsHealthy, l0SublevelsBehind, l0SublevelsMax)
 	}
 	const middle = compactionShare + (1-compactionShare)/2
 	for _, x := range []struct {
@@ -31,14 +31,14 @@ func TestSharesOfBackgroundWork(t *testing.T) {
 		share        float64
 	}{
 		{0, 0, 0, compactionShare},
-		{l0SublevelsWell, debtBytesWell, 0, compactionShare},
-		{(l0SublevelsWell + l0SublevelsBehind) / 2, 0, 0, middle},
-		{0, debtBytesWell * 5 / 2, 0, middle},
-		{0, debtBytesWell * 5, debtSizePart * debtBytesWell, middle},
+		{l0SublevelsHealthy, debtBytesHealthy, 0, compactionShare},
+		{(l0SublevelsHealthy + l0SublevelsBehind) / 2, 0, 0, middle},
+		{0, debtBytesHealthy * 5 / 2, 0, middle},
+		{0, debtBytesHealthy * 5, debtSizePart * debtBytesHealthy, middle},
 		{0, 10 << 30, 100 << 30, compactionShare},
 		{l0SublevelsBehind, 0, 100 << 30, 1},
-		{0, 4 * debtBytesWell, 0, 1},
-		{10 * l0SublevelsBehind, 100 * debtBytesWell, debtBytesWell, 1},
+		{0, 4 * debtBytesHealthy, 0, 1},
+		{10 * l0SublevelsBehind, 100 * debtBytesHealthy, debtBytesHealthy, 1},
 	} {
 		if s := compactionShareFor(x.sublevels, x.debt, x.tables); math.Abs(s-x.share) > 1e-9 {
 			t.Errorf("%d sublevels, a debt of %d in a store of %d: a compaction has a share of %v, want %v", x.sublevels, x.debt, x.tables, s, x.share)

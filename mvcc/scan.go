@@ -81,7 +81,7 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 		if skipped == 0 || s.resume != nil {
 			return s.rows, s.resume, s.count, nil
 		}
-		s.shows(skipped)
+		s.observe(skipped)
 	}
 }
 
@@ -97,8 +97,8 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 		}
 	}
 	if s.gap != nil {
-		room := stretchRoom.Get().(*[stretchBytesMax]byte)
-		defer stretchRoom.Put(room)
+		room := spanBufferPool.Get().(*[cachedSpanBytesMax]byte)
+		defer spanBufferPool.Put(room)
 		s.gap.rows = room[:0]
 	}
 	if lo, hi := spanBounds(kindData, s.a.Span); s.a.After == 0 {
@@ -109,7 +109,7 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 		}
 		defer func() { _ = s.it.Close() }() // its error is looked at below
 	}
-	s.streak = streak{runs: runs, reverse: s.a.Reverse, run: deadRun{span: s.a.Span, batch: r.lastBatch}}
+	s.runDetector = runDetector{runs: runs, reverse: s.a.Reverse, run: deadRun{span: s.a.Span, batch: r.lastBatch}}
 	if s.a.Reverse {
 		err = s.reverse()
 	} else {
@@ -118,7 +118,7 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	if err == nil {
 		err = wrapError("scanning", s.it.Error())
 	}
-	s.streak.stop()
+	s.runDetector.stop()
 	if err == nil && s.gap != nil {
 		s.fillGap(cache)
 	}
@@ -138,11 +138,11 @@ type scan struct {
 	stored []byte // a candidate in reverse: a stored value
 	arena  []byte // what rows are copied into
 
-	gap    *stretch // what the cache lacks, as far as it was read; nil: it gets nothing
-	shared bool     // rows come from memory that never changes, and are not copied
+	gap    *cachedSpan // what the cache lacks, as far as it was read; nil: it gets nothing
+	shared bool        // rows come from memory that never changes, and are not copied
 
-	streak streak
-	hidden bool // the current key may have a version that is too new for the scan
+	runDetector runDetector
+	hidden      bool // the current key may have a version that is too new for the scan
 
 	yield   func()
 	yieldAt int // value of left
@@ -169,7 +169,7 @@ func (s *scan) forward() error {
 		}
 		s.maybeYield()
 		if s.hidden = ts > s.a.Timestamp; s.hidden {
-			s.streak.stop()
+			s.runDetector.stop()
 			found, err := s.olderForward()
 			if err != nil {
 				return err
@@ -182,8 +182,8 @@ func (s *scan) forward() error {
 				return err
 			}
 		}
-		s.shows(ts)
-		more, err := s.here(k, ts)
+		s.observe(ts)
+		more, err := s.addCurrent(k, ts)
 		if err != nil {
 			return err
 		}
@@ -225,7 +225,7 @@ func (s *scan) seekVersion() bool {
 }
 
 // here takes the version at which the iterator stands. It reports false when the page is full.
-func (s *scan) here(k kv.Key, ts kv.Timestamp) (more bool, err error) {
+func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	if ts <= s.a.After {
 		return true, nil
 	}
@@ -249,7 +249,7 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 	}
 	if v.Tombstone {
 		if !s.hidden && !s.shared {
-			s.streak.dead(k, ts)
+			s.runDetector.dead(k, ts)
 		}
 		return s.a.After == 0 || s.row(k, 0, nil), nil
 	}
@@ -260,7 +260,7 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 }
 
 // shows notes a version that the page depends on.
-func (s *scan) shows(ts kv.Timestamp) {
+func (s *scan) observe(ts kv.Timestamp) {
 	if s.a.Newest != nil {
 		*s.a.Newest = max(*s.a.Newest, ts)
 	}
@@ -268,7 +268,7 @@ func (s *scan) shows(ts kv.Timestamp) {
 
 // row adds a row, or reports false if the page has no room for it.
 func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
-	s.streak.stop()
+	s.runDetector.stop()
 	size := len(k)
 	if !s.a.KeysOnly {
 		size += len(value)
@@ -334,10 +334,10 @@ func (s *scan) reverse() error {
 			return err
 		}
 		if s.hidden {
-			s.streak.stop()
+			s.runDetector.stop()
 		}
 		if ts > s.a.After {
-			s.shows(ts)
+			s.observe(ts)
 			more, err := s.take(k, ts)
 			if err != nil {
 				return err

@@ -18,16 +18,16 @@ import (
 // Batches are numbered by versionCache, whose invariants hold here too: a stretch is dropped before a batch that writes into it can
 // be seen, and added only if no batch after the reader's has written a version.
 type scanCache struct {
-	mu         sync.Mutex
-	stretches  *btree.BTreeG[*stretch] // by their ends; none overlap. nil: there are none
-	probe      stretch
-	hand       kv.Key // the stretch behind it is the next one to make room
-	written    uint64 // the newest batch that wrote a version, in the engine or on its way there
-	bytes, max int
+	mu          sync.Mutex
+	cachedSpans *btree.BTreeG[*cachedSpan] // by their ends; none overlap. nil: there are none
+	probe       cachedSpan
+	hand        kv.Key // the stretch behind it is the next one to make room
+	written     uint64 // the newest batch that wrote a version, in the engine or on its way there
+	bytes, max  int
 }
 
 // stretch is the newest version of every key of a span, deletions included. Once it is in the cache it never changes.
-type stretch struct {
+type cachedSpan struct {
 	span   kv.Span
 	rows   []byte // each: key (bytes), timestamp (8), the value as stored (bytes)
 	newest kv.Timestamp
@@ -35,48 +35,48 @@ type stretch struct {
 }
 
 const (
-	scanCacheShare    = 2        // the version cache is so many times as large
-	cachedScanKeysMax = 128      // the longest limit of a scan that uses the cache
-	stretchBytesMax   = 16 << 10 // of rows
-	stretchOverhead   = 128      // bytes
+	scanCacheShare     = 2        // the version cache is so many times as large
+	cachedScanKeysMax  = 128      // the longest limit of a scan that uses the cache
+	cachedSpanBytesMax = 16 << 10 // of rows
+	cachedSpanOverhead = 128      // bytes
 )
 
 // stretchRoom is where rows are gathered until their length is known.
-var stretchRoom = sync.Pool{New: func() any { return new([stretchBytesMax]byte) }}
+var spanBufferPool = sync.Pool{New: func() any { return new([cachedSpanBytesMax]byte) }}
 
-func (x *stretch) size() int {
-	return stretchOverhead + len(x.span.Start) + len(x.span.End) + cap(x.rows)
+func (x *cachedSpan) size() int {
+	return cachedSpanOverhead + len(x.span.Start) + len(x.span.End) + cap(x.rows)
 }
 
 // from is the stretch that has a key, or else the next one; nil: there is none. It runs under mu.
-func (c *scanCache) from(k kv.Key) (found *stretch) {
-	if c.stretches == nil {
+func (c *scanCache) from(k kv.Key) (found *cachedSpan) {
+	if c.cachedSpans == nil {
 		return nil
 	}
 	c.probe.span.End = append(append(c.probe.span.End[:0], k...), 0)
-	c.stretches.AscendGreaterOrEqual(&c.probe, func(x *stretch) bool {
+	c.cachedSpans.AscendGreaterOrEqual(&c.probe, func(x *cachedSpan) bool {
 		found = x
 		return false
 	})
 	return found
 }
 
-func (c *scanCache) find(k kv.Key) *stretch {
+func (c *scanCache) find(k kv.Key) *cachedSpan {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.from(k)
 }
 
-func (c *scanCache) add(x *stretch) {
+func (c *scanCache) add(x *cachedSpan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if next := c.from(x.span.Start); c.written > x.batch || next != nil && next.span.Overlaps(x.span) {
 		return
 	}
-	if c.stretches == nil {
-		c.stretches = btree.NewG(16, func(a, b *stretch) bool { return bytes.Compare(a.span.End, b.span.End) < 0 })
+	if c.cachedSpans == nil {
+		c.cachedSpans = btree.NewG(16, func(a, b *cachedSpan) bool { return bytes.Compare(a.span.End, b.span.End) < 0 })
 	}
-	c.stretches.ReplaceOrInsert(x)
+	c.cachedSpans.ReplaceOrInsert(x)
 	for c.bytes += x.size(); c.bytes > c.max; {
 		old := c.from(c.hand)
 		if c.hand = nil; old != nil {
@@ -86,8 +86,8 @@ func (c *scanCache) add(x *stretch) {
 	}
 }
 
-func (c *scanCache) drop(x *stretch) {
-	c.stretches.Delete(x)
+func (c *scanCache) drop(x *cachedSpan) {
+	c.cachedSpans.Delete(x)
 	c.bytes -= x.size()
 }
 
@@ -105,7 +105,7 @@ func (c *scanCache) write(n uint64, k kv.Key) {
 func (c *scanCache) clear(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stretches, c.bytes, c.written = nil, 0, n
+	c.cachedSpans, c.bytes, c.written = nil, 0, n
 }
 
 // serves reports whether a scan is one for the cache.
@@ -120,7 +120,7 @@ func (s *scan) fromCache(c *scanCache, seen uint64) (done bool, err error) {
 	for left := &s.a.Span; !left.IsEmpty(); {
 		x := c.find(left.Start)
 		if x == nil || !x.span.Contains(left.Start) {
-			s.gap = &stretch{span: *left, batch: seen}
+			s.gap = &cachedSpan{span: *left, batch: seen}
 			if x != nil && left.Contains(x.span.Start) {
 				s.gap.span.End = x.span.Start
 			}
@@ -129,7 +129,7 @@ func (s *scan) fromCache(c *scanCache, seen uint64) (done bool, err error) {
 		if x.batch > seen || x.newest > s.a.Timestamp {
 			return false, nil
 		}
-		if err := s.takeStretch(x); err != nil || s.resume != nil {
+		if err := s.readCachedSpan(x); err != nil || s.resume != nil {
 			return true, err
 		}
 		left.Start = x.span.End
@@ -137,7 +137,7 @@ func (s *scan) fromCache(c *scanCache, seen uint64) (done bool, err error) {
 	return true, nil
 }
 
-func (s *scan) takeStretch(x *stretch) error {
+func (s *scan) readCachedSpan(x *cachedSpan) error {
 	s.shared = true
 	defer func() { s.shared = false }()
 	for in := codec.NewReader(x.rows); len(in.Rest()) > 0; {
@@ -145,7 +145,7 @@ func (s *scan) takeStretch(x *stretch) error {
 		if !s.a.Span.Contains(k) {
 			continue
 		}
-		s.shows(ts)
+		s.observe(ts)
 		if more, err := s.candidate(k, ts, stored); !more {
 			s.resume = slices.Clone(k)
 			return err
@@ -160,7 +160,7 @@ func (s *scan) note(k kv.Key, ts kv.Timestamp) {
 	if x == nil || bytes.Compare(k, x.span.End) >= 0 {
 		return
 	}
-	if lv := s.it.LazyValue(); len(x.rows)+len(k)+lv.Len() <= stretchBytesMax {
+	if lv := s.it.LazyValue(); len(x.rows)+len(k)+lv.Len() <= cachedSpanBytesMax {
 		if stored, err := s.it.ValueAndErr(); err == nil {
 			x.rows = kv.AppendBytes(binary.BigEndian.AppendUint64(kv.AppendBytes(x.rows, k), uint64(ts)), stored)
 			x.newest = max(x.newest, ts)

@@ -19,7 +19,7 @@ func writeAtRandom(t testing.TB, e *Engine, rng *rand.Rand, ts kv.Timestamp) {
 	if rng.IntN(3) == 0 {
 		must(t, b.Delete(k, ts, kv.TxID{}))
 	} else {
-		must(t, b.Put(k, ts, kv.TxID{}, fmt.Appendf(nil, "%*d", []int{0, 0, 50, 500, stretchBytesMax}[min(rng.IntN(5), rng.IntN(5))], ts)))
+		must(t, b.Put(k, ts, kv.TxID{}, fmt.Appendf(nil, "%*d", []int{0, 0, 50, 500, cachedSpanBytesMax}[min(rng.IntN(5), rng.IntN(5))], ts)))
 	}
 	must(t, b.Commit())
 }

@@ -166,7 +166,7 @@ type received struct {
 func (t *tables) received() received { return received{t.sections, len(t.paths)} }
 
 // backTo undoes a finish that has failed.
-func (t *tables) backTo(was received) {
+func (t *tables) rollback(was received) {
 	if t.w != nil {
 		_ = t.w.Close() // an incomplete table, of no use
 		t.w = nil

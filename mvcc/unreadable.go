@@ -47,7 +47,7 @@ func (fs checkedFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) 
 		return fs.FS.Open(path, opts...)
 	}
 	f := checkedFile{path: path, health: fs.health}
-	err := fs.health.retryWhileTooFew(func() (err error) {
+	err := fs.health.retryOnShortage(func() (err error) {
 		f.File, err = fs.FS.Open(path, opts...)
 		return err
 	})
@@ -62,7 +62,7 @@ func (fs checkedFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) 
 	if isTable(path) && errors.Is(err, os.ErrNotExist) {
 		return nil, err // Pebble knows whether it must be there
 	}
-	return nil, f.damageOf(err)
+	return nil, f.asCorruption(err)
 }
 
 // Unwrap is the filesystem below.
@@ -91,8 +91,8 @@ func (f *checkedFile) openBlob() error {
 
 // ReadAt reads len(p) bytes, or fails.
 func (f checkedFile) ReadAt(p []byte, off int64) (n int, err error) {
-	if n, err = f.File.ReadAt(p, off); tooFew(err) {
-		err = f.health.retryWhileTooFew(func() (err error) {
+	if n, err = f.File.ReadAt(p, off); resourceShortage(err) {
+		err = f.health.retryOnShortage(func() (err error) {
 			n, err = f.File.ReadAt(p, off)
 			return err
 		})
@@ -101,7 +101,7 @@ func (f checkedFile) ReadAt(p []byte, off int64) (n int, err error) {
 		err = checkBlobBlock(p, off)
 	}
 	if err != nil {
-		err = f.damageOf(err)
+		err = f.asCorruption(err)
 	}
 	return n, err
 }
@@ -135,8 +135,8 @@ func (e *Engine) checkBlobs() error {
 }
 
 // damageOf turns an error of reading into damage, unless the error says nothing about the data on the disk.
-func (f checkedFile) damageOf(err error) error {
-	if tooFew(err) || errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrClosed) {
+func (f checkedFile) asCorruption(err error) error {
+	if resourceShortage(err) || errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrClosed) {
 		return err
 	}
 	bad := &unreadable{f.path, err}

@@ -28,7 +28,7 @@ type versionCache struct {
 	shards  []cacheShard // a power of two, or none: nothing is kept
 	commits sync.Mutex   // one batch at a time is on its way
 	visible atomic.Uint64
-	counts  rememberedCounts // forgotten with the versions when a replica's data are replaced or deleted
+	counts  countCache // forgotten with the versions when a replica's data are replaced or deleted
 	scans   scanCache
 	dead    deadRuns
 
@@ -42,7 +42,7 @@ const (
 	// cacheEntryBytesMax is the longest entry, in bytes: a longer one costs more to copy than to find, and is copied in the loop.
 	cacheEntryBytesMax = 4 << 10
 	// beginningBytes is what is kept of a stored value that is too long for an entry.
-	beginningBytes = 64
+	valuePrefixBytes = 64
 	// shardEntriesMin is how many of the longest entries fit into a shard at least.
 	shardEntriesMin = 8
 )
@@ -274,7 +274,7 @@ func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []b
 func (s *cacheShard) put(hash uint64, k kv.Key, batch uint64, ts kv.Timestamp, stored []byte) {
 	cut, most := uint32(0), min(cacheEntryBytesMax, s.max/shardEntriesMin)
 	if cacheEntryHeader+len(k)+len(stored) > most && k.Keyspace().Revisioned() {
-		stored, cut = stored[:min(len(stored), beginningBytes)], cacheEntryCut
+		stored, cut = stored[:min(len(stored), valuePrefixBytes)], cacheEntryCut
 	}
 	need := cacheEntryHeader + len(k) + len(stored)
 	if at, ok := s.offsets[hash]; ok {

@@ -189,10 +189,10 @@ func (w *world) image(n uint64) *image {
 // remnants says what valid thing lies where the log has not come yet.
 func (w *world) remnants() string {
 	e := &w.log.end
-	if m := w.image(e.segment.number); !e.sealed && e.wipe == 0 && m.remains(e.off) != e.off {
+	if m := w.image(e.segment.number); !e.sealed && e.wipe == 0 && m.validDataEnd(e.off) != e.off {
 		return fmt.Sprintf("something valid lies behind the log's end, segment %d offset %d", e.segment.number, e.off)
 	}
-	if next := w.log.files.next; next != nil && w.image(next.number).remains(headerBytes) != headerBytes {
+	if next := w.log.files.next; next != nil && w.image(next.number).validDataEnd(headerBytes) != headerBytes {
 		return fmt.Sprintf("something valid lies in the next segment %d", next.number)
 	}
 	if names, err := w.fs.List(w.opt.Dir); err != nil || len(names) > len(w.log.files.files)+w.opt.RecycleMax+2 {

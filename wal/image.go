@@ -95,7 +95,7 @@ func (m *image) lastFrame() (last frame, found bool) {
 
 // remains is the end of the last thing at or after from that has a valid checksum, a
 // frame or a record; from itself if there is none.
-func (m *image) remains(from uint32) uint32 {
+func (m *image) validDataEnd(from uint32) uint32 {
 	end := from
 	for off := int(from); off < len(m.data)-m.zeroTail && off+recordFixedBytes <= len(m.data); off += alignBytes {
 		b := m.data[off:]

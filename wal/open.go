@@ -340,7 +340,7 @@ func (l *Log) resumeAt(r *replay, last *image, empty []*image) error {
 // wipe removes what is left behind the log's end. Invariant: nothing that has a valid
 // checksum for its place ever lies there while the log is written to.
 func (l *Log) wipe(m *image, from uint32) error {
-	to := m.remains(from)
+	to := m.validDataEnd(from)
 	if to == from {
 		return nil
 	}
@@ -363,7 +363,7 @@ func (l *Log) recovered(r *replay, last *image) *Recovered {
 	rec.Damage, rec.Missing = r.damage, r.short
 	l.short = r.short > 0
 	if r.pos.torn {
-		rec.Torn = Position{Segment: r.lastSegment, Offset: r.pos.off, Len: last.remains(r.pos.off) - r.pos.off}
+		rec.Torn = Position{Segment: r.lastSegment, Offset: r.pos.off, Len: last.validDataEnd(r.pos.off) - r.pos.off}
 	}
 	for g, c := range r.groups {
 		t := c.tracker()

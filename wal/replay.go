@@ -102,7 +102,7 @@ func (r *replay) follows(f *frame) bool {
 
 // provable reports whether what follows record number `first` in the segment was durable
 // once, so that it cannot be a torn tail.
-func (r *replay) provable(m *image, first uint64) bool {
+func (r *replay) wasDurable(m *image, first uint64) bool {
 	if m.segment < r.lastSegment {
 		return true
 	}
@@ -119,12 +119,12 @@ func (r *replay) resume(m *image) (frame, bool) {
 			continue
 		}
 		missing := p.nextKnown && f.first > p.next || !p.nextKnown && f.off-from > frameHeaderBytes
-		provable := r.provable(m, p.next)
-		if missing && !provable {
+		wasDurable := r.wasDurable(m, p.next)
+		if missing && !wasDurable {
 			p.torn = true
 			return frame{}, false
 		}
-		if provable || missing {
+		if wasDurable || missing {
 			r.region(m, from, f.off, missing)
 		}
 		p.prevKnown = false
@@ -135,7 +135,7 @@ func (r *replay) resume(m *image) (frame, bool) {
 		p.prevKnown = false
 		return frame{}, false
 	}
-	p.torn = m.remains(from) > from
+	p.torn = m.validDataEnd(from) > from
 	return frame{}, false
 }
 
@@ -155,7 +155,7 @@ func (r *replay) region(m *image, from, to uint32, records bool) {
 // frame takes over a frame with a valid header; false: the log ends before it.
 func (r *replay) frame(m *image, f *frame) bool {
 	intact := m.intact(f)
-	if !intact && !r.provable(m, f.first) && (f.typ == frameBatch || f.typ == frameClosing) {
+	if !intact && !r.wasDurable(m, f.first) && (f.typ == frameBatch || f.typ == frameClosing) {
 		r.pos.torn = true
 		return false
 	}
@@ -167,7 +167,7 @@ func (r *replay) frame(m *image, f *frame) bool {
 		ds, ok := decodeDirectory(m.body(f), f.count)
 		if intact && ok {
 			r.directory(m, f, ds)
-		} else if r.provable(m, f.first) {
+		} else if r.wasDurable(m, f.first) {
 			r.damaged(m.segment, f.off, f.end()-f.off, "the directory fails its checksum")
 		}
 	}
@@ -238,7 +238,7 @@ func (r *replay) record(m *image, off uint32, rec *record, verify bool) {
 		return
 	}
 	if !c.apply(m, off, rec, verify) {
-		c.lose(r.someDamage(m, off, "an entry fails its checksum"))
+		c.lose(r.lastDamage(m, off, "an entry fails its checksum"))
 	}
 }
 
@@ -250,7 +250,7 @@ func (r *replay) gap(m *image, off uint32, c *groupReplay, to uint64) {
 		r.loss.uncounted = true // numbers that go back: a removal of the group is missing
 	}
 	c.sequence = to
-	c.lose(r.someDamage(m, off, "records of the group are missing before this one"))
+	c.lose(r.lastDamage(m, off, "records of the group are missing before this one"))
 }
 
 // newGroup adds a group of which nothing is known yet, and of which `before`
@@ -314,7 +314,7 @@ func (r *replay) damaged(segment uint64, off, length uint32, reason string) int 
 }
 
 // someDamage is the last damaged place, or a new one if nothing was found so far.
-func (r *replay) someDamage(m *image, off uint32, reason string) int {
+func (r *replay) lastDamage(m *image, off uint32, reason string) int {
 	if len(r.damage) == 0 {
 		r.loss.damage = r.damaged(m.segment, off, 0, reason)
 	}
@@ -340,7 +340,7 @@ func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 		gs := &GroupState{Group: g, View: c.view}
 		if !c.healthy() {
 			st := &c.view.state
-			st.replica, st.tombstone = max(st.replica, c.ownReplica()), max(st.tombstone, c.tombstone)
+			st.replica, st.tombstone = max(st.replica, c.directoryReplica()), max(st.tombstone, c.tombstone)
 			gs.Fault = r.fault(g, c)
 		}
 		groups = append(groups, gs)
@@ -349,7 +349,7 @@ func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 }
 
 // ownReplica is the replica that the last directory names, unless it has a tombstone since.
-func (c *groupReplay) ownReplica() kv.ReplicaID {
+func (c *groupReplay) directoryReplica() kv.ReplicaID {
 	if c.replica <= c.view.state.tombstone {
 		return 0
 	}
