@@ -2,47 +2,47 @@ package wal
 
 import "github.com/kvd-db/kvd/kv"
 
-// HardState is what a replica must not forget: its term, its vote in that term, and how
-// far it knows the log to be committed.
+// HardState is the Raft state that a replica must persist: its term, its vote in that term and its
+// commit index.
 type HardState struct {
 	Term   kv.Term
 	Vote   kv.ReplicaID
 	Commit kv.LogIndex
 }
 
-// Entry is one Raft log entry. The log does not look into Data.
+// Entry is one Raft log entry. The log does not interpret Data.
 type Entry struct {
 	Index kv.LogIndex
 	Term  kv.Term
-	Type  uint8 // raft's entry type, opaque
+	Type  uint8 // Raft entry type; opaque to this package
 	Data  []byte
 }
 
 // MarkKind is the kind of a Mark.
 type MarkKind uint8
 
-// The kinds of marks. Numbers are durable.
+// The mark kinds are stored on disk.
 const (
 	MarkNone MarkKind = 0
-	// MarkCreate begins the life of Replica: an empty log after (Index, Term) and a zero
-	// HardState. Replica must be larger than any id that the group has had here; a
-	// replica that is still there gets a tombstone, too.
+	// MarkCreate creates Replica, with an empty log that starts after (Index, Term) and a zero
+	// HardState. Replica must be greater than every replica ID that the group has had in this log.
+	// An existing replica is tombstoned.
 	MarkCreate MarkKind = 1
-	// MarkInstall says that a snapshot at (Index, Term) is about to be taken in; all
-	// entries are kept (rule 50, step 1). Forgotten at the next MarkReset or when
-	// entries are appended.
+	// MarkInstall records that a snapshot at (Index, Term) is about to be ingested (step 1 of rule
+	// 50). All entries are kept. The next MarkReset or appended entry clears it.
 	MarkInstall MarkKind = 2
-	// MarkReset restarts the log after (Index, Term): all entries go (rule 50, step 3).
+	// MarkReset discards all entries and restarts the log after (Index, Term), once a snapshot has
+	// been ingested (step 3 of rule 50).
 	MarkReset MarkKind = 3
-	// MarkTombstone removes Replica for good: it and every smaller id must never come back. If it
-	// is the current one, its log, HardState and marks are deleted.
+	// MarkTombstone permanently removes Replica, so that neither its ID nor a smaller one can be
+	// used again. If Replica is the current replica, its log, HardState and marks are deleted.
 	MarkTombstone MarkKind = 4
-	// MarkCheckpoint repeats the whole live state of the group: Replica, the (Index,
-	// Term) before the first entry, HardState, all live entries. It replaces everything
-	// earlier, so that old segments can go. View.Checkpoint makes one.
+	// MarkCheckpoint rewrites the group's complete live state: Replica, the (Index, Term) before
+	// the first entry, the HardState and all live entries. It supersedes all earlier records, so
+	// that old segments can be released. View.Checkpoint creates such a write.
 	MarkCheckpoint MarkKind = 5
-	// MarkForget removes a group without a living replica from the log, tombstone
-	// included: for a partition that does not exist any more.
+	// MarkForget removes a group that has no current replica from the log, including its tombstone.
+	// It is used for partitions that no longer exist.
 	MarkForget MarkKind = 6
 )
 
@@ -55,8 +55,8 @@ func (k MarkKind) String() string {
 	return "unknown"
 }
 
-// Mark is a turning point in the life of a group's log. Only the fields that its kind
-// names are used; the zero Mark is none.
+// Mark is a lifecycle event in a group's log, such as the creation of a replica. Only the fields
+// that apply to its Kind are used. The zero value means no event.
 type Mark struct {
 	Kind    MarkKind
 	Replica kv.ReplicaID // MarkCreate, MarkTombstone, MarkCheckpoint
@@ -64,47 +64,47 @@ type Mark struct {
 	Term    kv.Term      // term of the entry at Index
 }
 
-// Append is one write of one group, applied in the order of its fields. Entries always
-// mean "cut at the first index, then append" (rule 47).
+// Append is one write for one group. Its fields take effect in the order in which they are
+// declared. Entries replace any existing entries from their first index onward (rule 47).
 type Append struct {
 	Group     kv.PartitionID
 	Mark      Mark
-	HardState *HardState // nil = unchanged
-	Entries   []Entry    // Data is kept by the View's cache: it must not change afterwards
-	// LowWater: entries at or below it are no longer needed by the group; 0 = unchanged.
+	HardState *HardState // nil means unchanged
+	Entries   []Entry    // the View's cache retains Data, so it must not be modified
+	// LowWater is the new low-water mark: the group no longer needs entries at or below this index.
+	// Zero means unchanged.
 	LowWater kv.LogIndex
-	// LowWaterTerm is the term of the entry at LowWater; 0 = not known. Without it the
-	// term may be unknown after a restart, until View.Rebase.
+	// LowWaterTerm is the term of the entry at LowWater, or 0 if unknown. If it is 0, that term may
+	// be unknown after a restart until View.Rebase is called.
 	LowWaterTerm kv.Term
 }
 
-// Position says where one entry (or one record) lies.
+// Position is the location of an entry or record in the log.
 type Position struct {
 	Segment uint64
-	Offset  uint32 // bytes from the start of the segment's file
+	Offset  uint32 // byte offset in the segment file
 	Len     uint32 // bytes
 }
 
 // point is a position in a Raft log.
 type point struct {
 	Index kv.LogIndex
-	Term  kv.Term // 0 = not known
+	Term  kv.Term // 0 means unknown
 }
 
-// state is everything durable of a group except its sequence number and its entries.
-// Every record that changes any of it carries all of it, so that only the newest such
-// record has to be kept.
+// state is a group's durable state, apart from its sequence number and entries. A record that
+// changes any field contains all of them, so only the newest such record must be retained.
 type state struct {
-	replica   kv.ReplicaID // the current replica; 0 = none
-	tombstone kv.ReplicaID // this id and smaller ones never come back
-	low       point        // entries at or below are not needed
-	install   point        // a snapshot that is being taken in; Index 0 = none
+	replica   kv.ReplicaID // current replica; 0 means none
+	tombstone kv.ReplicaID // this replica ID and all smaller IDs are permanently removed
+	low       point        // low-water mark; entries at or below it are not needed
+	install   point        // snapshot being ingested; none if Index is 0
 	hard      HardState
 }
 
-// apply brings the state to what it is after a, and reports whether a changed it.
-// It is the one definition of what an Append means for a state: the log's writer and
-// the View both use it. Invariant: a was accepted by tracker.check.
+// apply updates the state for a and reports whether the record must contain the state. The log
+// writer and View both use it, so that they agree on the effect of an Append. a must have passed
+// tracker.check.
 func (s *state) apply(a *Append) bool {
 	before := *s
 	m := &a.Mark
@@ -142,8 +142,8 @@ func (s *state) setTombstone(id kv.ReplicaID) {
 	s.tombstone = max(s.tombstone, id)
 }
 
-// restarts reports whether a record with this mark, leaving the group in state s, makes
-// everything that the group wrote before it void.
+// restarts reports whether a record with mark kind k and resulting state s supersedes all of the
+// group's earlier records.
 func restarts(k MarkKind, s *state) bool {
 	switch k {
 	case MarkCreate, MarkReset, MarkCheckpoint, MarkForget:

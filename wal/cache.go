@@ -2,26 +2,25 @@ package wal
 
 import "github.com/kvd-db/kvd/invariant"
 
-// Cache bounds the bytes of the newest entries that many Views keep in memory. All Views
-// that share one belong to the same event loop. What exceeds the budget is taken from
-// the View that was written to least recently, its oldest entries first.
+// Cache limits the memory that a set of Views uses for their newest entries. All Views that share a
+// Cache must belong to the same event loop. When it exceeds its budget, the Cache evicts the oldest
+// entries of the least recently written View.
 type Cache struct {
 	bytesMax    int64
 	bytes       int64
-	first, last *View // by last write, least recent first
+	first, last *View // list of Views, least recently written first
 }
 
-// entryOverheadBytes is what an entry costs in memory beyond its Data.
+// entryOverheadBytes is the memory that a cached entry uses in addition to its Data.
 const entryOverheadBytes = 48
 
-// NewCache makes a cache with a budget in bytes.
+// NewCache returns a cache with a budget of bytesMax bytes.
 func NewCache(bytesMax int64) *Cache { return &Cache{bytesMax: bytesMax} }
 
-// Bytes is what the cached entries take.
+// Bytes returns the memory used by the cached entries.
 func (c *Cache) Bytes() int64 { return c.bytes }
 
-// tail is a View's part of the cache. Invariant: entries are the newest ones of the
-// View, without a gap.
+// tail holds one View's cached entries, which are always a contiguous suffix of the View's entries.
 type tail struct {
 	cache      *Cache
 	entries    []Entry
@@ -31,7 +30,8 @@ type tail struct {
 
 func costOf(e *Entry) int64 { return int64(len(e.Data)) + entryOverheadBytes }
 
-// push adds the entry that v has just got.
+// push caches an entry that was just appended to v, and evicts entries if the cache exceeds its
+// budget.
 func (t *tail) push(v *View, e *Entry) {
 	c := t.cache
 	if c == nil {
@@ -54,7 +54,7 @@ func (t *tail) push(v *View, e *Entry) {
 	}
 }
 
-// truncate forgets the newest n entries.
+// truncate removes the newest n entries.
 func (t *tail) truncate(n int) {
 	if n = min(n, len(t.entries)); n > 0 {
 		t.release(t.entries[len(t.entries)-n:])
@@ -62,14 +62,14 @@ func (t *tail) truncate(n int) {
 	}
 }
 
-// keep forgets all but the newest n entries.
+// keep evicts all but the newest n entries.
 func (t *tail) keep(n int) {
 	if n < len(t.entries) {
 		t.drop(n)
 	}
 }
 
-// drop forgets all but the newest n entries, and the memory that the others took.
+// drop is like keep but requires n <= len(t.entries). If n is 0, it also frees the slice.
 func (t *tail) drop(n int) {
 	gone := len(t.entries) - n
 	t.release(t.entries[:gone])
@@ -79,7 +79,7 @@ func (t *tail) drop(n int) {
 	}
 }
 
-// release gives back the cost of entries, and lets go of their Data.
+// release subtracts es from the cache's size and drops the references to their Data.
 func (t *tail) release(es []Entry) {
 	if t.cache == nil {
 		invariant.Check(len(es) == 0, "a view without a cache caches %d entries", len(es))
@@ -91,7 +91,7 @@ func (t *tail) release(es []Entry) {
 	}
 }
 
-// leave takes v out of the cache.
+// leave removes v and its entries from the cache.
 func (t *tail) leave(v *View) {
 	t.drop(0)
 	if t.linked {

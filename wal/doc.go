@@ -1,9 +1,9 @@
-// Package wal is the one log of a node: the Raft logs and hard states of all its groups,
-// appended to the same files, so that one fdatasync makes the writes of many groups
-// durable.
+// Package wal implements a node's write-ahead log. It stores the Raft logs and hard states of all
+// of the node's Raft groups (one per partition) in the same files, so that one fdatasync makes the
+// writes of many groups durable.
 //
-//	Append, Append, ...            one batch: what is queued for all groups
-//	       │ Log.Write             check, encode, one WriteAt, at most one Sync
+//	Append, Append, ...            one batch: the queued writes of all groups
+//	       │ Log.Write             validate, encode, one WriteAt, at most one Sync
 //	       ▼
 //	┌ segment 7 ────────────────────────────────────────────────────┐
 //	│ header │ mark │ opening  │ batch │ batch │ ... │ closing      │
@@ -11,71 +11,84 @@
 //	└─────────────────────────────────┬─────────────────────────────┘
 //	┌ segment 8 ... ┐  spare  spare   │ [record of group 3: state, entries] [record ...]
 //	                                  ▼
-//	Positions ──► View.Stored      one View a group, owned by an event loop:
+//	Positions ──► View.Stored      one View per group, owned by an event loop:
 //	              View.Entries     index ► (segment, offset), newest entries in a Cache
 //
-// Where to start: Append and Mark say what can be written, Log.Write how, View how it is
-// read; replay.go is recovery; docs/format.md is the layout byte by byte. The rules S1 to S10
-// and 43 to 57 named in comments are those of the storage contract.
+// A segment file is a sequence of frames. A batch frame holds one record per Append. A directory
+// frame lists every group with its last sequence number. A mark frame has no body and only records
+// the log's progress; it is unrelated to the type Mark.
 //
-// # What is owned by whom
+// To read the code, start with Append and Mark (the contents of a write), Log.Write (the write
+// path), View (the read path) and replay.go (recovery). docs/format.md specifies the byte layout.
+// Comments cite rules S1 to S16 and 43 to 57 of docs/design/storage.md.
 //
-// A Log is a shell: it does I/O and has one writer at a time, while Read, PrepareNext and
-// Stats may run beside it. A View and a Cache are deterministic: no I/O, no lock, one owner. A View
-// shows what its owner has processed, and lags behind the log by what is under way (rule 47).
-// FS is the file system: OSFS is real, MemFS crashes on demand and is the simulator's disk.
+// # Concurrency
+//
+// A Log performs I/O and allows one writer at a time. Read, PrepareNext and Stats may run
+// concurrently with the writer. View and Cache are deterministic: they do no I/O, take no locks and
+// have a single owner. A View reflects only the writes that its owner has processed, so it lags
+// behind the log by the writes in flight (rule 47). FS abstracts the filesystem: OSFS is the real
+// one, and MemFS, which the simulator uses, can simulate crashes.
+//
+// # Large appends
+//
+// A large append need not delay other groups (rule S15). The caller stages it: Staged.Fill writes
+// it into the next segment's file on another goroutine while the log continues in the current
+// segment, and Log.WriteStaged then adds it to the log. See stage.go. Rule S16 is the counterpart
+// for applying a large entry, which is outside this package; see mvcc.Batch.SetPause.
 //
 // # Invariants
 //
-//   - A record has the group's next sequence number; the first one ever has 1.
-//   - A record that changes a group's state (replica, tombstone, low-water mark, install
-//     mark, HardState) carries all of it. So a group needs of the log: the newest record
-//     with a state, and the entries above its low-water mark; nothing else. That is what
-//     View.OldestSegment is about.
-//   - Every checksum is seeded with store, segment and offset: what was written elsewhere,
-//     or in an earlier use of the file, is never valid.
-//   - Behind the log's end nothing in the segment has a valid checksum, except after a
-//     crash the remains of unsynced writes; recovery wipes them before it writes.
-//   - A segment is written to only when the one before it is durable to its end.
-//   - A segment is released only after a durable frame says that it is not needed. So a
-//     missing file is always noticed.
+//   - Each group's records have consecutive sequence numbers, starting at 1.
+//   - A record that changes a group's state (replica, tombstone, low-water mark, install mark or
+//     HardState) contains the complete state. A group therefore needs only its newest record with a
+//     state and the entries above its low-water mark. View.OldestSegment returns the oldest segment
+//     that holds any of these.
+//   - Every checksum is seeded with the store ID, segment number and offset, so data written
+//     elsewhere or during an earlier use of a recycled file is never valid.
+//   - Nothing after the end of the log has a valid checksum, except for unsynced writes left by a
+//     crash. Recovery zeroes those before the first new write.
+//   - A segment receives writes only after the previous segment is completely durable.
+//   - A segment is released only after a durable frame records that it is no longer needed, so a
+//     missing file is always detected.
 //
 // # Recovery
 //
-// Frames number the records through the whole log, and say up to which number everything
-// was durable when the frame was written. So a bad place between two valid frames is one
-// of three things:
+// Records are also numbered consecutively across the whole log. Each frame stores the number of its
+// first record and the number up to which records were durable when it was written. An invalid
+// region between two valid frames is therefore one of three cases:
 //
-//   - no number is missing: a directory or a mark was hit, and no group has lost anything;
-//   - numbers are missing, and some frame says that they were durable: damage;
-//   - numbers are missing, and no frame says so: an unsynced tail, torn by a crash, of
-//     which any subset of sectors may have survived. The log is cut before it. Nothing in
-//     it, and nothing behind it, was ever acknowledged.
+//   - No record is missing. The region held a directory or mark frame, and no group lost data.
+//   - Records are missing, and some frame states that they were durable. The log is corrupt.
+//   - Records are missing, and no frame states that they were durable. The region is a torn tail: a
+//     crash interrupted unsynced writes, and any subset of their sectors may have survived. The log
+//     is truncated there. Nothing in or after the region was acknowledged.
 //
-// A small file beside the segments says how far the log went at least (endfile.go): it is written
-// after the first sync of each segment and by Log.Close. A log that ends before that has lost its
-// newest segments, which is damage that may concern every group. Older files, and none, are harmless.
+// The end file (endfile.go) stores a lower bound on the end of the log. It is written after the
+// first sync of each segment and by Log.Close. A log that ends before this bound has lost its
+// newest segments, which may affect every group. An outdated or missing end file is harmless.
 //
-// No later frame says of the very last synced batches of a segment that they were durable: damage to
-// the last one looks like a torn tail. Log.Close writes a mark, so this can happen only after a node did not stop
-// properly, and by a second, independent fault. If Pebble has applied some of the batch, rule 54 finds out.
+// No later frame proves that the last synced batch was durable, so corruption of that batch looks
+// like a torn tail. Log.Close writes a final mark frame, so this requires both an unclean shutdown
+// and a second, independent fault. If Pebble has applied part of the batch, the startup check finds
+// the engine ahead of the log (rule 54).
 //
-// Only groups that have lost something are affected by damage. Records inside it that are whole are taken over
-// one by one. A group whose sequence numbers have a gap has lost something; directories,
-// which list every group with its last sequence number, show the gaps of groups that have no later
-// record. Behind the last directory, the missing numbers are compared with the gaps:
-// if the gaps account for all of them, no other group has lost anything; if not, every group
-// that has no record since may have, and is treated as if it had.
+// Corruption affects only the groups that lost records. Intact records in a corrupt region are
+// salvaged individually. A gap in a group's sequence numbers shows that the group lost a record,
+// and directories reveal the gaps of groups that have no later record. After the last directory,
+// recovery compares the number of missing records with the known gaps. If the gaps account for all
+// of them, no other group is affected. Otherwise every group without a later record is assumed to
+// have lost data.
 //
-// A gap does not matter once a later record replaces what it may have held: a mark that
-// restarts the group's log, or a later state together with entries (or a low-water mark)
-// that begin behind the gap. What is left is faulty (rule 56): its View is for inspection
-// only, the log refuses to write for it until a new replica is created, and directories
-// keep listing the group as damaged when the damaged segment is released.
+// A gap is harmless if later records supersede its contents: either a Mark that restarts the
+// group's log, or a later state together with entries or a low-water mark that make the missing
+// entries unnecessary. Any other group with a gap is damaged, and its replica must be replaced
+// (rule 56). Its View is for inspection only, the log rejects its writes until a new replica is
+// created, and directories continue to flag it after the corrupt segment is released.
 //
-// # What it never does
+// # Limitations
 //
-// It starts no goroutine and reads no clock. It never retries a failed sync, never serves
-// bytes that fail a checksum, never merges or reorders writes, never invents an entry. It
-// does not interpret entries, and does not know Raft.
+// The package starts no goroutines and reads no clock. It never retries a failed sync, returns
+// bytes that fail their checksum, merges or reorders writes, or fabricates entries. It does not
+// interpret entries or implement Raft.
 package wal

@@ -1,6 +1,7 @@
 package wal
 
-// DryFS reads another filesystem and drops all changes. A log that is opened on it can be read, and stays as it is.
+// DryFS wraps a filesystem and discards all modifications, so that a log can be opened and read
+// without being changed.
 type DryFS struct{ FS }
 
 // Create implements FS.

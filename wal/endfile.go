@@ -9,44 +9,46 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// endFile is a file of its own that says how far the log went at least. The newest segments cannot say that:
-// without the file, a log that has lost them looks like a shorter log, and nobody knows of the votes and the
-// entries that are gone.
+// endFile is a separate file that stores a lower bound on the end of the log. Without it, a log
+// that has lost its newest segments would look like a valid shorter log, and the loss of votes and
+// entries would go undetected.
 //
-// It is written after the first sync of each segment, before anything in the segment is acknowledged, and when
-// the log is closed. So it never says more than what was durable: a crash at any moment, and an older program
-// that ran meanwhile and does not know the file, leave it true. There are two places for what it says, written
-// in turns, since a crash can tear the one that is written.
+// The file is written after the first sync of each segment, before any write in that segment is
+// acknowledged, and when the log is closed. It never covers more than is durable, so it remains
+// correct after a crash, or after a run of an older release that ignores the file. Writes alternate
+// between two slots, because a crash can tear the slot being written.
 //
-// When the log is closed the file also says where exactly it ends: behind that no segment holds anything, and what
-// lies in the page cache is what the disk has. So the next Open reads only what was written. It is believed if no
-// other run of the program has had the log since: an older program leaves it there, though it writes on.
+// After a clean close, the file also stores the exact end of the log. No segment has data after
+// that point and the page cache matches the disk, so the next Open reads only the written part. The
+// exact end is trusted only if no other process has used the log since, because an older release
+// appends to the log without updating the file.
 type endFile struct {
-	file    File // nil: there was no space for it
+	file    File // nil until the file could be created
 	written durableEnd
-	// segment is the one for which the file was last written, or could not be.
+	// segment is the segment for which a write of the file was last attempted.
 	segment uint64
-	slot    int64 // that is written next
+	slot    int64 // slot to write next
 }
 
-// durableEnd says that all records below next were durable once, and that the last of them stood in the segment.
+// durableEnd records that all records numbered below next were durable, and that the last of them
+// is in segment.
 type durableEnd struct {
 	segment uint64
 	next    uint64
-	off     uint32 // where the log ends in the segment; 0: it was not closed
-	run     uint64 // that has closed it: see Options.Run
+	off     uint32 // offset of the log's end in segment; 0 unless the log was closed
+	run     uint64 // the Options.Run value of the process that closed the log
 }
 
-// EndName is the name of the file in the log's directory.
+// EndName is the name of the end file, which stores a lower bound on the end of the log.
 const EndName = "end"
 
 const (
 	endMagic       = "kvd-end\n"
 	endVersion     = 1
 	endSlots       = 2
-	endSlotStride  = 4096 // bytes: no two slots share a sector
+	endSlotStride  = 4096 // bytes; keeps the slots in different sectors
 	endSlotBytes   = 44
-	endClosedBytes = 16 // behind that, since programs that do not know it check only what is before
+	endClosedBytes = 16 // follows the slot, because older releases check only endSlotBytes
 )
 
 // after reports whether f was written later than g.
@@ -70,7 +72,7 @@ func (f durableEnd) encode(store uint64) []byte {
 	return append(b, make([]byte, endSlotBytes+endClosedBytes-len(b))...)
 }
 
-// decodeDurableEnd reads one slot; false if there is nothing whole.
+// decodeDurableEnd decodes one slot. ok is false if the slot is invalid.
 func decodeDurableEnd(b []byte) (f durableEnd, version uint32, store uint64, ok bool) {
 	if len(b) < endSlotBytes || string(b[:8]) != endMagic || binary.BigEndian.Uint32(b[40:]) != checksum(0, b[:40]) {
 		return f, 0, 0, false
@@ -82,7 +84,8 @@ func decodeDurableEnd(b []byte) (f durableEnd, version uint32, store uint64, ok 
 	return f, binary.BigEndian.Uint32(b[8:]), binary.BigEndian.Uint64(b[16:]), true
 }
 
-// openEndFile reads what the file says; nothing, if there is none or none of it is whole.
+// openEndFile loads the newest valid slot of the end file. A missing file or a file without a valid
+// slot is not an error.
 func (l *Log) openEndFile(names []string) error {
 	k, path := &l.endFile, l.files.path(EndName)
 	if !slices.Contains(names, EndName) {
@@ -109,8 +112,8 @@ func (l *Log) openEndFile(names []string) error {
 	return nil
 }
 
-// writeEnd notes that everything written is durable. A log that has no space for it goes on: what is known lags
-// behind until the next segment.
+// writeEnd updates the end file after the first sync of a segment. If the disk is full, the log
+// continues, and the file stays outdated until the next segment.
 func (l *Log) writeEnd() error {
 	k := &l.endFile
 	now := durableEnd{segment: l.end.segment.number, next: l.end.next}
@@ -120,7 +123,7 @@ func (l *Log) writeEnd() error {
 	return l.noteEnd(now)
 }
 
-// writeClosed notes where the log ends, of which everything is durable.
+// writeClosed records the exact end of the log, which must be completely durable.
 func (l *Log) writeClosed() error {
 	now := durableEnd{segment: l.end.segment.number, next: l.end.next}
 	if l.run != nil {
@@ -138,7 +141,7 @@ func (l *Log) noteEnd(now durableEnd) error {
 	return err
 }
 
-// used is how much of a segment can hold anything, in bytes from its beginning.
+// used returns the length of the prefix of a segment that can contain data.
 func (l *Log) used(segment uint64, size int64) int64 {
 	switch e := &l.endFile.written; {
 	case !l.closed() || segment < e.segment:
@@ -149,7 +152,8 @@ func (l *Log) used(segment uint64, size int64) int64 {
 	return min(size, headerBytes)
 }
 
-// closed reports whether the end of the log is known exactly.
+// closed reports whether the previous process closed the log cleanly, so that its exact end is
+// known.
 func (l *Log) closed() bool {
 	e := &l.endFile.written
 	return e.off != 0 && l.run != nil && e.run == l.run()
@@ -170,7 +174,7 @@ func (k *endFile) write(l *Log, f durableEnd) error {
 	return nil
 }
 
-// create makes the file at its full size, so that no later write needs space.
+// create creates the file at its full size, so that later writes need no additional disk space.
 func (k *endFile) create(l *Log, f durableEnd) error {
 	s, temporary := l.files, EndName+".new"
 	file, err := s.zeroFile(temporary, endSlots*endSlotStride)
@@ -179,7 +183,7 @@ func (k *endFile) create(l *Log, f durableEnd) error {
 	}
 	if err := k.publish(l, file, temporary, f); err != nil {
 		_ = file.Close()
-		_ = s.fs.Remove(s.path(temporary)) // if it fails the next attempt overwrites it
+		_ = s.fs.Remove(s.path(temporary)) // if this fails, the next attempt overwrites the file
 		return err
 	}
 	k.file, k.written, k.slot = file, f, 1
@@ -210,9 +214,9 @@ func (k *endFile) close() error {
 	return k.file.Close()
 }
 
-// checkEnd compares where the log ends with where it is known to have ended. Records that are missing there are
-// damage like any other: they may be of every group. The log goes on behind their numbers, so that the gap
-// stays in it as a proof.
+// checkEnd compares the replayed end of the log with the bound in the end file. Missing records are
+// treated as corruption that may affect any group. New records are numbered after the missing ones,
+// so that the gap remains detectable in the log itself.
 func (r *replay) checkEnd(known durableEnd) {
 	if !r.pos.nextKnown {
 		r.pos.next, r.pos.nextKnown = 1, true

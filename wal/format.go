@@ -7,43 +7,43 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The layout is described byte by byte in docs/format.md. All numbers are big-endian.
+// docs/format.md specifies the byte layout. All integers are big-endian.
 
 const (
 	formatVersion = 1
 
-	headerBytes = 4096 // the segment header has a block of its own: no later write touches it
+	headerBytes = 4096 // the segment header has its own block, which later writes never touch
 	headerMagic = "kvd-wal\n"
-	headerUsed  = 44 // bytes of the header that mean something
+	headerUsed  = 44 // header bytes in use; the rest is zero
 
 	frameHeaderBytes = 48
 	frameMagic       = 0x6b66 // "kf"
-	alignBytes       = 8      // frames and records begin at a multiple
+	alignBytes       = 8      // alignment of frames and records
 
 	recordFixedBytes = 34
 	recordHeadMax    = recordFixedBytes + 9*binary.MaxVarintLen64
 	recordMagic      = 0x6b72 // "kr"
-	recordHasState   = 1      // flag
+	recordHasState   = 1      // record flag
 
 	entryHeaderBytes = 25
 
 	directoryEntryBytes = 56
-	directoryDamaged    = 1 // flag
+	directoryDamaged    = 1 // directory entry flag
 )
 
-// frameType is the type of a frame. Numbers are durable.
+// frameType is the type of a frame. The values are stored on disk.
 type frameType uint8
 
 const (
 	frameBatch   frameType = 1 // group records
 	frameOpening frameType = 2 // directory as of the start of the segment
 	frameClosing frameType = 3 // directory as of the end of the segment; nothing follows it
-	frameMark    frameType = 4 // no body: carries only the header's numbers
+	frameMark    frameType = 4 // no body; only the header fields matter
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// segmentSeed is the part of the checksums' seed that is the same in a whole segment.
+// segmentSeed returns the part of the checksum seed that is constant within a segment.
 func segmentSeed(store, segment uint64) uint32 {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], store)
@@ -51,9 +51,9 @@ func segmentSeed(store, segment uint64) uint32 {
 	return crc32.Checksum(b[:], castagnoli)
 }
 
-// seedAt is the checksum's seed at an offset. Multiplying by an odd number is a
-// bijection: two offsets of one segment never have the same seed, nor has one offset in
-// two segments of different segmentSeed.
+// seedAt returns the checksum seed for an offset. Multiplication by an odd number is a bijection,
+// so different offsets in a segment have different seeds. So does the same offset under different
+// segment seeds.
 func seedAt(segmentSeed, offset uint32) uint32 {
 	return segmentSeed ^ offset*0x9e3779b1
 }
@@ -62,12 +62,12 @@ func checksum(seed uint32, b []byte) uint32 { return crc32.Update(seed, castagno
 
 func alignUp(n int) int { return (n + alignBytes - 1) &^ (alignBytes - 1) }
 
-// segmentHeader is what the first block of a segment says.
+// segmentHeader is the content of a segment's first block.
 type segmentHeader struct {
 	version uint32
 	store   uint64
 	segment uint64
-	size    uint64 // of the file, in bytes
+	size    uint64 // file size in bytes
 }
 
 func (h segmentHeader) encode() []byte {
@@ -94,24 +94,24 @@ func decodeSegmentHeader(b []byte) (segmentHeader, bool) {
 	}, true
 }
 
-// frame is the header of a frame: of a batch, a directory or a mark.
+// frame is the header of a batch, directory or mark frame.
 type frame struct {
-	off       uint32 // where it lies; not stored
-	crc       uint32 // of the header
+	off       uint32 // offset in the segment; not stored
+	crc       uint32 // checksum of the header
 	typ       frameType
-	bodyBytes uint32 // without padding
-	count     uint32 // records of a batch, entries of a directory
+	bodyBytes uint32 // excludes padding
+	count     uint32 // number of records in a batch or entries in a directory
 	first     uint64 // number of the first record; records are numbered from 1 through the whole log
 	synced    uint64 // all records below this number were durable when the frame was written
-	base      uint64 // lowest segment that was needed when the frame was written
-	prev      uint32 // crc of the frame before it
+	base      uint64 // oldest segment that was needed when the frame was written
+	prev      uint32 // crc of the previous frame
 	bodyCRC   uint32
 }
 
-// end is the offset of the next frame.
+// end returns the offset of the next frame.
 func (f *frame) end() uint32 { return f.off + frameHeaderBytes + uint32(alignUp(int(f.bodyBytes))) }
 
-// next is the number of the first record after the frame.
+// next returns the number of the first record after the frame.
 func (f *frame) next() uint64 {
 	if f.typ == frameBatch {
 		return f.first + uint64(f.count)
@@ -121,7 +121,7 @@ func (f *frame) next() uint64 {
 
 func (f *frame) isDirectory() bool { return f.typ == frameOpening || f.typ == frameClosing }
 
-// encode fills in the first frameHeaderBytes of b and sets crc.
+// encode writes the header to the first frameHeaderBytes of b and sets f.crc.
 func (f *frame) encode(b []byte, seed uint32) {
 	b[4], b[5] = byte(f.typ), 0
 	binary.BigEndian.PutUint16(b[6:], frameMagic)
@@ -158,14 +158,14 @@ func decodeFrame(b []byte, seed uint32) (frame, bool) {
 	return f, f.typ >= frameBatch && f.typ <= frameMark
 }
 
-// directoryEntry is what a directory says of one group.
+// directoryEntry describes one group in a directory frame.
 type directoryEntry struct {
 	group     kv.PartitionID
-	sequence  uint64 // of its last record
+	sequence  uint64 // sequence number of the group's last record
 	low       point
 	replica   kv.ReplicaID
 	tombstone kv.ReplicaID
-	damaged   bool // recovery has found records of it missing: only a new replica ends that
+	damaged   bool // recovery found records missing; cleared only by a new replica
 }
 
 func (d *directoryEntry) append(b []byte) []byte {
@@ -182,7 +182,7 @@ func (d *directoryEntry) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, flags)
 }
 
-// decodeDirectory reads count entries; the groups come in rising order.
+// decodeDirectory decodes count entries, which must be in ascending group order.
 func decodeDirectory(b []byte, count uint32) ([]directoryEntry, bool) {
 	if uint64(len(b)) != uint64(count)*directoryEntryBytes {
 		return nil, false

@@ -7,36 +7,37 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// FS is the filesystem that a log lives on: OSFS is the real one, MemFS one that crashes.
+// FS is the filesystem interface that a log uses. OSFS is the real filesystem, and MemFS is an
+// in-memory filesystem that can simulate crashes.
 type FS interface {
-	// Create makes an empty file, or empties the one that is there.
+	// Create creates a file, or truncates it if it exists.
 	Create(path string) (File, error)
 	// Open opens a file for reading and writing.
 	Open(path string) (File, error)
 	// List returns the names of the files in a directory, sorted.
 	List(dir string) ([]string, error)
-	// Rename replaces what has the new name. Durable after SyncDir.
+	// Rename renames a file, replacing any existing target. It is durable after SyncDir.
 	Rename(from, to string) error
-	// Remove is durable after SyncDir.
+	// Remove deletes a file. It is durable after SyncDir.
 	Remove(path string) error
-	// SyncDir makes the names in a directory durable.
+	// SyncDir makes the entries of a directory durable.
 	SyncDir(dir string) error
 }
 
-// File is one open file of an FS. ReadAt may run concurrently with everything but Close.
+// File is an open file of an FS. ReadAt may be called concurrently with any method except Close.
 type File interface {
 	ReadAt(p []byte, off int64) (int, error)
 	WriteAt(p []byte, off int64) (int, error)
 	Size() (int64, error)
 	// Sync makes the content durable (fdatasync).
 	Sync() error
-	// Evict forgets what is cached of a synced file, so that the next read asks the
-	// device: after a failed sync the cache may show what the device does not hold.
+	// Evict drops a synced file from the page cache, so that the next read goes to the device.
+	// After a failed sync, the cache may hold data that the device does not.
 	Evict() error
 	Close() error
 }
 
-// writeError is the error of a write that has left no trace in the log.
+// writeError converts the error of a write that left the log unchanged into a kv.Error.
 func writeError(what string, err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return kv.Errorf(kv.DiskFull, "%s: %v: free some space (the log's reserve can be released), then retry", what, err)

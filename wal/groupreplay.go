@@ -6,36 +6,37 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// groupReplay is what recovery knows of one group while it reads the log. Records that are
-// missing do not matter if their content was replaced later: the state by a later
-// state, entries by later entries or by the low-water mark. So after a gap, the group is
-// trusted again from what was written after the gap on.
+// groupReplay is the recovery state of one group. Missing records are harmless if they were
+// superseded: a state by a later state, and entries by later entries or a higher low-water mark.
+// After a gap, only the data written after the gap is trusted.
 type groupReplay struct {
 	view     *View
-	sequence uint64 // of the last record that is known to have been written
-	// stateKnown: a state was read after the last gap.
+	sequence uint64 // sequence number of the last record known to have been written
+	// stateKnown is set if a state was read after the last gap.
 	stateKnown bool
-	// trustedFrom is the lowest index from which on the entries are complete; 0 = all,
-	// neverTrusted = none. Fine if everything below is below the low-water mark.
+	// trustedFrom is the lowest index from which the entries are complete; 0 means all entries and
+	// neverTrusted means none. Lower entries may be missing if they are at or below the low-water
+	// mark.
 	trustedFrom kv.LogIndex
-	// seen is loss.count when the last record of the group was read.
+	// seen is the value of loss.count when the group's last record was read.
 	seen     int
-	damage   int         // index into replay.damage: the last cause of a gap; -1 = none
+	damage   int         // index in replay.damage of the cause of the last gap, or -1
 	lastGood kv.LogIndex // last index before the gap
-	flagged  bool        // a directory says that the group is damaged
-	// as of the last directory: who the replica is, should its records be gone
+	flagged  bool        // a directory flags the group as damaged
+	// replica and tombstone come from the last directory. They identify the replica if its records
+	// are lost.
 	replica, tombstone kv.ReplicaID
 }
 
 const neverTrusted = kv.LogIndex(math.MaxUint64)
 
-// lose notes that a record of the group is missing or damaged here.
+// lose records that one of the group's records is missing or corrupt at this point.
 func (c *groupReplay) lose(damage int) {
 	c.stateKnown, c.trustedFrom = false, neverTrusted
 	c.damage, c.lastGood = damage, c.view.LastIndex()
 }
 
-// apply takes over a record whose head was read, and its entries if they could be.
+// apply replays a record whose head is valid, and reports whether all its entries were valid too.
 func (c *groupReplay) apply(m *image, off uint32, r *record, verify bool) bool {
 	if restarts(r.mark, &r.state) {
 		c.stateKnown, c.trustedFrom, c.damage, c.flagged = true, 0, -1, false
@@ -66,12 +67,12 @@ func (c *groupReplay) begin(r *record, first kv.LogIndex) {
 	c.view.begin(r.mark, &r.state, first)
 }
 
-// healthy reports whether everything that the group needs was read.
+// healthy reports whether all records that the group needs were recovered.
 func (c *groupReplay) healthy() bool {
 	return c.stateKnown && (c.trustedFrom == 0 || c.trustedFrom != neverTrusted && c.trustedFrom <= c.view.state.low.Index+1)
 }
 
-// tracker is what the writer goes on with.
+// tracker returns the initial state of the log writer for this group.
 func (c *groupReplay) tracker() *tracker {
 	t := &tracker{sequence: c.sequence, state: c.view.state, stateSegment: c.view.stateSegment, damaged: !c.healthy()}
 	t.last.Index = c.view.LastIndex()

@@ -6,32 +6,32 @@ import (
 	"math"
 )
 
-// image is the content of one segment while recovery looks at it. Its methods find what
-// has a valid checksum; what that means is decided by replay.
+// image is the in-memory content of one segment during recovery. Its methods locate data with valid
+// checksums, and replay interprets that data.
 type image struct {
 	segment uint64
 	seed    uint32
 	data    []byte
-	// zeroTail is how many bytes at the end of data are known to be zeros. No frame or record begins
-	// there, so searches leave that memory untouched.
+	// zeroTail is the number of trailing bytes of data that are known to be zero. No frame or
+	// record starts there, so searches do not touch that memory.
 	zeroTail int
-	// incomplete: the file is shorter than it was made, or partly unreadable: what is missing
-	// at its end need not be a torn write.
+	// incomplete is set if the file is shorter than its original size or partly unreadable. Missing
+	// data at its end may then be corruption rather than a torn write.
 	incomplete bool
 	headerBad  bool
-	entry      Entry // what entrySlots shows: one for all, because it escapes
+	entry      Entry // reused by entrySlots, because the entry escapes to the heap
 }
 
-// read fills the image with the first size bytes of a file, reusing buf if it is large enough.
-// After a crash most of the last segment and all of the next one are zeros. Those are not copied
-// into new memory: faulting it in took most of a restart on a machine with busy CPUs.
+// read loads the first size bytes of f, reusing buf if it is large enough. After a crash, most of
+// the last segment and all of the next are zeros. read does not copy zeros into newly allocated
+// memory, because the page faults dominated restart time on a machine with busy CPUs.
 func (m *image) read(f File, size int, buf []byte) {
 	if cap(buf) >= size {
 		m.data = buf[:size]
 		m.incomplete = !readAll(f, m.data, 0)
 		return
 	}
-	const chunkBytes = 256 << 10 // fits the CPU's cache
+	const chunkBytes = 256 << 10 // fits in the CPU cache
 	m.data, m.zeroTail = make([]byte, size), size
 	chunk, zeros := make([]byte, min(size, chunkBytes)), make([]byte, min(size, chunkBytes))
 	for off := 0; off < size; off += chunkBytes {
@@ -43,7 +43,7 @@ func (m *image) read(f File, size int, buf []byte) {
 	}
 }
 
-// frameAt is the frame whose header is valid at off; its body need not be.
+// frameAt returns the frame at off if its header is valid. It does not verify the body.
 func (m *image) frameAt(off uint32) (frame, bool) {
 	if int64(off)+frameHeaderBytes > int64(len(m.data)) {
 		return frame{}, false
@@ -62,7 +62,7 @@ func (m *image) intact(f *frame) bool {
 	return f.bodyCRC == checksum(seedAt(m.seed, f.off+frameHeaderBytes), m.body(f))
 }
 
-// scan is the first valid frame at or after from, wherever it begins.
+// scan returns the first frame with a valid header at or after from, trying every aligned offset.
 func (m *image) scan(from uint32) (frame, bool) {
 	for off := int(from); off < len(m.data)-m.zeroTail && off+frameHeaderBytes <= len(m.data); off += alignBytes {
 		if binary.BigEndian.Uint16(m.data[off+6:]) != frameMagic {
@@ -75,8 +75,8 @@ func (m *image) scan(from uint32) (frame, bool) {
 	return frame{}, false
 }
 
-// lastFrame is the last valid frame of the segment, over damage. What its header says of
-// earlier records (synced, base) was true when it was written, and stays true.
+// lastFrame returns the last valid frame of the segment, skipping corrupt regions. Its synced and
+// base fields were correct when it was written, and remain correct.
 func (m *image) lastFrame() (last frame, found bool) {
 	for off := uint32(headerBytes); ; {
 		f, ok := m.frameAt(off)
@@ -93,8 +93,8 @@ func (m *image) lastFrame() (last frame, found bool) {
 	}
 }
 
-// remains is the end of the last thing at or after from that has a valid checksum, a
-// frame or a record; from itself if there is none.
+// validDataEnd returns the end offset of the last frame header or record head at or after from that
+// has a valid checksum. It returns from if there is none.
 func (m *image) validDataEnd(from uint32) uint32 {
 	end := from
 	for off := int(from); off < len(m.data)-m.zeroTail && off+recordFixedBytes <= len(m.data); off += alignBytes {
@@ -113,8 +113,8 @@ func (m *image) validDataEnd(from uint32) uint32 {
 	return end
 }
 
-// entrySlots calls use for each entry of a record at off, in order, and reports whether
-// all of them were there. With verify each one's checksum is compared.
+// entrySlots calls use for each entry of the record at off, in order, and reports whether all
+// entries were valid. It checks the entries' checksums only if verify is set.
 func (m *image) entrySlots(off uint32, r *record, verify bool, use func(e *Entry, p Position)) bool {
 	b := m.data[off : off+r.totalLen]
 	at := r.headLen

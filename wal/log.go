@@ -12,25 +12,28 @@ const (
 	SegmentBytesMin     = 16 << 10
 	SegmentBytesMax     = 1 << 30
 	RecycleDefault      = 4       // released segments kept for reuse
-	BatchBytesMax       = 1 << 30 // one Write, headers included
-	GroupsMax           = 1 << 18 // groups that one log knows, those with a tombstone included
+	BatchBytesMax       = 1 << 30 // maximum size of one Write, including headers
+	GroupsMax           = 1 << 18 // maximum number of groups in a log, including tombstoned groups
 )
 
-// Options says where a log lives. FS, Dir and StoreID are required.
+// Options configures a log. FS, Dir and StoreID are required.
 type Options struct {
 	FS      FS
-	Dir     string // exists, and holds nothing but the log
-	StoreID uint64 // a log of another store is refused
-	// SegmentBytes is the size of a segment, a multiple of 4096; 0 = SegmentBytesDefault.
+	Dir     string // must exist and contain only the log
+	StoreID uint64 // a log with a different store ID is rejected
+	// SegmentBytes is the size of a segment and must be a multiple of 4096. Zero means
+	// SegmentBytesDefault.
 	SegmentBytes int
-	// RecycleMax is how many released segments are kept for reuse; 0 = RecycleDefault, negative = none.
+	// RecycleMax is the number of released segments that are kept for reuse. Zero means
+	// RecycleDefault, and a negative value disables recycling.
 	RecycleMax int
-	// SpareBytes is the size of the reserve file that ReleaseReserve gives up when the disk
-	// is full; 0 = none.
+	// SpareBytes is the size of the reserve file, which ReleaseReserve deletes when the disk is
+	// full. Zero means no reserve.
 	SpareBytes int64
-	// Run numbers the runs of the program that have had the log, older programs included. In Open it is the last one, in
-	// Close the present one: the number has to grow, durably, between Open and the first write. nil: Open always reads
-	// all that the segments could hold, as after a crash.
+	// Run returns a number that identifies the process that uses the log; processes of older
+	// releases count too. During Open it must return the previous process's number, and during
+	// Close the current one. The caller must increase the number durably between Open and the first
+	// write. If Run is nil, Open always reads the segments in full, as after a crash.
 	Run func() uint64
 }
 
@@ -53,8 +56,8 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Log is the one log of a node. Write, ReleaseBefore and Close have a single caller at a
-// time; Read, PrepareNext, Stats and the reserve's methods may run beside it.
+// Log is a node's write-ahead log. Calls of Write, ReleaseBefore and Close must be serialized.
+// Read, PrepareNext, Stats and the methods for the reserve file may run concurrently with them.
 type Log struct {
 	files  *segments
 	fault  fault
@@ -62,12 +65,13 @@ type Log struct {
 	end    end
 	enc    encoder
 	undo   []undo
-	base   uint64 // the lowest segment that is needed
-	// damageUnlisted: recovery has found damaged groups, and no directory lists them yet. The
-	// damaged segments must not be released before one does.
+	base   uint64 // oldest segment that is still needed
+	// damageUnlisted is set if recovery found damaged groups that no directory flags yet. The
+	// corrupt segments must not be released until a directory does.
 	damageUnlisted bool
-	// short: recovery has found the newest part of the log missing, and nothing was written since. The file with the known
-	// end is the only proof: an operator who removes it accepts the loss.
+	// short is set if recovery found the newest part of the log missing and nothing has been
+	// written since. The end file is then the only evidence, and an administrator can accept the
+	// loss by deleting it.
 	short   bool
 	endFile endFile
 	run     func() uint64 // Options.Run
@@ -75,36 +79,36 @@ type Log struct {
 	stats   counters
 }
 
-// end is where the next frame goes, and what its header says.
+// end is the log's write position, with the values for the next frame's header.
 type end struct {
 	segment *segment
 	off     uint32
-	fresh   bool   // nothing is in the segment yet: its mark and its opening directory come first
-	sealed  bool   // the closing directory is written: the next frame goes to a new segment
+	fresh   bool   // the segment is empty and needs a mark frame and an opening directory
+	sealed  bool   // the closing directory is written, so the next frame starts a new segment
 	prev    uint32 // crc of the last frame
 	next    uint64 // number of the next record
-	synced  uint64 // all records below are durable
-	// wipe: a failed write may have left something up to this offset, which must not stay
-	// behind the next frame.
+	synced  uint64 // all records below this number are durable
+	// wipe is the offset up to which a failed write may have left data. The next write must
+	// overwrite that data.
 	wipe uint32
 }
 
 // Stats is a snapshot of the log's counters.
 type Stats struct {
 	OldestSegment uint64
-	Segment       uint64 // the current one
-	Segments      int    // in use, the current one included
-	Spares        int    // kept for reuse
-	FileBytes     int64  // of the segments in use
+	Segment       uint64 // current segment
+	Segments      int    // segments in use, including the current one
+	Spares        int    // segments kept for reuse
+	FileBytes     int64  // total size of the segments in use
 	Groups        int
-	Writes        uint64 // since Open
+	Writes        uint64 // this and the following counters start at Open
 	Syncs         uint64
 	Records       uint64
 	Entries       uint64
 	WrittenBytes  uint64
 }
 
-// counters is the part of Stats that the writer keeps.
+// counters holds the fields of Stats that the writer updates.
 type counters struct {
 	mu sync.Mutex
 	s  Stats
@@ -116,7 +120,7 @@ func (c *counters) add(f func(*Stats)) {
 	c.mu.Unlock()
 }
 
-// Stats returns the log's counters. It may be called concurrently with everything.
+// Stats returns the log's counters. It is safe for concurrent use.
 func (l *Log) Stats() Stats {
 	l.stats.mu.Lock()
 	s := l.stats.s
@@ -131,8 +135,9 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// PrepareNext makes the next segment ready, so that no Write has to. Call it now and
-// then, away from the writer: it zero-fills a file when there is none to reuse.
+// PrepareNext creates the next segment in advance, so that Write does not have to. Call it
+// periodically from a goroutine other than the writer, because it zero-fills a new file if there is
+// none to reuse.
 func (l *Log) PrepareNext() error {
 	if err := l.fault.get(); err != nil {
 		return err
@@ -140,11 +145,12 @@ func (l *Log) PrepareNext() error {
 	return l.files.prepare(0)
 }
 
-// ReleaseBefore says that no group needs anything in a segment below this one: the
-// smallest OldestSegment of all Views, and not above the segment of any write that is
-// still to be processed. What is given up is made durable knowledge first: a segment that
-// is missing for any other reason is corruption at the next Open. It is refused if a
-// group's newest state is there.
+// ReleaseBefore releases all segments numbered below segment. segment must not exceed the
+// OldestSegment of any View, or the segment of any write that its View has not yet processed.
+//
+// The release is recorded durably before files are removed, so the next Open treats any other
+// missing segment as corruption. ReleaseBefore fails if a released segment holds a group's newest
+// state.
 func (l *Log) ReleaseBefore(segment uint64) error {
 	if err := l.fault.get(); err != nil {
 		return err
@@ -172,8 +178,8 @@ func (l *Log) ReleaseBefore(segment uint64) error {
 	return l.files.release(l.base)
 }
 
-// checkRelease refuses a release that would lose a HardState or a tombstone: that of a
-// group whose view is not there yet, say.
+// checkRelease rejects a release that would lose a HardState or tombstone, for example of a group
+// whose View does not exist yet.
 func (l *Log) checkRelease(segment uint64) error {
 	holder := kv.PartitionID(0)
 	for g, t := range l.groups {
@@ -187,8 +193,8 @@ func (l *Log) checkRelease(segment uint64) error {
 	return kv.Errorf(kv.Invalid, "segment %d cannot be released: it holds the newest state of group %d; write a checkpoint of the group first", l.groups[holder].stateSegment, holder)
 }
 
-// Close makes everything durable and closes the files. A log that was closed shows
-// damage even in its very last batch; one that was not may cut that as torn.
+// Close syncs the log and closes its files. After a clean close, recovery detects corruption even
+// in the last batch, which it could otherwise mistake for a torn tail.
 func (l *Log) Close() error {
 	err := l.fault.get()
 	if err == nil && !l.short {

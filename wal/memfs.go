@@ -12,36 +12,36 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// MemFS is a filesystem in memory that keeps apart what was synced and what was not, and
-// can crash. It is deterministic: the same calls, with the same random source for Crash,
-// give the same bytes. Methods may be called concurrently.
+// MemFS is an in-memory filesystem that tracks synced and unsynced data separately and can simulate
+// crashes. It is deterministic: the same calls, with the same random source for Crash, produce the
+// same contents. It is safe for concurrent use.
 //
-// It behaves like the worst that a real one may do: an unsynced write may survive in
-// part, sector by sector; a failed sync leaves the page cache showing what the device
-// does not have; names are durable only after SyncDir.
+// MemFS models the worst behavior of a real filesystem. Any sectors of an unsynced write may
+// survive a crash, a failed sync leaves data in the page cache that the device does not have, and
+// directory entries are durable only after SyncDir.
 type MemFS struct {
 	mu      sync.Mutex
-	names   map[string]*memNode // as a running process sees them
-	durable map[string]*memNode // as they are after a crash
-	dirOps  []dirOp             // not yet durable, in order
-	life    int                 // counts crashes: files opened before one are dead
+	names   map[string]*memNode // directory entries visible to the running process
+	durable map[string]*memNode // directory entries that survive a crash
+	dirOps  []dirOp             // unsynced directory changes, in order
+	life    int                 // crash count; a crash invalidates all open files
 	faults  memFaults
-	// OnOp, if set, is called after each change, without a lock: tests clone the
-	// filesystem there. Set it before use.
+	// OnOp, if set, is called without locks held after each modification. Tests use it to clone the
+	// filesystem. It must be set before the first use.
 	OnOp func(op Op)
 }
 
-// Op is one change of a MemFS.
+// Op describes one modification of a MemFS.
 type Op struct {
 	Kind string // "create", "write", "sync", "rename", "remove" or "syncdir"
 	Path string
 }
 
-// memNode is the content of a file; names point to it.
+// memNode is the content of a file, like an inode.
 type memNode struct {
-	view    []byte     // what a read shows: the page cache
-	disk    []byte     // what the device holds
-	pending []memWrite // written and not synced, in order; lost from the cache after a failed sync
+	view    []byte     // content in the page cache, which reads return
+	disk    []byte     // content on the device
+	pending []memWrite // unsynced writes, in order; a failed sync discards them
 }
 
 type memWrite struct {
@@ -49,7 +49,7 @@ type memWrite struct {
 	data []byte
 }
 
-// dirOp is one change of names: nil removes.
+// dirOp is an atomic change of directory entries. A change with a nil node removes the entry.
 type dirOp struct {
 	dir     string
 	changes []nameChange
@@ -60,18 +60,18 @@ type nameChange struct {
 	node *memNode
 }
 
-// memFaults is what goes wrong on request.
+// memFaults holds the injected faults.
 type memFaults struct {
-	capacity  int64 // bytes of all files together; 0 = no limit
-	syncs     int   // the n-th sync from now fails; 0 = none
-	writes    int   // the n-th write from now fails
+	capacity  int64 // limit on the total size of all files; 0 means none
+	syncs     int   // the nth sync from now fails; 0 means none
+	writes    int   // the nth write from now fails
 	writeErr  error
-	writeKeep int // bytes of the failing write that arrive all the same
+	writeKeep int // bytes that the failing write still writes
 }
 
 var _ FS = (*MemFS)(nil)
 
-// NewMemFS makes an empty filesystem.
+// NewMemFS returns an empty filesystem.
 func NewMemFS() *MemFS {
 	return &MemFS{names: map[string]*memNode{}, durable: map[string]*memNode{}}
 }
@@ -84,7 +84,7 @@ func (m *MemFS) done(kind, path string) {
 
 func notExist(op, path string) error { return &fs.PathError{Op: op, Path: path, Err: fs.ErrNotExist} }
 
-// Create makes an empty file, or empties the one that is there.
+// Create creates a file, or truncates it if it exists.
 func (m *MemFS) Create(path string) (File, error) {
 	path = filepath.Clean(path)
 	m.mu.Lock()
@@ -123,7 +123,7 @@ func (m *MemFS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Rename replaces what has the new name.
+// Rename renames a file, replacing any existing target.
 func (m *MemFS) Rename(from, to string) error {
 	from, to = filepath.Clean(from), filepath.Clean(to)
 	m.mu.Lock()
@@ -168,7 +168,7 @@ func (op *dirOp) apply(names map[string]*memNode) {
 	}
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir makes the entries of a directory durable.
 func (m *MemFS) SyncDir(dir string) error {
 	dir = filepath.Clean(dir)
 	m.mu.Lock()
@@ -188,7 +188,7 @@ func (m *MemFS) SyncDir(dir string) error {
 	return nil
 }
 
-// memFile is an open file; after a crash it is dead.
+// memFile is an open file. It becomes invalid after a crash.
 type memFile struct {
 	fs     *MemFS
 	node   *memNode
@@ -244,7 +244,7 @@ func (w *memWrite) apply(content *[]byte) {
 	copy((*content)[w.off:], w.data)
 }
 
-// room is how much of a write arrives, with the error if that is not all.
+// room returns how many bytes of a write succeed, and the injected error if the write fails.
 func (m *MemFS) room(n *memNode, p []byte, off int64) (int, error) {
 	if m.faults.writes > 0 {
 		if m.faults.writes--; m.faults.writes == 0 {
@@ -285,7 +285,7 @@ func (f *memFile) Sync() error {
 				f.node.pending[i].apply(&f.node.disk)
 			}
 		}
-		f.node.pending = nil // after a failed one the pages are clean, and wrong
+		f.node.pending = nil // after a failed sync, the pages are marked clean but differ from the device
 	}
 	f.fs.mu.Unlock()
 	f.fs.done("sync", f.path)
@@ -301,7 +301,7 @@ func (m *MemFS) syncFault() error {
 	return nil
 }
 
-// Evict makes reads show the device, plus what is still to be synced.
+// Evict resets the page cache to the device's content plus the pending writes.
 func (f *memFile) Evict() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

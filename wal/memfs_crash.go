@@ -9,21 +9,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// sectorBytes is what a device writes in one piece.
+// sectorBytes is the unit that a device writes atomically.
 const sectorBytes = 512
 
-// CrashMode says what a crash of a MemFS does with what was not synced.
+// CrashMode determines which unsynced data survives a crash of a MemFS.
 type CrashMode int
 
-// The ways to crash.
+// The crash modes.
 const (
-	CrashLose   CrashMode = iota // all of it is lost
-	CrashKeep                    // all of it is there: only the process died
-	CrashPrefix                  // sectors are there up to a random one, file by file in the order of writing
-	CrashTorn                    // any subset of the sectors is there
+	CrashLose   CrashMode = iota // all unsynced data is lost
+	CrashKeep                    // all unsynced data survives, as in a process crash
+	CrashPrefix                  // a random prefix of the sectors survives, ordered by file and then by write
+	CrashTorn                    // a random subset of the sectors survives
 )
 
-// CrashModes are all of them.
+// CrashModes lists all crash modes.
 var CrashModes = []CrashMode{CrashLose, CrashKeep, CrashPrefix, CrashTorn}
 
 func (c CrashMode) String() string {
@@ -34,8 +34,9 @@ func (c CrashMode) String() string {
 	return names[c]
 }
 
-// Crash stops the machine: open files are dead, and what was not synced is kept or lost
-// as the mode says. Changes of names that were not synced survive up to a random one.
+// Crash simulates a machine crash. It invalidates open files and keeps or discards unsynced data
+// according to mode. With CrashPrefix and CrashTorn, a random prefix of the unsynced directory
+// changes survives.
 func (m *MemFS) Crash(rng *rand.Rand, mode CrashMode) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -88,7 +89,7 @@ func (m *MemFS) crashNames(rng *rand.Rand, mode CrashMode) {
 	}
 }
 
-// nodes are the files that have a name, in the order of their names.
+// nodes returns the files that have a directory entry, sorted by path.
 func (m *MemFS) nodes() []*memNode {
 	type named struct {
 		path string
@@ -108,7 +109,7 @@ func (m *MemFS) nodes() []*memNode {
 	return nodes
 }
 
-// sectors cuts a write where the device may tear it.
+// sectors splits a write at sector boundaries, where a crash can tear it.
 func (w *memWrite) sectors() []memWrite {
 	var out []memWrite
 	for off, data := w.off, w.data; len(data) > 0; {
@@ -119,8 +120,8 @@ func (w *memWrite) sectors() []memWrite {
 	return out
 }
 
-// Clone is a copy that shares nothing with m: content, what is synced, and faults, but
-// no open file and no OnOp.
+// Clone returns an independent copy of m, including its sync state and injected faults. It does not
+// copy open files or OnOp.
 func (m *MemFS) Clone() *MemFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -151,23 +152,24 @@ func (m *MemFS) Clone() *MemFS {
 	return c
 }
 
-// SetCapacity limits the bytes of all files together; 0 = no limit. What exceeds it is
-// answered with ENOSPC, after the part that fits was written.
+// SetCapacity limits the total size of all files; 0 means no limit. A write that exceeds the limit
+// writes the part that fits and then fails with ENOSPC.
 func (m *MemFS) SetCapacity(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults.capacity = bytes
 }
 
-// Used is the bytes of all files together.
+// Used returns the total size of all files.
 func (m *MemFS) Used() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.used()
 }
 
-// FailSync makes the n-th Sync or SyncDir from now fail; what it was to make durable is
-// lost, though reads go on showing it. 0: none. It returns what was left of an earlier n, 0 if that has struck.
+// FailSync makes the nth Sync or SyncDir from now fail; 0 disables the fault. The data of a failed
+// Sync never becomes durable, although reads still return it. FailSync returns the remaining count
+// of the previous call, or 0 if that fault has occurred.
 func (m *MemFS) FailSync(n int) (left int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -175,14 +177,14 @@ func (m *MemFS) FailSync(n int) (left int) {
 	return left
 }
 
-// FailWrite makes the n-th WriteAt from now fail with err, after keep bytes.
+// FailWrite makes the nth WriteAt from now fail with err after writing keep bytes.
 func (m *MemFS) FailWrite(n, keep int, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults.writes, m.faults.writeKeep, m.faults.writeErr = n, keep, err
 }
 
-// FileSize is the size of a file, -1 if it is not there.
+// FileSize returns the size of a file, or -1 if it does not exist.
 func (m *MemFS) FileSize(path string) int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,8 +201,8 @@ func (m *MemFS) FlipBit(path string, bit int64) error {
 	return m.damage(path, bit/8, func(b []byte) { b[bit/8] ^= 1 << (bit % 8) })
 }
 
-// Overwrite replaces bytes of a file, on the device and in the cache: a bad sector, a
-// misplaced write.
+// Overwrite replaces bytes of a file on the device and in the cache, to simulate a bad sector or a
+// misdirected write.
 func (m *MemFS) Overwrite(path string, off int64, data []byte) error {
 	if len(data) == 0 {
 		return nil
@@ -208,7 +210,7 @@ func (m *MemFS) Overwrite(path string, off int64, data []byte) error {
 	return m.damage(path, off+int64(len(data))-1, func(b []byte) { copy(b[off:], data) })
 }
 
-// Truncate cuts a file.
+// Truncate shortens a file to size bytes.
 func (m *MemFS) Truncate(path string, size int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,7 +222,8 @@ func (m *MemFS) Truncate(path string, size int64) error {
 	return nil
 }
 
-// damage changes a file without its writer; last is the highest offset.
+// damage applies change to a file on the device and in the cache. last is the highest offset that
+// change modifies.
 func (m *MemFS) damage(path string, last int64, change func([]byte)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

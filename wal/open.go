@@ -11,31 +11,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Recovered is what Open found in the log.
+// Recovered is the result of log recovery in Open.
 type Recovered struct {
-	Groups []*GroupState // sorted by Group; groups with a tombstone included
-	Damage []Damage      // in the order of the log; empty if nothing is wrong
-	// Unaccounted: records are missing that no group in Groups accounts for. They may be
-	// of a group that is not in Groups: one that the state knows and the log does not is
-	// to be treated as faulty.
+	Groups []*GroupState // sorted by Group; includes tombstoned groups
+	Damage []Damage      // in log order; empty if the log is intact
+	// Unaccounted is set if records are missing that cannot be attributed to a group in Groups.
+	// They may belong to a group that is not listed, so the caller must treat any group that exists
+	// in the engine but not in the log as damaged.
 	Unaccounted bool
-	// Missing: so many records at the end of the log are gone, with the segments that held them.
+	// Missing is the number of records lost at the end of the log, together with their segments.
 	Missing uint64
-	// Torn is where an unsynced tail was cut, and how many bytes of it were there; zero if there was
-	// none. Nothing that was acknowledged was in it.
+	// Torn is the position and length of the unsynced tail that was truncated, or zero if there was
+	// none. The tail contained no acknowledged writes.
 	Torn Position
 }
 
-// GroupState is one group as Open found it.
+// GroupState is the recovered state of one group.
 type GroupState struct {
 	Group kv.PartitionID
-	View  *View // Fault set: for inspection only
-	// Fault, of kind Corruption, says that records which the group needs are lost: its
-	// replica must not be started, and the log takes no write for it (rule 56).
+	View  *View // for inspection only if Fault is set
+	// Fault is a Corruption error if records that the group needs were lost. The replica must then
+	// not be started, and the log rejects its writes (rule 56).
 	Fault error
 }
 
-// Find is the state of a group, nil if the log does not know it.
+// Find returns the state of group g, or nil if the log does not contain the group.
 func (r *Recovered) Find(g kv.PartitionID) *GroupState {
 	i, ok := slices.BinarySearchFunc(r.Groups, g, func(s *GroupState, g kv.PartitionID) int {
 		return int(min(1, max(-1, int64(s.Group)-int64(g))))
@@ -46,7 +46,7 @@ func (r *Recovered) Find(g kv.PartitionID) *GroupState {
 	return r.Groups[i]
 }
 
-// Exists reports whether a directory holds a log: a segment of one, whatever else there is.
+// Exists reports whether dir contains at least one log segment.
 func Exists(fsys FS, dir string) (bool, error) {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -58,7 +58,8 @@ func Exists(fsys FS, dir string) (bool, error) {
 	}), err
 }
 
-// Create makes a new log in a directory that has none. The Recovered is empty.
+// Create creates a new log in a directory that does not contain one. The returned Recovered is
+// empty.
 func Create(o Options) (*Log, *Recovered, error) {
 	l, inv, err := prepareOpen(o)
 	if err != nil {
@@ -76,8 +77,8 @@ func Create(o Options) (*Log, *Recovered, error) {
 	return l, &Recovered{}, l.openReserve(inv.names)
 }
 
-// Open opens a log and reads it through once. That it is damaged is no error: Recovered
-// says where, and which groups have lost something.
+// Open opens an existing log and replays it. Corruption is not returned as an error; Recovered
+// reports its location and the affected groups.
 func Open(o Options) (*Log, *Recovered, error) {
 	l, inv, err := prepareOpen(o)
 	if err != nil {
@@ -101,7 +102,7 @@ func Open(o Options) (*Log, *Recovered, error) {
 	return l, rec, nil
 }
 
-// inventory is what the directory holds.
+// inventory lists the files in the log directory.
 type inventory struct {
 	names    []string
 	segments []uint64 // sorted
@@ -133,7 +134,8 @@ func prepareOpen(o Options) (*Log, *inventory, error) {
 	return l, inv, nil
 }
 
-// adopt takes over a file that is not a segment: half-made ones go, spares are kept.
+// adopt handles a file that is not a segment. It deletes temporary files and keeps spare segments
+// for reuse.
 func (s *segments) adopt(name string) error {
 	if name == prepareName || name == stageName {
 		return s.fs.Remove(s.path(name))
@@ -159,12 +161,13 @@ func (s *segments) adopt(name string) error {
 	return nil
 }
 
-// recover reads the segments, newest first until one holds a frame: that one says from
-// where on segments are needed, and up to where they were durable. Then in order.
+// recover searches the segments, newest first, for the last valid frame. That frame identifies the
+// oldest needed segment and the records known to be durable. recover then replays the segments in
+// order.
 func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	r := newReplay()
 	var last *image
-	empty := []*image{} // newer than last, newest first
+	empty := []*image{} // segments after last, newest first
 	for i := len(inv.segments) - 1; i >= 0; i-- {
 		m, err := l.load(inv.segments[i], nil)
 		if err != nil {
@@ -194,7 +197,7 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	return l.recovered(r, last), nil
 }
 
-// replay reads the needed segments in order; last is in memory already.
+// replay reads the needed segments in order. last is already in memory.
 func (l *Log) replay(r *replay, inv *inventory, last *image) error {
 	if l.base == 1 {
 		r.baseKnown = true
@@ -206,7 +209,7 @@ func (l *Log) replay(r *replay, inv *inventory, last *image) error {
 		if n >= l.base {
 			continue
 		}
-		if err := l.drop(n); err != nil { // its removal was decided, and not finished
+		if err := l.drop(n); err != nil { // finish an interrupted release
 			return err
 		}
 	}
@@ -244,8 +247,9 @@ func (l *Log) drop(n uint64) error {
 	return l.files.discard(&segment{number: n, file: f, size: size})
 }
 
-// load opens a segment and reads what it can hold, from the device (rule 57): what an earlier process
-// left in the page cache is made durable, or forgotten, first. One that has closed the log left nothing else there.
+// load opens a segment and reads the part that can contain data. It first syncs the file and evicts
+// it from the page cache, so that the data comes from the device (rule 57). The eviction is
+// unnecessary after a clean close.
 func (l *Log) load(n uint64, buf []byte) (*image, error) {
 	path := l.files.path(segmentName(n))
 	f, err := l.files.fs.Open(path)
@@ -274,7 +278,8 @@ func (l *Log) load(n uint64, buf []byte) (*image, error) {
 	return m, l.checkHeader(m, s.size, path)
 }
 
-// readAll fills p from an offset on; what cannot be read is zeros, and makes it false.
+// readAll reads len(p) bytes at offset from. It zero-fills unreadable blocks and anything past the
+// end of the file, and returns false if a block was unreadable.
 func readAll(f File, p []byte, from int) bool {
 	if n, err := f.ReadAt(p, int64(from)); err == nil || errors.Is(err, io.EOF) {
 		clear(p[n:])
@@ -306,7 +311,8 @@ func (l *Log) checkHeader(m *image, size int64, path string) error {
 	return nil
 }
 
-// resumeAt prepares the log for writing: what was cut is wiped, the next segment taken over.
+// resumeAt prepares the log for writing. It zeroes the truncated tail and adopts an already
+// prepared next segment.
 func (l *Log) resumeAt(r *replay, last *image, empty []*image) error {
 	p := &r.pos
 	l.end = end{
@@ -337,8 +343,8 @@ func (l *Log) resumeAt(r *replay, last *image, empty []*image) error {
 	return nil
 }
 
-// wipe removes what is left behind the log's end. Invariant: nothing that has a valid
-// checksum for its place ever lies there while the log is written to.
+// wipe zeroes leftover data after the end of the log. This maintains the invariant that nothing
+// after the end has a valid checksum while the log accepts writes.
 func (l *Log) wipe(m *image, from uint32) error {
 	to := m.validDataEnd(from)
 	if to == from {

@@ -7,7 +7,7 @@ type OSFS struct{}
 
 var _ FS = OSFS{}
 
-// Create makes an empty file, or empties the one that is there.
+// Create creates a file, or truncates it if it exists.
 func (OSFS) Create(path string) (File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640)
 	if err != nil {
@@ -40,13 +40,13 @@ func (OSFS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Rename replaces what has the new name.
+// Rename renames a file, replacing any existing target.
 func (OSFS) Rename(from, to string) error { return os.Rename(from, to) }
 
 // Remove removes a file.
 func (OSFS) Remove(path string) error { return os.Remove(path) }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir makes the entries of a directory durable.
 func (OSFS) SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -6,16 +6,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sync is fdatasync: the segments do not change size, so their metadata can wait.
+// Sync calls fdatasync. Segments do not change size, so their metadata need not be synced.
 func (f osFile) Sync() error { return retryEINTR(func() error { return unix.Fdatasync(int(f.Fd())) }) }
 
-// Allocate makes the file so long, with blocks of its own that read as zeros.
+// Allocate extends the file to size bytes and allocates its blocks, which read as zeros.
 func (f osFile) Allocate(size int64) error {
 	return retryEINTR(func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
 }
 
-// WriteBack waits for the write-back that is in progress and starts that of all dirty pages. It
-// makes nothing durable, but it reports write errors in place of the next Sync.
+// WriteBack waits for any writeback in progress and then starts writeback of all dirty pages. It
+// makes nothing durable, but it reports write errors that the next Sync would otherwise report.
 func (f osFile) WriteBack() error {
 	err := retryEINTR(func() error {
 		return unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)

@@ -2,9 +2,9 @@ package wal
 
 import "github.com/kvd-db/kvd/kv"
 
-// Read fetches one entry and compares its checksum again. It may run concurrently with
-// everything. A position in a released segment is kind NotFound; what cannot be read, or
-// does not check, is kind Corruption: the replica is faulty (rule 56), and it is never served.
+// Read reads the entry at p and verifies its checksum. It is safe for concurrent use. It returns
+// NotFound if the segment was released. It returns Corruption if the entry is unreadable or
+// invalid, in which case the replica is damaged and must be replaced (rule 56).
 func (l *Log) Read(p Position, e *Entry) error {
 	if p.Len < entryHeaderBytes || int64(p.Offset)+int64(p.Len) > segmentMax {
 		return kv.Errorf(kv.Corruption, "there is no log entry of %d bytes at offset %d of segment %d", p.Len, p.Offset, p.Segment)

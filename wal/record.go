@@ -8,20 +8,20 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// record is one group's part of a batch frame, decoded. Its entries are decoded one by
-// one: see entriesAt.
+// record is the decoded head of one group's write in a batch frame. Its entries are decoded
+// separately by image.entrySlots.
 type record struct {
 	group    kv.PartitionID
 	sequence uint64
 	mark     MarkKind
 	hasState bool
-	state    state // if hasState: all of the group's state after the record
+	state    state // if hasState, the group's complete state after the record
 	entries  uint32
-	headLen  uint32 // bytes of the head; the entries follow it
-	totalLen uint32 // bytes of head, entries and padding
+	headLen  uint32 // length of the head, which the entries follow
+	totalLen uint32 // length of the head, entries and padding
 }
 
-// encoder appends frames to buf, whose first byte will lie at offset base of a segment.
+// encoder appends frames to buf, which will be written at offset base of a segment.
 type encoder struct {
 	buf  []byte
 	base uint32
@@ -30,10 +30,10 @@ type encoder struct {
 
 func (e *encoder) reset(base, seed uint32) { e.buf, e.base, e.seed = e.buf[:0], base, seed }
 
-// offset is where the next byte will lie.
+// offset returns the segment offset of the next byte.
 func (e *encoder) offset() uint32 { return e.base + uint32(len(e.buf)) }
 
-// grow appends n bytes of any content: the caller fills them.
+// grow extends buf by n uninitialized bytes, which the caller must fill.
 func (e *encoder) grow(n int) {
 	if cap(e.buf)-len(e.buf) < n {
 		e.buf = append(e.buf, make([]byte, n)...)
@@ -48,15 +48,15 @@ func (e *encoder) pad() {
 	}
 }
 
-// beginFrame leaves room for a frame's header and returns where in buf it begins.
+// beginFrame reserves space for a frame header and returns its index in buf.
 func (e *encoder) beginFrame() int {
 	at := len(e.buf)
 	e.grow(frameHeaderBytes)
 	return at
 }
 
-// endFrame fills in the header of the frame that begins at `at`: everything behind it is
-// the body.
+// endFrame fills in the header of the frame that starts at index at. The rest of buf is the frame's
+// body.
 func (e *encoder) endFrame(at int, f *frame) {
 	f.off = e.base + uint32(at)
 	body := e.buf[at+frameHeaderBytes:]
@@ -66,8 +66,8 @@ func (e *encoder) endFrame(at int, f *frame) {
 	e.pad()
 }
 
-// record appends one group record and writes the positions of its entries, and then its
-// own, to pos, which has room for exactly these.
+// record appends one group's record. It stores the positions of the entries, followed by the
+// position of the record, in pos, which must have exactly that length.
 func (e *encoder) record(a *Append, sequence uint64, st *state, hasState bool, pos []Position) {
 	at := len(e.buf)
 	e.grow(recordFixedBytes)
@@ -109,7 +109,7 @@ func putEntryHeader(h []byte, x *Entry) {
 	h[24] = x.Type
 }
 
-// largeEntryBytes is the length from which an entry gets its room in the buffer at once.
+// largeEntryBytes is the size above which the buffer is grown for an entry in a single allocation.
 const largeEntryBytes = 1 << 20
 
 // entry appends one entry and returns its length.
@@ -118,7 +118,8 @@ func (e *encoder) entry(x *Entry) uint32 {
 	e.grow(entryHeaderBytes)
 	putEntryHeader(e.buf[at:], x)
 	if n := len(x.Data); n > largeEntryBytes && cap(e.buf)-len(e.buf) < n+alignBytes {
-		// The spare room is for padding and for small entries, whose append would copy all of it again.
+		// Leave spare capacity, or appending padding or a small entry would copy the whole buffer
+		// again.
 		e.buf = kv.AppendInSteps(make([]byte, 0, len(e.buf)+n+largeEntryBytes), e.buf)
 	}
 	e.buf = kv.AppendInSteps(e.buf, x.Data)
@@ -153,8 +154,8 @@ func decodeState(b []byte) (state, bool) {
 	}, r.Done()
 }
 
-// decodeRecord reads the head of a record at the start of b, which may be longer. The
-// checksum is compared always: seed is that of the record's offset.
+// decodeRecord decodes the record head at the start of b and verifies its checksum. seed is the
+// checksum seed for the record's offset.
 func decodeRecord(b []byte, seed uint32) (record, bool) {
 	if len(b) < recordFixedBytes || binary.BigEndian.Uint16(b[4:]) != recordMagic {
 		return record{}, false
@@ -187,8 +188,8 @@ func decodeRecord(b []byte, seed uint32) (record, bool) {
 	return r, ok
 }
 
-// decodeEntry reads one entry at the start of b and returns its length in bytes. Data
-// aliases b. With verify the checksum is compared.
+// decodeEntry decodes the entry at the start of b and returns its encoded length. Data aliases b.
+// The checksum is checked only if verify is set.
 func decodeEntry(b []byte, seed uint32, verify bool) (Entry, uint32, bool) {
 	if len(b) < entryHeaderBytes {
 		return Entry{}, 0, false

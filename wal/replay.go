@@ -9,12 +9,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Damage is one place where the log is not what was written. Groups are those that lost
-// something which they need, sorted; there may be none.
+// Damage describes one corrupt or missing region of the log. Groups lists, in sorted order, the
+// groups that lost records that they need. It may be empty.
 type Damage struct {
 	Segment uint64
 	Offset  uint32
-	Length  uint32 // bytes; 0 = not known
+	Length  uint32 // in bytes; 0 means unknown
 	Groups  []kv.PartitionID
 	Reason  string
 }
@@ -23,39 +23,39 @@ func (d Damage) String() string {
 	return fmt.Sprintf("log segment %d, offset %d, %d bytes: %s; groups damaged: %v", d.Segment, d.Offset, d.Length, d.Reason, d.Groups)
 }
 
-// replay reads the segments in order and decides what is a torn tail, what is damage,
-// and which groups have lost something by it. See "Recovery" in the package documentation.
+// replay reads the segments in order, distinguishes a torn tail from corruption, and determines
+// which groups lost records. See "Recovery" in the package documentation.
 type replay struct {
 	lastSegment uint64 // the last segment that holds a valid frame
-	synced      uint64 // all records below were durable: the largest number that any frame says
+	synced      uint64 // all records below this number are known to have been durable
 	groups      map[kv.PartitionID]*groupReplay
 	pos         replayPos
 	loss        loss
 	damage      []Damage
-	// baseKnown: groups has every group that the log knew at this point.
+	// baseKnown is set if groups contains every group that the log had at the current position.
 	baseKnown bool
-	short     uint64 // records that are missing at the end
+	short     uint64 // number of records missing at the end of the log
 }
 
-// replayPos is how far replay has come.
+// replayPos is the current position of a replay.
 type replayPos struct {
 	next      uint64 // number of the next record
 	nextKnown bool
 	prev      uint32 // crc of the last frame
 	prevKnown bool
-	off       uint32 // where the log ends in lastSegment
-	torn      bool   // something unsynced was cut there
+	off       uint32 // offset of the log's end in lastSegment
+	torn      bool   // an unsynced tail was truncated at off
 	sealed    bool   // lastSegment has its closing directory
-	fresh     bool   // lastSegment has nothing that counts
+	fresh     bool   // lastSegment has no valid opening directory or batch
 }
 
-// loss is the account of missing records since the last directory.
+// loss tracks the records that are missing since the last directory.
 type loss struct {
-	count     int    // places so far, never reset
-	damage    int    // index of the last place in replay.damage
-	lost      uint64 // records that the frames' numbers say are missing
-	accounted uint64 // records that the groups' sequences say are missing
-	uncounted bool   // it is not known how many are missing
+	count     int    // number of losses so far; never reset
+	damage    int    // index in replay.damage of the latest loss
+	lost      uint64 // records missing according to the log-wide record numbers
+	accounted uint64 // records missing according to the groups' sequence numbers
+	uncounted bool   // the number of missing records is unknown
 }
 
 func newReplay() *replay {
@@ -85,7 +85,7 @@ func (r *replay) segment(m *image) {
 		r.pos.sealed = f.typ == frameClosing
 	}
 	if m.segment == r.lastSegment && !opened && !m.incomplete {
-		// Only the first mark came through: the segment is opened once more.
+		// At most the initial mark frame survived, so the segment is written again from its start.
 		r.pos.off, r.pos.fresh, r.pos.prev, r.pos.prevKnown = headerBytes, true, start.prev, start.prevKnown
 	}
 	if m.incomplete && m.segment == r.lastSegment {
@@ -94,14 +94,14 @@ func (r *replay) segment(m *image) {
 	}
 }
 
-// follows reports whether a valid frame can be the next one. One that was overwritten
-// and has come back does not have the right predecessor.
+// follows reports whether the valid frame f can be the next frame. A stale frame that was
+// overwritten and has reappeared fails the check of its predecessor's checksum.
 func (r *replay) follows(f *frame) bool {
 	return (!r.pos.prevKnown || f.prev == r.pos.prev) && (!r.pos.nextKnown || f.first >= r.pos.next)
 }
 
-// provable reports whether what follows record number `first` in the segment was durable
-// once, so that it cannot be a torn tail.
+// wasDurable reports whether record number first in segment m is known to have been durable, so
+// that its loss cannot be a torn tail.
 func (r *replay) wasDurable(m *image, first uint64) bool {
 	if m.segment < r.lastSegment {
 		return true
@@ -109,8 +109,9 @@ func (r *replay) wasDurable(m *image, first uint64) bool {
 	return r.synced > first
 }
 
-// resume looks for the next frame after a bad one. If what lies between was durable it is
-// damage: what can be read of it is taken over. If not, the log ends here.
+// resume finds the next valid frame after an invalid one. If the region in between was durable, it
+// is corrupt, and its intact records are salvaged. If the region held records that were not known
+// to be durable, the log ends before it.
 func (r *replay) resume(m *image) (frame, bool) {
 	p := &r.pos
 	from := p.off
@@ -139,7 +140,7 @@ func (r *replay) resume(m *image) (frame, bool) {
 	return frame{}, false
 }
 
-// region reports [from, to) as damaged and takes over the records in it that are whole.
+// region reports [from, to) as corrupt. If records is set, it salvages the region's intact records.
 func (r *replay) region(m *image, from, to uint32, records bool) {
 	d := r.damaged(m.segment, from, to-from, "no valid frame")
 	if !records {
@@ -152,7 +153,7 @@ func (r *replay) region(m *image, from, to uint32, records bool) {
 	r.pos.next += r.records(m, from, to, true)
 }
 
-// frame takes over a frame with a valid header; false: the log ends before it.
+// frame replays a frame whose header is valid. It returns false if the log ends before the frame.
 func (r *replay) frame(m *image, f *frame) bool {
 	intact := m.intact(f)
 	if !intact && !r.wasDurable(m, f.first) && (f.typ == frameBatch || f.typ == frameClosing) {
@@ -177,7 +178,7 @@ func (r *replay) frame(m *image, f *frame) bool {
 	return true
 }
 
-// skipTo accounts for the records between the last frame and f.
+// skipTo accounts for any records missing between the previous frame and f.
 func (r *replay) skipTo(m *image, f *frame) {
 	if !r.pos.nextKnown || f.first <= r.pos.next {
 		return
@@ -205,8 +206,8 @@ func (r *replay) batch(m *image, f *frame, intact bool) {
 	}
 }
 
-// records takes over the records in [from, to) and counts them. With salvage they are
-// looked for at every place and verified entry by entry.
+// records replays the records in [from, to) and returns their number. If salvage is set, it
+// searches for records at every aligned offset and verifies each entry's checksum.
 func (r *replay) records(m *image, from, to uint32, salvage bool) (n uint64) {
 	for off := from; off < to; {
 		rec, ok := decodeRecord(m.data[off:to], seedAt(m.seed, off))
@@ -242,24 +243,24 @@ func (r *replay) record(m *image, off uint32, rec *record, verify bool) {
 	}
 }
 
-// gap notes that the group's records up to `to` should have been seen, and were not.
+// gap records that the group's records up to sequence number to are missing.
 func (r *replay) gap(m *image, off uint32, c *groupReplay, to uint64) {
 	if to > c.sequence {
 		r.loss.accounted += to - c.sequence
 	} else {
-		r.loss.uncounted = true // numbers that go back: a removal of the group is missing
+		r.loss.uncounted = true // the sequence went backward, so a MarkForget record is missing
 	}
 	c.sequence = to
 	c.lose(r.lastDamage(m, off, "records of the group are missing before this one"))
 }
 
-// newGroup adds a group of which nothing is known yet, and of which `before`
-// records were written before this point.
+// newGroup adds a group that replay has not seen yet. before is the number of records that the
+// group wrote before the current position.
 func (r *replay) newGroup(g kv.PartitionID, before uint64) *groupReplay {
 	c := &groupReplay{view: NewView(g, nil), damage: -1, seen: r.loss.count}
 	r.groups[g] = c
 	if r.baseKnown {
-		return c // whatever is before this is missing: the caller finds the gap
+		return c // any earlier records are missing, which the caller detects as a gap
 	}
 	c.sequence = before
 	if r.loss.count > 0 && before > 0 {
@@ -268,8 +269,8 @@ func (r *replay) newGroup(g kv.PartitionID, before uint64) *groupReplay {
 	return c
 }
 
-// directory compares the groups with what the writer knew at this point. From here on
-// every group is known, and how many records it had.
+// directory checks the replayed groups against a directory frame. Afterward, all groups and their
+// sequence numbers are known.
 func (r *replay) directory(m *image, f *frame, ds []directoryEntry) {
 	listed := make(map[kv.PartitionID]bool, len(ds))
 	flagged := -1
@@ -298,7 +299,7 @@ func (r *replay) directory(m *image, f *frame, ds []directoryEntry) {
 	r.loss.lost, r.loss.accounted, r.loss.uncounted = 0, 0, false
 }
 
-// missing notes that the file of a segment is not there.
+// missing records that a segment file is missing.
 func (r *replay) missing(segment uint64) {
 	d := r.damaged(segment, 0, 0, "the segment's file is missing")
 	r.loss.damage = d
@@ -313,7 +314,7 @@ func (r *replay) damaged(segment uint64, off, length uint32, reason string) int 
 	return len(r.damage) - 1
 }
 
-// someDamage is the last damaged place, or a new one if nothing was found so far.
+// lastDamage returns the index of the latest corrupt region. If none was found yet, it adds one.
 func (r *replay) lastDamage(m *image, off uint32, reason string) int {
 	if len(r.damage) == 0 {
 		r.loss.damage = r.damaged(m.segment, off, 0, reason)
@@ -328,8 +329,8 @@ func (r *replay) lose(damage int, records uint64, uncounted bool) {
 	r.loss.uncounted = r.loss.uncounted || uncounted
 }
 
-// finish decides which groups are damaged. Records that are missing and that no group's sequence
-// accounts for may be of any group that has no record since.
+// finish determines which groups are damaged. Missing records that no sequence gap accounts for may
+// belong to any group that has no later record.
 func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 	unaccounted = r.loss.uncounted || r.loss.lost != r.loss.accounted
 	for _, g := range slices.Sorted(maps.Keys(r.groups)) {
@@ -348,7 +349,8 @@ func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 	return groups, unaccounted
 }
 
-// ownReplica is the replica that the last directory names, unless it has a tombstone since.
+// directoryReplica returns the replica listed in the last directory, or 0 if it has since been
+// tombstoned.
 func (c *groupReplay) directoryReplica() kv.ReplicaID {
 	if c.replica <= c.view.state.tombstone {
 		return 0
@@ -356,7 +358,7 @@ func (c *groupReplay) directoryReplica() kv.ReplicaID {
 	return c.replica
 }
 
-// fault is the error that the group's replica is refused with.
+// fault returns the error that prevents the group's replica from starting.
 func (r *replay) fault(g kv.PartitionID, c *groupReplay) error {
 	if c.damage < 0 {
 		c.damage = r.damaged(0, 0, 0, "the log begins with the group incomplete")

@@ -7,15 +7,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// reserve is a file of zeros beside the log: space that is there when nothing else is.
+// reserve is a zero-filled ballast file in the log directory. Deleting it frees space when the disk
+// is full.
 type reserve struct {
 	mu    sync.Mutex
-	bytes int64 // wanted
+	bytes int64 // configured size
 	held  bool
 }
 
-// ReleaseReserve gives the reserve's space back to the filesystem, and reports whether
-// there was any.
+// ReleaseReserve deletes the reserve file to free its space, and reports whether the file existed.
 func (l *Log) ReleaseReserve() (bool, error) {
 	r := &l.reserve
 	r.mu.Lock()
@@ -30,8 +30,8 @@ func (l *Log) ReleaseReserve() (bool, error) {
 	return true, nil
 }
 
-// RestoreReserve makes the reserve again after it was released: call it when space is
-// free again. It is done by Open as well, if there is room.
+// RestoreReserve recreates a released reserve file. Call it when disk space is available again.
+// Open also creates the file if there is enough space.
 func (l *Log) RestoreReserve() error {
 	r := &l.reserve
 	r.mu.Lock()
@@ -50,15 +50,15 @@ func (l *Log) RestoreReserve() error {
 	return nil
 }
 
-// ReserveHeld reports whether there is a reserve to release.
+// ReserveHeld reports whether the reserve file exists.
 func (l *Log) ReserveHeld() bool {
 	l.reserve.mu.Lock()
 	defer l.reserve.mu.Unlock()
 	return l.reserve.held
 }
 
-// openReserve takes over the reserve of an earlier run. That there is no room for one
-// does not keep the log from opening.
+// openReserve reuses an existing reserve file of the right size or creates a new one. A full disk
+// does not prevent the log from opening.
 func (l *Log) openReserve(names []string) error {
 	if slices.Contains(names, reserveName) {
 		f, err := l.files.fs.Open(l.files.path(reserveName))

@@ -13,15 +13,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Names in the log's directory.
+// File names in the log directory, and size limits.
 const (
-	segmentSuffix = ".log"        // 16 hexadecimal digits before it
-	sparePrefix   = "spare-"      // a released segment that waits for its next use
+	segmentSuffix = ".log"        // follows the segment number in 16 hexadecimal digits
+	sparePrefix   = "spare-"      // a released segment kept for reuse
 	prepareName   = "prepare"     // a segment that is being zero-filled
-	reserveName   = "reserve"     // zeros that can be released when the disk is full
+	reserveName   = "reserve"     // ballast file that is deleted when the disk is full
 	fillBytes     = 1 << 20       // bytes zeroed in one write
 	fillSyncBytes = 4 << 20       // bytes zeroed between two syncs
-	segmentMax    = 1<<31 - 1<<20 // bytes of a segment: offsets are 32 bits
+	segmentMax    = 1<<31 - 1<<20 // maximum segment size; offsets have 32 bits
 )
 
 func segmentName(n uint64) string { return fmt.Sprintf("%016x%s", n, segmentSuffix) }
@@ -49,28 +49,28 @@ type spares struct {
 	max   int
 }
 
-// segments owns the files of the log. Its methods may run concurrently: reading, and
-// preparing the next segment, go on beside the writer.
+// segments manages the log's files. It is safe for concurrent use, so that reads and the
+// preparation of the next segment can overlap with writes.
 type segments struct {
 	fs         FS
 	dir        string
 	store      uint64
-	size       int64 // of an ordinary segment
+	size       int64 // size of a regular segment
 	fault      *fault
-	preparing  sync.Mutex // held while a file is made; guards next, current and closed
-	next       *segment   // prepared, with a durable header and name; nil = none
-	current    uint64     // the segment that is written to
+	preparing  sync.Mutex // held while a file is created; guards next, current and closed
+	next       *segment   // prepared segment with a durable header and name, or nil
+	current    uint64     // number of the segment being written
 	closed     bool
 	mu         sync.RWMutex        // guards files and spares
-	files      map[uint64]*segment // all but next
+	files      map[uint64]*segment // all segments except next
 	spares     spares
-	writeBytes atomic.Int64 // of one write, lately
+	writeBytes atomic.Int64 // moving average of the write size
 }
 
 func (s *segments) path(name string) string { return filepath.Join(s.dir, name) }
 
-// prepare makes sure that the segment after the current one is there, with at least
-// sizeMin bytes. It is durable, and empty.
+// prepare ensures that the next segment exists, is durable and empty, and has at least sizeMin
+// bytes.
 func (s *segments) prepare(sizeMin int64) error {
 	s.preparing.Lock()
 	defer s.preparing.Unlock()
@@ -90,7 +90,7 @@ func (s *segments) prepare(sizeMin int64) error {
 	}
 	if err = s.publish(file, temporary, number, size); err != nil {
 		_ = file.Close()
-		if temporary != prepareName { // an unused prepareName is overwritten next time
+		if temporary != prepareName { // a leftover prepareName file is overwritten next time
 			s.addSpare(temporary)
 		}
 		return err
@@ -99,7 +99,7 @@ func (s *segments) prepare(sizeMin int64) error {
 	return nil
 }
 
-// discardNext gives up the prepared segment, if there is one. The caller holds s.preparing.
+// discardNext discards the prepared segment, if there is one. s.preparing must be held.
 func (s *segments) discardNext() error {
 	n := s.next
 	if n == nil {
@@ -112,7 +112,7 @@ func (s *segments) discardNext() error {
 	return nil
 }
 
-// blank is a file of the size that holds nothing of value: a spare, or zeros.
+// blank returns a spare or newly zero-filled file of the given size, with its name and size.
 func (s *segments) blank(size int64) (File, string, int64, error) {
 	if size == s.size {
 		if name, ok := s.takeSpare(); ok {
@@ -127,8 +127,9 @@ func (s *segments) blank(size int64) (File, string, int64, error) {
 	return file, prepareName, size, err
 }
 
-// addSpare counts a spare. One of its name may be there: a crash can leave a segment beside the spare that it was
-// before, or became, and the newer file has taken the other's place.
+// addSpare registers a spare file. The name may already be registered: a crash can leave a file
+// under both its segment name and its spare name, and the later rename then replaces the existing
+// spare.
 func (s *segments) addSpare(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +150,8 @@ func (s *segments) takeSpare() (string, bool) {
 	return name, true
 }
 
-// publish makes a blank file segment number: first the header is durable, then the name.
+// publish turns a blank file into the segment with the given number. It makes the header durable
+// before the name.
 func (s *segments) publish(file File, temporary string, number uint64, size int64) error {
 	what := "preparing log segment " + s.path(segmentName(number))
 	h := segmentHeader{version: formatVersion, store: s.store, segment: number, size: uint64(size)}
@@ -168,8 +170,8 @@ func (s *segments) publish(file File, temporary string, number uint64, size int6
 	return nil
 }
 
-// zeroFile makes a file of durable zeros: blocks are allocated now, not in Write. It syncs as
-// it goes, so that no one sync of the disk, which Write shares, takes long.
+// zeroFile creates and syncs a zero-filled file, so that Write does not have to allocate blocks. It
+// syncs periodically, because one long sync would delay the log's own syncs on the same disk.
 func (s *segments) zeroFile(name string, size int64) (File, error) {
 	path := s.path(name)
 	file, err := s.fs.Create(path)
@@ -185,7 +187,7 @@ func (s *segments) zeroFile(name string, size int64) (File, error) {
 		}
 		if _, err = file.WriteAt(zeros[:min(size-off, int64(len(zeros)))], off); err != nil {
 			_ = file.Close()
-			_ = s.fs.Remove(path) // gives the space back; if it fails Open removes it
+			_ = s.fs.Remove(path) // free the space; if this fails, Open removes the file
 			return nil, writeError(fmt.Sprintf("filling %s with %d zero bytes", path, size), err)
 		}
 	}
@@ -199,14 +201,15 @@ func (s *segments) zeroFile(name string, size int64) (File, error) {
 	return file, nil
 }
 
-// largeWriteBytes is from which size of writes on it does not pay to fill a segment with zeros. That spares each sync an update of the
-// filesystem's journal, and writes every byte twice.
+// largeWriteBytes is the average write size from which zero-filling a segment no longer pays off.
+// Zero-filling saves a filesystem journal update per sync, but writes every byte twice.
 const largeWriteBytes = 64 << 10
 
-// wrote notes the size of a write.
+// wrote adds a write of n bytes to the moving average.
 func (s *segments) wrote(n int) { s.writeBytes.Add((int64(n) - s.writeBytes.Load()) / 64) }
 
-// allocate gives a file its blocks without writing them, if writes are large and the filesystem can. It returns how many bytes read as zeros.
+// allocate preallocates the file without writing to it, if recent writes were large and the
+// filesystem supports it. It returns the number of bytes that now read as zeros.
 func (s *segments) allocate(file File, size int64) int64 {
 	a, ok := file.(interface{ Allocate(size int64) error })
 	if !ok || s.writeBytes.Load() < largeWriteBytes || a.Allocate(size) != nil {
@@ -227,7 +230,7 @@ func (s *segments) take() *segment {
 	return n
 }
 
-// release lets go of all segments below base.
+// release discards all segments below base.
 func (s *segments) release(base uint64) error {
 	s.mu.Lock()
 	var gone []*segment
@@ -247,8 +250,9 @@ func (s *segments) release(base uint64) error {
 	return nil
 }
 
-// discard makes a segment that is not needed a spare, or removes it. Its name may come
-// back after a crash: such a segment is below the base, or empty, and discarded again.
+// discard turns an obsolete segment into a spare or deletes it. The directory is not synced, so the
+// segment may reappear after a crash. It is then either empty or below the base, and recovery
+// discards it again.
 func (s *segments) discard(f *segment) error {
 	if err := f.file.Close(); err != nil {
 		return err
@@ -268,7 +272,7 @@ func (s *segments) discard(f *segment) error {
 	return nil
 }
 
-// read reads p of a segment; false if the log does not have the segment.
+// read fills p from offset off of a segment. It returns false if the segment does not exist.
 func (s *segments) read(number uint64, p []byte, off int64) (bool, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -298,13 +302,13 @@ func (s *segments) close() error {
 	return first
 }
 
-// fault remembers the error after which the store cannot be trusted any more.
+// fault holds the first fatal error, after which the log rejects all writes.
 type fault struct {
 	mu  sync.Mutex
 	err error
 }
 
-// set records a failed sync: what the device holds is not known from here on (rule 57).
+// set records a failed sync, after which the contents of the device are unknown (rule 57).
 func (f *fault) set(what string, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

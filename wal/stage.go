@@ -6,49 +6,53 @@ import (
 )
 
 const (
-	// stageName is the file of the segment that is being staged. Its records have valid checksums
-	// for a segment that the log may never enter, so it is removed, never recycled.
+	// stageName is the name of the segment file that is being staged. Its records have valid
+	// checksums for a segment number that the log may end up using for other data, so an abandoned
+	// file is deleted and never recycled.
 	stageName = "stage"
-	// stagedPart: an entry is staged if it is longer than this fraction of a segment. The node
-	// measures its log in segments, so a staged one must not be much shorter than the others.
+	// stagedPart sets the threshold for staging: an entry is staged if it is longer than
+	// 1/stagedPart of a segment. The node measures its log in segments, so a staged segment must
+	// not be much shorter than a regular one.
 	stagedPart = 4
-	// stagedTailPart is the fraction of a segment that follows a staged record, for later writes.
+	// stagedTailPart sets the space for later writes after a staged record to 1/stagedTailPart of a
+	// segment.
 	stagedTailPart = 16
-	// stageStepBytes is how much Fill checksums or writes between two pauses.
+	// stageStepBytes is the number of bytes that Fill checksums or writes between two pauses.
 	stageStepBytes = 256 << 10
 )
 
-// Staged is a large append that is written ahead into the file of the next segment, while the log
-// continues to serve other groups (rule S15). It is not part of the log before WriteStaged.
+// Staged is a large append that is written in advance into the next segment's file, while the log
+// continues to serve other groups (rule S15). It becomes part of the log only in WriteStaged.
 //
-// The result has the same format as an ordinary Write that begins a segment. After a crash, a
-// staged record without its frame header is a torn tail.
+// The result has the same format as an ordinary Write at the start of a segment. After a crash, a
+// staged record without its frame header is treated as a torn tail.
 type Staged struct {
 	files  *segments
 	append Append
 
-	// The record's checksums and position depend on these three, which WriteStaged checks.
+	// The record's checksums and position depend on these three fields. WriteStaged checks that
+	// they still match the log.
 	segment  uint64
 	groups   int
 	sequence uint64
 
 	head      []byte
-	positions []Position // as Write returns them
+	positions []Position // in the form that Write returns
 	body      frame      // bodyBytes and bodyCRC of the frame
 	file      File       // nil until Fill has succeeded
 	size      int64
 }
 
-// WorthStaging reports whether an append would delay other groups enough to be staged. It may be
-// called concurrently with everything.
+// WorthStaging reports whether an append is large enough that it should be staged to avoid delaying
+// other groups. It is safe for concurrent use.
 func (l *Log) WorthStaging(a *Append) bool {
 	return a.Mark.Kind == MarkNone && slices.ContainsFunc(a.Entries, func(e Entry) bool {
 		return int64(len(e.Data)) > l.files.size/stagedPart
 	})
 }
 
-// Stage lays out an append at the start of the next segment. It does no I/O, and like Write it has
-// a single caller at a time. Only one append may be staged at a time.
+// Stage computes the layout of an append at the start of the next segment. It does no I/O and must
+// be serialized with Write. Only one append may be staged at a time.
 func (l *Log) Stage(a *Append) *Staged {
 	s := &Staged{files: l.files, append: *a, segment: l.end.segment.number + 1, groups: len(l.groups)}
 	known := l.groups[a.Group]
@@ -62,7 +66,7 @@ func (l *Log) Stage(a *Append) *Staged {
 	if hasState {
 		s.head = t.state.encode(s.head)
 	}
-	// A mark, the opening directory and the frame's header come first.
+	// The record follows a mark frame, the opening directory and its own frame header.
 	start := uint32(headerBytes + frameHeaderBytes + l.directoryBytes(0) + frameHeaderBytes)
 	end := start + uint32(len(s.head))
 	for i := range a.Entries {
@@ -120,7 +124,8 @@ func (s *Staged) Fill(pause func()) {
 	}
 }
 
-// abandon removes the staged file. If that fails, the next Fill or Open does it.
+// abandon deletes the staged file. If that fails, the next Fill overwrites it or the next Open
+// deletes it.
 func (s *Staged) abandon() {
 	if s.file != nil {
 		_ = s.file.Close()
@@ -139,7 +144,7 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 		s.abandon()
 		return l.Write([]Append{s.append}, true)
 	}
-	// The segment gets its name only when its predecessor is durable to the end.
+	// The staged file may be renamed only after the previous segment is completely durable.
 	err := l.seal()
 	if err == nil {
 		err = l.files.replaceNext(s.file, s.size)
@@ -190,8 +195,8 @@ func (s *segments) replaceNext(file File, size int64) error {
 	return nil
 }
 
-// stepWriter writes a file sequentially and keeps a running checksum. It hands each MiB to the
-// device as it goes, because one long sync would delay the log's own syncs there.
+// stepWriter writes a file sequentially and keeps a running checksum. It starts writeback after
+// every MiB, because one long sync would delay the log's own syncs on the same device.
 type stepWriter struct {
 	file         File
 	fault        *fault

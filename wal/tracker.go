@@ -4,21 +4,22 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// tracker is what the log's writer knows of one group: enough to refuse a write that
-// would not make sense after a restart.
+// tracker is the log writer's state for one group. It holds enough to reject writes that would be
+// inconsistent on recovery.
 type tracker struct {
-	sequence uint64 // of the last record; 0 = none
+	sequence uint64 // sequence number of the last record; 0 means none
 	state    state
-	last     point // the newest entry, or the entry before the first
-	// stateSegment holds the newest record with the state: it must not be released.
+	last     point // last entry, or the position before the first entry if there is none
+	// stateSegment is the segment with the newest record that contains the state. It must not be
+	// released.
 	stateSegment uint64
-	// damaged: recovery found records missing. Only a new replica or a tombstone (MarkCreate,
-	// MarkTombstone) is accepted (rule 56).
+	// damaged is set if recovery found records missing. The replica must be replaced, so only
+	// MarkCreate and MarkTombstone are accepted (rule 56).
 	damaged bool
 }
 
-// apply brings the tracker to what it is after a, which check has accepted, and reports
-// whether the record has to carry the state.
+// apply updates the tracker for a, which must have passed check. It reports whether the record must
+// contain the state.
 func (t *tracker) apply(a *Append) bool {
 	t.sequence++
 	changed := t.state.apply(a)
@@ -31,8 +32,8 @@ func (t *tracker) apply(a *Append) bool {
 	return changed
 }
 
-// restartPoint is the entry before the first one after a mark that restarts the log.
-// It is not state.low, which a LowWater in the same write may have moved on.
+// restartPoint returns the position after which a's mark restarts the log. It can differ from
+// state.low, which a LowWater in the same write may have advanced.
 func (t *tracker) restartPoint(a *Append) point {
 	switch a.Mark.Kind {
 	case MarkCreate, MarkReset, MarkCheckpoint:
@@ -41,7 +42,7 @@ func (t *tracker) restartPoint(a *Append) point {
 	return point{}
 }
 
-// check refuses a write that contradicts what the log holds of the group.
+// check rejects a write that is inconsistent with the group's log.
 func (t *tracker) check(a *Append) error {
 	if a.Group == 0 {
 		return kv.Errorf(kv.Invalid, "a log write names no group")
@@ -98,8 +99,8 @@ func (t *tracker) checkMark(a *Append) error {
 	return nil
 }
 
-// checkCheckpoint refuses a checkpoint that does not say the same as the log: it was
-// made from a View that had not processed everything, and would undo what is newer.
+// checkCheckpoint rejects a checkpoint that does not match the log. Such a checkpoint was built
+// from a View that had not processed all writes, and it would undo the newer ones.
 func (t *tracker) checkCheckpoint(a *Append) error {
 	end := point{a.Mark.Index, a.Mark.Term}
 	if n := len(a.Entries); n > 0 {

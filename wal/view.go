@@ -9,30 +9,30 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What View.Entries and View.Term answer for indexes that they do not have.
+// Errors that View.Entries and View.Term return for an index outside the View.
 var (
-	// ErrCompacted: the entry is at or below the first index, and gone.
+	// ErrCompacted means that the entry precedes the first index and was discarded.
 	ErrCompacted error = kv.Errorf(kv.NotFound, "the log entry is compacted: the group needs a snapshot instead")
-	// ErrUnavailable: the entry is above the last index.
+	// ErrUnavailable means that the entry follows the last index.
 	ErrUnavailable error = kv.Errorf(kv.NotFound, "the log entry is not there yet")
 )
 
-// SegmentNone is View.OldestSegment of a group that has nothing in the log.
+// SegmentNone is the result of View.OldestSegment for a group that needs nothing in the log.
 const SegmentNone = math.MaxUint64
 
-// View is one group's index of the log: where its live entries lie, and its newest
-// state. It shows only writes that the owner has processed and passed to Stored
-// (rule 47), and may lag behind the log. It belongs to one event loop: no method may run
-// concurrently with another one.
+// View is one group's in-memory index of the log. It holds the positions of the group's live
+// entries and its newest state. It reflects only the writes that its owner has passed to Stored, so
+// it may lag behind the log (rule 47). A View belongs to one event loop and is not safe for
+// concurrent use.
 type View struct {
 	group        kv.PartitionID
 	state        state
-	stateSegment uint64 // segment of the newest record with a state; 0 = none
-	base         point  // the entry before the first. Invariant: base.Index >= state.low.Index once the state is stored
+	stateSegment uint64 // segment of the newest record with a state; 0 means none
+	base         point  // position before the first entry; at or above state.low once the state is stored
 	slots        []slot // slots[i] is the entry base.Index+1+i
-	slotBytes    int64  // sum of slots' Len
-	// pinned is the segment of the first entry above state.low when Compact ran ahead of
-	// the low-water mark; 0 = did not. A restart needs the entries from there on.
+	slotBytes    int64  // total Len of slots
+	// pinned is the segment of the first entry above state.low if Compact has advanced past the
+	// stored low-water mark, and 0 otherwise. Recovery needs the entries from that segment onward.
 	pinned uint64
 	tail   tail
 }
@@ -42,50 +42,52 @@ type slot struct {
 	term kv.Term
 }
 
-// stateBytes is what LiveBytes counts for the record with the newest state.
+// stateBytes is the size that LiveBytes assumes for the record with the newest state.
 const stateBytes = recordFixedBytes + 30
 
-// NewView is the view of a group that the log knows nothing of. cache may be nil.
+// NewView returns an empty View for a group that has no records in the log. cache may be nil.
 func NewView(group kv.PartitionID, cache *Cache) *View {
 	return &View{group: group, tail: tail{cache: cache}}
 }
 
-// UseCache hands the view the cache of its owner: recovered views have none. With nil
-// the view leaves its cache, as it must when its owner drops it.
+// UseCache attaches the View to its owner's cache; recovered Views start without one. Passing nil
+// detaches the View, which the owner must do before discarding it.
 func (v *View) UseCache(c *Cache) {
 	v.tail.leave(v)
 	v.tail.cache = c
 }
 
-// Group is the group that the view is of.
+// Group returns the ID of the View's group.
 func (v *View) Group() kv.PartitionID { return v.group }
 
-// ReplicaID is the living replica, 0 if there is none.
+// ReplicaID returns the ID of the current replica, or 0 if there is none.
 func (v *View) ReplicaID() kv.ReplicaID { return v.state.replica }
 
-// Tombstone is the largest id of a removed replica: it and every smaller one must never come back.
+// Tombstone returns the highest ID of a removed replica. Neither that ID nor a smaller one may be
+// used again.
 func (v *View) Tombstone() kv.ReplicaID { return v.state.tombstone }
 
-// HardState is the newest one.
+// HardState returns the most recently stored HardState.
 func (v *View) HardState() HardState { return v.state.hard }
 
-// LowWater is the newest low-water mark that was stored.
+// LowWater returns the most recently stored low-water mark.
 func (v *View) LowWater() kv.LogIndex { return v.state.low.Index }
 
-// Install is the snapshot that was being taken in (MarkInstall without MarkReset).
+// Install returns the index and term of a snapshot whose ingestion has started (MarkInstall) but
+// not finished (MarkReset), or false if there is none.
 func (v *View) Install() (kv.LogIndex, kv.Term, bool) {
 	return v.state.install.Index, v.state.install.Term, v.state.install.Index != 0
 }
 
-// FirstIndex is the index after the last compacted one; it is LastIndex+1 if the view
-// holds no entry.
+// FirstIndex returns the index after the last compacted entry. It equals LastIndex+1 if the View
+// has no entries.
 func (v *View) FirstIndex() kv.LogIndex { return v.base.Index + 1 }
 
-// LastIndex is the newest entry's index, or that of the entry before the first.
+// LastIndex returns the index of the last entry, or FirstIndex-1 if the View has no entries.
 func (v *View) LastIndex() kv.LogIndex { return v.base.Index + kv.LogIndex(len(v.slots)) }
 
-// Term is the term of the entry at i, from FirstIndex-1 to LastIndex. ErrCompacted also
-// if i is FirstIndex-1 and its term is not known since a restart (see Rebase).
+// Term returns the term of entry i, which must be in [FirstIndex-1, LastIndex]. It also returns
+// ErrCompacted for FirstIndex-1 if that term is unknown after a restart (see Rebase).
 func (v *View) Term(i kv.LogIndex) (kv.Term, error) {
 	switch {
 	case i < v.base.Index:
@@ -100,7 +102,7 @@ func (v *View) Term(i kv.LogIndex) (kv.Term, error) {
 	return v.base.Term, nil
 }
 
-// LiveBytes is about how many bytes of the log the group needs: what a checkpoint would write.
+// LiveBytes estimates the bytes of the log that the group needs, which is the size of a checkpoint.
 func (v *View) LiveBytes() int64 {
 	if v.stateSegment == 0 {
 		return 0
@@ -108,7 +110,7 @@ func (v *View) LiveBytes() int64 {
 	return v.slotBytes + stateBytes
 }
 
-// BytesAfter is about how many bytes of the log the entries above an index have.
+// BytesAfter estimates the total size in the log of the entries above index.
 func (v *View) BytesAfter(index kv.LogIndex) (n int64) {
 	first := index - min(index, v.base.Index)
 	for _, s := range v.slots[min(int(first), len(v.slots)):] {
@@ -117,8 +119,8 @@ func (v *View) BytesAfter(index kv.LogIndex) (n int64) {
 	return n
 }
 
-// OldestSegment is the lowest segment that holds something which the group would need
-// after a restart, its state included; SegmentNone if there is nothing.
+// OldestSegment returns the oldest segment with an entry or state that the group would need after a
+// restart, or SegmentNone if there is none.
 func (v *View) OldestSegment() uint64 {
 	oldest := uint64(SegmentNone)
 	if v.stateSegment != 0 {
@@ -133,7 +135,7 @@ func (v *View) OldestSegment() uint64 {
 	return oldest
 }
 
-// FirstSegment is the segment of the first entry, 0 if the view holds none.
+// FirstSegment returns the segment of the first entry, or 0 if the View has no entries.
 func (v *View) FirstSegment() uint64 {
 	if len(v.slots) == 0 {
 		return 0
@@ -141,14 +143,15 @@ func (v *View) FirstSegment() uint64 {
 	return v.slots[0].pos.Segment
 }
 
-// FirstIn is the first entry that lies in a segment or a later one, LastIndex+1 if none does.
+// FirstIn returns the index of the first entry in the given segment or a later one, or LastIndex+1
+// if there is none.
 func (v *View) FirstIn(segment uint64) kv.LogIndex {
 	i, _ := slices.BinarySearchFunc(v.slots, segment, func(s slot, n uint64) int { return cmp.Compare(s.pos.Segment, n) })
 	return v.FirstIndex() + kv.LogIndex(i)
 }
 
-// Stored takes over a write that the log has done and the owner has processed. pos is
-// what Log.Write returned for a. The calls come in the order of the writes.
+// Stored updates the View with a completed write. pos is the result of Log.Write for a. Calls must
+// be made in the order of the writes.
 func (v *View) Stored(a *Append, pos []Position) {
 	invariant.Check(a.Group == v.group, "group %d is shown a write of group %d", v.group, a.Group)
 	invariant.Check(len(pos) == len(a.Entries)+1, "a write of %d entries has %d positions, not one more", len(a.Entries), len(pos))
@@ -168,8 +171,8 @@ func (v *View) Stored(a *Append, pos []Position) {
 	}
 }
 
-// begin makes room for a record's entries: st is the group's state after the record,
-// first the index of its first entry, 0 if it has none.
+// begin truncates the View so that a record's entries can be appended. st is the group's state
+// after the record, and first is the index of the record's first entry, or 0 if it has none.
 func (v *View) begin(k MarkKind, st *state, first kv.LogIndex) {
 	if restarts(k, st) {
 		v.truncate(0)
@@ -179,7 +182,7 @@ func (v *View) begin(k MarkKind, st *state, first kv.LogIndex) {
 		return
 	}
 	if first > v.LastIndex()+1 || first <= v.base.Index {
-		// A restart begins in the middle of a log whose older segments are gone, or the
+		// Either recovery starts in the middle of a log whose older segments were released, or the
 		// record restarts the log below its own low-water mark.
 		v.truncate(0)
 		v.base = point{Index: first - 1}
@@ -213,8 +216,8 @@ func (v *View) setState(st state, segment uint64) {
 	}
 }
 
-// Compact forgets the entries at or below index to, and remembers to with its term. The
-// log must still get it, by Append.LowWater: until then OldestSegment stays.
+// Compact discards the entries at or below index to and retains the term of entry to. The caller
+// must also persist the index with Append.LowWater. Until then, OldestSegment does not advance.
 func (v *View) Compact(to kv.LogIndex) {
 	invariant.Check(to <= v.LastIndex(), "group %d is compacted to %d, its last index is %d", v.group, to, v.LastIndex())
 	if to <= v.base.Index {
@@ -226,8 +229,8 @@ func (v *View) Compact(to kv.LogIndex) {
 	v.rebase(point{Index: to})
 }
 
-// Rebase says what is known of the entry at index from elsewhere (the applied index and
-// term): everything at or below it is forgotten. Terms that contradict the log are corruption.
+// Rebase discards the entries at or below index and sets the term of that index. The caller passes
+// the engine's applied index and term. Rebase returns Corruption if they contradict the log.
 func (v *View) Rebase(index kv.LogIndex, term kv.Term) error {
 	if index < v.base.Index || index > v.LastIndex() {
 		return kv.Errorf(kv.Corruption, "group %d was applied to %d, its log begins after %d and ends at %d: synced log records are gone", v.group, index, v.base.Index, v.LastIndex())
@@ -240,7 +243,7 @@ func (v *View) Rebase(index kv.LogIndex, term kv.Term) error {
 	return nil
 }
 
-// rebase moves the base up to p; the term comes from the log if it is there.
+// rebase advances the base to p. It takes the term from the log if the entry is present.
 func (v *View) rebase(p point) {
 	if p.Index <= v.base.Index {
 		if p.Index == v.base.Index && v.base.Term == 0 {
@@ -261,7 +264,7 @@ func (v *View) rebase(p point) {
 	v.shrink()
 }
 
-// shrink gives back what an idle group does not need.
+// shrink frees the unused capacity of slots, so that idle groups use little memory.
 func (v *View) shrink() {
 	const keep = 16
 	if len(v.slots) == 0 {
@@ -271,8 +274,8 @@ func (v *View) shrink() {
 	}
 }
 
-// Entries returns the entries [lo, hi), fewer if they exceed maxBytes, but at least one.
-// Those that are not cached are fetched with read, usually Log.Read.
+// Entries returns the entries in [lo, hi), limited to maxBytes, but always at least one. It fetches
+// uncached entries with read, which is usually Log.Read.
 func (v *View) Entries(lo, hi kv.LogIndex, maxBytes uint64, read func(Position, *Entry) error) ([]Entry, error) {
 	if lo <= v.base.Index {
 		return nil, ErrCompacted
@@ -317,9 +320,9 @@ func (v *View) fetch(index kv.LogIndex, s slot, e *Entry, read func(Position, *E
 	return nil
 }
 
-// Checkpoint is a write that repeats everything that the group needs, so that its older
-// records can go: for idle groups that hold back the log (rule 51). No other write of
-// the group may be under way between the call and Stored: Log.Write refuses a stale one.
+// Checkpoint returns a write that contains everything the group needs, so that its older records
+// can be released. It is used for idle groups that prevent log truncation (rule 51). The group must
+// have no other write in flight between this call and Stored; Log.Write rejects a stale checkpoint.
 func (v *View) Checkpoint(read func(Position, *Entry) error) (*Append, error) {
 	if v.state.replica == 0 {
 		return &Append{Group: v.group, Mark: Mark{Kind: MarkTombstone, Replica: v.state.tombstone}}, nil

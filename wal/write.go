@@ -9,25 +9,25 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// bufferKeepMax: a larger encoding buffer is not kept for the next Write.
+// bufferKeepMax is the largest encoding buffer that is retained for the next Write.
 const bufferKeepMax = 8 << 20
 
-// zeroPad is what wipes the remains of failed writes.
+// zeroPad supplies the zeros that overwrite data left by failed writes.
 var zeroPad [4096]byte
 
-// undo restores one group to what it was before a Write that failed.
+// undo holds a group's previous state, to be restored if a Write fails.
 type undo struct {
 	group kv.PartitionID
-	t     *tracker // nil: the group was not there
+	t     *tracker // nil if the group did not exist
 	was   tracker
 }
 
-// Write writes the batch in one piece, and makes it and everything before it durable if
-// sync is set. It returns, for each Append, the positions of its entries and then, as
-// the last one, that of the record itself: hand them to View.Stored.
+// Write appends the batch with a single write. If sync is set, it also makes the batch and all
+// earlier writes durable. For each Append, it returns the positions of the entries followed by the
+// position of the record. Pass them to View.Stored.
 //
-// An error of kind DiskFull, Invalid or Limit means that nothing was written: all or part
-// of the batch may be written again. After a failed sync the log refuses everything.
+// An error of kind DiskFull, Invalid or Limit means that nothing was written, so all or part of the
+// batch may be retried. After a failed sync, the log rejects all writes.
 func (l *Log) Write(batch []Append, sync bool) ([][]Position, error) {
 	if err := l.fault.get(); err != nil {
 		return nil, err
@@ -90,7 +90,8 @@ func (l *Log) write(batch []Append) ([][]Position, error) {
 	return out, nil
 }
 
-// newPositions makes the result of a Write: one allocation for all positions.
+// newPositions allocates the result of a Write, with one backing array for all positions, and
+// returns it with the number of entries.
 func newPositions(batch []Append) ([][]Position, int) {
 	entries := 0
 	for i := range batch {
@@ -105,8 +106,8 @@ func newPositions(batch []Append) ([][]Position, int) {
 	return out, entries
 }
 
-// encode fills the buffer with the batch's frame, after those that open a new segment,
-// and brings the trackers up to it; rollback takes that back.
+// encode encodes the batch's frame into the buffer, preceded by the opening frames if the segment
+// is empty. It also updates the trackers, which rollback can undo.
 func (l *Log) encode(batch []Append, out [][]Position) (frame, error) {
 	f := l.beginBuffer()
 	at := l.enc.beginFrame()
@@ -131,7 +132,8 @@ func (l *Log) encode(batch []Append, out [][]Position) (frame, error) {
 	return f, nil
 }
 
-// stage returns the tracker of a's group after it has accepted a, and remembers what it was.
+// stage validates a, saves the previous state of its group's tracker for rollback, and returns the
+// tracker.
 func (l *Log) stage(a *Append) (*tracker, error) {
 	t := l.groups[a.Group]
 	if t == nil {
@@ -170,13 +172,14 @@ func (l *Log) rollback() {
 	l.undo = l.undo[:0]
 }
 
-// frame is the header of a frame that follows one with checksum prev.
+// frame returns the header for a frame whose predecessor has the checksum prev.
 func (l *Log) frame(t frameType, prev uint32) frame {
 	return frame{typ: t, first: l.end.next, synced: l.end.synced, base: l.base, prev: prev}
 }
 
-// beginBuffer empties the buffer; in a new segment with its mark and its opening directory. The
-// mark repeats the numbers, so that they survive damage of the directory's header.
+// beginBuffer resets the buffer and, if the segment is empty, adds a mark frame and the opening
+// directory. The mark frame duplicates the directory's header fields in case that header is
+// corrupted. The crc of the returned frame is the next frame's prev.
 func (l *Log) beginBuffer() frame {
 	l.enc.reset(l.end.off, l.end.segment.seed)
 	f := frame{crc: l.end.prev}
@@ -188,7 +191,7 @@ func (l *Log) beginBuffer() frame {
 	return l.directory(frameOpening, f.crc)
 }
 
-// directory appends a directory of all groups.
+// directory appends a directory frame that lists all groups.
 func (l *Log) directory(t frameType, prev uint32) frame {
 	at := l.enc.beginFrame()
 	for _, g := range slices.Sorted(maps.Keys(l.groups)) {
@@ -205,19 +208,18 @@ func (l *Log) directory(t frameType, prev uint32) frame {
 	return f
 }
 
-// directoryBytes is the room that a directory takes when `more` groups are added.
+// directoryBytes returns the size of a directory frame after adding more groups.
 func (l *Log) directoryBytes(more int) int {
 	return frameHeaderBytes + (len(l.groups)+more)*directoryEntryBytes
 }
 
-// fits reports whether the buffer can be written to the current segment, with room for a
-// closing directory behind it.
+// fits reports whether the current segment has space for the buffer and a closing directory.
 func (l *Log) fits() bool {
 	return !l.end.sealed && int64(l.end.off)+int64(len(l.enc.buf))+int64(l.directoryBytes(0)) <= l.end.segment.size
 }
 
-// roll closes the current segment and goes on in the next one, which has room for n
-// bytes of frames at least.
+// roll seals the current segment and switches to a new one with space for at least n bytes of
+// frames.
 func (l *Log) roll(n int) error {
 	size := int64(headerBytes+frameHeaderBytes+n+headerBytes-1) &^ (headerBytes - 1)
 	if size > segmentMax {
@@ -254,9 +256,10 @@ func (l *Log) enterNext() {
 	l.stats.add(func(st *Stats) { st.Segment = s.number })
 }
 
-// mark writes a frame without records, durably: it carries the newest numbers.
+// mark writes and syncs a mark frame, which persists the current record number, sync position and
+// base.
 func (l *Log) mark() error {
-	if err := l.sync(); err != nil { // so that the mark says of everything before it that it is durable
+	if err := l.sync(); err != nil { // sync first, so that the mark frame declares all earlier records durable
 		return err
 	}
 	if !l.end.fresh {
@@ -270,7 +273,7 @@ func (l *Log) mark() error {
 			return err
 		}
 	}
-	f := l.beginBuffer() // a mark and the opening directory
+	f := l.beginBuffer() // a mark frame and the opening directory
 	return l.writeSync(&f)
 }
 
@@ -281,7 +284,8 @@ func (l *Log) writeSync(f *frame) error {
 	return l.sync()
 }
 
-// writeBuffer writes the buffer, whose last frame is f. If it fails the log is where it was.
+// writeBuffer writes the buffer, whose last frame is f. If it fails, the end of the log does not
+// move.
 func (l *Log) writeBuffer(f *frame) error {
 	e := &l.end
 	n := uint32(len(l.enc.buf))
@@ -306,7 +310,7 @@ func (l *Log) writeBuffer(f *frame) error {
 	return nil
 }
 
-// sync makes everything written durable.
+// sync makes all previous writes durable.
 func (l *Log) sync() error {
 	if err := l.end.segment.file.Sync(); err != nil {
 		return l.fault.set(fmt.Sprintf("log segment %d", l.end.segment.number), err)
