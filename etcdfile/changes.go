@@ -12,8 +12,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// place is where a change stands in the tree "key": at a revision, and there at a position. Its key is 8 bytes, an underscore and 8 bytes, and
-// a "t" if the change is a deletion.
+// revisionKey identifies a change in the bucket "key" by its revision and its position within that
+// revision. It is encoded as 8 bytes, an underscore and 8 bytes, followed by "t" for a deletion.
 type revisionKey struct {
 	revision kv.Revision
 	position uint64
@@ -35,11 +35,14 @@ func parseRevisionKey(b []byte) (p revisionKey, ok bool) {
 	return p, p.revision <= math.MaxInt64
 }
 
-// errEnough ends a visit that went well.
+// errStopIteration ends an iteration early without indicating a failure.
 var errStopIteration = errors.New("enough")
 
-// Changes yields all changes in the order of revisions. Of what was compacted there is only what was the newest. A change is good until the
-// next one. One without a key only says that the store was at its revision: etcdutl snapshot restore --bump-revision writes that.
+// Changes yields all changes in revision order. For compacted revisions, the file has only the
+// newest version of each key. A yielded change is valid until the next iteration.
+//
+// A change without a key only records that the store reached its revision. Such changes are written
+// by etcdutl snapshot restore --bump-revision.
 func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 	return func(yield func(*kv.Change, error) bool) {
 		var c kv.Change
@@ -67,7 +70,8 @@ func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 	}
 }
 
-// Leases yields all leases, without their keys: those have them in Lease.
+// Leases yields all leases, without their attached keys. Each key refers to its lease in its Lease
+// field.
 func (f *File) Leases() iter.Seq2[kv.LeaseState, error] {
 	return func(yield func(kv.LeaseState, error) bool) {
 		err := f.each(bucketLease, func(key, value []byte) error {
@@ -86,7 +90,7 @@ func (f *File) Leases() iter.Seq2[kv.LeaseState, error] {
 	}
 }
 
-// The numbers of fields in etcd's messages KeyValue and Lease.
+// Field numbers in etcd's KeyValue and Lease protobuf messages.
 const (
 	fieldKey            = 1
 	fieldCreateRevision = 2
@@ -99,7 +103,8 @@ const (
 	fieldLeaseTTL = 2 // seconds
 )
 
-// fields visits the fields of a message. Those of other types are left out.
+// fields calls number for each varint field and text for each length-delimited field of a protobuf
+// message. It skips fields of other wire types.
 func fields(b []byte, number func(protowire.Number, uint64), text func(protowire.Number, []byte)) error {
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)

@@ -1,16 +1,18 @@
-// Package etcdfile is the file in which etcd keeps its store: what etcdctl snapshot save writes and etcdutl snapshot restore reads. By it
-// people move into kvd and out of it, with etcd's own tools.
+// Package etcdfile reads and writes etcd snapshot files, the format that etcdctl snapshot save
+// produces and etcdutl snapshot restore consumes. It lets users migrate to and from kvd with etcd's
+// own tools.
 //
-//	a file ─► Open (checksum, tree) ─► Changes, Leases ─► kvcli import --etcd-snapshot
+//	a file ─► Open (checksum, buckets) ─► Changes, Leases ─► kvcli import --etcd-snapshot
 //	etcdctl snapshot save ─► etcdapi ─► Writer ─► a file
 //
-// The file is a B+ tree of pages, as go.etcd.io/bbolt makes it, with one tree for each of a few names (buckets). The tree "key" has every
-// change in the order of revisions.
+// A snapshot is a go.etcd.io/bbolt database, which consists of one B+ tree per named bucket. The
+// bucket "key" holds all changes in revision order.
 //
-// bbolt writes files here. It does not read them: files come from anywhere, and it trusts them, so that a damaged one would end the process.
+// The package uses bbolt to write files but has its own reader. Input files are untrusted, and
+// bbolt can crash the process on a corrupt file.
 //
 // Invariants:
-//   - What is read lies within the file, and takes time and memory in proportion to its length: whatever is in there, there is an error and
-//     no panic.
-//   - Keys are those of users, without a keyspace's prefix.
+//   - The reader stays within the file's bounds and uses time and memory proportional to the file's
+//     size. Malformed input causes an error, never a panic.
+//   - Keys are user keys, without a keyspace prefix.
 package etcdfile

@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The names of trees, and of what is in the tree "meta".
+// Names of etcd's buckets, and of keys in the bucket "meta".
 const (
 	bucketKey     = "key"
 	bucketLease   = "lease"
@@ -22,29 +22,31 @@ const (
 	bucketUsers   = "authUsers"
 	bucketRoles   = "authRoles"
 
-	metaScheduled = "scheduledCompactRev" // up to where a compaction has begun
+	metaScheduled = "scheduledCompactRev" // revision of the most recently started compaction
 	metaFinished  = "finishedCompactRev"
 )
 
-// File is a store's file, open for reading.
+// File is an etcd snapshot file that is open for reading.
 type File struct {
 	close   func() error
 	pages   pages
 	buckets map[string]bucket
 
-	// Checked: the file ends with a checksum, and that is right. etcdctl snapshot save writes one; a copy of member/snap/db has none.
+	// Checked is true if the file ends with a checksum, which Open has verified. Files from etcdctl
+	// snapshot save have a checksum; a copy of member/snap/db does not.
 	Checked bool
-	// Compacted is up to where the store was compacted; 0: never.
+	// Compacted is the store's compaction revision, or 0 if it was never compacted.
 	Compacted kv.Revision
 }
 
-// tree is where a tree is: at a page, or within the element that names it.
+// bucket locates a bucket's B+ tree, which either has a root page or is stored inline in its
+// parent's element.
 type bucket struct {
 	root   uint64
 	inline []byte
 }
 
-// Open opens a file and compares its checksum, for which it reads all of it.
+// Open opens a snapshot file. If the file has a checksum, Open reads the whole file to verify it.
 func Open(path string) (*File, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -52,7 +54,7 @@ func Open(path string) (*File, error) {
 	}
 	f, err := read(file)
 	if err != nil {
-		_ = file.Close() // it was only read
+		_ = file.Close() // the file was only read
 		e := *kv.AsError(err)
 		e.Message = path + ": " + e.Message
 		return nil, &e
@@ -75,10 +77,10 @@ func read(file *os.File) (*File, error) {
 	return readAt(file, info.Size())
 }
 
-// readAt opens what has so many bytes.
+// readAt opens a snapshot of the given size in bytes.
 func readAt(file io.ReaderAt, size int64) (*File, error) {
 	f := &File{pages: pages{file: file, size: size}}
-	const sector = 512 // pages are multiples of it
+	const sector = 512 // the page size is a multiple of this
 	if size%sector == sha256.Size {
 		f.pages.size -= sha256.Size
 	}
@@ -96,7 +98,7 @@ func readAt(file io.ReaderAt, size int64) (*File, error) {
 	return f, nil
 }
 
-// check compares the checksum at the end.
+// check verifies the SHA-256 checksum at the end of the file.
 func (f *File) check() error {
 	h := sha256.New()
 	if _, err := io.Copy(h, io.NewSectionReader(f.pages.file, 0, f.pages.size)); err != nil {
@@ -113,11 +115,11 @@ func (f *File) check() error {
 	return nil
 }
 
-// find finds the trees.
+// find locates the buckets and reads the compaction revision.
 func (f *File) find() error {
 	f.buckets = map[string]bucket{}
 	err := f.pages.walk(f.pages.root, func(flags uint32, name, value []byte) (bool, error) {
-		const headBytes = 16 // the root's page, and a number that etcd does not use
+		const headBytes = 16 // root page ID and a sequence number that etcd does not use
 		if flags&leafBucket == 0 || len(value) < headBytes {
 			return false, f.pages.damaged(f.pages.root, "it names no tree")
 		}
@@ -146,7 +148,8 @@ func (f *File) find() error {
 	})
 }
 
-// each visits the elements of a tree, if there is one. They are good for that call.
+// each calls do for each element of the named bucket, if the bucket exists. The key and value are
+// valid only during the call.
 func (f *File) each(name string, do func(key, value []byte) error) error {
 	x, ok := f.buckets[name]
 	if !ok {
@@ -162,10 +165,10 @@ func (f *File) each(name string, do func(key, value []byte) error) error {
 	return f.pages.walk(x.root, each)
 }
 
-// Others says what else is in the file that belongs to etcd itself.
+// Others holds the numbers of etcd's own administrative objects in a file.
 type Others struct{ Members, Alarms, Users, Roles int }
 
-// Others counts it.
+// Others counts the members, alarms, users and roles in the file.
 func (f *File) Others() (o Others, err error) {
 	for name, n := range map[string]*int{bucketMembers: &o.Members, bucketAlarm: &o.Alarms, bucketUsers: &o.Users, bucketRoles: &o.Roles} {
 		if err := f.each(name, func(_, _ []byte) error { *n++; return nil }); err != nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What bbolt writes, in the byte order of nearly all machines. A page begins with its number (8 bytes), flags (2), the count of its elements
-// (2), and how many pages more it takes (4).
+// Constants of the bbolt file format. bbolt uses the machine's byte order, which is assumed to be
+// little-endian. A page starts with its ID (8 bytes), flags (2), element count (2) and number of
+// overflow pages (4).
 const (
 	pageHeaderBytes = 16
 	elementBytes    = 16
@@ -19,31 +20,33 @@ const (
 	pageLeaf   = 0x02
 	pageMeta   = 0x04
 
-	leafBucket = 0x01 // the element's value is the root of another tree
+	leafBucket = 0x01 // the element's value is a nested bucket
 
 	metaMagic   = 0xED0CDAED
 	metaVersion = 2
 	metaBytes   = 64
 
 	pageBytesMin, pageBytesMax = 512, 64 << 10
-	// longBytesMax bounds a page with those that it takes beside itself: the longest value that etcd can be set to take is far below.
+	// pageTotalBytesMax limits the size of a page including its overflow pages. It is far above the
+	// largest value that etcd can be configured to accept.
 	pageTotalBytesMax = 1 << 30
-	// depthMax bounds the way from the root to a leaf. A branch has two elements or more.
+	// depthMax limits the depth of a tree. It is sufficient because a branch page has at least two
+	// children.
 	depthMax = 64
 )
 
 var order = binary.LittleEndian
 
-// pages is a file as pages.
+// pages provides access to the pages of a bbolt file.
 type pages struct {
 	file  io.ReaderAt
-	size  int64 // of the pages: a checksum may follow
-	bytes int64 // of a page
+	size  int64 // total size of the pages, excluding any trailing checksum
+	bytes int64 // page size
 	count uint64
-	root  uint64 // of the tree of buckets
+	root  uint64 // root page of the top-level bucket
 }
 
-// open finds the newer one of the two meta pages that is whole.
+// open loads the newer valid one of the two meta pages.
 func (p *pages) open() *kv.Error {
 	var newest uint64
 	for bytes := int64(pageBytesMin); bytes <= pageBytesMax; bytes *= 2 {
@@ -63,7 +66,7 @@ func (p *pages) open() *kv.Error {
 	return nil
 }
 
-// meta is the meta page at a place; nil: there is none, or it was not written to its end.
+// meta returns the contents of the meta page at offset at, or nil if there is no valid meta page.
 func (p *pages) meta(at int64) []byte {
 	b := make([]byte, pageHeaderBytes+metaBytes)
 	if _, err := p.file.ReadAt(b, at); err != nil || order.Uint16(b[8:])&pageMeta == 0 {
@@ -78,7 +81,7 @@ func (p *pages) meta(at int64) []byte {
 	return m
 }
 
-// read reads a page with those that it takes beside itself, into buf if there is room.
+// read reads a page and its overflow pages, reusing buf if it is large enough.
 func (p *pages) read(id uint64, buf []byte) (page, error) {
 	if id < 2 || id >= p.count {
 		return nil, p.damaged(id, "there is no such page")
@@ -116,13 +119,13 @@ func (p *pages) damaged(id uint64, why string) *kv.Error {
 	return kv.Errorf(kv.Invalid, "it is damaged at page %d: %s; save the snapshot again, with etcdctl snapshot save", id, why)
 }
 
-// page is a page with its header.
+// page is the content of a page, including its header.
 type page []byte
 
 func (p page) flags() uint16 { return order.Uint16(p[8:]) }
 func (p page) count() int    { return int(order.Uint16(p[10:])) }
 
-// element is the fixed part of an element; nil: it lies outside of the page.
+// element returns the fixed-size header of element i, or nil if it is out of bounds.
 func (p page) element(i int) []byte {
 	at := pageHeaderBytes + i*elementBytes
 	if at+elementBytes > len(p) {
@@ -131,7 +134,8 @@ func (p page) element(i int) []byte {
 	return p[at : at+elementBytes]
 }
 
-// slice is n bytes of an element, counted from its fixed part on.
+// slice returns n bytes at offset from, relative to the header of element i. It returns false if
+// they are out of bounds.
 func (p page) slice(i int, from, n uint64) ([]byte, bool) {
 	at := uint64(pageHeaderBytes+i*elementBytes) + from
 	if at+n > uint64(len(p)) {
@@ -140,7 +144,7 @@ func (p page) slice(i int, from, n uint64) ([]byte, bool) {
 	return p[at : at+n : at+n], true
 }
 
-// leaf is an element of a leaf.
+// leaf decodes element i of a leaf page.
 func (p page) leaf(i int) (flags uint32, key, value []byte, ok bool) {
 	e := p.element(i)
 	if e == nil {
@@ -154,23 +158,24 @@ func (p page) leaf(i int) (flags uint32, key, value []byte, ok bool) {
 	return order.Uint32(e), both[:keyLen:keyLen], both[keyLen:], true
 }
 
-// walk is one pass over a tree.
+// walk holds the state of one traversal of a tree.
 type walk struct {
 	pages   *pages
 	buffers [depthMax][]byte
-	last    []byte // the newest key: they ascend
-	seen    uint64 // elements
+	last    []byte // previous key, to check that keys ascend
+	seen    uint64 // number of elements visited
 	each    func(flags uint32, key, value []byte) (more bool, err error)
 }
 
-// walk calls each for all elements of a tree in order, until it says that there need be no more. Keys and values are good for that call.
+// walk calls each for the elements of a tree in key order, until each returns false or an error.
+// Keys and values are valid only during the call.
 func (p *pages) walk(root uint64, each func(flags uint32, key, value []byte) (bool, error)) error {
 	w := &walk{pages: p, each: each}
 	_, err := w.below(root, 0)
 	return err
 }
 
-// walkInline is walk for a tree so small that it lies within the element that names it.
+// walkInline is like walk, but for an inline bucket.
 func (p *pages) walkInline(x page, each func(flags uint32, key, value []byte) (bool, error)) error {
 	if len(x) < pageHeaderBytes || x.flags() != pageLeaf {
 		return p.damaged(p.root, "a small tree in it is none")
@@ -207,7 +212,7 @@ func (w *walk) branch(id uint64, x page, depth int) (more bool, err error) {
 		if more, err = w.below(order.Uint64(e[8:]), depth+1); !more || err != nil {
 			return more, err
 		}
-		if w.seen == before { // so every page brings the walk further, and it has an end
+		if w.seen == before { // every subtree must yield a key, which guarantees termination
 			return false, w.pages.damaged(id, "a part of it is empty")
 		}
 	}

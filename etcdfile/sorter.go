@@ -10,33 +10,34 @@ import (
 	"slices"
 )
 
-// sorter orders records by a number. What does not fit into memory goes to a file, in runs that are in order, which are merged at the end.
+// sorter is an external merge sort for records with a numeric key. When its buffer is full, it
+// spills a sorted run to a file, and it merges the runs at the end.
 type sorter struct {
 	path    string
 	memory  []byte
 	records []record
 	file    *os.File
 	runs    []*run
-	end     int64 // of the file
+	end     int64 // size of the file
 	drained bool
 
-	memoryBytes int // of a run
+	memoryBytes int // buffer size at which a run is spilled
 }
 
-// record is one in memory: it begins at a place there, and goes on to the next one.
+// record is a buffered record, whose value is sorter.memory[from:to].
 type record struct {
 	number   uint64
 	from, to int
 }
 
 const (
-	// memoryBytesDefault is what a run has.
+	// memoryBytesDefault is the default size of a run.
 	memoryBytesDefault = 32 << 20
-	// runBufferBytes is held of each run while they are merged.
+	// runBufferBytes is the size of the I/O buffer for each run.
 	runBufferBytes = 64 << 10
 )
 
-// add takes a record, which fill appends.
+// add adds a record with the sort key number. fill appends the record's value to the given slice.
 func (s *sorter) add(number uint64, fill func([]byte) []byte) error {
 	from := len(s.memory)
 	s.memory = fill(s.memory)
@@ -51,7 +52,7 @@ func (s *sorter) sort() {
 	slices.SortStableFunc(s.records, func(a, b record) int { return cmp.Compare(a.number, b.number) })
 }
 
-// spill writes what is in memory as a run.
+// spill sorts the buffered records and writes them to the file as a run.
 func (s *sorter) spill() (err error) {
 	if s.file == nil {
 		if s.file, err = os.OpenFile(s.path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
@@ -64,7 +65,7 @@ func (s *sorter) spill() (err error) {
 	var head []byte
 	for _, r := range s.records {
 		head = binary.AppendUvarint(binary.AppendUvarint(head[:0], r.number), uint64(r.to-r.from))
-		_, _ = out.Write(head) // an error comes again
+		_, _ = out.Write(head) // Flush returns any error
 		_, _ = out.Write(s.memory[r.from:r.to])
 		s.end += int64(len(head) + r.to - r.from)
 	}
@@ -73,7 +74,7 @@ func (s *sorter) spill() (err error) {
 	return out.Flush()
 }
 
-// drain gives all records in order, once: a later call does nothing.
+// drain calls each for all records in sorted order. Subsequent calls do nothing.
 func (s *sorter) drain(each func(number uint64, value []byte) error) error {
 	if s.drained {
 		return nil
@@ -127,19 +128,19 @@ func (s *sorter) merge(each func(number uint64, value []byte) error) error {
 
 func (s *sorter) close() {
 	if s.file != nil {
-		_ = s.file.Close() // it is removed
+		_ = s.file.Close() // the file is about to be deleted
 	}
 }
 
-// run is a part of the file that is in order.
+// run is a sorted section of the spill file.
 type run struct {
 	file   io.Reader
 	in     *bufio.Reader
-	number uint64 // of its next record
+	number uint64 // sort key of the current record
 	value  []byte
 }
 
-// next reads the next record; io.EOF: there is none.
+// next reads the next record. It returns io.EOF at the end of the run.
 func (r *run) next() (err error) {
 	if r.number, err = binary.ReadUvarint(r.in); err != nil {
 		return err
@@ -148,12 +149,12 @@ func (r *run) next() (err error) {
 	if err != nil {
 		return err
 	}
-	r.value = make([]byte, n) // its own: who takes it may keep it
+	r.value = make([]byte, n) // a new slice, because the caller may retain it
 	_, err = io.ReadFull(r.in, r.value)
 	return err
 }
 
-// runs are those that have more, the one with the smallest number first.
+// runs is a min-heap of the unfinished runs, ordered by their current sort key.
 type runs []*run
 
 func (h runs) Len() int           { return len(h) }

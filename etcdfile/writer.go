@@ -13,10 +13,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Version is that of etcd which the file is written for: it and all later ones take it.
+// Version is the etcd storage version of the files that Writer creates. That etcd release and all
+// later ones accept them.
 const Version = "3.6.0"
 
-// Writer makes a file: first Base, then Change, then Lease and Finish. It needs little memory, and up to twice the file's length on the disk.
+// Writer creates an etcd snapshot file. Call Base, Change, Lease and Finish, in that order. A
+// Writer uses little memory, and disk space of up to twice the file's size.
 type Writer struct {
 	dir     string
 	db      *bbolt.DB
@@ -24,13 +26,14 @@ type Writer struct {
 	keys    *bbolt.Bucket
 	base    sorter
 	last    revisionKey
-	pending int // bytes since the newest commit
+	pending int // bytes written since the last bbolt commit
 }
 
-// pendingMax is how much is held in memory until it goes to the file.
+// pendingMax is the number of buffered bytes that triggers a bbolt commit.
 const pendingMax = 8 << 20
 
-// Create begins a file in a new folder below another one, under a name that begins with a prefix.
+// Create starts a new file in a temporary directory, which it creates in the directory below with a
+// name that starts with prefix.
 func Create(below, prefix string) (*Writer, error) {
 	dir, err := os.MkdirTemp(below, prefix)
 	if err != nil {
@@ -62,16 +65,16 @@ func writeError(err error) *kv.Error {
 	return kv.Errorf(kv.Internal, "the snapshot's file cannot be written: %v", err)
 }
 
-// Close removes the file.
+// Close deletes the file and its temporary directory.
 func (w *Writer) Close() {
 	if w.tx != nil {
-		_ = w.tx.Rollback() // all of it goes
+		_ = w.tx.Rollback() // the file is about to be deleted
 	}
 	if w.db != nil {
 		_ = w.db.Close()
 	}
 	w.base.close()
-	_ = os.RemoveAll(w.dir) // what stays is removed at the next start
+	_ = os.RemoveAll(w.dir) // any leftovers are deleted at the next start
 }
 
 func (w *Writer) begin() (err error) {
@@ -79,7 +82,7 @@ func (w *Writer) begin() (err error) {
 	return err
 }
 
-// commit writes what is pending, and begins anew.
+// commit commits the current bbolt transaction and starts a new one.
 func (w *Writer) commit() error {
 	if err := w.tx.Commit(); err != nil {
 		return err
@@ -88,11 +91,11 @@ func (w *Writer) commit() error {
 		return err
 	}
 	w.pending, w.keys = 0, w.tx.Bucket([]byte(bucketKey))
-	w.keys.FillPercent = 1 // keys ascend
+	w.keys.FillPercent = 1 // keys are inserted in ascending order
 	return nil
 }
 
-// Base adds a key that was there at the revision of the newest compaction. They come in any order.
+// Base adds a key that existed at the compaction revision. Keys may be added in any order.
 func (w *Writer) Base(x *kv.KeyValue) error {
 	if err := w.base.add(uint64(x.ModRevision), func(b []byte) []byte { return appendKeyValue(b, x) }); err != nil {
 		return writeError(err)
@@ -100,7 +103,7 @@ func (w *Writer) Base(x *kv.KeyValue) error {
 	return nil
 }
 
-// Change adds a change. They come in the order of their revisions, after those of Base.
+// Change adds a change. Changes must be added in revision order, after all calls of Base.
 func (w *Writer) Change(c *kv.Change) error {
 	err := w.writeBase()
 	if err == nil {
@@ -116,7 +119,7 @@ func (w *Writer) Change(c *kv.Change) error {
 	return nil
 }
 
-// writeBase writes the keys of Base, once.
+// writeBase writes the keys added by Base in revision order. Subsequent calls do nothing.
 func (w *Writer) writeBase() error {
 	return w.base.drain(func(revision uint64, value []byte) error { return w.put(kv.Revision(revision), false, value) })
 }
@@ -135,7 +138,7 @@ func (w *Writer) put(at kv.Revision, deleted bool, value []byte) error {
 	return w.keys.Put(next.append(nil), value)
 }
 
-// Lease adds a lease. Its keys have it in Lease.
+// Lease adds a lease. Keys refer to it in their Lease field.
 func (w *Writer) Lease(l *kv.LeaseState) error {
 	seconds := uint64((l.TTL + time.Second - 1) / time.Second)
 	value := appendNumber(appendNumber(nil, fieldLeaseID, uint64(l.ID)), fieldLeaseTTL, seconds)
@@ -145,7 +148,8 @@ func (w *Writer) Lease(l *kv.LeaseState) error {
 	return nil
 }
 
-// Finish completes the file of a store that was compacted up to a revision, 0 = never, and whose log had come to an index in a term.
+// Finish completes the file. compacted is the store's compaction revision, or 0 if it was never
+// compacted. index and term identify the last applied Raft entry.
 func (w *Writer) Finish(compacted kv.Revision, index kv.LogIndex, term kv.Term) error {
 	err := w.writeBase()
 	meta := w.tx.Bucket([]byte(bucketMeta))
@@ -171,7 +175,8 @@ func (w *Writer) Finish(compacted kv.Revision, index kv.LogIndex, term kv.Term) 
 	return nil
 }
 
-// Send writes a file that is finished, without a checksum. It says how long it is first.
+// Send calls begin with the size of the finished file and copies the file, without a checksum, to
+// the writer that begin returns.
 func (w *Writer) Send(begin func(bytes int64) io.Writer) error {
 	return w.db.View(func(tx *bbolt.Tx) error {
 		_, err := tx.WriteTo(begin(tx.Size()))
