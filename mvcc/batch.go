@@ -9,39 +9,45 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Batch gathers the writes of one or more applies, of one or more replicas, and makes them
-// visible at once. It ends with Commit or Discard.
+// Batch collects the writes of one or more applied entries, from one or more replicas, and makes
+// them visible atomically. The caller must call Commit or Discard.
 type Batch struct {
 	e *Engine
 	b *pebble.Batch
-	// written has the newest version of each key in this batch: only for the check of rule B4.
+	// written holds the newest version of each key in this batch. It is used only to check that
+	// versions are written in timestamp order (rule B4).
 	written map[string]Version
 	locks   pendingRows
 	records pendingRows
-	rows    pendingRows // written at once
-	// outcomes has the transactions that were committed in this batch: only for the check of rule C7.
+	rows    pendingRows // unversioned rows, written to b immediately
+	// outcomes holds the transactions committed in this batch. It is used only to check that a
+	// transaction is applied once (rule C7).
 	outcomes map[kv.TxID]kv.Timestamp
-	// holders has who took the exclusive lock of each key last in this batch: only for checkExclusive.
+	// holders maps each key to the last transaction that locked it exclusively in this batch. It is
+	// used only by checkExclusive.
 	holders map[string]kv.TxID
-	// resolved has the engine keys of the versions that were resolved in this batch.
+	// resolved holds the engine keys of the versions that lock resolution wrote in this batch.
 	resolved map[string]bool
-	deletes  int // of single engine keys
-	// late: its versions may be older than others of their keys.
+	deletes  int // number of point deletions
+	// late is set if the batch may write versions below existing versions of the same keys.
 	late bool
-	// pause is nil, or is called between the steps of a large batch. paused is Len at the last call.
+	// pause, if not nil, is called between the steps of a large batch. paused is the value of Len
+	// at the last call.
 	pause  func()
 	paused int
 }
 
-// keptBatch has the memory of a batch used again up to this size: with long values most are larger than Pebble expects.
+// batchRetention lets Pebble reuse batch buffers up to this size. With large values, most batches
+// exceed Pebble's default limit.
 var batchRetention = pebble.WithMaxRetainedSizeBytes(8 << 20)
 
-// NewBatch begins an empty batch.
+// NewBatch returns an empty batch.
 func (e *Engine) NewBatch() *Batch { return e.newBatch(e.db.NewBatch(batchRetention)) }
 
-// NewBatchOf begins one for so many bytes of keys and values: it need not grow, by copying tens of MiB at once (kv.AppendInSteps).
+// NewBatchOf returns an empty batch with capacity for the given total size of keys and values. This
+// avoids growing the buffer, which could copy tens of MiB in one step (see kv.AppendInSteps).
 func (e *Engine) NewBatchOf(bytes int) *Batch {
-	const around = 8 // each eighth byte is for what is around them
+	const around = 8 // add one eighth for encoding overhead
 	return e.newBatch(e.db.NewBatchWithSize(bytes+bytes/around, batchRetention))
 }
 
@@ -54,22 +60,25 @@ func (e *Engine) newBatch(p *pebble.Batch) *Batch {
 	return b
 }
 
-// Len is the size of the batch in bytes, or a little more.
+// Len returns the size of the batch in bytes. It may overestimate slightly.
 func (b *Batch) Len() int { return b.b.Len() + b.locks.bytes + b.records.bytes }
 
 // Empty reports whether nothing was written to the batch.
 func (b *Batch) Empty() bool { return b.b.Count() == 0 && len(b.locks.put)+len(b.records.put) == 0 }
 
-// Late says that versions may follow in this batch which are older than others of their keys.
+// Late declares that the batch may write versions that are older than existing versions of the same
+// keys.
 func (b *Batch) Late() { b.late = true }
 
 // SetPause makes the batch call pause after every pauseBytes of writes, and while Commit waits for
-// flushes. pause may commit other batches, as long as they write no keys of the same partitions.
+// flushes. pause may commit other batches, as long as they write to different partitions. This lets
+// other partitions overtake a large apply (rule S16).
 func (b *Batch) SetPause(pause func()) { b.pause = pause }
 
 const pauseBytes = 256 << 10
 
-// step is called before each write that may be one of very many, or very long.
+// step calls the pause function if the batch has grown by pauseBytes since the last call. It
+// precedes every write that may be large or one of many.
 func (b *Batch) step() {
 	if b.pause != nil && b.Len()-b.paused >= pauseBytes {
 		b.paused = b.Len()
@@ -77,20 +86,25 @@ func (b *Batch) step() {
 	}
 }
 
-// Put writes a version. id is that of the transaction, zero for none.
+// Put writes a version of k. id is the ID of the writing transaction, or zero if there is none.
 func (b *Batch) Put(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte) error {
 	return b.version(k, ts, id, value, false)
 }
 
-// Delete writes a tombstone: the key is absent from ts on.
+// Delete writes a tombstone, which makes k absent as of ts.
 func (b *Batch) Delete(k kv.Key, ts kv.Timestamp, id kv.TxID) error {
 	return b.version(k, ts, id, nil, true)
 }
 
-// PutResolved writes the version of a transaction that was prepared before, at its commit timestamp: value,
-// or a tombstone. Newer versions of the key may be there already, and so may this very one, which then stays as
-// it is: a late copy of a prepare can lock the key again after its resolve (rule D8a), and what it adds up to then is
-// another sum. ts must be above the partition's GC threshold: below it, the version that overwrote this one may be gone (rule J2).
+// PutResolved writes a prepared transaction's value or tombstone at its commit timestamp. The key
+// may already have newer versions.
+//
+// If a version exists at ts, it is left unchanged. A delayed duplicate of a prepare can lock the
+// key again after it was resolved (rule H9), and an increment evaluated at that point would have a
+// different result.
+//
+// ts must be above the partition's GC threshold. Below the threshold, the version that overwrote
+// this one may already have been collected (rule J2).
 func (b *Batch) PutResolved(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
 	if tombstone {
 		value = nil
@@ -109,8 +123,8 @@ func (b *Batch) PutResolved(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte,
 	return b.setVersion(k, ts, id, value, tombstone)
 }
 
-// PutFirst is PutResolved for a version of which the caller knows that it is not there yet: the look for it in the
-// engine costs more than the write.
+// PutFirst is like PutResolved, but the caller guarantees that no version exists at ts. It skips
+// the lookup, which costs more than the write.
 func (b *Batch) PutFirst(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
 	if invariant.Expensive {
 		there, err := b.hasVersion(appendDataKey(nil, k, ts), k)
@@ -130,7 +144,8 @@ func (b *Batch) PutFirst(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, to
 	return b.setVersion(k, ts, id, value, tombstone)
 }
 
-// resolvedBefore reports whether a key has a version at ts, and notes that it will have one.
+// resolvedBefore reports whether k already has a version at ts, and marks that version as resolved
+// in this batch.
 func (b *Batch) resolvedBefore(k kv.Key, ts kv.Timestamp) (bool, error) {
 	ek := appendDataKey(nil, k, ts)
 	there, err := b.hasVersion(ek, k)
@@ -140,7 +155,7 @@ func (b *Batch) resolvedBefore(k kv.Key, ts kv.Timestamp) (bool, error) {
 	return there, err
 }
 
-// willHave notes that a version is resolved in this batch.
+// markResolved records that this batch resolves the version with engine key ek.
 func (b *Batch) markResolved(ek []byte) {
 	if b.resolved == nil {
 		b.resolved = map[string]bool{}
@@ -148,7 +163,7 @@ func (b *Batch) markResolved(ek []byte) {
 	b.resolved[string(ek)] = true
 }
 
-// hasVersion reports whether there is a version at its engine key ek, in this batch or before it.
+// hasVersion reports whether a version with engine key ek exists in this batch or in the store.
 func (b *Batch) hasVersion(ek []byte, k kv.Key) (bool, error) {
 	if b.resolved[string(ek)] {
 		return true, nil
@@ -163,7 +178,7 @@ func (b *Batch) hasVersion(ek []byte, k kv.Key) (bool, error) {
 	if err != nil {
 		return false, wrapError("looking for a version", err)
 	}
-	_ = closer.Close() // returns memory only
+	_ = closer.Close() // only releases memory
 	return true, nil
 }
 
@@ -179,7 +194,7 @@ func (b *Batch) version(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tom
 	return b.setVersion(k, ts, id, value, tombstone)
 }
 
-// checkVersion holds a version to its limits.
+// checkVersion validates the key length, value length and timestamp of a version.
 func checkVersion(k kv.Key, ts kv.Timestamp, value []byte) error {
 	if err := checkLengths(k, value); err != nil {
 		return err
@@ -205,7 +220,8 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 	op := b.b.SetDeferred(1+len(k)+1+versionSuffixBytes, storedLen(id, value))
 	appendDataKey(op.Key[:0], k, ts)
 	if b.pause != nil {
-		// The page faults of fresh memory take much longer than the copy, so they go in steps too.
+		// Page faults on newly allocated memory take much longer than the copy, so touch the pages
+		// in steps first.
 		for i := pauseBytes; i < len(op.Value); i += pauseBytes {
 			clear(op.Value[i-pauseBytes : i])
 			b.pause()
@@ -215,8 +231,8 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 	return wrapError("writing a version", op.Finish())
 }
 
-// checkOrder is rule B4: versions of a key are written in timestamp order, and an equal
-// timestamp carries the same id. A version that is there already may be written again.
+// checkOrder asserts rule B4: the versions of a key are written in timestamp order, and writes at
+// the same timestamp have the same transaction ID. Rewriting an existing version is allowed.
 func (b *Batch) checkOrder(k kv.Key, v Version) error {
 	r, err := b.e.NewReader()
 	if err != nil {
@@ -245,8 +261,9 @@ func (b *Batch) checkOrder(k kv.Key, v Version) error {
 	return nil
 }
 
-// checkResolved is what is left of rule B4 for a resolved version: whatever is at its timestamp is by the
-// same transaction. What the batch has written last counts for checkOrder.
+// checkResolved asserts the part of rule B4 that applies to a resolved version: an existing version
+// at the same timestamp belongs to the same transaction. It also records the version for
+// checkOrder.
 func (b *Batch) checkResolved(k kv.Key, v Version) error {
 	r, err := b.e.NewReader()
 	if err != nil {
@@ -268,8 +285,9 @@ func (b *Batch) checkResolved(k kv.Key, v Version) error {
 	return nil
 }
 
-// CheckOutcome is rule C7, in builds with the tag "invariants": a transaction that is committed at ts has no other outcome, which
-// would be a version of its anchor key above asOf.
+// CheckOutcome asserts that a transaction is applied only once (rule C7). A transaction that
+// commits at ts must not have written another version of its anchor key above asOf. CheckOutcome
+// does nothing unless the build has the tag "invariants".
 func (b *Batch) CheckOutcome(anchor kv.Key, id kv.TxID, asOf, ts kv.Timestamp) error {
 	if !invariant.Expensive {
 		return nil
@@ -291,7 +309,7 @@ func (b *Batch) CheckOutcome(anchor kv.Key, id kv.TxID, asOf, ts kv.Timestamp) e
 	return nil
 }
 
-// SetReplicaState writes the whole state of a replica.
+// SetReplicaState writes the complete state of a replica.
 func (b *Batch) SetReplicaState(p kv.PartitionID, s *ReplicaState) error {
 	if s.Descriptor.Partition != p {
 		return kv.Errorf(kv.Internal, "the state of partition %d names partition %d: report this", p, s.Descriptor.Partition)
@@ -306,8 +324,9 @@ func (b *Batch) SetReplicaState(p kv.PartitionID, s *ReplicaState) error {
 	return b.SetApplied(p, s.Applied, s.AppliedTerm)
 }
 
-// SetApplied writes how far the replica of p has applied its log, in the batch of what was
-// applied. It is the cheap part of the state, written on every apply.
+// SetApplied writes the applied index and term of partition p's replica. It must be in the same
+// batch as the applied data. It is called on every apply, so it writes only this small part of the
+// replica state.
 func (b *Batch) SetApplied(p kv.PartitionID, index kv.LogIndex, term kv.Term) error {
 	op := b.b.SetDeferred(stateKeyBytes, appliedBytes)
 	appendStateKey(op.Key[:0], p, stateApplied)
@@ -315,7 +334,7 @@ func (b *Batch) SetApplied(p kv.PartitionID, index kv.LogIndex, term kv.Term) er
 	return wrapError("writing an applied index", op.Finish())
 }
 
-// SetCounters writes the estimates of a partition's size.
+// SetCounters writes the size estimates of a partition.
 func (b *Batch) SetCounters(p kv.PartitionID, c Counters) error {
 	op := b.b.SetDeferred(stateKeyBytes, countersBytes)
 	appendStateKey(op.Key[:0], p, stateCounters)
@@ -323,9 +342,9 @@ func (b *Batch) SetCounters(p kv.PartitionID, c Counters) error {
 	return wrapError("writing counters", op.Finish())
 }
 
-// DeleteReplica drops the state of the replica of p, and the data, locks, records and rows of its
-// span. It is for replicas that go, not for keys: each call costs every later read a little
-// until the next flush.
+// DeleteReplica deletes the state of partition p's replica and all data, locks, records and rows in
+// span. Use it only to remove replicas: it writes range deletions, which slow down all reads
+// slightly until the next flush.
 func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
 	b.e.retained.remove(p)
 	for _, sub := range [...]byte{stateRecord, stateApplied, stateCounters} {
@@ -345,7 +364,7 @@ func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
 		return k, err
 	})
 	b.rows.dropSpan(span, splitRowKey)
-	for ek := range b.resolved { // in any order: each is looked at alone
+	for ek := range b.resolved { // iteration order does not matter
 		if k, _, err := splitDataKey([]byte(ek)); err == nil && span.Contains(k) {
 			delete(b.resolved, ek)
 		}
@@ -359,17 +378,17 @@ func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
 	return nil
 }
 
-// PutSystem writes an unversioned record. key may be any string.
+// PutSystem writes an unversioned system record. key may be any string.
 func (b *Batch) PutSystem(key string, value []byte) error {
 	return b.set(appendSystemKey(nil, key), value)
 }
 
-// DeleteSystem removes an unversioned record.
+// DeleteSystem deletes an unversioned system record.
 func (b *Batch) DeleteSystem(key string) error {
 	return wrapError("deleting a system record", b.b.Delete(appendSystemKey(nil, key), nil))
 }
 
-// deleteKey deletes one engine key.
+// deleteKey writes a point deletion and counts it.
 func (b *Batch) deleteKey(ek []byte) error {
 	b.deletes++
 	return b.b.Delete(ek, nil)
@@ -379,20 +398,22 @@ func (b *Batch) set(key, value []byte) error {
 	return wrapError("writing", b.b.Set(key, value, nil))
 }
 
-// Discard ends the batch without writing it.
+// Discard releases the batch without committing it.
 func (b *Batch) Discard() {
-	_ = b.b.Close() // returns memory only
+	_ = b.b.Close() // only releases memory
 	b.b = nil
 	b.locks, b.records, b.rows = pendingRows{}, pendingRows{}, pendingRows{}
 }
 
-// Commit makes the batch visible, and ends it. It is not durable before a flush: the Raft log
-// has what is needed to write it again. While the disk refuses flushes Commit fails with
-// DiskFull, writes nothing, and leaves the batch as it was, to be committed again or discarded:
-// so it does not wait for ever for room in memory.
+// Commit makes the batch visible and releases it. The writes are not durable until the next flush;
+// after a crash they are replayed from the Raft log.
+//
+// While flushes fail because the disk is full, Commit returns DiskFull instead of waiting
+// indefinitely for memtable space. In that case it writes nothing, and the caller may retry or
+// discard the batch.
 func (b *Batch) Commit() error {
 	if err := b.e.health.flushError(); err != nil {
-		return err // nothing was done: the batch is as it was
+		return err // the batch is unchanged
 	}
 	if err := b.e.waitForCapacity(b.Len(), b.pause); err != nil {
 		return err

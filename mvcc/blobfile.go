@@ -8,28 +8,34 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// blobFile is a blob file that is being written. It reserves its space ahead, for two reasons. Pebble panics if the disk is full when it
-// finishes such a file (v2.1.7, blob.FileWriter.Close aborts what it has finished), so that must show in an earlier write. And what
-// has its space can wait for more: Pebble writes a value or two at a time, which costs the kernel several times as much as large pieces.
+// blobFile wraps a blob file that is being written and preallocates its space, for two reasons:
+//   - Pebble panics if the disk fills up while it finishes a blob file (v2.1.7:
+//     blob.FileWriter.Close aborts a file that it has already finished). Preallocation makes an
+//     earlier write fail instead.
+//   - Data whose space is reserved can be buffered. Pebble writes one or two values at a time,
+//     which costs the kernel several times as much as large writes.
 //
-// Whole pieces go past the page cache. Filling it was a third of a node's work under long values, and let flushes fall behind.
-// The price is that the first read of such a value comes from the disk.
+// Full buffers are written with direct I/O. With large values, filling the page cache took a third
+// of a node's work and made flushes fall behind. The cost is that the first read of such a value
+// goes to disk.
 type blobFile struct {
 	vfs.File
 	health   *health
 	buffer   []byte
-	size     int64 // with the buffer
+	size     int64 // includes buffered bytes
 	reserved int64
-	direct   bool // the filesystem has not refused direct writes
+	direct   bool // cleared if the filesystem rejects direct I/O
 }
 
 const (
 	blobPieceBytes = 1 << 20
-	// blobTailBytes is the size of Pebble's own buffer. A shorter write is the last one.
+	// blobTailBytes is the size of Pebble's own write buffer. Only the last write of a file is
+	// shorter.
 	blobTailBytes = 4 << 10
 )
 
-// reserving makes a blobFile of a new file, where space can be reserved.
+// newBlobFile wraps a newly created file in a blobFile. It returns f unchanged if preallocation is
+// not supported.
 func newBlobFile(f vfs.File, h *health) (vfs.File, error) {
 	if runtime.GOOS != "linux" || f.Fd() == vfs.InvalidFd {
 		return f, nil
@@ -37,16 +43,17 @@ func newBlobFile(f vfs.File, h *health) (vfs.File, error) {
 	b := &blobFile{File: f, health: h, direct: true}
 	switch err := b.reserve(blobTailBytes); {
 	case noSpace(err):
-		_ = f.Close() // its error says less
+		_ = f.Close() // err is more informative
 		return nil, err
-	case err != nil: // the filesystem cannot
+	case err != nil: // preallocation is not supported
 		return f, nil
 	}
 	b.buffer = make([]byte, 0, blobPieceBytes)
 	return b, nil
 }
 
-// reserve takes more than is needed, up to a piece: what is not used stays with the file.
+// reserve preallocates the file up to end, plus at most blobPieceBytes more. Unused space stays
+// allocated to the file.
 func (f *blobFile) reserve(end int64) error {
 	if end <= f.reserved {
 		return nil
@@ -74,7 +81,8 @@ func (f *blobFile) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// flush waits for space if a filesystem does not keep what it has reserved.
+// flush writes out the buffer. If the filesystem does not honor the preallocation, flush waits for
+// free space.
 func (f *blobFile) flush() error {
 	rest := f.buffer
 	f.buffer = f.buffer[:0]
@@ -89,7 +97,8 @@ func (f *blobFile) flush() error {
 	return err
 }
 
-// writeDirect writes as much as the filesystem takes past the page cache. It may want memory and offset aligned otherwise, or have no space.
+// writeDirect writes as much of piece as possible with direct I/O. It returns a short count without
+// an error if the filesystem requires a different alignment or is full.
 func (f *blobFile) writeDirect(piece []byte) (int, error) {
 	if setDirect(f.Fd(), true) != nil {
 		return 0, nil
@@ -101,7 +110,8 @@ func (f *blobFile) writeDirect(piece []byte) (int, error) {
 	return n, setDirect(f.Fd(), false)
 }
 
-// Sync is how a file is finished: what is closed without is thrown away.
+// Sync writes out the buffer and syncs the file. Closing the file without a Sync discards buffered
+// data.
 func (f *blobFile) Sync() error {
 	if err := f.flush(); err != nil {
 		return err

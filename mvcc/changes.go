@@ -10,33 +10,38 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Changed is a version with its key.
+// Changed is a version together with its key.
 type Changed struct {
 	Key kv.Key
 	Version
 }
 
-// ChangesAfter is what has changed in a span after one timestamp, up to another: the versions in between, tombstones included, by
-// timestamp, and those of one timestamp by Version.ID. They are the oldest ones that fit into so many bytes of keys and values, and
-// nothing is missing up to complete. All of one timestamp stay together, so that one at least is there, whatever its size. 0 bytes =
-// kv.ScanPageBytesMax. Versions that were overwritten below the GC threshold may be missing.
+// ChangesAfter returns the versions in s with timestamps in (after, upTo], including tombstones,
+// sorted by timestamp and then by Version.ID.
 //
-// It goes over the span once, and passes over blocks that hold nothing in between. It holds about twice as many bytes as it returns.
+// It returns the oldest versions whose keys and values fit in bytes; 0 means kv.ScanPageBytesMax.
+// The result contains every version up to the timestamp complete, except that versions overwritten
+// below the GC threshold may be missing. Versions with the same timestamp are never separated, and
+// those of the first timestamp are returned even if they exceed the limit.
+//
+// ChangesAfter makes one pass over the span and skips blocks without versions in the interval. It
+// uses about twice as much memory as it returns.
 func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
 	c := changeScan{r: r, after: after, bytes: bytes}
 	return c.read(s, upTo)
 }
 
-// BoundedChangesAfter is ChangesAfter with a strict bound, which counts kv.ChangeOverheadBytes for
-// each version and which only a single version may exceed. If it returns no version and complete
-// is below upTo, the versions of the timestamp after complete do not fit: see ChangesAt.
+// BoundedChangesAfter is like ChangesAfter, but with a strict limit that only a single version may
+// exceed. Each version counts an additional kv.ChangeOverheadBytes. If the result is empty and
+// complete is below upTo, the versions of the next timestamp do not fit; read them with ChangesAt.
 func (r *Reader) BoundedChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
 	c := changeScan{r: r, after: after, bytes: bytes, overhead: kv.ChangeOverheadBytes, strict: true}
 	return c.read(s, upTo)
 }
 
-// ChangesAt returns the versions of one timestamp in a span, by key, within the bound of
-// BoundedChangesAfter. resume is the first key that did not fit; nil: there is none.
+// ChangesAt returns the versions in s with timestamp at, in key order. bytes is a strict limit as
+// in BoundedChangesAfter. resume is the first key that did not fit, or nil if all versions were
+// returned.
 func (r *Reader) ChangesAt(s kv.Span, at kv.Timestamp, bytes int) (changes []Changed, resume kv.Key, err error) {
 	c := changeScan{r: r, after: at - 1, bytes: bytes, overhead: kv.ChangeOverheadBytes, piece: true}
 	changes, _, err = c.read(s, at)
@@ -59,7 +64,7 @@ func (c *changeScan) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, comp
 	if err := c.fetch(); err != nil {
 		return nil, 0, err
 	}
-	c.drop() // by exact sizes now
+	c.drop() // the sizes are exact now
 	if c.dropped {
 		upTo = c.upTo
 	}
@@ -80,36 +85,37 @@ func compareChanges(a, b Changed) int {
 	return cmp.Or(bytes.Compare(a.ID[:], b.ID[:]), bytes.Compare(a.Key, b.Key))
 }
 
-// oldest looks for the oldest versions that fit into so many bytes. Versions come in the order of keys. When it holds twice as much as
-// may stay, the newest ones are dropped: from then on nothing that is as new is looked at.
+// changeScan finds the oldest versions that fit in a byte limit. The iterator yields versions in
+// key order, so changeScan accumulates up to twice the limit, then drops the newest versions and
+// lowers upTo to ignore their timestamps from then on.
 type changeScan struct {
 	r       *Reader
 	lo, hi  []byte
 	after   kv.Timestamp
-	upTo    kv.Timestamp // what is newer is not asked for, or was dropped
+	upTo    kv.Timestamp // newer versions were not requested or were dropped
 	bytes   int
 	dropped bool
 
-	overhead int    // bytes that each version counts besides its key and value
-	strict   bool   // even the oldest timestamp is dropped if its versions do not fit
-	piece    bool   // there is one timestamp, and the search ends at the first key that does not fit
-	resume   kv.Key // that key
+	overhead int    // bytes charged per version in addition to its key and value
+	strict   bool   // drop even the oldest timestamp if its versions do not fit
+	piece    bool   // read one timestamp and stop at the first key that does not fit
+	resume   kv.Key // first key that did not fit, if piece is set
 
 	found  []foundVersion
-	sizes  []sizeAt // drop sorts these: versions are too large for that
-	size   int      // of found
-	kept   int      // of what was left when something was dropped last
+	sizes  []sizeAt // sorted by drop, which is cheaper than sorting found
+	size   int      // total size of found
+	kept   int      // value of size after the last drop
 	it     *pebble.Iterator
-	passes kv.Timestamp // blocks pass the iterator's filter that have something up to here
+	passes kv.Timestamp // upper timestamp bound of the iterator's block filter
 	prefix []byte
 	looked int
 }
 
-// found is a version that may be among the oldest.
+// foundVersion is a candidate for the result of a changeScan.
 type foundVersion struct {
 	Changed
-	size  int  // of key and value; of a later one it may be too low by an id
-	later bool // a long value: it and the id are not read yet
+	size  int  // key and value bytes; may be low by idBytes if later is set
+	later bool // the value is large, so it and the ID have not been read yet
 }
 
 type sizeAt struct {
@@ -121,7 +127,7 @@ func (c *changeScan) find() error {
 	if err := c.open(c.lo); err != nil {
 		return err
 	}
-	defer func() { _ = c.it.Close() }() // its error is looked at below
+	defer func() { _ = c.it.Close() }() // the iterator's error is checked below
 	for c.it.Valid() && c.upTo > c.after && c.resume == nil {
 		k, ts, err := splitDataKey(c.it.Key())
 		if err != nil {
@@ -146,21 +152,23 @@ func (c *changeScan) find() error {
 	return wrapError("looking for changes", c.it.Error())
 }
 
-// open begins, or goes on, at an engine key.
+// open creates an iterator whose block filter uses the current upTo, and seeks to the engine key
+// at.
 func (c *changeScan) open(at []byte) error {
 	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(c.after, c.upTo))})
 	if err != nil {
 		return err
 	}
 	if c.it != nil {
-		_ = c.it.Close() // it was valid
+		_ = c.it.Close() // the iterator was valid, so it has no error
 	}
 	c.it, c.passes = it, c.upTo
 	c.it.SeekGE(at)
 	return nil
 }
 
-// older moves from a version that is too new to one of the same key that may be not, or else to the next key.
+// older advances from a version above upTo to the newest version of the same key at or below upTo,
+// or to the next key if there is none.
 func (c *changeScan) older() error {
 	ek := c.it.Key()
 	c.prefix = append(c.prefix[:0], ek[:splitKey(ek)]...)
@@ -177,7 +185,7 @@ func (c *changeScan) older() error {
 	return nil
 }
 
-// take keeps the version at which the iterator stands, and moves on.
+// take adds the version at the iterator's position and advances the iterator.
 func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	x := foundVersion{}
 	if lv := c.it.LazyValue(); lv.Len() > copyBytesMax {
@@ -206,7 +214,7 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	c.found = append(c.found, x)
 	if c.size += x.size; c.size > max(c.kept, c.bytes)+c.bytes {
 		c.drop()
-		if c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // many blocks more may be passed over
+		if c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // a narrower filter can skip many more blocks
 			return c.open(appendDataKey(nil, x.Key, ts-1))
 		}
 	}
@@ -214,7 +222,8 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	return nil
 }
 
-// drop leaves only the oldest versions that fit. Those of one timestamp stay or go together.
+// drop discards all but the oldest versions that fit in the limit. Versions with the same timestamp
+// are kept or discarded together.
 func (c *changeScan) drop() {
 	c.sizes = c.sizes[:0]
 	for i := range c.found {
@@ -237,7 +246,7 @@ func (c *changeScan) drop() {
 	c.kept = c.size
 }
 
-// fetch reads the long values, which were left out: most of those that are found on the way do not stay.
+// fetch reads the large values. take defers reading them because most candidates are dropped again.
 func (c *changeScan) fetch() error {
 	for i := range c.found {
 		x := &c.found[i]

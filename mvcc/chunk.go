@@ -8,23 +8,24 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// A replica's snapshot travels as chunks. They hold engine keys and stored values, not
-// tables: two nodes need to agree on docs/format.md only, not on a version of Pebble.
+// A replica snapshot is transferred as a sequence of chunks. Chunks hold engine keys and stored
+// values rather than sstables, so two nodes must agree on docs/format.md but not on a Pebble
+// version.
 //
-//	[format, 1][type, 1][partition, 8][number from 0, 4][body][CRC32C of all before, 4]
+//	[format, 1][type, 1][partition, 8][number from 0, 4][body][CRC32C of preceding bytes, 4]
 const (
 	chunkFormat byte = 1
 
-	chunkHeader  byte = 1 // first: what follows
+	chunkHeader  byte = 1 // first chunk: span and replica state
 	chunkEntries byte = 2
-	chunkEnd     byte = 3 // last: the totals
+	chunkEnd     byte = 3 // last chunk: totals
 
 	chunkHeaderBytes  = 1 + 1 + 8 + 4
 	chunkTrailerBytes = 4
 )
 
-// ChunkBytesDefault is when a chunk is closed; ChunkBytesMax is the length of the longest one,
-// with one entry of the longest key and value.
+// ChunkBytesDefault is the size at which a chunk is closed. ChunkBytesMax is the maximum size of a
+// chunk, reached when its last entry has the largest possible key and value.
 const (
 	ChunkBytesDefault = 256 << 10
 	ChunkBytesMax     = ChunkBytesDefault + valueBytesMax + fullKeyBytesMax + 1<<10
@@ -45,7 +46,7 @@ func beginChunk(dst []byte, kind byte, p kv.PartitionID, number uint32) []byte {
 	return binary.BigEndian.AppendUint32(dst, number)
 }
 
-// sealChunk appends the checksum, and returns it too.
+// sealChunk appends the checksum to b and returns the chunk and the checksum.
 func sealChunk(b []byte) ([]byte, uint32) {
 	sum := crc32.Checksum(b, castagnoli)
 	return binary.BigEndian.AppendUint32(b, sum), sum
@@ -72,11 +73,11 @@ func decodeChunk(b []byte) (chunk, error) {
 	}, nil
 }
 
-// snapshotTotals close a snapshot, so that a missing chunk is noticed.
+// snapshotTotals is the body of the last chunk. It lets the receiver detect missing chunks.
 type snapshotTotals struct {
 	entries uint64
-	bytes   uint64 // of engine keys and stored values
-	sums    uint32 // CRC32C over the checksums of all chunks before, in order
+	bytes   uint64 // total size of engine keys and stored values
+	sums    uint32 // CRC32C over the checksums of all preceding chunks, in order
 }
 
 func (t *snapshotTotals) addChunk(sum uint32) {
@@ -97,13 +98,13 @@ func decodeTotals(b []byte) (t snapshotTotals, err error) {
 	return t, decoded(&c, "the end of a snapshot")
 }
 
-// SnapshotArgs say what a snapshot of a replica holds.
+// SnapshotArgs specifies the contents of a replica snapshot.
 type SnapshotArgs struct {
 	Partition kv.PartitionID
-	Span      kv.Span // its data, locks, records and rows
-	// SystemPrefix adds the system records whose keys begin with it; empty: none.
+	Span      kv.Span // selects the data, locks, records and rows
+	// SystemPrefix, if not empty, adds the system records whose keys have this prefix.
 	SystemPrefix string
-	ChunkBytes   int // 0 = ChunkBytesDefault
+	ChunkBytes   int // 0 means ChunkBytesDefault
 }
 
 func appendSnapshotHeader(dst []byte, a *SnapshotArgs, s *ReplicaState) []byte {
@@ -130,7 +131,7 @@ func decodeSnapshotHeader(b []byte) (a SnapshotArgs, s ReplicaState, err error) 
 	return a, s, err
 }
 
-// sections are the engine keys [lo, hi) that a snapshot holds, in order.
+// sections returns the engine key ranges that the snapshot covers, in key order.
 func (a *SnapshotArgs) sections() []section {
 	var out []section
 	if a.SystemPrefix != "" {
@@ -144,7 +145,7 @@ func (a *SnapshotArgs) sections() []section {
 	return out
 }
 
-// section is a range of engine keys of one kind.
+// section is a range [lo, hi) of engine keys of one kind.
 type section struct {
 	kind   byte
 	lo, hi []byte

@@ -7,14 +7,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// comparerName is written into every table; a store opened with another name is refused
-// by Pebble. It never changes.
+// comparerName is stored in every sstable, and Pebble refuses to open a store with a different
+// comparer name. It must never change.
 const comparerName = "kvd.v1"
 
-// comparer orders engine keys: by the part before the suffix byte for byte, then by the
-// suffix byte for byte, the empty suffix first. Because every part before a suffix ends in
-// the sentinel 0x00, "a" sorts before "a\x00" and all versions of "a" before both. Suffixes
-// hold the complement of the version, so that the newest version comes first.
+// comparer orders engine keys bytewise by prefix and then bytewise by suffix, with the empty suffix
+// first. Every prefix ends in the sentinel 0x00, so all versions of "a" sort before "a\x00". A
+// version suffix holds the complement of the timestamp, so the newest version sorts first.
 var comparer = pebble.Comparer{
 	Name:                 comparerName,
 	Split:                splitKey,
@@ -30,8 +29,9 @@ var comparer = pebble.Comparer{
 	FormatKey:            func(k []byte) fmt.Formatter { return formattedKey(k) },
 }
 
-// splitKey is the length of the part before the suffix. The last byte of a key is the length
-// of its suffix, that byte included; a key without suffix ends in the sentinel, which is 0.
+// splitKey returns the length of the key's prefix; it implements pebble.Comparer.Split. The last
+// byte of a key is the length of the suffix, including that byte. A key without a suffix ends in
+// the sentinel, which reads as length 0.
 func splitKey(k []byte) int {
 	if len(k) == 0 {
 		return 0
@@ -51,7 +51,7 @@ func compareKeys(a, b []byte) int {
 	return bytes.Compare(a[i:], b[j:])
 }
 
-// bareKey is the part before the sentinel; ok is false for a key that has none.
+// bareKey returns the key's prefix without the sentinel. ok is false if the key has no sentinel.
 func bareKey(k []byte) (bare []byte, ok bool) {
 	n := splitKey(k)
 	if n == 0 || k[n-1] != sentinel {
@@ -68,7 +68,7 @@ func abbreviatedKey(k []byte) uint64 {
 	return pebble.DefaultComparer.AbbreviatedKey(bare)
 }
 
-// separator appends a short key in [a, b).
+// separator appends a short key in [a, b) to dst.
 func separator(dst, a, b []byte) []byte {
 	x, ok := bareKey(a)
 	y, ok2 := bareKey(b)
@@ -83,7 +83,7 @@ func separator(dst, a, b []byte) []byte {
 	return append(dst, sentinel)
 }
 
-// successor appends a short key that is not below a.
+// successor appends a short key that is greater than or equal to a to dst.
 func successor(dst, a []byte) []byte {
 	bare, ok := bareKey(a)
 	if !ok {
@@ -100,8 +100,8 @@ func successor(dst, a []byte) []byte {
 	return append(dst, sentinel)
 }
 
-// validateKey checks the shape that splitKey relies on. It knows nothing of kinds: Pebble
-// also asks about keys with leading bytes removed.
+// validateKey checks the structure that splitKey relies on. It ignores the kind byte, because
+// Pebble also validates keys whose leading bytes were stripped.
 func validateKey(k []byte) error {
 	if len(k) == 0 {
 		return nil

@@ -7,8 +7,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// CountAt is how many keys of a span are present as of a timestamp. It looks at each of them, but not at their values, unless
-// RememberCount has said it before, of this span or of one that begins a little earlier.
+// CountAt returns the number of live keys in s as of ts. It visits every key but does not read
+// values. If RememberCount has cached the count of s, or of a span with the same end and a slightly
+// earlier start, CountAt derives the result from that count.
 func (r *Reader) CountAt(s kv.Span, ts kv.Timestamp) (int64, error) {
 	if s.IsEmpty() {
 		return 0, nil
@@ -23,10 +24,12 @@ func (r *Reader) CountAt(s kv.Span, ts kv.Timestamp) (int64, error) {
 	return n, err
 }
 
-// countBeforeMax is how many versions are looked at to find out how many keys less a span has than a longer one: some pages of a list.
+// countBeforeMax limits the versions that CountAt examines between the start of a cached span and
+// the start of the requested span. It corresponds to a few pages of a listing.
 const countBeforeMax = 10_000
 
-// count looks at so many versions at most; false: there are more.
+// count counts the live keys in s, examining at most the given number of versions. all is false if
+// it reached that limit.
 func (r *Reader) count(s kv.Span, ts kv.Timestamp, most int) (n int64, all bool, err error) {
 	if s.IsEmpty() {
 		return 0, true, nil
@@ -40,27 +43,27 @@ func (r *Reader) count(s kv.Span, ts kv.Timestamp, most int) (n int64, all bool,
 	return c.count, c.resume == nil, wrapError("counting keys", r.it.Error())
 }
 
-// RememberCount says that a span has n keys as of a timestamp, for who asks CountAt for the same later: the pages of a long listing ask
-// again and again for what lies behind them. Nothing may change that any more: ts is at or below what is applied, and not below the GC
-// threshold.
+// RememberCount caches that s has n keys as of ts, for later calls of CountAt. This speeds up
+// paginated listings, in which every page reports the number of remaining keys. The count must be
+// final: ts must already be applied and must not be below the GC threshold.
 func (r *Reader) RememberCount(s kv.Span, ts kv.Timestamp, n int64) {
-	if ts != MaxTimestamp && len(r.e.versionCache.shards) > 0 { // without any, nobody says that a replica goes
+	if ts != MaxTimestamp && len(r.e.versionCache.shards) > 0 { // without a version cache, nothing would invalidate the count
 		r.e.versionCache.counts.put(s, ts, n, r.lastBatch)
 	}
 }
 
-// Bounds of rememberedCounts: with the longest keys they are 4 MiB.
+// countsMax is the capacity of countCache. With keys of maximum length, the cache takes 4 MiB.
 const countsMax = 256
 
-// rememberedCounts has the numbers of keys of some spans, each as of a timestamp.
+// countCache caches the number of keys in a span as of a timestamp.
 //
-// Invariant: all of them were counted in states that show every replaced or deleted replica, as of replaced, the newest batch that did
-// such a thing. Views that may be older neither add to them nor use them.
+// Invariant: every count comes from a view that includes batch number replaced, the last batch that
+// replaced or deleted a replica. Views that may be older neither add counts nor use them.
 type countCache struct {
 	mu       sync.Mutex
 	replaced uint64
 	counts   map[countedSpan]int64
-	ring     []countedSpan // in the order in which they came: the oldest one goes first
+	ring     []countedSpan // in insertion order; the oldest entry is evicted first
 	next     int
 }
 
@@ -69,7 +72,8 @@ type countedSpan struct {
 	ts         kv.Timestamp
 }
 
-// nearest is the count of the span with the same end that begins last, at or before s.
+// nearest returns the start and count of the cached span that has the same end as s and the
+// greatest start at or before s.Start.
 func (c *countCache) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (start kv.Key, n int64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +113,7 @@ func (c *countCache) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
 	c.counts[at] = n
 }
 
-// forget drops all, before batch n can be seen.
+// forget empties the cache. It must be called before batch n becomes visible.
 func (c *countCache) forget(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

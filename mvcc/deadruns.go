@@ -10,34 +10,36 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// deadRuns remembers spans in which every key is deleted, so that scans need not step over the
-// tombstones. The head of a queue has one for every item taken within the retention (rule S13).
+// deadRuns caches spans in which every key is deleted, so that scans can skip the tombstones (rule
+// S13). For example, the head of a queue has a tombstone for every item dequeued within the
+// retention period.
 //
-// Batches are numbered by versionCache. A write into a run splits it before the batch can be seen.
-// A scan that finds a run claims the span first, which succeeds only if no batch has followed its
-// reader's. Writes then shorten the claim, so the scan may take any time.
+// Batch numbers come from versionCache. A write into a run splits the run before the batch becomes
+// visible. A scan that finds a run first claims the span, which succeeds only if no batch was
+// committed after the scan's Reader was opened. Later writes shrink the claim, so the scan may take
+// arbitrarily long.
 type deadRuns struct {
 	mu      sync.Mutex
 	runs    []deadRun // sorted and disjoint
 	claims  []*claim
-	written uint64 // the newest batch, in the engine or on its way there
+	written uint64 // newest batch that is committed or being committed
 	bytes   int
-	keysMin int // tombstones in a row that are worth a run; 0: none are kept
+	keysMin int // minimum consecutive tombstones in a run; 0 disables the cache
 }
 
 // deadRun is a span in which the newest version of every key is a tombstone. Garbage collection
-// keeps that true, because it removes a key's tombstone last.
+// preserves this property, because it removes a key's tombstone last.
 type deadRun struct {
 	span   kv.Span
-	newest kv.Timestamp // no tombstone is newer
-	batch  uint64       // from which on it holds
-	keys   int          // an estimate
+	newest kv.Timestamp // upper bound on the tombstones' timestamps
+	batch  uint64       // first batch for which the run is valid
+	keys   int          // estimated number of keys
 }
 
-// claim is a span that has not been written since a scan's reader was opened.
+// claim is a span that has not been written since a scan's Reader was opened.
 type claim struct {
 	span    kv.Span
-	reverse bool // the scan began at the end
+	reverse bool // the scan started at the end of the span
 }
 
 const (
@@ -48,13 +50,14 @@ const (
 
 func (x *deadRun) size() int { return deadRunOverhead + len(x.span.Start) + len(x.span.End) }
 
-// after returns the index of the first run that ends after a key. It runs under mu.
+// after returns the index of the first run that ends after k. d.mu must be held.
 func (d *deadRuns) after(k kv.Key) int {
 	return sort.Search(len(d.runs), func(i int) bool { return bytes.Compare(d.runs[i].span.End, k) > 0 })
 }
 
-// cut divides a span at the first run, in the direction of a scan, that a reader may skip if it shows
-// batch seen and reads at ts. newest is that of the run, 0 if there is none.
+// cut splits s around the first run, in scan direction, that a read at ts may skip in a view that
+// includes batch seen. near and far are the parts of s before and after the run. newest is the
+// run's newest timestamp, or 0 if there is no such run.
 func (d *deadRuns) cut(s kv.Span, reverse bool, seen uint64, ts kv.Timestamp) (near, far kv.Span, newest kv.Timestamp) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -75,7 +78,8 @@ func (d *deadRuns) cut(s kv.Span, reverse bool, seen uint64, ts kv.Timestamp) (n
 	return s, kv.Span{}, 0
 }
 
-// begin notes that batch n is about to be committed, and reports whether write needs its keys.
+// begin records that batch n is about to be committed. It reports whether write must be called for
+// the batch's keys.
 func (d *deadRuns) begin(n uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -83,7 +87,7 @@ func (d *deadRuns) begin(n uint64) bool {
 	return len(d.runs)+len(d.claims) > 0
 }
 
-// write takes a key that gets a version out of runs and claims.
+// write removes k, which is getting a new version, from all runs and claims.
 func (d *deadRuns) write(k kv.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -112,7 +116,8 @@ func (d *deadRuns) remove(i int) deadRun {
 	return x
 }
 
-// insert adds a run that overlaps no other. The shortest ones make room.
+// insert adds a run, which must not overlap another run. If the cache is full, it evicts the runs
+// with the fewest keys.
 func (d *deadRuns) insert(x deadRun) {
 	if x.span.IsEmpty() || x.keys < d.keysMin {
 		return
@@ -124,14 +129,15 @@ func (d *deadRuns) insert(x deadRun) {
 	}
 }
 
-// clear forgets everything, before batch n can be seen.
+// clear removes all runs and claims. It must be called before batch n becomes visible.
 func (d *deadRuns) clear(n uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.runs, d.claims, d.bytes, d.written = nil, nil, 0, n
 }
 
-// claim returns nil if the reader that shows batch seen may have missed a write.
+// claim registers a claim on s. It returns nil if a view that includes only the batches up to seen
+// may have missed a write.
 func (d *deadRuns) claim(s kv.Span, reverse bool, seen uint64) *claim {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -143,7 +149,8 @@ func (d *deadRuns) claim(s kv.Span, reverse bool, seen uint64) *claim {
 	return c
 }
 
-// settle ends a claim, and keeps the part of a run that it still covers and that no other run has.
+// settle releases a claim and inserts the part of x that the claim still covers, unless that part
+// overlaps an existing run.
 func (d *deadRuns) settle(c *claim, x deadRun) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -159,8 +166,8 @@ func (d *deadRuns) settle(c *claim, x deadRun) {
 	if i < len(d.runs) && d.runs[i].span.Overlaps(x.span) {
 		return
 	}
-	// The new run stays apart from the two that the scan had passed, because merging makes a run
-	// too new for the transactions in flight.
+	// Merge the two runs that the scan has already passed, but keep the new run separate. A merged
+	// run has the newer timestamp, so in-flight transactions could not skip it.
 	if c.reverse {
 		d.merge(i)
 	} else {
@@ -170,7 +177,7 @@ func (d *deadRuns) settle(c *claim, x deadRun) {
 	d.insert(x)
 }
 
-// merge joins run i and the next one if they touch.
+// merge joins runs i and i+1 if they are adjacent.
 func (d *deadRuns) merge(i int) {
 	if i < 0 || i+1 >= len(d.runs) || !bytes.Equal(d.runs[i].span.End, d.runs[i+1].span.Start) {
 		return
@@ -179,21 +186,22 @@ func (d *deadRuns) merge(i int) {
 	d.insert(deadRun{kv.Span{Start: a.span.Start, End: b.span.End}, max(a.newest, b.newest), max(a.batch, b.batch), a.keys + b.keys})
 }
 
-// streak follows one pass of a scan over a span, and turns long rows of tombstones into runs. The
+// runDetector observes one pass of a scan and turns long sequences of tombstones into runs. The
 // zero value does nothing.
 //
-// A run ends at its last tombstone, so that puts at the tail of an empty queue do not split it. It
-// begins with the pass if it can, so that it touches the run that the scan has just skipped.
+// A run ends at its last tombstone, so that puts at the tail of an empty queue do not split it. If
+// possible, it starts where the pass starts, so that it is adjacent to the run that the scan has
+// just skipped.
 type runDetector struct {
 	runs    *deadRuns
 	reverse bool
-	run     deadRun // its span reaches to the far end of the pass
+	run     deadRun // the span extends to the far end of the pass
 	last    kv.Key
-	broken  bool // the row does not begin with the pass
+	broken  bool // the next sequence does not start where the pass starts
 	claim   *claim
 }
 
-// dead notes a key whose newest version is a tombstone.
+// dead records a key whose newest version is a tombstone.
 func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	switch {
 	case s.runs == nil:
@@ -209,7 +217,8 @@ func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	}
 }
 
-// stop ends the row, before a key that may be present or at the end of the pass.
+// stop ends the current sequence of tombstones. It is called before a key that may be live and at
+// the end of the pass.
 func (s *runDetector) stop() {
 	if s.claim != nil {
 		x := s.run

@@ -5,7 +5,7 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// decoded is an error unless a reader has read everything, and it fitted.
+// decoded returns a Corruption error unless r has consumed exactly its input without an error.
 func decoded(r *codec.Reader, what string) error {
 	if !r.Done() {
 		return kv.Errorf(kv.Corruption, "%s does not decode: replace this replica", what)

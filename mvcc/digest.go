@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Digest is a fingerprint of what a replica holds.
+// Digest is a fingerprint of a replica's contents.
 type Digest struct {
 	Hash     uint64 // xxHash64 over versions, locks, records and rows, in key order
 	Keys     int64
@@ -18,9 +18,10 @@ type Digest struct {
 	Rows     int64
 }
 
-// Digest takes the fingerprint of the versions of a span that are at or below ts, and of all its locks,
-// records and rows. Two replicas at the same applied index have the same one, whatever each has collected as
-// garbage: what a collection with threshold gc would remove is left out.
+// Digest computes a fingerprint of the versions in s at or below ts, and of all locks, records and
+// rows in s. It ignores versions that garbage collection with threshold gc would remove. Two
+// replicas at the same applied index therefore have the same digest, regardless of how much garbage
+// each has collected.
 func (r *Reader) Digest(s kv.Span, gc, ts kv.Timestamp) (Digest, error) {
 	var d Digest
 	if s.IsEmpty() {
@@ -41,7 +42,7 @@ func (r *Reader) Digest(s kv.Span, gc, ts kv.Timestamp) (Digest, error) {
 	return d, err
 }
 
-// digestKind adds everything of one kind in a span as it is stored, and counts it.
+// digestKind hashes all entries of one kind in s in their stored form and returns their number.
 func (r *Reader) digestKind(kind byte, s kv.Span, h *xxhash.Digest) (n int64, err error) {
 	r.setBounds(spanBounds(kind, s))
 	var buf []byte
@@ -100,8 +101,8 @@ func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *xx
 	return wrapError("taking a fingerprint", r.it.Error())
 }
 
-// DigestVersions is Digest without locks, records and rows: what they hold of the versions is the same on all replicas at one timestamp, whatever
-// each has applied since.
+// DigestVersions is like Digest but ignores locks, records and rows. For a given timestamp, the
+// result is the same on all replicas, even if they have since applied different amounts of the log.
 func (r *Reader) DigestVersions(s kv.Span, gc, ts kv.Timestamp) (Digest, error) {
 	var d Digest
 	if s.IsEmpty() {

@@ -2,7 +2,7 @@ package mvcc
 
 import "golang.org/x/sys/unix"
 
-// setDirect says whether writes to an open file go past the page cache.
+// setDirect enables or disables direct I/O (O_DIRECT) on an open file.
 func setDirect(fd uintptr, direct bool) error {
 	flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0)
 	if err != nil {

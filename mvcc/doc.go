@@ -1,45 +1,47 @@
-// Package mvcc keeps versioned values in one Pebble store per node, shared by all
-// replicas of the node. It is the only importer of Pebble.
+// Package mvcc stores versioned values in one Pebble database per node, shared by all of the node's
+// replicas. It is the only package that imports Pebble.
 //
-//	                Batch (data + applied index, one atomic write)
-//	                  │ Commit, never synced: the Raft log is the only log
+//	                Batch (data and applied index, one atomic write)
+//	                  │ Commit does not sync: Pebble's WAL is disabled
 //	                  ▼
-//	Reader ◄──── memtables ──Flush──► SSTs (durable) ◄── IngestSnapshot (excise + ingest,
-//	one consistent     │                    │              durable at once)
-//	state (rule D4)    │                    └── FlushedApplied: how far the log may be cut
-//	                   └── lost in a crash, replayed from the log
+//	Reader ◄──── memtables ──Flush──► sstables (durable) ◄── IngestSnapshot (ingest and
+//	a consistent       │                    │                  excise, durable on return)
+//	view (rule D4)     │                    └── FlushedApplied: limit for log truncation
+//	                   └── lost in a crash and replayed from the Raft log
 //
-//	Newest ◄───── version cache: the newest versions of keys that were read lately,
-//	the same states    in memory, without a search (versionCache; rule S11)
+//	Newest ◄───── version cache: the newest versions of recently read keys, in memory
+//	                   and consistent with a Reader (versionCache, rule S11)
 //
-//	engine key = [kind][bytes][0x00][suffix][length of suffix]    (docs/format.md, byte by byte)
-//	  0x01 replica state   0x02 system   0x03 data   0x04 locks   0x05 records
-//	  0x06 rows without versions
+//	engine key = [kind][bytes][0x00][suffix][suffix length]    (see docs/format.md)
+//	  0x01 replica state   0x02 system   0x03 data   0x04 locks   0x05 transaction records
+//	  0x06 unversioned rows
 //
-// Data, locks, records and rows are addressed by full key under their kind, so that a split
-// or a snapshot cuts all of them with the same span.
+// Data, locks, records and rows are all keyed by full key (a user key with its keyspace prefix)
+// within their kind, so a split or a replica snapshot selects all four with the same span.
 //
-// Invariants:
-//   - The data of an apply and the applied (index, term) are in one batch: what is durable
-//     is never data without its index, nor an index without its data.
-//   - FlushedApplied and FlushedReplicaStates report only what survives a crash now.
-//   - Versions of one key are written in timestamp order; an equal timestamp carries the
-//     same transaction id and changes nothing (rule B4). Only PutResolved may write below newer
+// The package maintains these invariants:
+//   - The data of an applied entry and its applied index and term are in the same batch, so neither
+//     is ever durable without the other.
+//   - FlushedApplied and FlushedReplicaStates report only state that would survive a crash.
+//   - The versions of a key are written in timestamp order. A second write at the same timestamp
+//     has the same transaction ID and no effect (rule B4). Only PutResolved may write below newer
 //     versions, and never below the GC threshold.
 //   - A key has at most one exclusive lock.
-//   - A Reader is one state: it keeps the tables that it reads, and neither an ingested snapshot
-//     nor a garbage collection changes what it sees.
-//   - What the version cache answers for a view is what the engine shows in the view's state.
-//   - Garbage collection removes only what no read at or above the GC threshold can see.
-//   - Reclaim and Defragment change no result; they only return space to the filesystem.
-//   - Everything handed out is a copy; nothing aliases Pebble's buffers.
-//   - A value or key that does not decode, or that the disk does not give back, is Corruption: never served, never retried.
+//   - A Reader is a point-in-time view. It pins its sstables, so neither ingestion nor garbage
+//     collection changes its results.
+//   - The version cache returns the same result for a view as Pebble would.
+//   - Garbage collection removes only versions that are invisible to all reads at or above the GC
+//     threshold.
+//   - Reclaim and Defragment only return space to the filesystem and never change a result.
+//   - Returned keys and values are copies and never alias Pebble's buffers.
+//   - A key or value that cannot be decoded or read from disk causes a Corruption error. It is
+//     never served, and the read is not retried.
 //
-// Flushes and compactions can be paced (Options.Pace): whoever opens the store lets them rest after each block
-// that they write, and the store says which share of a CPU they need so that they do not fall behind. What somebody
-// waits for does not rest, and a rest delays nobody else.
+// Flushes and compactions can be paced (Options.Pace). The caller supplies a function that may
+// sleep after each block is written, and the store reports the share of a CPU that it needs to keep
+// up. Pacing is suspended while a caller waits for the work, and a pause blocks no other operation.
 //
-// The package never interprets a transaction, never decides the GC threshold, keeps no clock, and
-// starts no goroutine of its own but the one that closes a store (Pebble does; Options.Deterministic keeps its
-// background work from changing any result).
+// The package does not interpret transactions, choose the GC threshold or keep a clock. It starts
+// goroutines only to close a store and to read Pebble's metrics. Pebble runs its own background
+// goroutines; Options.Deterministic keeps them from affecting results.
 package mvcc

@@ -11,53 +11,53 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Engine is one open store. Its methods may be called from several goroutines at once; a
-// Batch and a Reader belong to one. With Options.Deterministic everything belongs to one.
+// Engine is an open store. Its methods are safe for concurrent use, but a Batch or Reader must be
+// used by one goroutine only. With Options.Deterministic, all use must be from a single goroutine.
 type Engine struct {
 	opts    Options
 	db      *pebble.DB
 	pebble  *pebble.Options
 	health  *health
 	pace    *pace
-	staging string // directory of tables being received
+	staging string // directory for the sstables of incoming snapshots
 	caches
 	flushing      flushing
 	pebbleMetrics metricsReader
-	closed        chan error // the result of closing db
+	closed        chan error // receives the result of closing db
 	stepped
 
 	reclaiming   reclaiming
-	closing      context.Context // ends when the store begins to close
+	closing      context.Context // canceled when the store starts to close
 	beginClosing context.CancelFunc
-	users        sync.RWMutex // read-locked by calls that may overlap with closing
+	users        sync.RWMutex // read-locked by calls that may run concurrently with Close
 
-	spans     *spans        // nil until the first claim
-	receivers atomic.Uint64 // numbers the staged files
+	spans     *spans        // nil until the first ClaimSpan
+	receivers atomic.Uint64 // counter for unique names of staged sstables
 }
 
-// caches have in memory what would cost a read of the store otherwise.
+// caches holds in-memory state that would otherwise have to be read from Pebble.
 type caches struct {
 	retained       retained
 	unflushed      unflushed
-	uncheckedBytes atomic.Int64 // bytes committed since the store was last found to have room
+	uncheckedBytes atomic.Int64 // bytes committed since the last successful capacity check
 	recent         recentLocks
 	versionCache   *versionCache
 }
 
-// stepped is of deterministic stores only.
+// stepped holds state that only deterministic stores use.
 type stepped struct {
-	flushes int                  // since the last compaction
-	readers map[*Reader]struct{} // open
+	flushes int                  // flushes since the last compaction
+	readers map[*Reader]struct{} // open readers
 }
 
 const (
 	stagingDirName = "staging"
-	// compactEvery is the number of flushes between two compactions of a deterministic store:
-	// each flush is one more table to look into.
+	// compactEvery is the number of flushes between compactions of a deterministic store. Each
+	// flush adds an sstable that reads must search.
 	compactEvery = 12
 )
 
-// Open opens the store in opts.Dir, or makes one in an empty directory.
+// Open opens the store in opts.Dir. If the directory is empty, Open creates a new store.
 func Open(opts Options) (*Engine, error) {
 	opts.setDefaults()
 	fs := opts.FS
@@ -68,7 +68,7 @@ func Open(opts Options) (*Engine, error) {
 	e.closing, e.beginClosing = context.WithCancel(context.Background())
 	e.readers = map[*Reader]struct{}{}
 	e.retained.byPartition = map[kv.PartitionID]Retained{}
-	// What a crash left of a snapshot being received was never part of the store.
+	// Remove partially received snapshots left by a crash. They were never part of the store.
 	if err := fs.RemoveAll(e.staging); err != nil {
 		return nil, wrapError("removing "+e.staging, err)
 	}
@@ -77,7 +77,7 @@ func Open(opts Options) (*Engine, error) {
 	}
 	e.versionCache = newVersionCache(opts.versionCacheBytes())
 	if d := &e.versionCache.dead; opts.Deterministic {
-		d.keysMin = min(d.keysMin, 2) // a simulation has few keys
+		d.keysMin = min(d.keysMin, 2) // simulations have few keys
 	}
 	e.pebble = opts.pebbleOptions(e.health, e.pace)
 	defer e.pebble.Cache.Unref() // Pebble holds its own reference
@@ -98,7 +98,7 @@ func Open(opts Options) (*Engine, error) {
 	return e, nil
 }
 
-// Close makes everything durable and closes the store. No Reader may be open.
+// Close flushes and closes the store. All Readers must be closed first.
 func (e *Engine) Close() error {
 	e.pace.end()
 	err := e.Flush()
@@ -108,15 +108,18 @@ func (e *Engine) Close() error {
 	return err
 }
 
-// Abandon closes the store without a flush: what was not flushed is gone, as in a crash. A
-// deterministic store closes the readers that its process has left open; in all others that is an error.
-// With DiskFull the list of tables waits for space, and the store stays open until there is some, or the process ends.
+// Abandon closes the store without flushing, so unflushed writes are lost as in a crash. A
+// deterministic store closes any Readers that are still open; for other stores an open Reader is an
+// error.
+//
+// If a manifest write is waiting for disk space, Abandon returns DiskFull, and the store stays open
+// until space is available or the process exits.
 func (e *Engine) Abandon() error {
 	e.health.ending.Store(true)
 	e.beginClosing()
 	e.pace.end()
 	e.health.gate.end()
-	for r := range e.readers { // in any order: nothing is read any more
+	for r := range e.readers { // iteration order does not matter
 		r.Close()
 	}
 	what := "closing the store " + e.opts.Dir
@@ -138,7 +141,7 @@ func (e *Engine) Abandon() error {
 	}
 }
 
-// Compact rewrites the whole store into one sorted level. It is expensive.
+// Compact compacts the entire store into a single level. It is expensive.
 func (e *Engine) Compact() error {
 	defer e.pace.suspendPacing()()
 	e.flushes = 0
@@ -146,25 +149,28 @@ func (e *Engine) Compact() error {
 	return wrapError("compacting", e.db.Compact(context.Background(), lo, hi, false))
 }
 
-// Health is nil, or the last error of Pebble's background work: DiskFull and Internal until a
-// flush succeeds, Corruption for ever. The node hands its leaderships over while it is not nil.
+// Health returns the last error of Pebble's background work, or nil. DiskFull and Internal errors
+// are cleared by the next successful flush; Corruption is permanent. The node transfers its
+// leaderships away while Health returns an error.
 func (e *Engine) Health() error { return e.health.current() }
 
-// FlushFailed is why the newest flush failed, nil if it has not. What is not DiskFull, Unavailable or Corruption is the disk's
-// failure: the store must not go on (rule 57).
+// FlushFailed returns the error of the most recent flush, or nil if it succeeded. Any kind other
+// than DiskFull, Unavailable or Corruption means that the disk has failed and the process must exit
+// (rule 57).
 func (e *Engine) FlushFailed() error { return e.health.flushError() }
 
-// MemTableBytes is how much is not flushed yet.
+// MemTableBytes returns the total size of the memtables.
 func (e *Engine) MemTableBytes() uint64 { return e.pebbleMetrics.newest(e).MemTable.Size }
 
-// Flushes counts the flushes since Open: when it has changed, FlushedApplied may have too.
+// Flushes returns the number of flushes since Open. If it has changed, FlushedApplied may have
+// advanced.
 func (e *Engine) Flushes() int64 { return e.health.flushes.Load() }
 
-// Metrics are numbers for people and for back-pressure.
+// Metrics holds store statistics for monitoring and backpressure.
 type Metrics struct {
 	MemTableBytes       uint64
 	DiskBytes           uint64
-	BlobBytes           uint64 // part of DiskBytes
+	BlobBytes           uint64 // included in DiskBytes
 	L0Sublevels         int
 	ReadAmplification   int
 	CompactionDebtBytes uint64
@@ -172,7 +178,7 @@ type Metrics struct {
 	Compactions         int64
 	CacheHits           int64
 	CacheMisses         int64
-	VersionCacheHits    int64 // keys that were read from the version cache
+	VersionCacheHits    int64 // keys read from the version cache
 	VersionCacheMisses  int64
 	OpenIterators       int64
 	WriteStalls         int64
@@ -181,7 +187,7 @@ type Metrics struct {
 	AtHandHits, AtHandMisses int64
 }
 
-// Metrics reads them all at once.
+// Metrics returns the store's current metrics.
 func (e *Engine) Metrics() Metrics {
 	m := e.pebbleMetrics.newest(e)
 	hits, misses := e.versionCache.hits.Load(), e.versionCache.misses.Load()
@@ -205,8 +211,8 @@ func (e *Engine) Metrics() Metrics {
 	}
 }
 
-// DiskBytes estimates the bytes on disk of the versions in a span. Values in files of their own are counted as if
-// tables held equal shares of them.
+// DiskBytes estimates the disk usage of the versions in s. It attributes blob files to the span in
+// proportion to the span's share of sstable bytes.
 func (e *Engine) DiskBytes(s kv.Span) (uint64, error) {
 	return e.diskBytes(spanBounds(kindData, s))
 }

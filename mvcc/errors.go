@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// wrapError turns an error of Pebble or of the filesystem into a kv.Error. what names the
-// operation. nil stays nil, and a kv.Error stays as it is.
+// wrapError converts a Pebble or filesystem error into a kv.Error, with what describing the
+// operation. It returns nil and kv.Error values unchanged.
 func wrapError(what string, err error) error {
 	if err == nil {
 		return nil
@@ -24,7 +24,7 @@ func wrapError(what string, err error) error {
 	var bad *unreadable
 	switch {
 	case errors.As(err, &bad), pebble.IsCorruptionError(err):
-		text, _, _ := strings.Cut(err.Error(), "\n") // Pebble's details are for its own ears
+		text, _, _ := strings.Cut(err.Error(), "\n") // further lines hold Pebble's internal details
 		return kv.Errorf(kv.Corruption, "%s: %s: what is damaged is never served; replace the replicas on this store", what, text)
 	case noSpace(err):
 		return kv.Errorf(kv.DiskFull, "%s: %v: free space on the disk of the data directory, or raise its quota", what, err)
@@ -36,11 +36,13 @@ func wrapError(what string, err error) error {
 	return kv.Errorf(kv.Internal, "%s: %v", what, err)
 }
 
-// noSpace reports whether a write found no room, on the disk or within a quota. A file that may not grow any more (EFBIG) and a
-// disk that takes no writes at all (EROFS) are no such thing: to free space would not help.
+// noSpace reports whether err means that the disk is full or a disk quota is exceeded. It excludes
+// EFBIG (file too large) and EROFS (read-only filesystem), because freeing space would not fix
+// them.
 func noSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// tooFew reports whether the process or the machine has too little of something at the moment: that says nothing of the disk.
+// resourceShortage reports whether err is a transient failure, such as a lack of file descriptors
+// or memory, that does not indicate a disk problem.
 func resourceShortage(err error) bool {
 	for _, e := range [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR} {
 		if errors.Is(err, e) {
@@ -50,8 +52,9 @@ func resourceShortage(err error) bool {
 	return false
 }
 
-// unknownFormat is the error for a byte that says what a stored value means, a format or a kind. Checksums
-// have held: one above those that this program knows is a newer program's, and no damage.
+// unknownFormat returns the error for an unknown format or kind byte. The data has passed its
+// checksums, so a value above newest is attributed to a newer release. Any other value is
+// corruption.
 func unknownFormat(what string, found, newest byte) error {
 	if found > newest {
 		return kv.Newer("%s is %d, and this program knows those up to %d", what, found, newest)

@@ -11,15 +11,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// tableListsMax is how often the tables are listed anew because one that was listed is gone.
+// tableListsMax limits the attempts of checkExcise when listed sstables are deleted concurrently.
 const tableListsMax = 16
 
-// checkExcise insists that the tables which lie on both sides of an end of r can be read there. Pebble looks in them
-// for what is left beside the excised keys, and takes a block that it cannot read for the end of the table (v2.1.7,
-// excise.go: the errors of the point iterators are not looked at): other replicas would lose what is in
-// it, and nobody would ever know.
+// checkExcise verifies that the sstables that straddle a bound of r are readable at that bound.
+// Pebble reads them to determine which keys remain after an excise, and it mistakes an unreadable
+// block for the end of the sstable (v2.1.7, excise.go ignores the errors of point iterators). Other
+// replicas would silently lose their data in that sstable.
 //
-// A compaction may end between the listing and the reading, and its inputs be deleted: then what took their place is looked at.
+// A compaction may delete an sstable after it was listed. In that case checkExcise lists the
+// sstables again.
 func (e *Engine) checkExcise(r pebble.KeyRange) error {
 	for tries := 1; ; tries++ {
 		err := e.checkTables(r)
@@ -29,7 +30,8 @@ func (e *Engine) checkExcise(r pebble.KeyRange) error {
 	}
 }
 
-// checkTables is one attempt. Its error is fs.ErrNotExist, unwrapped, if a table is gone.
+// checkTables makes one attempt for checkExcise. If an sstable was deleted, it returns
+// fs.ErrNotExist without converting it to a kv.Error.
 func (e *Engine) checkTables(r pebble.KeyRange) error {
 	levels, err := e.db.SSTables()
 	if err != nil {
@@ -51,9 +53,9 @@ func (e *Engine) checkTables(r pebble.KeyRange) error {
 	return nil
 }
 
-// checkEnds reads the blocks that Pebble will read.
+// checkEnds reads the blocks of one sstable that Pebble will read during the excise.
 func (e *Engine) checkEnds(path string, r pebble.KeyRange, left, right bool) error {
-	f, err := e.pebble.FS.Open(path) // what cannot be read is damage there
+	f, err := e.pebble.FS.Open(path) // this filesystem reports read errors as corruption
 	if errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -62,7 +64,7 @@ func (e *Engine) checkEnds(path string, r pebble.KeyRange, left, right bool) err
 	}
 	readable, err := sstable.NewSimpleReadable(f)
 	if err != nil {
-		_ = f.Close() // its error says less
+		_ = f.Close() // err is more informative
 		return wrapError("opening "+path, err)
 	}
 	t, err := sstable.NewReader(context.Background(), readable, e.pebble.MakeReaderOptions())

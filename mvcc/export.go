@@ -8,20 +8,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// SnapshotSource reads one consistent copy of a replica, chunk by chunk. It holds the tables
-// that it reads; how fast it goes is the caller's choice.
+// SnapshotSource reads a consistent snapshot of a replica, one chunk at a time, at a rate that the
+// caller controls. It pins the sstables that it reads.
 type SnapshotSource struct {
 	r        *Reader
 	args     SnapshotArgs
 	state    ReplicaState
-	sections []section // still to be read; the first one is under way
+	sections []section // remaining sections; the first is being read
 	it       *pebble.Iterator
 	number   uint32
 	totals   snapshotTotals
 	ended    bool
 }
 
-// NewSnapshotSource takes the copy. Its state, without replica id, is part of it.
+// NewSnapshotSource takes a snapshot of a replica. The snapshot includes the replica state, with
+// the replica ID set to zero.
 func (e *Engine) NewSnapshotSource(a SnapshotArgs) (*SnapshotSource, error) {
 	if a.Span.IsEmpty() {
 		return nil, kv.Errorf(kv.Internal, "a copy of partition %d with an empty span is asked for: report this", a.Partition)
@@ -45,10 +46,10 @@ func (e *Engine) NewSnapshotSource(a SnapshotArgs) (*SnapshotSource, error) {
 	return &SnapshotSource{r: r, args: a, state: s, sections: a.sections()}, nil
 }
 
-// State is the state of the replica in this copy, without replica id.
+// State returns the replica state in the snapshot, with the replica ID set to zero.
 func (s *SnapshotSource) State() ReplicaState { return s.state }
 
-// Close ends the copy.
+// Close releases the snapshot.
 func (s *SnapshotSource) Close() {
 	if s.it != nil {
 		_ = s.it.Close()
@@ -57,7 +58,7 @@ func (s *SnapshotSource) Close() {
 	s.r.Close()
 }
 
-// Next is the next chunk, nil after the last. The caller owns it.
+// Next returns the next chunk, or nil after the last chunk. The caller owns the returned slice.
 func (s *SnapshotSource) Next() ([]byte, error) {
 	if s.ended {
 		return nil, nil
@@ -86,7 +87,8 @@ func (s *SnapshotSource) seal(b []byte) []byte {
 	return b
 }
 
-// fill appends entries, one at least, until the chunk is full or everything was read.
+// fill appends entries to b until the chunk is full or no entries remain. It appends at least one
+// entry if any remain.
 func (s *SnapshotSource) fill(b []byte) ([]byte, error) {
 	for begin := len(b); len(b)-begin < s.args.ChunkBytes; {
 		ok, err := s.entry()
@@ -108,7 +110,8 @@ func (s *SnapshotSource) fill(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// entry moves to the next entry, of the next section if need be; false at the end.
+// entry advances to the next entry, moving to the next section if necessary. It returns false after
+// the last entry.
 func (s *SnapshotSource) entry() (bool, error) {
 	for len(s.sections) > 0 {
 		var ok bool
@@ -126,7 +129,7 @@ func (s *SnapshotSource) entry() (bool, error) {
 			return true, nil
 		}
 		err := wrapError("copying a replica", s.it.Error())
-		_ = s.it.Close() // its error is err
+		_ = s.it.Close() // Close returns the same error as err
 		s.it = nil
 		if err != nil {
 			return false, err
@@ -136,8 +139,8 @@ func (s *SnapshotSource) entry() (bool, error) {
 	return false, nil
 }
 
-// ExportSnapshot hands a consistent copy of a replica to fn, chunk by chunk, and returns the
-// state in it. fn owns the chunks and sets the pace.
+// ExportSnapshot calls fn with each chunk of a consistent snapshot of a replica and returns the
+// snapshot's replica state. fn owns the chunks and may block to limit the rate.
 func (e *Engine) ExportSnapshot(a SnapshotArgs, fn func(chunk []byte) error) (ReplicaState, error) {
 	s, err := e.NewSnapshotSource(a)
 	if err != nil {

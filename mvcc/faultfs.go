@@ -11,20 +11,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Faults are what a disk under a store does at the moment, for simulators and tests. They concern tables
-// and blobs: what keeps the list of them waits for space in a real store (fullDiskFS), and its failure is the end of the process.
+// Faults injects disk faults into a store, for simulators and tests. Faults affect only sstables
+// and blob files. The manifest is exempt, because a real store waits for space to write it (see
+// fullDiskFS) and exits on any other manifest error.
 type Faults struct {
-	Full   atomic.Bool // no table can be made or grow
-	Broken atomic.Bool // writes and syncs of tables fail
-	TooFew atomic.Bool // no table can be opened or made: the process has too few descriptors
+	Full   atomic.Bool // creating or writing a file fails with ENOSPC
+	Broken atomic.Bool // creating, writing or syncing a file fails with EIO
+	TooFew atomic.Bool // opening or creating a file fails with EMFILE
 
 	mu  sync.Mutex
-	bad map[string]int64 // by file: a sector that cannot be read any more, by its number
+	bad map[string]int64 // number of the unreadable sector, by file path
 }
 
 const sectorBytes = 512
 
-// Spoil makes the sector of a table or blob file unreadable in which a byte lies, for as long as the disk is used.
+// Spoil permanently makes the sector that contains offset at unreadable in an sstable or blob file.
 func (f *Faults) Spoil(path string, at int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -34,7 +35,7 @@ func (f *Faults) Spoil(path string, at int64) {
 	f.bad[path] = at / sectorBytes
 }
 
-// read is the error of a read of n bytes of a file, nil if it goes well.
+// read returns the injected error for reading n bytes at offset at, or nil.
 func (f *Faults) read(path string, at int64, n int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -44,7 +45,7 @@ func (f *Faults) read(path string, at int64, n int) error {
 	return nil
 }
 
-// open is the error of opening or making a file, nil if it goes well.
+// open returns the injected error for opening or creating a file, or nil.
 func (f *Faults) open(name string) error {
 	if f.TooFew.Load() && (isTable(name) || isBlob(name)) {
 		return syscall.EMFILE
@@ -52,10 +53,10 @@ func (f *Faults) open(name string) error {
 	return nil
 }
 
-// Filesystem is fs with these faults.
+// Filesystem wraps fs so that it injects these faults.
 func (f *Faults) Filesystem(fs FS) FS { return faultFS{fs, f} }
 
-// now is the error of a write to a file, nil if it goes well.
+// now returns the injected error for writing to a file, or nil.
 func (f *Faults) now(name string) error {
 	switch {
 	case !isTable(name) && !isBlob(name):
@@ -103,7 +104,7 @@ func (fs faultFS) Link(from, to string) error {
 	return fs.FS.Link(from, to)
 }
 
-// Unwrap is the filesystem below.
+// Unwrap returns the underlying filesystem.
 func (fs faultFS) Unwrap() vfs.FS { return fs.FS }
 
 type faultFile struct {
@@ -119,7 +120,7 @@ func (f faultFile) Write(p []byte) (int, error) {
 	return f.File.Write(p)
 }
 
-// ReadAt fails where a sector is bad.
+// ReadAt fails if the range includes an unreadable sector.
 func (f faultFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.faults.read(f.name, off, len(p)); err != nil {
 		return 0, err
@@ -141,14 +142,14 @@ func (f faultFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// Table is a file of tables that a store reads.
+// Table describes an sstable of a store.
 type Table struct {
 	Path  string
 	Bytes int64
 }
 
-// Tables are those of the store now, level by level. The directory may hold more: what is obsolete goes some
-// time later.
+// Tables returns the store's live sstables, ordered by level. The directory may also contain
+// obsolete sstables, which Pebble deletes asynchronously.
 func (e *Engine) Tables() ([]Table, error) {
 	levels, err := e.db.SSTables()
 	if err != nil {
@@ -173,7 +174,7 @@ func (e *Engine) tablePath(x *pebble.SSTableInfo) string {
 	return e.opts.FS.PathJoin(e.opts.Dir, fmt.Sprintf("%s.sst", x.BackingSSTNum))
 }
 
-// FlipBit damages a file durably.
+// FlipBit flips one bit of a file and syncs the file, to simulate corruption.
 func FlipBit(fs *MemFS, path string, bit int64) error {
 	f, err := fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {

@@ -9,14 +9,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// flushing is the flush that was asked for last. Each one takes the memtable away that is being written, and what takes its
-// place counts at its full size: while flushes fail there must not be one more for each attempt.
+// flushing tracks the most recently requested flush. Each request rotates the mutable memtable, and
+// the new memtable counts at its full size. While flushes are failing, retries must therefore not
+// request further flushes.
 type flushing struct {
 	mu   sync.Mutex
-	last <-chan struct{} // closed when it is done; nil: there was none
+	last <-chan struct{} // closed when the flush completes; nil before the first flush
 }
 
-// begin asks for a flush of everything committed so far. While an earlier one fails that is returned instead, and all is false.
+// begin requests a flush of all committed writes. If an earlier flush is still failing, begin
+// instead returns that flush's channel and sets all to false.
 func (f *flushing) begin(e *Engine) (done <-chan struct{}, all bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -34,13 +36,15 @@ func (f *flushing) begin(e *Engine) (done <-chan struct{}, all bool, err error) 
 	return f.last, true, wrapError("flushing", err)
 }
 
-// Flush makes everything committed so far durable. It fails, instead of waiting, while the
-// disk refuses writes.
+// Flush makes all committed writes durable. If the disk rejects writes, Flush returns an error
+// instead of waiting.
 func (e *Engine) Flush() error {
 	defer e.pace.suspendPacing()()
 	for all := false; !all; {
 		failed := e.health.nextFailure()
-		e.health.gate.set(true) // first: a flush that fails at once closes the gate again, and it stays so
+		// Open the gate before the flush starts, so that it stays closed if the flush fails
+		// immediately.
+		e.health.gate.set(true)
 		var done <-chan struct{}
 		var err error
 		if done, all, err = e.flushing.begin(e); err != nil {
@@ -56,30 +60,33 @@ func (e *Engine) Flush() error {
 	if e.flushes++; e.flushes < compactEvery {
 		return nil
 	}
-	// Elsewhere compactions go on in the background: Health reports a full disk and damage.
+	// Ignore DiskFull and Corruption. Health reports them, as it does for the background
+	// compactions of a non-deterministic store.
 	if err := e.Compact(); kv.KindOf(err) != kv.DiskFull && kv.KindOf(err) != kv.Corruption {
 		return err
 	}
 	return nil
 }
 
-// FlushAsync begins to make everything committed so far durable, and does not wait.
+// FlushAsync starts a flush of all committed writes and returns without waiting for it.
 func (e *Engine) FlushAsync() error {
 	_, _, err := e.flushing.begin(e)
 	return err
 }
 
 const (
-	// roomCheckPart: after this part of a memtable has been committed, the store's metrics are read again.
+	// capacityCheckDivisor sets how often waitForCapacity reads Pebble's metrics: once for every
+	// MemTableBytes/capacityCheckDivisor committed bytes.
 	capacityCheckDivisor  = 8
-	capacityCheckInterval = 5 * time.Millisecond // while there is no room
+	capacityCheckInterval = 5 * time.Millisecond // polling interval during a write stall
 )
 
-// awaitRoom waits while flushes or compactions are too far behind for a batch of so many bytes. Pebble would too, but with its locks, and
-// for as long as the disk is full: nobody could close it.
+// waitForCapacity stalls a batch of the given size while flushes or compactions are too far behind.
+// Pebble has its own write stalls, but it holds locks during them, so a store on a full disk could
+// not be closed.
 //
-// A batch with a pause function always checks, and calls it while it waits. It does not count
-// toward the check, so that the small batches that overtake it do not have to wait.
+// A batch with a pause function always checks for a stall, and calls pause while it waits. Its size
+// does not count toward the next check, so that the small batches that overtake it do not stall.
 func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 	part := int64(e.opts.MemTableBytes / capacityCheckDivisor)
 	if e.opts.Deterministic || pause == nil && e.uncheckedBytes.Add(int64(bytes)) < part {
@@ -98,7 +105,7 @@ func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 		if err := e.health.flushError(); err != nil {
 			return err
 		}
-		if err := e.Health(); kv.KindOf(err) == kv.DiskFull { // of a compaction
+		if err := e.Health(); kv.KindOf(err) == kv.DiskFull { // a compaction ran out of space
 			return err
 		}
 		if e.health.ending.Load() {
@@ -112,7 +119,7 @@ func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 	}
 }
 
-// behind is why writes must wait, empty if they need not.
+// stallReason returns the reason why writes must stall, or "" if they can proceed.
 func stallReason(m *pebble.Metrics, memTable uint64) string {
 	switch {
 	case m.MemTable.Size >= memTablesQueuedMax*memTable:

@@ -12,12 +12,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// FormatVersion is the version of everything in docs/format.md that this binary writes. It reads
-// no other.
+// FormatVersion is the version of the engine format (see docs/format.md). This binary reads and
+// writes only this version.
 const FormatVersion = 2
 
-// The format file stands beside Pebble's files, so that it can be read before Pebble, whose
-// own format may be newer too, is opened: [magic, 8][version, 4][CRC32C of both, 4].
+// The format file is separate from Pebble's files so that it can be checked before opening Pebble,
+// whose own format may also be too new. Its layout is [magic, 8][version, 4][CRC32C of both, 4].
 const (
 	formatFileName  = "KVD-FORMAT"
 	formatMagic     = "kvdmvcc\n"
@@ -41,7 +41,8 @@ func decodeFormat(b []byte) (uint32, error) {
 	return binary.BigEndian.Uint32(b[len(formatMagic):]), nil
 }
 
-// checkFormat refuses a store of another format version, and marks an empty directory.
+// checkFormat rejects a store with a different format version. In an empty directory it creates the
+// format file.
 func checkFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatFileName)
 	b, err := readFile(fs, path)
@@ -64,7 +65,7 @@ func checkFormat(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// createFormat marks a directory in which Pebble has not written anything yet.
+// createFormat writes the format file. The directory must not contain any Pebble files yet.
 func createFormat(fs vfs.FS, dir, path string) error {
 	names, err := fs.List(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -10,9 +10,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// fullDiskFS lets a store survive a full disk. Pebble tries a failed flush again at once, for as
-// long as the disk is full: so new files are created slowly while that lasts. And Pebble ends the process if it cannot write
-// a manifest, so writes to manifests wait for space.
+// fullDiskFS lets a store survive a full disk. It works around two behaviors of Pebble:
+//   - Pebble retries a failed flush immediately, so Create sleeps while flushes are failing.
+//   - Pebble terminates the process if it cannot write the manifest, so manifest writes wait for
+//     free space.
 type fullDiskFS struct {
 	vfs.FS
 	health *health
@@ -21,7 +22,7 @@ type fullDiskFS struct {
 
 const fullRetryPause = 100 * time.Millisecond
 
-// Create is called by flushes without any lock of Pebble's.
+// Create creates a file. It may sleep, because flushes call it without holding Pebble's locks.
 func (fs fullDiskFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	var f vfs.File
 	if !fs.isManifest(name) {
@@ -34,7 +35,7 @@ func (fs fullDiskFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		})
 		if err == nil && isBlob(name) {
 			if f, err = newBlobFile(f, fs.health); err != nil {
-				_ = fs.Remove(name) // else the next start does
+				_ = fs.Remove(name) // if this fails, the next Open removes the file
 			}
 		}
 		if err != nil {
@@ -52,16 +53,17 @@ func (fs fullDiskFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	return fullDiskFile{f, fs.health}, nil
 }
 
-// isManifest reports whether a file is the list of tables, or says which list is in force.
+// isManifest reports whether name is a manifest or a marker file, such as the marker that
+// identifies the current manifest.
 func (fs fullDiskFS) isManifest(name string) bool {
 	base := fs.PathBase(name)
 	return strings.HasPrefix(base, "MANIFEST-") || strings.HasPrefix(base, "marker.")
 }
 
-// Unwrap is the filesystem below.
+// Unwrap returns the underlying filesystem.
 func (fs fullDiskFS) Unwrap() vfs.FS { return fs.FS }
 
-// fullDiskFile is a file whose writes wait for space.
+// fullDiskFile is a file whose writes wait for free disk space.
 type fullDiskFile struct {
 	vfs.File
 	health *health
@@ -76,10 +78,11 @@ func (f fullDiskFile) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// retryWhileFull tries again for as long as the disk is full, which it reports by Options.Waits, or the process has too few descriptors.
-// Until then no flush can end: each attempt counts as a failed flush, so that nobody waits for it, not even Close.
+// retryWhileFull retries do while the disk is full or the process is short of resources. It reports
+// a full disk through Options.Waits. No flush can complete in the meantime, so each failed attempt
+// is reported as a failed flush. This unblocks callers that wait for a flush, including Close.
 func (h *health) retryWhileFull(do func() error) error {
-	var failed *kv.Error // nil: no attempt has
+	var failed *kv.Error // nil until an attempt fails
 	defer func() { h.clearFailure(failed) }()
 	for waits := false; ; time.Sleep(fullRetryPause) {
 		err := do()
@@ -104,14 +107,16 @@ func (h *health) retryWhileFull(do func() error) error {
 	}
 }
 
-// How long a file is asked for that the process cannot open, or read, because it has too few descriptors or too little memory.
+// These constants control the retries when a file cannot be opened or read for lack of file
+// descriptors or memory.
 const (
 	shortagePause = 20 * time.Millisecond
 	shortageTries = 100
 )
 
-// retryWhileTooFew tries again for some seconds while the process has too few descriptors or too little memory: others will free some.
-// A deterministic store leaves that to its owner.
+// retryOnShortage retries do for a few seconds while the process is short of file descriptors or
+// memory, since other goroutines are likely to release some. A deterministic store leaves retries
+// to its caller.
 func (h *health) retryOnShortage(do func() error) error {
 	for tries := 1; ; tries++ {
 		err := do()
@@ -122,28 +127,28 @@ func (h *health) retryOnShortage(do func() error) error {
 	}
 }
 
-// steppedFS lets a deterministic store survive a full disk: Pebble's own retries of a failed flush wait
-// at a gate, so that each attempt is made inside a call of Flush.
+// steppedFS lets a deterministic store survive a full disk. Pebble's automatic retries of a failed
+// flush block at a gate, so that every attempt runs within a call of Flush.
 type steppedFS struct {
 	vfs.FS
 	gate *gate
 }
 
-// Create is called by flushes without any lock of Pebble's.
+// Create blocks until the gate is open. Flushes call it without holding Pebble's locks.
 func (fs steppedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	fs.gate.pass()
 	return fs.FS.Create(name, category)
 }
 
-// Unwrap is the filesystem below.
+// Unwrap returns the underlying filesystem.
 func (fs steppedFS) Unwrap() vfs.FS { return fs.FS }
 
-// gate is closed by a failed flush and opened by the next one that is asked for.
+// gate blocks file creation. A failed flush closes it, and the next call of Flush opens it.
 type gate struct {
 	mu     sync.Mutex
 	moved  sync.Cond
 	closed bool
-	ended  bool // it stays open
+	ended  bool // the gate is permanently open
 }
 
 func newGate() *gate {
@@ -162,7 +167,7 @@ func (g *gate) set(open bool) {
 	g.moved.Broadcast()
 }
 
-// end opens the gate for good.
+// end opens the gate permanently.
 func (g *gate) end() {
 	if g == nil {
 		return

@@ -8,40 +8,44 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// GCArgs bound one step of a collection of garbage.
+// GCArgs specifies one step of garbage collection.
 type GCArgs struct {
 	Span kv.Span
-	// Threshold is the GC threshold. It must already be in the applied state of the replica, so that no
-	// crash leaves a state that has lost versions and still answers reads below the threshold.
+	// Threshold is the GC threshold. It must already be in the replica's applied state. Otherwise a
+	// crash could leave a replica that has lost versions but still serves reads below the
+	// threshold.
 	Threshold kv.Timestamp
-	// Examined bounds the versions looked at, Deleted those deleted; 0 = the defaults.
+	// Examined and Deleted limit the number of versions that the step examines and deletes. Zero
+	// selects the default.
 	Examined int
 	Deleted  int
-	// Full looks at everything. Otherwise whole blocks are passed over that, by what their
-	// tables know, hold no overwritten version: what is missed are versions whose successor is
-	// in another table still, and lone tombstones. One full pass in many is enough.
+	// Full makes the step examine every block. Otherwise it skips blocks whose block properties
+	// show no overwritten version. That misses versions whose successor is still in another
+	// sstable, and tombstones without older versions, so an occasional full pass is needed.
 	Full bool
 }
 
-// Defaults of one step: some milliseconds of work.
+// The default limits of a GC step correspond to a few milliseconds of work.
 const (
 	GCExaminedDefault = 20_000
 	GCDeletedDefault  = 5_000
 )
 
-// GCResult says what one step did.
+// GCResult is the result of one step of garbage collection.
 type GCResult struct {
-	Resume   kv.Key // where the next step begins; nil when the span is done
+	Resume   kv.Key // start key of the next step; nil if the span is done
 	Examined int
-	Versions int // deleted
-	Keys     int // gone altogether
+	Versions int // versions deleted
+	Keys     int // keys of which no version remains
 	Bytes    int64
 }
 
-// CollectGarbage deletes the versions of a span that no read at or above the threshold can see:
-// those overwritten at or below it, and tombstones at or below it under which
-// nothing is left. The newest version at or below the threshold of a present key stays. The
-// deletions are not durable before a flush; a crash only brings garbage back.
+// CollectGarbage deletes the versions in a span that are invisible to all reads at or above the
+// threshold. These are versions overwritten at or below the threshold, and tombstones at or below
+// it once no older version remains. For a live key, the newest version at or below the threshold is
+// kept.
+//
+// The deletions are not durable until the next flush. A crash only brings the garbage back.
 func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 	if a.Examined <= 0 {
 		a.Examined = GCExaminedDefault
@@ -70,9 +74,9 @@ func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 	return g.res, g.b.Commit()
 }
 
-// collector is one step under way. An iterator that passes over blocks finds the keys with
-// garbage; what is deleted of a key is decided on an iterator that sees everything,
-// since a tombstone may only go if nothing is below it, hidden blocks included.
+// collector runs one step of garbage collection. It finds keys with garbage using an iterator with
+// a block filter, but decides which versions to delete using an unfiltered iterator. A tombstone
+// may be deleted only if no older version remains, even in a block that the filter skips.
 type collector struct {
 	r      *Reader
 	a      GCArgs
@@ -117,7 +121,7 @@ func (g *collector) run() error {
 				return nil
 			}
 		}
-		// suspect may have moved on to the next key already.
+		// hasGarbage may already have advanced to the next key.
 		if ok = it.Valid(); ok && samePrefix(it.Key(), g.prefix) {
 			ok = it.NextPrefix()
 		}
@@ -125,8 +129,8 @@ func (g *collector) run() error {
 	return wrapError("looking for garbage", it.Error())
 }
 
-// suspect reports whether the visible versions of the key at which it stands hold garbage:
-// a second one at or below the threshold, or a tombstone there.
+// hasGarbage reports whether the iterator shows garbage for its current key: two versions at or
+// below the threshold, or a tombstone at or below it.
 func (g *collector) hasGarbage(it *pebble.Iterator) (bool, error) {
 	for steps := 0; ; steps++ {
 		_, ts, err := splitDataKey(it.Key())
@@ -160,8 +164,8 @@ func (g *collector) hasGarbage(it *pebble.Iterator) (bool, error) {
 	return it.Next() && samePrefix(it.Key(), g.prefix), nil
 }
 
-// collect deletes the garbage of one key. It reports false if the step's limit was reached
-// with garbage left: the same key comes first in the next step.
+// collect deletes the garbage of the current key. It returns false if it reached the step's limit
+// first, in which case the next step resumes at the same key.
 func (g *collector) collect() (more bool, err error) {
 	g.r.key = append(g.r.key[:0], g.prefix...)
 	g.r.key = appendVersion(g.r.key, g.a.Threshold)
@@ -199,7 +203,7 @@ func (g *collector) collect() (more bool, err error) {
 	return true, g.delete(newestKey, newestLen)
 }
 
-// newerThanThreshold reports whether the key has a version that stays.
+// newerThanThreshold reports whether the current key has a version above the threshold.
 func (g *collector) newerThanThreshold() (bool, error) {
 	g.r.key = append(g.r.key[:0], g.prefix...)
 	g.r.key = appendVersion(g.r.key, MaxTimestamp)

@@ -11,24 +11,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// health collects what Pebble's background work reports. Pebble calls it from its own
-// goroutines, several at once; this is the one place of the package that they reach.
+// health records the errors and events of Pebble's background work. Pebble calls it concurrently
+// from its own goroutines.
 type health struct {
-	damaged atomic.Pointer[kv.Error] // the first corruption: stays
-	failed  atomic.Pointer[kv.Error] // the last failed flush or compaction: until a flush succeeds
-	flush   atomic.Pointer[kv.Error] // the last failed flush: until one succeeds
-	gate    *gate                    // of a deterministic store; nil: none
+	damaged atomic.Pointer[kv.Error] // first corruption error; never cleared
+	failed  atomic.Pointer[kv.Error] // last flush or compaction error; cleared by a successful flush
+	flush   atomic.Pointer[kv.Error] // last flush error; cleared by a successful flush
+	gate    *gate                    // nil unless the store is deterministic
 	waits   func(forSpace bool)      // Options.Waits
-	ending  atomic.Bool              // the store closes
-	stuck   chan error               // room for one: the store closes, and its list of tables waits for space
+	ending  atomic.Bool              // the store is closing
+	stuck   chan error               // capacity 1; signals that closing is blocked on a manifest write
 	stalls  atomic.Int64
 	flushes atomic.Int64
 	written writtenBytes
 
 	mu       sync.Mutex
-	ended    error               // of the flush that has ended last
+	ended    error               // result of the most recent flush
 	failure  chan struct{}       // closed when the next flush fails
-	reported map[string]struct{} // damaged files
+	reported map[string]struct{} // paths of files already reported as corrupt
 }
 
 func newHealth() *health { return &health{failure: make(chan struct{}), stuck: make(chan error, 1)} }
@@ -43,7 +43,7 @@ func (h *health) current() error {
 	return nil
 }
 
-// flushError is why the newest flush failed, nil if it has not.
+// flushError returns the error of the most recent flush, or nil if it succeeded.
 func (h *health) flushError() error {
 	if e := h.flush.Load(); e != nil {
 		return e
@@ -57,7 +57,9 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 			e := wrapError("background work of the store", err)
 			switch kv.KindOf(e) {
 			case kv.DiskFull, kv.Corruption, kv.Unavailable:
-				log.Infof("%v", e) // tried again some times a second; whoever tells people reads Health
+				// Pebble retries several times per second, so log at a low level. The node alerts
+				// operators based on Health.
+				log.Infof("%v", e)
 			default:
 				log.Errorf("background work of the store failed: %v", err)
 			}
@@ -85,11 +87,11 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 	return l
 }
 
-// damagePause is a pause after each further report of the same damage. Pebble reads a table for its statistics until that succeeds,
-// without a pause, and would keep a CPU busy with it.
+// damagePause is the delay after each repeated report of the same corruption. Pebble retries
+// loading an sstable's statistics without backoff and would otherwise keep a CPU busy.
 const damagePause = 20 * time.Millisecond
 
-// firstReport reports whether damage to a file was not reported before.
+// firstReport reports whether this is the first corruption report for path.
 func (h *health) firstReport(path string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -103,10 +105,12 @@ func (h *health) firstReport(path string) bool {
 	return true
 }
 
-// emptyFlush is how a flush without output ends, which has gone well (Pebble v2.1.7, compaction.go: errEmptyTable).
+// emptyFlush is the error text of a successful flush that produced no output (Pebble v2.1.7,
+// compaction.go: errEmptyTable).
 const emptyFlush = "pebble: empty table"
 
-// flushEnded notes the end of a flush. One that has failed is reported as a background error too.
+// flushEnded records the result of a flush. Pebble also reports a failed flush as a background
+// error.
 func (h *health) flushEnded(err error) {
 	if err == nil || err.Error() == emptyFlush {
 		h.written.flushed.Store(h.written.flushing.Load())
@@ -123,7 +127,7 @@ func (h *health) flushEnded(err error) {
 	}
 }
 
-// isOfFlush reports whether an error is the one that the last flush ended with.
+// isFlushError reports whether err is the error of the most recent flush.
 func (h *health) isFlushError(err error) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -147,7 +151,8 @@ func (h *health) flushFailed(err error) {
 	h.failure = make(chan struct{})
 }
 
-// clearFailure forgets this failure, and no other one: it is over, though no flush has succeeded yet. nil: there was none.
+// clearFailure clears the given failure, which has been resolved although no flush has succeeded
+// yet. It leaves other failures in place and does nothing if failed is nil.
 func (h *health) clearFailure(failed *kv.Error) {
 	if failed != nil {
 		h.failed.CompareAndSwap(failed, nil)
@@ -157,15 +162,16 @@ func (h *health) clearFailure(failed *kv.Error) {
 	}
 }
 
-// nextFailure is closed when the next flush fails.
+// nextFailure returns a channel that is closed when the next flush fails.
 func (h *health) nextFailure() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.failure
 }
 
-// wait waits until a flush is done, or until one fails that ends after failed was taken from nextFailure. Pebble tries a
-// failed flush again and again, so its own channel would stay silent for as long as the disk is full.
+// wait blocks until done is closed or a flush fails. failed must come from nextFailure. Pebble
+// retries a failed flush indefinitely, so waiting only on done would block for as long as the disk
+// is full.
 func (h *health) wait(done, failed <-chan struct{}) error {
 	for {
 		select {
@@ -175,7 +181,7 @@ func (h *health) wait(done, failed <-chan struct{}) error {
 		}
 		failed = h.nextFailure()
 		select {
-		case <-done: // overcome
+		case <-done: // a retry has succeeded
 			return nil
 		default:
 		}

@@ -10,24 +10,24 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// SnapshotSink takes a copy of a replica in: chunks become tables beside the store, and Ingest
-// puts them in its place. Until then the store knows nothing of them, and a restart
-// removes them.
+// SnapshotSink receives a replica snapshot. It writes the chunks to sstables in the staging
+// directory, and Ingest adds them to the store. Until then the sstables are not part of the store,
+// and a restart deletes them.
 type SnapshotSink struct {
 	e      *Engine
 	args   SnapshotArgs
 	state  ReplicaState
 	tables tables
-	number uint32 // of the chunk that comes next
+	number uint32 // number of the next expected chunk
 	totals snapshotTotals
-	last   []byte // the last engine key
+	last   []byte // last engine key received
 	ended  bool
-	excise pebble.KeyRange // data removed on Ingest
-	beyond kv.Span         // of the old replica, above the copy; without a Start there is nothing
+	excise pebble.KeyRange // data range that Ingest excises
+	beyond kv.Span         // part of the old replica above the snapshot; none if Start is empty
 }
 
-// NewSnapshotSink begins to take in a copy; chunks of another partition, span or prefix
-// are refused.
+// NewSnapshotSink returns a sink for the snapshot that a describes. The sink rejects a snapshot
+// with a different partition, span or system prefix.
 func (e *Engine) NewSnapshotSink(a SnapshotArgs) (*SnapshotSink, error) {
 	if a.Span.IsEmpty() {
 		return nil, kv.Errorf(kv.Internal, "a snapshot of partition %d with an empty span is due: report this", a.Partition)
@@ -39,11 +39,12 @@ func (e *Engine) NewSnapshotSink(a SnapshotArgs) (*SnapshotSink, error) {
 	}, nil
 }
 
-// Span is that of the keys in the copy.
+// Span returns the key span of the snapshot.
 func (s *SnapshotSink) Span() kv.Span { return s.args.Span }
 
-// widen has Ingest remove as well what the old replica holds beyond the copy: it has missed splits. That is known only now, when it
-// applies nothing any more.
+// widen makes Ingest also delete the keys that the old replica holds beyond the snapshot's span,
+// which happens if the replica has missed splits. The old span is final only at ingestion, when the
+// replica has stopped applying entries.
 func (s *SnapshotSink) widen() {
 	old, ok := s.e.retained.get(s.args.Partition)
 	if !ok || len(s.args.Span.End) == 0 || !old.Descriptor.Span.Contains(s.args.Span.End) {
@@ -53,7 +54,7 @@ func (s *SnapshotSink) widen() {
 	_, s.excise.End = spanBounds(kindData, s.beyond)
 }
 
-// Add takes the next chunk, and reports whether it was the last.
+// Add processes the next chunk and reports whether it was the last.
 func (s *SnapshotSink) Add(b []byte) (done bool, err error) {
 	c, err := decodeChunk(b)
 	if err != nil {
@@ -122,7 +123,8 @@ func (s *SnapshotSink) end(body []byte) error {
 	if t != s.totals {
 		return kv.Errorf(kv.Corruption, "a snapshot of partition %d ends with %d entries of %d bytes, received were %d of %d: send it again", s.args.Partition, t.entries, t.bytes, s.totals.entries, s.totals.bytes)
 	}
-	// The disk is asked for the copy's space now, while it can still be refused.
+	// Finish the last sstable now, so that a full disk is detected while the snapshot can still be
+	// rejected.
 	if s.tables.w != nil {
 		if err := s.tables.finishSection(); err != nil {
 			return err
@@ -132,12 +134,13 @@ func (s *SnapshotSink) end(body []byte) error {
 	return nil
 }
 
-// State is the state of the copied replica, without replica id: valid after the first chunk.
+// State returns the replica state in the snapshot, with the replica ID set to zero. It is valid
+// after the first chunk.
 func (s *SnapshotSink) State() ReplicaState { return s.state }
 
-// Ingest replaces everything that the store holds of the replica, with its
-// state, by the copy and the given state: in one atomic step, durable when it returns (rule
-// 50). The sink must have seen its last chunk. With DiskFull nothing is done, and Ingest can be called again.
+// Ingest atomically replaces the replica's contents and state with the snapshot and the given
+// state. The change is durable when Ingest returns (step 2 of rule 50). The sink must have received
+// the last chunk. If Ingest returns DiskFull, the store is unchanged and the call may be retried.
 func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if !s.ended {
 		return kv.Errorf(kv.Internal, "a snapshot of partition %d is taken in before its end: report this", s.args.Partition)
@@ -145,7 +148,8 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if state.Descriptor.Partition != s.args.Partition {
 		return kv.Errorf(kv.Internal, "a snapshot of partition %d is taken in with a state of partition %d: report this", s.args.Partition, state.Descriptor.Partition)
 	}
-	// Tables must not overlap the memtable. Pebble would flush it while all commits wait.
+	// Flush first. If the sstables overlapped a memtable, Pebble would flush it while blocking all
+	// commits.
 	if err := s.e.Flush(); err != nil {
 		return err
 	}
@@ -160,7 +164,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	}
 	if err == nil {
 		s.e.retained.set(s.args.Partition, state)
-		done := s.e.pace.suspendPacing() // all commits wait for a memtable that overlaps
+		done := s.e.pace.suspendPacing() // commits block while an overlapping memtable is flushed
 		err = s.e.versionCache.replace(func() error {
 			_, err := s.e.db.IngestAndExcise(context.Background(), s.tables.paths, nil, nil, s.excise)
 			return err
@@ -178,10 +182,10 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	return nil
 }
 
-// Close frees what the sink holds. It must be called, after Ingest too.
+// Close releases the sink's resources. It must be called even after a successful Ingest.
 func (s *SnapshotSink) Close() { s.tables.remove() }
 
-// IngestSnapshot takes in a copy that is all there: see SnapshotSink.Ingest.
+// IngestSnapshot ingests a snapshot whose chunks are all in memory. See SnapshotSink.Ingest.
 func (e *Engine) IngestSnapshot(a SnapshotArgs, chunks [][]byte, state *ReplicaState) error {
 	s, err := e.NewSnapshotSink(a)
 	if err != nil {

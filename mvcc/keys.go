@@ -8,38 +8,41 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// MaxTimestamp, as the timestamp of a read, means the newest version. No version carries it.
+// MaxTimestamp is the read timestamp that selects the newest version. No version has this
+// timestamp.
 const MaxTimestamp = kv.Timestamp(math.MaxUint64)
 
-// The kinds of engine keys: the first byte. Durable.
+// The first byte of an engine key is its kind. These values are stored on disk.
 const (
-	kindReplica byte = 0x01 // state of a replica, by partition
-	kindSystem  byte = 0x02 // unversioned small records
+	kindReplica byte = 0x01 // replica state, by partition
+	kindSystem  byte = 0x02 // small unversioned records
 	kindData    byte = 0x03 // versions, by full key
 	kindLock    byte = 0x04 // locks, by full key
 	kindRecord  byte = 0x05 // transaction records, by the anchor's full key
-	kindRow     byte = 0x06 // rows without versions, by full key
+	kindRow     byte = 0x06 // unversioned rows, by full key
 )
 
-// spanKinds are those that belong to a partition by their full keys, in order: a span cuts all of them.
+// spanKinds lists, in key order, the kinds that are keyed by full key. A partition owns the keys of
+// all these kinds within its span.
 var spanKinds = [...]byte{kindData, kindLock, kindRecord, kindRow}
 
 const sentinel byte = 0x00
 
-// Lengths of suffixes in bytes, the length byte included. Durable.
+// Suffix lengths in bytes, including the trailing length byte. They are part of the on-disk format.
 const (
 	versionSuffixBytes = 8 + 1
 	recordSuffixBytes  = 16 + 1
 	lockSuffixBytes    = 1 + 16 + 1
 )
 
-// fullKeyBytesMax bounds a full key: a user key with the longest prefix before it.
+// fullKeyBytesMax is the maximum length of a full key: a user key plus the longest prefix.
 const fullKeyBytesMax = kv.KeyBytesMax + kv.KeyspacePrefixBytes + kv.BucketBytes
 
-// valueBytesMax bounds a value: a user's value, and the short head that revisioned keyspaces store before it.
+// valueBytesMax is the maximum length of a value: a user value plus the short header that
+// revisioned keyspaces prepend.
 const valueBytesMax = kv.ValueBytesMax + 64
 
-// appendPrefix appends the engine key of a full key without suffix.
+// appendPrefix appends the engine key prefix (the part without a suffix) for the full key k.
 func appendPrefix(dst []byte, kind byte, k []byte) []byte {
 	dst = append(dst, kind)
 	dst = append(dst, k...)
@@ -56,7 +59,7 @@ func appendDataKey(dst []byte, k kv.Key, ts kv.Timestamp) []byte {
 	return appendVersion(appendPrefix(dst, kindData, k), ts)
 }
 
-// splitDataKey takes the engine key of a version apart; the full key aliases ek.
+// splitDataKey decodes the engine key of a version. The returned full key aliases ek.
 func splitDataKey(ek []byte) (kv.Key, kv.Timestamp, error) {
 	n := len(ek) - versionSuffixBytes
 	if n < 2 || ek[0] != kindData || ek[len(ek)-1] != versionSuffixBytes || ek[n-1] != sentinel {
@@ -65,12 +68,12 @@ func splitDataKey(ek []byte) (kv.Key, kv.Timestamp, error) {
 	return kv.Key(ek[1 : n-1]), kv.Timestamp(^binary.BigEndian.Uint64(ek[n:])), nil
 }
 
-// samePrefix reports whether ek belongs to the key whose engine key without suffix is prefix.
+// samePrefix reports whether the engine key ek has the given prefix, ignoring its suffix.
 func samePrefix(ek, prefix []byte) bool {
 	return bytes.Equal(ek[:splitKey(ek)], prefix)
 }
 
-// spanBounds are the engine keys [lo, hi) that hold a span of full keys under a kind.
+// spanBounds returns the engine key range [lo, hi) that covers the span s within one kind.
 func spanBounds(kind byte, s kv.Span) (lo, hi []byte) {
 	lo = appendPrefix(make([]byte, 0, len(s.Start)+2), kind, s.Start)
 	if len(s.End) == 0 {
@@ -79,10 +82,11 @@ func spanBounds(kind byte, s kv.Span) (lo, hi []byte) {
 	return lo, appendPrefix(make([]byte, 0, len(s.End)+2), kind, s.End)
 }
 
-// The records of a replica's state: the byte after the partition. Durable.
+// A replica's state consists of three records, identified by the byte after the partition ID. These
+// values are stored on disk.
 const (
-	stateRecord   byte = 0x01 // everything that changes rarely
-	stateApplied  byte = 0x02 // index, term: written on every apply
+	stateRecord   byte = 0x01 // fields that change rarely
+	stateApplied  byte = 0x02 // applied index and term, written on every apply
 	stateCounters byte = 0x03
 )
 
@@ -101,7 +105,7 @@ func splitStateKey(ek []byte) (p kv.PartitionID, sub byte, err error) {
 	return kv.PartitionID(binary.BigEndian.Uint64(ek[1:])), ek[9], nil
 }
 
-// stateBounds are the engine keys of one replica's state.
+// stateBounds returns the engine key range [lo, hi) of one replica's state.
 func stateBounds(p kv.PartitionID) (lo, hi []byte) {
 	return appendStateKey(nil, p, 0x00), appendStateKey(nil, p, 0xff)
 }
@@ -119,7 +123,8 @@ func splitSystemKey(ek []byte) (string, error) {
 	return string(ek[1 : len(ek)-1]), nil
 }
 
-// systemBounds are the engine keys of the system records whose keys begin with prefix.
+// systemBounds returns the engine key range [lo, hi) of the system records whose keys start with
+// prefix.
 func systemBounds(prefix string) (lo, hi []byte) {
 	lo = appendSystemKey(nil, prefix)
 	end := kv.PrefixEnd([]byte(prefix))

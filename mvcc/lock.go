@@ -7,32 +7,32 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// Strength is how a lock excludes others.
+// Strength is the mode of a lock: exclusive or shared.
 type Strength uint8
 
-// The strengths. Durable; they order the locks of one key.
+// The lock strengths are stored on disk and determine the order of a key's locks.
 const (
-	Exclusive Strength = 1 // of a write: nobody else writes or validates the key
-	Shared    Strength = 2 // of a read: nobody else writes the key or the span
+	Exclusive Strength = 1 // write lock: no other transaction may write or validate the key
+	Shared    Strength = 2 // read lock: no other transaction may write the key or span
 )
 
-// Lock is a durable lock of a prepared or a staged transaction (rules A3, P2). A key has at most one exclusive
-// lock, and any number of shared ones.
+// Lock is a durable lock held by a prepared or staged transaction (rules A3 and P2). A key has at
+// most one exclusive lock and any number of shared locks.
 type Lock struct {
 	Key        kv.Key
 	Strength   Strength
-	kv.Attempt              // the holder: its anchor decides its outcome
-	End        kv.Key       // Shared: the lock holds [Key, End); empty: Key alone
-	Write      kv.WriteKind // Exclusive: WritePut or WriteDelete
-	Value      []byte       // of a WritePut
-	// Staged is the timestamp at which the holder commits, if it does: it commits in parallel (rule
-	// P2). 0: it commits in two phases, and its timestamp was not drawn when it prepared.
+	kv.Attempt              // the holder, whose anchor partition decides the outcome
+	End        kv.Key       // if Shared, the lock covers [Key, End); empty means Key only
+	Write      kv.WriteKind // if Exclusive, WritePut or WriteDelete
+	Value      []byte       // value of a WritePut
+	// Staged is the holder's commit timestamp in a parallel commit (rule P2); the holder may still
+	// abort. It is 0 in a two-phase commit, where the timestamp is allocated after the prepare.
 	Staged kv.Timestamp
 }
 
 const lockFormat byte = 1
 
-// appendLockKey appends the engine key of a lock: all locks of a key have one prefix.
+// appendLockKey appends the engine key of a lock. All locks on a key share the same prefix.
 func appendLockKey(dst []byte, k kv.Key, s Strength, id kv.TxID) []byte {
 	dst = appendPrefix(dst, kindLock, k)
 	dst = append(dst, byte(s))
@@ -40,7 +40,7 @@ func appendLockKey(dst []byte, k kv.Key, s Strength, id kv.TxID) []byte {
 	return append(dst, lockSuffixBytes)
 }
 
-// splitLockKey takes the engine key of a lock apart; the full key is a copy.
+// splitLockKey decodes the engine key of a lock. The returned full key is a copy.
 func splitLockKey(ek []byte) (k kv.Key, s Strength, id kv.TxID, err error) {
 	n := len(ek) - lockSuffixBytes
 	if n < 2 || ek[0] != kindLock || ek[len(ek)-1] != lockSuffixBytes || ek[n-1] != sentinel {
@@ -53,7 +53,7 @@ func splitLockKey(ek []byte) (k kv.Key, s Strength, id kv.TxID, err error) {
 	return append(kv.Key{}, ek[1:n-1]...), s, id, nil
 }
 
-// appendLock appends what is not in the key of a lock.
+// appendLock appends the fields of l that are not part of its engine key.
 func appendLock(dst []byte, l *Lock) []byte {
 	dst = appendAttempt(append(dst, lockFormat), &l.Attempt)
 	dst = append(dst, byte(l.Write))
@@ -63,7 +63,7 @@ func appendLock(dst []byte, l *Lock) []byte {
 	return kv.AppendBytes(dst, l.Value)
 }
 
-// decodeLock fills l but for what is in the key of a lock.
+// decodeLock decodes the fields of l that are not part of its engine key.
 func decodeLock(b []byte, l *Lock) error {
 	c := codec.NewReader(b)
 	if f := c.Byte(); f != lockFormat {
@@ -80,7 +80,8 @@ func decodeLock(b []byte, l *Lock) error {
 	return decoded(&c, "a lock")
 }
 
-// appendAttempt appends what all encodings of an attempt have in common: neither its id nor its anchor.
+// appendAttempt appends the fields of a that locks and records encode in the same way, which
+// excludes the ID and the anchor key.
 func appendAttempt(dst []byte, a *kv.Attempt) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Partition))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(a.Term))
@@ -95,17 +96,17 @@ func readAttempt(c *codec.Reader, a *kv.Attempt) {
 	copy(a.Age[:], c.Take(len(a.Age)))
 }
 
-// Locks calls fn for the locks whose keys lie in the span, by key and strength, until fn returns
-// an error. A shared lock on a span that begins before s.Start is not among them.
+// Locks calls fn for each lock whose key is in s, ordered by key and strength, and stops at the
+// first error. It omits shared span locks that start before s.Start.
 func (r *Reader) Locks(s kv.Span, fn func(*Lock) error) error {
 	return r.locks(s, func(l *Lock) (bool, error) { return true, fn(l) }, r.it.Next)
 }
 
-// ExclusiveLocks calls fn for the exclusive locks of a span, by key, until fn returns an error or
-// limit of them were found; 0 = all. Shared locks cost next to nothing.
+// ExclusiveLocks calls fn for each exclusive lock in s, in key order. It stops at the first error
+// or after limit locks; 0 means no limit. Skipping shared locks is cheap.
 func (r *Reader) ExclusiveLocks(s kv.Span, limit int, fn func(*Lock) error) error {
 	found := 0
-	// The exclusive lock of a key is its first.
+	// A key's exclusive lock sorts before its shared locks.
 	return r.locks(s, func(l *Lock) (bool, error) {
 		if l.Strength != Exclusive {
 			return true, nil
@@ -115,7 +116,7 @@ func (r *Reader) ExclusiveLocks(s kv.Span, limit int, fn func(*Lock) error) erro
 	}, r.it.NextPrefix)
 }
 
-// locks calls fn for locks of a span until it returns false or an error; next moves from one to the next.
+// locks calls fn for the locks in s until fn returns false or an error. next advances the iterator.
 func (r *Reader) locks(s kv.Span, fn func(*Lock) (bool, error), next func() bool) error {
 	if s.IsEmpty() {
 		return nil
@@ -133,7 +134,7 @@ func (r *Reader) locks(s kv.Span, fn func(*Lock) (bool, error), next func() bool
 	return wrapError("reading locks", r.it.Error())
 }
 
-// LockOn is the exclusive lock of a key; false if there is none.
+// LockOn returns the exclusive lock on k, or false if there is none.
 func (r *Reader) LockOn(k kv.Key) (*Lock, bool, error) {
 	r.key = appendPrefix(r.key[:0], kindLock, k)
 	if !r.seekPrefix() {
@@ -146,7 +147,7 @@ func (r *Reader) LockOn(k kv.Key) (*Lock, bool, error) {
 	return l, err == nil, err
 }
 
-// lock decodes where the iterator stands.
+// lock decodes the lock at the iterator's position.
 func (r *Reader) lock() (*Lock, error) {
 	var l Lock
 	var err error

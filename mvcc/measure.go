@@ -9,17 +9,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Measured is how much a span holds that is live, and how much that is garbage or will be.
+// Measured describes how much live data and how much current or future garbage a span contains.
 type Measured struct {
-	Counters              // keys that are not deleted, bytes of them and of their newest values, as stored; all other versions
-	OldBytes int64        // of all other versions
-	Due      int64        // of the garbage: what a collection with the threshold would delete
-	Since    kv.Timestamp // when the oldest garbage became that, so that a lower threshold finds none; 0: there is none
-	Examined int          // versions looked at
+	// Counters holds the number of live keys, the stored size of those keys and their newest
+	// values, and the number of all other versions.
+	Counters
+	OldBytes int64        // size of all versions that are not live
+	Due      int64        // versions that GC at the given threshold would delete
+	Since    kv.Timestamp // lowest threshold at which GC finds garbage; 0 if there is none
+	Examined int          // versions examined
 	Exact    bool
 }
 
-// add notes a version that was overwritten, or a tombstone that was written, at a time.
+// add counts an overwritten version or a tombstone that became garbage at the timestamp since.
 func (m *Measured) add(size int, since, threshold kv.Timestamp) {
 	m.OldBytes += int64(size)
 	m.Garbage++
@@ -31,21 +33,22 @@ func (m *Measured) add(size int, since, threshold kv.Timestamp) {
 	}
 }
 
-// measuring bounds one measurement.
+// measuring holds the limits of one measurement.
 type measuring struct {
-	exactDiskBytesMax uint64 // a span with no more than this in tables is counted key by key
-	samples           int    // places of a larger span that are looked at
-	sampleVersions    int    // versions looked at in each
+	exactDiskBytesMax uint64 // spans with at most this many sstable bytes are counted exactly
+	samples           int    // number of samples in a larger span
+	sampleVersions    int    // versions examined per sample
 }
 
-// Some tens of milliseconds with short values, and a few hundred with those that are just too short for blob files.
+// With these limits a measurement takes tens of milliseconds for small values, and a few hundred
+// for values just below the size that goes to blob files.
 var measuringDefault = measuring{exactDiskBytesMax: 16 << 20, samples: 24, sampleVersions: 16 << 10}
 
-// Measure counts what a span holds: exactly while the span has little in tables, and else
-// by samples: versions per byte of table, looked at in places that are spread evenly over the bytes.
-// What lies behind the last table's last key is counted as well, so only what a
-// memtable adds between the keys of large tables makes the estimate of a large span
-// worse, until it is flushed. It gives way to other work, as compactions do.
+// Measure returns the amount of live data and garbage in s. It is paced like a compaction.
+//
+// A span with few sstable bytes is counted exactly. For a larger span, Measure takes samples spread
+// evenly over the sstable bytes and extrapolates. Keys after the end of the last sstable are always
+// counted exactly, so only unflushed keys within the range of the sstables reduce the accuracy.
 func (e *Engine) Measure(s kv.Span, threshold kv.Timestamp) (Measured, error) {
 	return e.measure(s, threshold, measuringDefault)
 }
@@ -76,16 +79,17 @@ func (e *Engine) measure(s kv.Span, threshold kv.Timestamp, limits measuring) (M
 	return m, err
 }
 
-// counting goes over versions and adds up what they are.
+// counting iterates over versions and classifies them as live or garbage.
 type counting struct {
 	r         *Reader
 	threshold kv.Timestamp
-	prefix    []byte       // of the key under way
-	newer     kv.Timestamp // its last version seen
+	prefix    []byte       // engine key prefix of the current key
+	newer     kv.Timestamp // timestamp of the previous, newer version of that key
 }
 
-// count adds what is in [lo, hi) to m, until it has looked at so many versions (0: no limit); next
-// is the engine key where to go on then, which may be in the middle of a key's versions, else nil.
+// count adds the versions in [lo, hi) to m, examining at most versionsMax versions; 0 means no
+// limit. If it reaches the limit, next is the engine key at which to resume, which may be between
+// two versions of a key. Otherwise next is nil.
 func (c *counting) count(lo, hi []byte, versionsMax int, m *Measured) (next []byte, err error) {
 	it := c.r.it
 	c.r.setBounds(lo, hi)
@@ -117,7 +121,7 @@ func (c *counting) count(lo, hi []byte, versionsMax int, m *Measured) (next []by
 	return nil, wrapError("counting keys", it.Error())
 }
 
-// newest adds the newest version of a key, at which the iterator stands.
+// newest adds the version at the iterator's position, which is the newest version of k, to m.
 func (c *counting) newest(k kv.Key, ts kv.Timestamp, m *Measured) error {
 	lv := c.r.it.LazyValue()
 	n := lv.Len()
@@ -140,13 +144,15 @@ func (c *counting) newest(k kv.Key, ts kv.Timestamp, m *Measured) error {
 	return nil
 }
 
-// piece is a part of a span between the first keys of two tables, with its bytes in tables.
+// piece is the part of a span between the smallest keys of two sstables. disk is its size in
+// sstable bytes.
 type piece struct {
 	lo, hi []byte
 	disk   uint64
 }
 
-// estimate is what samples say about a span, each with the weight of its share of the bytes in tables.
+// estimate accumulates counts per sstable byte. Each sample is weighted by its share of the span's
+// sstable bytes.
 type estimate struct{ keys, bytes, garbage, oldBytes, due, samples float64 }
 
 func (x *estimate) add(m *Measured, weight int, disk uint64) {
@@ -159,7 +165,7 @@ func (x *estimate) add(m *Measured, weight int, disk uint64) {
 	x.samples += float64(weight)
 }
 
-// addTo adds what so many bytes of tables hold by that.
+// addTo extrapolates the estimate to disk bytes of sstables and adds the result to m.
 func (x *estimate) addTo(m *Measured, disk uint64) {
 	of := func(sum float64) int64 { return int64(sum / x.samples * float64(disk)) }
 	m.Keys += of(x.keys)
@@ -169,9 +175,8 @@ func (x *estimate) addTo(m *Measured, disk uint64) {
 	m.Due += of(x.due)
 }
 
-// sample estimates what a span holds by looking at some of its pieces, each chosen as often as
-// its share of the span's bytes in tables says. It reports false if that gives nothing to
-// reckon with.
+// sample estimates the contents of [lo, hi) by sampling its pieces in proportion to their sstable
+// bytes. It returns false if no sample was usable.
 func (e *Engine) sample(c *counting, lo, hi []byte, limits measuring) (Measured, bool, error) {
 	pieces, tail, err := e.pieces(lo, hi)
 	if err != nil {
@@ -216,8 +221,9 @@ func (e *Engine) sample(c *counting, lo, hi []byte, limits measuring) (Measured,
 	return res, true, nil
 }
 
-// samplePiece counts the first versions of a piece, and tells how many of its bytes they are. Compactions may have changed its tables
-// since those were counted, so their share is taken of what there is now.
+// samplePiece counts the first versions of p and returns the sstable bytes that they occupy.
+// Compactions may have changed the sstables since p.disk was computed, so it scales p.disk by the
+// fraction that the versions occupy now.
 func (e *Engine) samplePiece(c *counting, p *piece, versionsMax int) (m Measured, disk uint64, err error) {
 	next, err := c.count(p.lo, p.hi, versionsMax, &m)
 	if err != nil || next == nil {
@@ -231,15 +237,16 @@ func (e *Engine) samplePiece(c *counting, p *piece, versionsMax int) (m Measured
 	return m, uint64(float64(p.disk) * float64(part) / float64(max(whole, part, 1))), err
 }
 
-// To ask for the bytes of a piece goes through all tables of the store: so a span has so many pieces that one measurement
-// looks at tableLooksMax tables, but never fewer than piecesMin.
+// Computing the size of a piece visits all sstables of the store. The number of pieces is therefore
+// limited so that a measurement visits at most tableLooksMax sstables, but the limit is never below
+// piecesMin.
 const (
 	tableLooksMax = 1 << 20
 	piecesMin     = 256
 )
 
-// pieces cuts [lo, hi) at the first keys of its tables; tail is where its last table ends. Only
-// keys without suffix are cuts, so that no key's versions are parted.
+// pieces splits [lo, hi) at the smallest keys of its sstables. tail is the end of the last sstable.
+// Split points have no suffix, so all versions of a key are in the same piece.
 func (e *Engine) pieces(lo, hi []byte) (pieces []piece, tail []byte, err error) {
 	tables, err := e.tables(lo, hi)
 	if err != nil {
@@ -275,7 +282,7 @@ func (e *Engine) pieces(lo, hi []byte) (pieces []piece, tail []byte, err error) 
 	return pieces, tail, nil
 }
 
-// tableBytes estimates the bytes in tables of [lo, hi).
+// tableBytes estimates the sstable bytes in [lo, hi).
 func (e *Engine) tableBytes(lo, hi []byte) (sum uint64, err error) {
 	tables, err := e.tables(lo, hi)
 	for i := range tables {
@@ -284,8 +291,9 @@ func (e *Engine) tableBytes(lo, hi []byte) (sum uint64, err error) {
 	return sum, err
 }
 
-// tables lists the tables that reach into [lo, hi). Pebble's own estimate, EstimateDiskUsage, may be wrong beside a compaction: both note
-// sums in one list, which is copied when it grows (v2.1.7, cockroachdb/pebble#5239).
+// tables returns the sstables that overlap [lo, hi), with their approximate size in that range.
+// Pebble's EstimateDiskUsage is not used because it can be wrong during a compaction: both cache
+// sums in one slice, which is copied when it grows (v2.1.7, cockroachdb/pebble#5239).
 func (e *Engine) tables(lo, hi []byte) ([]pebble.SSTableInfo, error) {
 	if compareKeys(lo, hi) >= 0 {
 		return nil, nil

@@ -1,16 +1,18 @@
 package mvcc
 
-// Meter limits the memory that one read keeps.
+// Meter limits the memory that one read retains.
 type Meter interface {
-	// Keep is told how many bytes of rows the read keeps in total, and may refuse them.
+	// Keep receives the total size in bytes of the rows that the read retains. It returns an error
+	// to reject the read.
 	Keep(total int) error
 }
 
-// SetMeter sets the meter that Keep asks; nil, as in a new Reader, allows everything.
+// SetMeter sets the meter that Keep consults. The default, nil, imposes no limit.
 func (r *Reader) SetMeter(m Meter) { r.meter = m }
 
-// Keep must be called by a read that collects more than one page, whenever its total grows. The read
-// ends with the error, if there is one. A nil Reader allows everything.
+// Keep reports the total bytes that a read retains to the Reader's meter. A read that accumulates
+// more than one page must call Keep whenever the total grows, and must fail if Keep returns an
+// error. A nil Reader imposes no limit.
 func (r *Reader) Keep(total int) error {
 	if r == nil || r.meter == nil {
 		return nil

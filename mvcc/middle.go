@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// MiddleKey is the key of a span that parts its bytes most evenly, with at least one key before it. If there is none, lone is the
-// only key that the span has, or nil.
+// MiddleKey returns the key that splits s most evenly by size and has at least one key before it.
+// If there is no such key, middle is nil, and lone is the only key in s, or nil if s has no keys.
 func (e *Engine) MiddleKey(s kv.Span) (middle, lone kv.Key, err error) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -27,17 +27,18 @@ func (e *Engine) MiddleKey(s kv.Span) (middle, lone kv.Key, err error) {
 	return r.walkToMiddle()
 }
 
-// middleTable is where a table begins near the middle of [lo, hi), nil if none does: a large span need not be read.
+// middleTable returns an sstable boundary near the middle of [lo, hi), or nil if there is none. It
+// avoids scanning a large span.
 func (e *Engine) middleTable(lo, hi []byte) (cut []byte, err error) {
 	pieces, _, err := e.pieces(lo, hi)
 	var total, before int64
 	for i := range pieces {
 		total += int64(pieces[i].disk)
 	}
-	if err != nil || total < 2*int64(e.opts.MemTableBytes) { // what is not flushed would count
+	if err != nil || total < 2*int64(e.opts.MemTableBytes) { // unflushed data could distort the result
 		return nil, err
 	}
-	best := total / 4 // by which the halves may differ
+	best := total / 4 // maximum size difference between the halves
 	for i := range pieces {
 		if d := imbalance(before, total); d < best {
 			cut, best = pieces[i].lo, d
@@ -49,14 +50,15 @@ func (e *Engine) middleTable(lo, hi []byte) (cut []byte, err error) {
 
 func imbalance(before, total int64) int64 { return max(total-2*before, 2*before-total) }
 
-// milestone is a key, with the bytes of all before it.
+// milestone is a key and the total size of all keys and values before it.
 type milestone struct {
 	key    kv.Key
 	before int64
 }
 
-// walkToMiddle goes once over the newest versions within the reader's bounds. It notes a key whenever the bytes have grown by
-// a few percent, so that one of a few hundred is near the middle, wherever the end turns out to be.
+// walkToMiddle finds the middle key in one pass over the newest versions within the Reader's
+// bounds. It records a milestone whenever the running total has grown by a few percent, so one of a
+// few hundred milestones is close to the middle for any final total.
 func (r *Reader) walkToMiddle() (middle, lone kv.Key, err error) {
 	const growth = 32
 	var stones []milestone

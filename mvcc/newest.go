@@ -6,9 +6,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// NewestIn looks for the first key of the span with a version newer than after, tombstones
-// included, and returns its newest version. It passes over every block that holds nothing
-// newer, so that a large span that did not change costs little.
+// NewestIn returns the first key in s that has a version or tombstone newer than after, and that
+// key's newest timestamp. It skips blocks without newer versions, so checking a large unchanged
+// span is cheap.
 func (r *Reader) NewestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, bool, error) {
 	for {
 		near, far, skipped := r.e.versionCache.dead.cut(s, false, r.lastBatch, after)
@@ -30,8 +30,8 @@ func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, 
 	}
 	defer func() { _ = it.Close() }()
 	for ok := it.First(); ok; ok = it.NextPrefix() {
-		// What is hidden is not newer than after, so this is the key's newest version, or
-		// the key has none that is newer.
+		// The filter hides only versions at or below after. So either this is the key's newest
+		// version, or the key has no version newer than after.
 		k, ts, err := splitDataKey(it.Key())
 		if err != nil {
 			return nil, 0, false, err
@@ -43,10 +43,10 @@ func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, 
 	return nil, 0, false, wrapError("looking for newer versions", it.Error())
 }
 
-// FirstAfter is the timestamp of the oldest version of k that is newer than after, tombstones included; false if there
-// is none. Versions that were overwritten below the GC threshold may be missing.
+// FirstAfter returns the timestamp of the oldest version or tombstone of k that is newer than
+// after, or false if there is none. Versions overwritten below the GC threshold may be missing.
 func (r *Reader) FirstAfter(k kv.Key, after kv.Timestamp) (kv.Timestamp, bool, error) {
-	r.setBounds(appendDataKey(nil, k, MaxTimestamp), appendDataKey(nil, k, after)) // newest first
+	r.setBounds(appendDataKey(nil, k, MaxTimestamp), appendDataKey(nil, k, after)) // versions sort newest first
 	if !r.it.Last() {
 		return 0, false, wrapError("looking for a newer version", r.it.Error())
 	}
@@ -54,13 +54,13 @@ func (r *Reader) FirstAfter(k kv.Key, after kv.Timestamp) (kv.Timestamp, bool, e
 	return ts, err == nil, err
 }
 
-// clone opens another iterator on the same state.
+// clone opens another iterator on the same view.
 func (r *Reader) clone(o *pebble.IterOptions) (*pebble.Iterator, error) {
 	it, err := r.it.Clone(pebble.CloneOptions{IterOptions: o})
 	return it, wrapError("opening a reader", err)
 }
 
-// filters has room for the one filter that Pebble appends.
+// filters returns a slice containing f, with spare capacity for the filter that Pebble appends.
 func filters(f pebble.BlockPropertyFilter) []pebble.BlockPropertyFilter {
 	return append(make([]pebble.BlockPropertyFilter, 0, 2), f)
 }

@@ -9,49 +9,51 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Defaults of Options, in bytes.
+// Default values for Options, in bytes.
 const (
 	CacheBytesDefault    = 256 << 20
 	MemTableBytesDefault = 64 << 20
-	// BlobValueBytesDefault is the length from which values are kept apart from their keys.
+	// BlobValueBytesDefault is the minimum size of a value that is stored in a blob file.
 	BlobValueBytesDefault = 2 << 10
 )
 
-// Logger receives what Pebble reports. Fatalf must not return: it is called when the store
-// can not go on, for instance after a failed sync of the manifest.
+// Logger receives Pebble's log messages. Fatalf is called on an unrecoverable error, such as a
+// failed sync of the manifest, and must not return.
 type Logger interface {
 	Infof(format string, args ...any)
 	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// Options say how a store is opened. The zero value of a field means its default.
+// Options configures a store. The zero value of a field selects its default.
 type Options struct {
 	Dir           string
-	FS            FS    // nil: the operating system's
-	CacheBytes    int64 // a quarter for newest versions that were read lately, an eighth for short scans, the rest for blocks
+	FS            FS    // nil means the operating system's filesystem
+	CacheBytes    int64 // 1/4 version cache, 1/8 scan cache, the rest block cache
 	MemTableBytes int
-	// BlobValueBytes is the length from which values go to blob files; negative: never.
+	// BlobValueBytes is the minimum size of a value that is stored in a blob file. A negative value
+	// disables value separation.
 	BlobValueBytes int
-	// BlockBytes is the size of a table's blocks of data, what is read and checked at once.
+	// BlockBytes is the target size of an sstable data block, the unit of reads and checksums.
 	BlockBytes int
-	FilesMax   int // tables that are kept open; 0: Pebble's default, 1000
-	// CompactionBytes is the free space that one compaction can count on. Tables are made smaller if
-	// necessary. 0: no bound.
+	FilesMax   int // maximum number of open sstables; 0 means Pebble's default, 1000
+	// CompactionBytes is the free disk space that one compaction may assume. Target file sizes are
+	// reduced to fit. Zero means no limit.
 	CompactionBytes int64
-	// Deterministic is for the simulator: nothing that Pebble does in the background changes
-	// a result. Automatic compactions are off, and a store flushes (and after some flushes
-	// compacts) only inside Flush, or inside Commit when the memtable gets full.
+	// Deterministic keeps Pebble's background work from affecting any result, for the simulator.
+	// Automatic compactions are disabled. The store flushes only within Flush, or within Commit
+	// when the memtable fills up, and compacts after every few flushes.
 	Deterministic bool
-	// Pace returns a function for each file that a flush or compaction writes, and for each Measure. One goroutine at a time calls it after
-	// each block, and it may sleep. nil: nobody rests. A deterministic store does not use Pace.
+	// Pace is called for each file that a flush or compaction writes, and for each Measure. The
+	// returned function is called after each block, by one goroutine at a time, and may sleep. A
+	// nil Pace disables pacing. A deterministic store ignores Pace.
 	Pace   func(Background) (rest func())
-	Logger Logger // nil: silent, and Fatalf panics
-	// Waits, unless it is nil, is called when the store begins to wait for space on the disk, perhaps while it is opened, and when it
-	// goes on.
+	Logger Logger // nil discards messages and panics in Fatalf
+	// Waits, if not nil, is called with true when the store starts to wait for disk space and with
+	// false when it resumes. It may be called during Open.
 	Waits func(forSpace bool)
 
-	tune func(*pebble.Options) // tests: smaller blocks and tables than make sense
+	tune func(*pebble.Options) // lets tests use unrealistically small blocks and sstables
 }
 
 func (o *Options) setDefaults() {
@@ -75,47 +77,57 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// versionCacheBytes is the part of the cache for newest versions.
+// versionCacheBytes returns the share of CacheBytes that the version cache uses.
 func (o *Options) versionCacheBytes() int64 { return o.CacheBytes / 4 }
 
-// Sizes that suit columnar blocks.
+// Pebble tuning parameters. The block sizes suit columnar blocks.
 const (
 	dataBlockBytes  = 32 << 10
 	indexBlockBytes = 256 << 10
 	bloomBitsPerKey = 10
-	// tableBytesMin is the least that tables aim at; from Pebble's 2 MiB they double with each level. Values in blob files count, so
-	// 2 MiB of them make a table of a few KiB, and creating and syncing such files was most of a compaction's work.
+	// tableBytesMin is the minimum target file size. Pebble's default starts at 2 MiB and doubles
+	// with each level. Values in blob files count toward the target, so a 2 MiB target produced
+	// sstables of a few KiB, and compactions spent most of their time creating and syncing files.
 	tableBytesMin = 16 << 20
-	// tablesPerCompaction is about how many tables one compaction rewrites: Pebble lets a table overlap
-	// ten of the next level.
+	// tablesPerCompaction is the approximate number of sstables that one compaction rewrites.
+	// Pebble lets an sstable overlap ten sstables of the next level.
 	tablesPerCompaction = 16
-	// memTablesQueuedMax is how many full memtables there may be before writes wait (Engine.awaitRoom).
+	// memTablesQueuedMax is the number of full memtables at which writes stall (see
+	// Engine.waitForCapacity).
 	memTablesQueuedMax = 4
-	// memTablesBeyond is room for what is committed between two looks, and for a flush that is asked for then: at Pebble's own
-	// limit all that has its locks waits for as long as the disk is full.
+	// memTablesSlack is the distance from memTablesQueuedMax to Pebble's own stall threshold. It
+	// leaves space for the writes and a flush request between two capacity checks. At Pebble's
+	// threshold, all operations that need its locks block for as long as the disk is full.
 	memTablesSlack = 4
-	// l0SublevelsCompacted is from how many on L0 is compacted. Measured with 5,000,000 small
-	// overwrites of 50,000 keys: with 2 a third to two thirds more is compacted, for a tenth more CPU a put.
+	// l0SublevelsCompacted is the number of L0 sublevels that triggers a compaction. In a test with
+	// 5,000,000 small overwrites of 50,000 keys, a threshold of 2 compacted one to two thirds more
+	// data and used 10% more CPU per put.
 	l0SublevelsCompacted = 4
-	// l0SublevelsMax stops all writes of the node: so high that only a disk that cannot keep
-	// up with compactions for long gets there. Reads get slow before.
+	// l0SublevelsMax is the number of L0 sublevels at which all writes of the node stall. It is
+	// reached only if the disk cannot keep up with compactions for a long time. Reads slow down
+	// earlier.
 	l0SublevelsMax = 256
-	// flushDeleteRangeDelay bounds how long a memtable keeps a deleted replica's space.
+	// flushDeleteRangeDelay limits how long a range deletion stays in a memtable, where it delays
+	// reclaiming the space of a deleted replica.
 	flushDeleteRangeDelay = 10 * time.Second
-	// blobDepthMax is over how many blob files the values of neighboring keys may be spread, before a compaction copies them all.
-	// Each flush adds one. Blocks hold few values, so a scan gains little from their order.
+	// blobDepthMax is the maximum blob reference depth: the number of blob files over which the
+	// values of neighboring keys may be spread before a compaction rewrites them. Each flush adds
+	// one. The limit is high because a block holds few values, so scans gain little from locality.
 	blobDepthMax = 64
-	// Blob files are rewritten while more than blobGarbageRatio of all their bytes is garbage. Young
-	// ones are left alone, since more of their values may be about to go.
+	// Pebble rewrites blob files while more than blobGarbageRatio of their total size is garbage.
+	// It skips files younger than blobRewriteAge, because more of their values may soon become
+	// garbage.
 	blobRewriteAge   = time.Minute
 	blobGarbageRatio = 0.2
 )
 
-// pebbleFormat is of Pebble's own files, named so that a newer Pebble does not raise it: a store could not go
-// back to the program before. It may rise once the cluster's version has.
+// pebbleFormat is Pebble's format major version. It is pinned so that upgrading Pebble does not
+// raise it, which would prevent a rollback to the previous release. It may be raised only after the
+// cluster version has been raised.
 const pebbleFormat = pebble.FormatValueSeparation
 
-// pebbleOptions are what Pebble is opened with. The caller owns the cache in it.
+// pebbleOptions returns the options for pebble.Open. The caller must release the block cache in
+// them.
 func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	h.waits = o.Waits
 	p := &pebble.Options{
@@ -144,8 +156,8 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 			p.TargetFileSizes[i] = min(p.TargetFileSizes[i], max(o.CompactionBytes/tablesPerCompaction, 256<<10))
 		}
 	}
-	// An ingest that waits in the queue of memtables would be lost in a crash without Pebble's
-	// log; rule 50 wants it durable when it returns.
+	// Without Pebble's WAL, an ingestion that is queued as a flushable would be lost in a crash.
+	// Rule 50 requires an ingested snapshot to be durable on return.
 	p.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	p.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
@@ -166,7 +178,8 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	return p
 }
 
-// makeDeterministic switches off what would let the timing of goroutines reach a result.
+// makeDeterministic disables the Pebble features through which goroutine scheduling could affect
+// results.
 func (o *Options) makeDeterministic(p *pebble.Options, h *health) {
 	h.gate = newGate()
 	p.FS = steppedFS{checkedFS{o.FS, h}, h.gate}
@@ -175,7 +188,7 @@ func (o *Options) makeDeterministic(p *pebble.Options, h *health) {
 	p.DisableTableStats = true
 	p.FlushDelayDeleteRange = 0
 	p.L0CompactionThreshold = 1 << 30
-	p.L0StopWritesThreshold = 1 << 30 // or a flush waits for a compaction that never comes
+	p.L0StopWritesThreshold = 1 << 30 // otherwise writes stall, since no compaction ever starts
 	p.MemTableStopWritesThreshold = 1 << 10
 	p.Experimental.ReadSamplingMultiplier = -1
 	p.Experimental.FileCacheShards = 1
@@ -189,16 +202,15 @@ func (silentLogger) Fatalf(format string, args ...any) {
 	panic(wrapFatal(format, args...))
 }
 
-// FS is the filesystem that a store lives on.
+// FS is the filesystem interface that a store uses.
 type FS = vfs.FS
 
-// MemFS is a filesystem in memory that can lose what was not synced.
+// MemFS is an in-memory filesystem that can simulate the loss of unsynced data.
 type MemFS = vfs.MemFS
 
-// NewMemFS is an empty filesystem in memory, for simulators and tests.
+// NewMemFS returns an empty in-memory filesystem, for simulators and tests.
 func NewMemFS() *MemFS { return vfs.NewCrashableMem() }
 
-// CrashClone is what a filesystem holds after the machine has lost its power: exactly what was
-// synced, no more. The same history gives the same clone. fs itself lives on, so that
-// the store on it can be abandoned at leisure.
+// CrashClone returns the contents of fs after a simulated power loss, which is exactly the synced
+// data. The result is deterministic. fs remains usable, so the store on it can be abandoned later.
 func CrashClone(fs *MemFS) *MemFS { return fs.CrashClone(vfs.CrashCloneCfg{}) }

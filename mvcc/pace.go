@@ -10,54 +10,59 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Background is a flush or a compaction that writes a file, or a measurement, seen by the one who paces it.
+// Background describes a unit of paced work to Options.Pace: one output file of a flush or
+// compaction, or one measurement.
 type Background struct {
-	Flush bool // else a compaction, a blob file written anew, or a measurement
-	// Share is the least share of a CPU that the work needs so that the store does not fall behind, above 0; at 1 it
-	// must not rest. It is cheap, except for some tens of µs some times a second, and takes none of the store's locks for long.
+	Flush bool // false for a compaction, a blob file rewrite or a measurement
+	// Share returns the minimum share of a CPU, in (0, 1], that the work needs for the store to
+	// keep up. At 1 the work must not pause. Share is cheap, except that a few calls per second
+	// take tens of microseconds. It holds the store's locks only briefly.
 	Share func(now kv.Instant) float64
-	// Ended is closed when the store closes: rests end then.
+	// Ended is closed when the store closes. Any pause must then end.
 	Ended <-chan struct{}
 }
 
-// The shares by the state of the store. They matter only while others need the CPUs.
+// These constants determine the minimum CPU shares, which matter only while the CPUs are contended.
 const (
 	shareCheckInterval = 250 * time.Millisecond
 
-	// flushShare lets a memtable of the default size go in four to five seconds; two busy CPUs fill the next one in ten. One
-	// that is flushed while another fills is normal. With a third the flush is behind, and with a fifth
-	// all writes would wait (memTablesQueuedMax).
+	// flushShare flushes a memtable of the default size in four to five seconds; two busy CPUs take
+	// ten seconds to fill the next. Two memtables, one flushing and one filling, are normal. With a
+	// third the flush is behind, and with a fifth all writes would stall (see memTablesQueuedMax).
 	flushShare        = 0.1
-	flushBehindTables = 2.5 // bytes of all memtables, by the size of one
+	flushBehindTables = 2.5 // total memtable size, in multiples of one memtable
 
-	// measureShare ends a measurement within some seconds: splits by size and quotas wait for it.
+	// measureShare lets a measurement finish within a few seconds, since size-based splits and
+	// quotas depend on it.
 	measureShare = 0.03
 
-	// compactionShare is half of what puts at full speed on two CPUs need in the long run. If a compaction lasts, L0 grows beyond
-	// what it is compacted from, and the share with each sublevel, since every read looks into all of them.
+	// compactionShare is half of the long-term share that compactions need when puts saturate two
+	// CPUs. If compactions fall behind, L0 grows beyond its compaction threshold. The share then
+	// rises with each sublevel, because every read searches all sublevels.
 	compactionShare    = 0.03
 	l0SublevelsHealthy = l0SublevelsCompacted
 	l0SublevelsBehind  = 3 * l0SublevelsCompacted
-	// Levels below L0 that are behind show as debt, and make L0 grow in the end. So the debt counts as well. It is normal
-	// that four sublevels cause a debt of some GB in a store of 100 GB.
+	// The share also rises with compaction debt, which shows that the levels below L0 are behind
+	// and eventually makes L0 grow. A debt of a few GB is normal with four sublevels in a 100 GB
+	// store.
 	debtBytesHealthy = 2 << 30
-	debtSizePart     = 8 // an eighth of the store is added to it
-	debtTimesWorst   = 4 // so much of that is behind
+	debtSizePart     = 8 // an eighth of the store's size is added to debtBytesHealthy
+	debtTimesWorst   = 4 // multiple of the healthy debt at which pacing stops
 )
 
-// pace is what the flushes and compactions of one store are paced by.
+// pace holds the pacing state for the flushes and compactions of one store.
 type pace struct {
-	begin     func(Background) func() // Options.Pace; nil: nobody rests
-	memTable  uint64                  // bytes of a full one
+	begin     func(Background) func() // Options.Pace; nil disables pacing
+	memTable  uint64                  // size of a full memtable in bytes
 	ended     chan struct{}
 	ending    atomic.Bool
-	db        atomic.Pointer[pebble.DB] // nil while the store opens
-	waiters   atomic.Int64              // how many wait for flushes or compactions
-	checkedAt atomic.Int64              // when: a kv.Instant; 0: never
+	db        atomic.Pointer[pebble.DB] // nil while the store is opening
+	waiters   atomic.Int64              // callers waiting for a flush or compaction
+	checkedAt atomic.Int64              // kv.Instant of the last metrics refresh; 0 means never
 
-	// As they were then.
-	queuedBytes atomic.Uint64 // of memtables
-	sublevels   atomic.Int64  // of L0
+	// Pebble's metrics as of checkedAt.
+	queuedBytes atomic.Uint64 // total memtable size
+	sublevels   atomic.Int64  // L0 sublevels
 	debtBytes   atomic.Uint64
 	tableBytes  atomic.Uint64
 }
@@ -70,14 +75,15 @@ func newPace(o *Options) *pace {
 	return p
 }
 
-// end ends all rests for good.
+// end interrupts all pauses and disables pacing permanently.
 func (p *pace) end() {
 	if !p.ending.Swap(true) {
 		close(p.ended)
 	}
 }
 
-// noRest lets nobody rest until the returned function is called: somebody waits.
+// suspendPacing disables pacing until done is called. Callers use it while they wait for a flush or
+// compaction.
 func (p *pace) suspendPacing() (done func()) {
 	p.waiters.Add(1)
 	return func() { p.waiters.Add(-1) }
@@ -97,7 +103,8 @@ func (p *pace) compactionShare(now kv.Instant) float64 {
 	return compactionShareFor(p.sublevels.Load(), p.debtBytes.Load(), p.tableBytes.Load())
 }
 
-// must reports whether somebody waits; else it looks at the store if that is due.
+// urgent reports whether background work must run without pauses. If not, it refreshes the cached
+// metrics when they are older than shareCheckInterval.
 func (p *pace) urgent(now kv.Instant) bool {
 	db := p.db.Load()
 	if db == nil || p.waiters.Load() > 0 || p.ending.Load() {
@@ -116,7 +123,8 @@ func (p *pace) urgent(now kv.Instant) bool {
 	return false
 }
 
-// flushShareFor is the least share of a flush, by the bytes of all memtables and of a full one.
+// flushShareFor returns the minimum CPU share of a flush, given the total size of all memtables and
+// the size of a full memtable.
 func flushShareFor(queued, memTable uint64) float64 {
 	if float64(queued) >= flushBehindTables*float64(memTable) {
 		return 1
@@ -124,7 +132,8 @@ func flushShareFor(queued, memTable uint64) float64 {
 	return flushShare
 }
 
-// compactionShareFor is the least share of each compaction, by the sublevels of L0 and by the bytes of debt and of all tables.
+// compactionShareFor returns the minimum CPU share of each compaction, given the number of L0
+// sublevels, the compaction debt and the total sstable size.
 func compactionShareFor(sublevels int64, debt, tables uint64) float64 {
 	well := debtBytesHealthy + float64(tables)/debtSizePart
 	behind := max(
@@ -134,14 +143,15 @@ func compactionShareFor(sublevels int64, debt, tables uint64) float64 {
 	return compactionShare + (1-compactionShare)*behind
 }
 
-// between is 0 for x up to well, 1 from behind on, and linear between the two.
+// between returns 0 if x <= well and 1 if x >= behind, and interpolates linearly in between.
 func between(x, well, behind float64) float64 {
 	return min(1, max(0, (x-well)/(behind-well)))
 }
 
-// pacedFile is a file that a flush or compaction writes; its writer may rest after each block. Pebble's writers hand one
-// block at a time to the goroutine that writes (v2.1.7, sstable/colblk_writer.go and sstable/blob/blob.go: queues without
-// room), and neither of both has a lock then: so the work rests when the write does. One block is made meanwhile.
+// pacedFile wraps an output file of a flush or compaction and may pause after each block. Pebble
+// passes blocks to the writing goroutine through an unbuffered channel (v2.1.7,
+// sstable/colblk_writer.go and sstable/blob/blob.go), and neither goroutine holds a lock at that
+// point. Pausing the write therefore pauses the whole job after it has built one more block.
 type pacedFile struct {
 	vfs.File
 	rest func()
@@ -153,7 +163,7 @@ func (f pacedFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// paced is the file f, made for that category of Pebble's.
+// paced wraps f in a pacedFile if Pebble's write category is one that is paced.
 func (p *pace) paced(f vfs.File, category vfs.DiskWriteCategory) vfs.File {
 	if p.begin == nil {
 		return f
@@ -167,7 +177,8 @@ func (p *pace) paced(f vfs.File, category vfs.DiskWriteCategory) vfs.File {
 	return f
 }
 
-// measuring is what one measurement calls now and then to rest; nil: nobody rests.
+// measuring returns the function that a measurement calls periodically to pause, or nil if pacing
+// is disabled.
 func (p *pace) measuring() (rest func()) {
 	if p.begin == nil {
 		return nil
@@ -175,7 +186,7 @@ func (p *pace) measuring() (rest func()) {
 	return p.begin(Background{Share: func(kv.Instant) float64 { return measureShare }, Ended: p.ended})
 }
 
-// Pebble's names (v2.1.7, compaction.go: getDiskWriteCategoryForCompaction).
+// Pebble's disk write categories (v2.1.7, compaction.go: getDiskWriteCategoryForCompaction).
 const (
 	categoryFlush       = vfs.DiskWriteCategory("pebble-memtable-flush")
 	categoryCompaction  = vfs.DiskWriteCategory("pebble-compaction")

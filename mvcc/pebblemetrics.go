@@ -6,15 +6,16 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// metricsReader reads Pebble's metrics. Pebble returns them only after it has written the list of tables, which may wait
-// for space for ever: then the last metrics are used. At most one read is under way.
+// metricsReader reads Pebble's metrics without blocking on a full disk. Pebble's Metrics waits for
+// a manifest write in progress, which may wait for space indefinitely. In that case metricsReader
+// returns the previous metrics. At most one read is in progress at a time.
 type metricsReader struct {
 	mu   sync.Mutex
-	last *pebble.Metrics // set by Open
-	done chan struct{}   // closed when the one under way is done; nil: there is none
+	last *pebble.Metrics // initialized by Open
+	done chan struct{}   // closed when the current read completes; nil if there is none
 }
 
-// newest are the metrics now, or the last ones if no flush can end.
+// newest returns the current metrics, or the previous metrics if a flush fails while it waits.
 func (l *metricsReader) newest(e *Engine) *pebble.Metrics {
 	if e.opts.Deterministic {
 		return e.db.Metrics()
@@ -29,7 +30,7 @@ func (l *metricsReader) newest(e *Engine) *pebble.Metrics {
 	return l.last
 }
 
-// begin starts a read, unless one is under way already.
+// begin starts a read unless one is already in progress.
 func (l *metricsReader) begin(db *pebble.DB) (done <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,7 +49,7 @@ func (l *metricsReader) read(db *pebble.DB, done chan struct{}) {
 	close(done)
 }
 
-// end waits for the read under way: Pebble must not be closed before.
+// end waits for the read in progress, if any. It must be called before Pebble is closed.
 func (l *metricsReader) end() {
 	l.mu.Lock()
 	done := l.done

@@ -10,14 +10,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Every block, index block and table of Pebble carries two properties, each an interval of
-// timestamps. Their names and meanings are durable.
+// Every data block, index block and sstable has two block properties, each an interval of
+// timestamps. Their names and meanings are part of the on-disk format.
 const (
-	// propertyVersion is [oldest, newest+1) of the versions in it. With it a search for what
-	// is newer than a timestamp reads nothing else.
+	// propertyVersion is the interval [oldest, newest+1) of the version timestamps in a block. It
+	// lets a search for versions newer than a timestamp skip other blocks.
 	propertyVersion = "kvd.version"
-	// propertyShadowed is [s, infinity), s the smallest timestamp at which a version in
-	// it was overwritten. With it a collection of garbage reads nothing that has none.
+	// propertyShadowed is the interval [s, infinity), where s is the lowest timestamp at which a
+	// version in the block was overwritten. It lets garbage collection skip blocks without garbage.
 	propertyShadowed = "kvd.shadowed"
 )
 
@@ -30,33 +30,33 @@ var blockProperties = []func() pebble.BlockPropertyCollector{
 	},
 }
 
-// newerThan lets through what may hold a version above after.
+// newerThan returns a filter for blocks that may contain a version newer than after.
 func newerThan(after kv.Timestamp) pebble.BlockPropertyFilter {
 	return versionsBetween(after, MaxTimestamp-1)
 }
 
-// versionsBetween lets through what may hold a version above after, up to upTo.
+// versionsBetween returns a filter for blocks that may contain a version in (after, upTo].
 func versionsBetween(after, upTo kv.Timestamp) pebble.BlockPropertyFilter {
 	return sstable.NewBlockIntervalFilter(propertyVersion, uint64(after)+1, uint64(upTo)+1, nil)
 }
 
-// shadowedBy lets through what may hold a version overwritten at or below g.
+// shadowedBy returns a filter for blocks that may contain a version overwritten at or below g.
 func shadowedBy(g kv.Timestamp) pebble.BlockPropertyFilter {
 	return sstable.NewBlockIntervalFilter(propertyShadowed, 0, uint64(g)+1, nil)
 }
 
 type noRangeKeys struct{}
 
-// MapRangeKeys is asked about a kind of key that the store never writes.
+// MapRangeKeys returns an empty interval, because the store never writes range keys.
 func (noRangeKeys) MapRangeKeys(sstable.Span) (sstable.BlockInterval, error) {
 	return sstable.BlockInterval{}, nil
 }
 
-// versionMapper counts deletions of versions too: a deleted version must not come to light
-// because the block of its deletion was passed over.
+// versionMapper computes propertyVersion. It includes Pebble's point deletions of versions, because
+// a deleted version would reappear if the block with its deletion were skipped.
 type versionMapper struct{ noRangeKeys }
 
-// MapPointKey is the version of a data key.
+// MapPointKey returns the interval that contains only the timestamp of a data key.
 func (versionMapper) MapPointKey(k pebble.InternalKey, _ []byte) (sstable.BlockInterval, error) {
 	_, ts, ok := versionOf(k)
 	if !ok {
@@ -65,7 +65,7 @@ func (versionMapper) MapPointKey(k pebble.InternalKey, _ []byte) (sstable.BlockI
 	return sstable.BlockInterval{Lower: uint64(ts), Upper: uint64(ts) + 1}, nil
 }
 
-// versionOf is the prefix and the timestamp of a data key. Other kinds have none.
+// versionOf returns the prefix and timestamp of a data key. ok is false for other kinds of keys.
 func versionOf(k pebble.InternalKey) (prefix []byte, ts kv.Timestamp, ok bool) {
 	u := k.UserKey
 	if len(u) == 0 || u[0] != kindData {
@@ -73,19 +73,20 @@ func versionOf(k pebble.InternalKey) (prefix []byte, ts kv.Timestamp, ok bool) {
 	}
 	_, ts, err := splitDataKey(u)
 	if err != nil {
-		return nil, 0, false // the reader reports it
+		return nil, 0, false // reads report the malformed key
 	}
 	return u[:len(u)-versionSuffixBytes], ts, true
 }
 
-// shadowMapper sees the keys of one table in order.
+// shadowMapper computes propertyShadowed. It receives the keys of one sstable in order.
 type shadowMapper struct {
 	noRangeKeys
-	prefix []byte       // of the last version
-	last   kv.Timestamp // its timestamp
+	prefix []byte       // prefix of the previous version
+	last   kv.Timestamp // timestamp of the previous version
 }
 
-// MapPointKey is the time from which a version is garbage, as far as this table can tell.
+// MapPointKey returns the interval of GC thresholds at which a version is garbage, based only on
+// the keys in this sstable.
 func (m *shadowMapper) MapPointKey(k pebble.InternalKey, _ []byte) (sstable.BlockInterval, error) {
 	prefix, ts, ok := versionOf(k)
 	if !ok {
@@ -98,7 +99,7 @@ func (m *shadowMapper) MapPointKey(k pebble.InternalKey, _ []byte) (sstable.Bloc
 		return sstable.BlockInterval{}, nil
 	}
 	if ts == newer {
-		return sstable.BlockInterval{}, nil // the same version again, or its deletion
+		return sstable.BlockInterval{}, nil // a duplicate or deletion of the same version
 	}
 	return sstable.BlockInterval{Lower: uint64(newer), Upper: math.MaxUint64}, nil
 }

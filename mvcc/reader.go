@@ -9,31 +9,32 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Reader is one consistent state of the store (rule D4): versions, locks and replica
-// states of one moment. It keeps the tables and memtables that it reads from being freed, so
-// it should not live long. It belongs to one goroutine.
+// Reader is a consistent point-in-time view of the store's versions, locks and replica states (rule
+// D4). It pins the sstables and memtables that it reads, so it should be short-lived. It is not
+// safe for concurrent use.
 //
-// It is an iterator and not a Pebble snapshot: taking in a replica's snapshot removes the
-// span's old tables under open Pebble snapshots, but never under iterators.
+// Reader uses a Pebble iterator rather than a Pebble snapshot, because the excise that ingests a
+// replica snapshot removes data from open Pebble snapshots but not from open iterators.
 type Reader struct {
 	e         *Engine
 	it        *pebble.Iterator
-	lastBatch uint64 // the newest batch that it surely shows
-	key       []byte // the engine key being sought
+	lastBatch uint64 // newest batch that the view is guaranteed to include
+	key       []byte // current seek key
 	bounded   bool
 	yield     func()
 	meter     Meter
-	room      [readerKeyBytes]byte // for key, unless it is longer
+	room      [readerKeyBytes]byte // initial buffer for key
 }
 
-// readerKeyBytes holds the engine keys of most keys: a Reader is one allocation, then.
+// readerKeyBytes is large enough for most engine keys, so a Reader usually needs only one
+// allocation.
 const readerKeyBytes = 96
 
-// NewReader takes the newest state.
+// NewReader returns a view of the store's current state.
 func (e *Engine) NewReader() (*Reader, error) { return e.newReader(nil) }
 
 func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
-	lastBatch := e.versionCache.visible.Load() // before the iterator is opened
+	lastBatch := e.versionCache.visible.Load() // must be loaded before the iterator is opened
 	it, err := e.db.NewIter(o)
 	if err != nil {
 		return nil, wrapError("opening a reader", err)
@@ -46,18 +47,19 @@ func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
 	return r, nil
 }
 
-// Close frees what the reader holds.
+// Close releases the Reader's resources.
 func (r *Reader) Close() {
 	if r.e.opts.Deterministic {
 		delete(r.e.readers, r)
 	}
-	// An error of the iterator was returned by the call that it concerned.
+	// Any iterator error was already returned by the call that caused it.
 	_ = r.it.Close()
 	r.it = nil
 }
 
-// SetYield has scans call fn every few hundred versions, so that whoever runs them can rest: for a second or so
-// altogether, since a Reader should not live long. nil, as in a new Reader: nobody rests.
+// SetYield makes scans call fn every few hundred versions, so that the caller can pause them. The
+// pauses should total no more than about a second, because a Reader should be short-lived. The
+// default, nil, disables the calls.
 func (r *Reader) SetYield(fn func()) { r.yield = fn }
 
 func (r *Reader) setBounds(lo, hi []byte) {
@@ -65,7 +67,7 @@ func (r *Reader) setBounds(lo, hi []byte) {
 	r.bounded = true
 }
 
-// seekPrefix moves to the first engine key at or after r.key that has the same prefix.
+// seekPrefix seeks to the first engine key at or after r.key that has the same prefix.
 func (r *Reader) seekPrefix() bool {
 	if r.bounded {
 		r.it.SetBounds(nil, nil)
@@ -74,8 +76,8 @@ func (r *Reader) seekPrefix() bool {
 	return r.it.SeekPrefixGE(r.key)
 }
 
-// Get is the newest version of k at or below ts, a tombstone too; false if there is none.
-// MaxTimestamp asks for the newest of all.
+// Get returns the newest version of k at or below ts, which may be a tombstone, or false if there
+// is none. Pass MaxTimestamp to read the newest version.
 func (r *Reader) Get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
 	v, res := r.e.versionCache.get(k, ts, r.lastBatch, false)
 	if res == cacheHit {
@@ -93,7 +95,8 @@ func (r *Reader) Get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
 	return r.get(k, ts)
 }
 
-// get is Get without the version cache. The newest version of all, if it finds that, goes into the cache.
+// get is like Get but always reads from Pebble. If ts is MaxTimestamp, it adds the result to the
+// version cache.
 func (r *Reader) get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
 	r.key = appendDataKey(r.key[:0], k, ts)
 	if !r.seekPrefix() {
@@ -110,7 +113,8 @@ func (r *Reader) get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
 	return v, true, nil
 }
 
-// version decodes where the iterator stands; the value, and how it is stored, alias the iterator's buffer.
+// version decodes the version at the iterator's position. v.Value and stored alias the iterator's
+// buffer.
 func (r *Reader) version() (v Version, stored []byte, err error) {
 	_, ts, err := splitDataKey(r.it.Key())
 	if err != nil {
@@ -124,7 +128,7 @@ func (r *Reader) version() (v Version, stored []byte, err error) {
 	return v, stored, err
 }
 
-// clone copies a value; that of a present key is never nil.
+// clone copies a value. It returns nil only for a tombstone.
 func clone(b []byte, tombstone bool) []byte {
 	if tombstone {
 		return nil
@@ -132,8 +136,9 @@ func clone(b []byte, tombstone bool) []byte {
 	return append(make([]byte, 0, len(b)), b...)
 }
 
-// FindOutcome looks for the version of k above after that the transaction id wrote: its
-// timestamp is the outcome "committed" (rule I9).
+// FindOutcome returns the timestamp of the version of k, newer than after, that transaction id
+// wrote. Such a version of the anchor key proves that the transaction committed at that timestamp
+// (rule I9).
 func (r *Reader) FindOutcome(k kv.Key, id kv.TxID, after kv.Timestamp) (kv.Timestamp, bool, error) {
 	invariant.Check(!id.IsZero(), "an outcome is asked for with an id: key %x", k)
 	r.key = appendDataKey(r.key[:0], k, MaxTimestamp)
@@ -152,7 +157,7 @@ func (r *Reader) FindOutcome(k kv.Key, id kv.TxID, after kv.Timestamp) (kv.Times
 	return 0, false, wrapError("looking for an outcome", r.it.Error())
 }
 
-// raw is the value of an engine key without suffix; it is a copy.
+// raw returns a copy of the value stored under exactly the given engine key.
 func (r *Reader) raw(key []byte) ([]byte, bool, error) {
 	r.key = append(r.key[:0], key...)
 	if !r.seekPrefix() || !bytes.Equal(r.it.Key(), key) {
@@ -165,7 +170,7 @@ func (r *Reader) raw(key []byte) ([]byte, bool, error) {
 	return clone(v, false), true, nil
 }
 
-// SystemGet is an unversioned record; false if there is none.
+// SystemGet returns an unversioned system record, or false if it does not exist.
 func (e *Engine) SystemGet(key string) ([]byte, bool, error) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -175,8 +180,8 @@ func (e *Engine) SystemGet(key string) ([]byte, bool, error) {
 	return r.raw(appendSystemKey(nil, key))
 }
 
-// SystemScan calls fn for the unversioned records whose keys begin with prefix, in order,
-// until fn returns an error. The value is valid only during the call.
+// SystemScan calls fn, in key order, for each system record whose key starts with prefix, and stops
+// at the first error. The value is valid only during the call.
 func (e *Engine) SystemScan(prefix string, fn func(key string, value []byte) error) error {
 	r, err := e.NewReader()
 	if err != nil {
@@ -186,7 +191,7 @@ func (e *Engine) SystemScan(prefix string, fn func(key string, value []byte) err
 	return r.SystemScan(prefix, fn)
 }
 
-// SystemScan is Engine.SystemScan on this view.
+// SystemScan is like Engine.SystemScan but reads from this view.
 func (r *Reader) SystemScan(prefix string, fn func(key string, value []byte) error) error {
 	r.setBounds(systemBounds(prefix))
 	for ok := r.it.First(); ok; ok = r.it.Next() {

@@ -10,15 +10,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Bounds of recentLocks. What is beyond them is read from the store.
+// Limits of recentLocks. Locks that exceed them are read from Pebble.
 const (
 	recentLocksMax     = 1 << 12
-	recentLockBytesMax = 4 << 10 // of one lock as stored
+	recentLockBytesMax = 4 << 10 // maximum encoded size of one lock
 )
 
-// recentLocks has locks of the committed state, as stored, by engine key: most are taken within
-// milliseconds, and a search in a large memtable costs more than all else that a resolve does. It
-// never has one that is not in the store.
+// recentLocks caches recently committed locks in encoded form, by engine key. Most locks are
+// resolved within milliseconds, and a search in a large memtable costs more than the rest of the
+// resolution. Every cached lock also exists in the store.
 type recentLocks struct {
 	mu sync.Mutex
 	at map[string][]byte
@@ -30,7 +30,7 @@ func (r *recentLocks) get(ek []byte) []byte {
 	return r.at[string(ek)]
 }
 
-// committed takes over what a batch did.
+// committed applies the lock changes of a committed batch to the cache.
 func (r *recentLocks) committed(p *pendingRows) {
 	if len(p.at) == 0 && len(p.spans) == 0 {
 		return
@@ -38,9 +38,9 @@ func (r *recentLocks) committed(p *pendingRows) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(p.spans) > 0 || r.at == nil || len(r.at)+len(p.at) > recentLocksMax {
-		r.at = map[string][]byte{} // all at once, so that what is left hangs on no order
+		r.at = map[string][]byte{} // evict everything, so that the result is deterministic
 	}
-	for ek, x := range p.at { // in any order
+	for ek, x := range p.at { // iteration order does not matter
 		delete(r.at, ek)
 		if x.stored != nil && len(p.at) <= recentLocksMax && len(x.stored) <= recentLockBytesMax {
 			r.at[ek] = x.stored
@@ -48,7 +48,7 @@ func (r *recentLocks) committed(p *pendingRows) {
 	}
 }
 
-// remove is for changes of the store that are not a batch's.
+// clear empties the cache. It is called after an ingestion or a failed commit.
 func (r *recentLocks) clear() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,9 +86,10 @@ func (b *Batch) deleteLock(ek []byte) error {
 	return wrapError("deleting a lock", b.deleteKey(ek))
 }
 
-// TakeLock removes the lock of exactly this holder (rule F5) and returns it as it was: what this batch has put or
-// removed counts, then the newest committed state of the store. False: there is none, and nothing
-// was done. Only one batch at a time may write the locks of a partition.
+// TakeLock deletes and returns the lock that transaction id holds on k, and never another
+// transaction's lock (rule F5). It considers the changes in this batch first and then the committed
+// state. If the lock does not exist, TakeLock returns false and changes nothing. Only one batch at
+// a time may write the locks of a partition.
 func (b *Batch) TakeLock(k kv.Key, s Strength, id kv.TxID) (*Lock, bool, error) {
 	ek := appendLockKey(nil, k, s, id)
 	l := &Lock{Key: append(kv.Key{}, k...), Strength: s, Attempt: kv.Attempt{ID: id}}
@@ -99,7 +100,7 @@ func (b *Batch) TakeLock(k kv.Key, s Strength, id kv.TxID) (*Lock, bool, error) 
 	return l, true, b.deleteLock(ek)
 }
 
-// lockAt fills l with what is at its engine key ek.
+// lockAt decodes the lock with engine key ek into l and reports whether it exists.
 func (b *Batch) lockAt(ek []byte, l *Lock) (found bool, err error) {
 	if stored, known := b.locks.get(ek, l.Key); known {
 		if stored == nil {
@@ -118,11 +119,11 @@ func (b *Batch) lockAt(ek []byte, l *Lock) (found bool, err error) {
 		return false, wrapError("reading a lock", err)
 	}
 	err = decodeLock(stored, l)
-	_ = closer.Close() // returns memory only
+	_ = closer.Close() // only releases memory
 	return true, err
 }
 
-// checkExclusive is what LockOn relies on: a key has one exclusive lock at most.
+// checkExclusive asserts that a key has at most one exclusive lock, which LockOn relies on.
 func (b *Batch) checkExclusive(l *Lock) error {
 	r, err := b.e.NewReader()
 	if err != nil {

@@ -12,20 +12,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Garbage collection only writes deletion markers. Pebble drops the versions below them when new
-// writes happen to cause a compaction there, which on a quiet node is never. This file compacts the
-// spans in which enough was deleted.
+// Garbage collection only writes point deletions. Pebble drops the deleted versions when new writes
+// trigger a compaction of their range, which never happens on an idle node. The code in this file
+// runs manual compactions of spans in which enough data was deleted.
 
-// A span is compacted once the deleted bytes are a reclaimShare-th of its size on disk, so each of
-// them costs at most that many bytes of compaction. Less than reclaimBytesMin is not worth a flush.
+// A span is compacted once the deleted bytes reach 1/reclaimShare of its size on disk, so each
+// deleted byte costs at most reclaimShare bytes of compaction. Less than reclaimBytesMin is not
+// worth a flush.
 const (
 	reclaimShare    = 5
 	reclaimBytesMin = 4 << 20
 )
 
-// A store that commits more than reclaimBusyBytes between two calls of Reclaim is busy. Its writes
-// cause compactions anyway, and should not compete with more, so up to reclaimSkipsMax calls in a row
-// do nothing.
+// A store is busy if it commits more than reclaimBusyBytes between two calls of Reclaim. Its writes
+// trigger compactions anyway and should not compete with additional ones, so Reclaim skips up to
+// reclaimSkipsMax consecutive calls.
 const (
 	reclaimBusyBytes = 1 << 20
 	reclaimSkipsMax  = 60
@@ -35,23 +36,24 @@ const (
 type freedSpan struct {
 	lo, hi []byte // engine keys
 	bytes  int64
-	age    int // calls of Reclaim since anything was added
+	age    int // calls of Reclaim since the last add
 }
 
-// reclaiming is not durable. After a restart, the space returns with the next collection in the
-// span, with Pebble's own compactions, or with Defragment.
+// reclaiming tracks the spans that Reclaim may compact. It is not persisted. After a restart, their
+// space is reclaimed by the next garbage collection in the span, by Pebble's automatic compactions
+// or by Defragment.
 type reclaiming struct {
 	mu    sync.Mutex
 	freed []freedSpan // disjoint; at most about one for each replica
 
 	compacting sync.Mutex // held during a manual compaction
-	activity   int64      // Pebble's flushes and compactions at the last call of Reclaim; guarded by compacting
-	skips      int        // calls in a row that found the store busy; guarded by compacting
+	activity   int64      // flush and compaction count at the last Reclaim; guarded by compacting
+	skips      int        // consecutive calls that found the store busy; guarded by compacting
 
 	committed atomic.Int64 // bytes since the last call of Reclaim
 }
 
-// add records a step of a collection, and merges it with the spans that it overlaps.
+// add records the span of a GC step and merges it with overlapping spans.
 func (r *reclaiming) add(f freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,8 +69,8 @@ func (r *reclaiming) add(f freedSpan) {
 	r.freed = append(r.freed, f)
 }
 
-// settled returns the spans whose collection has just paused for the time between two calls, and
-// forgets those that are too small.
+// settled returns the spans in which garbage collection has just been idle for a full interval
+// between two calls. It discards idle spans in which too little was deleted.
 func (r *reclaiming) settled() (spans []freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,27 +83,27 @@ func (r *reclaiming) settled() (spans []freedSpan) {
 	return spans
 }
 
-// forget removes a span, unless it has changed in the meantime.
+// forget removes a span, unless add has updated it in the meantime.
 func (r *reclaiming) forget(f freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool { return o.age > 0 && bytes.Equal(o.lo, f.lo) })
 }
 
-// noteFreed records the part of a span that one step of a collection has covered.
+// noteFreed records the part of s that one GC step covered.
 func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 	if e.opts.Deterministic {
 		return
 	}
 	if res.Resume != nil {
-		s.End = res.Resume.Next() // so that the next step overlaps it
+		s.End = res.Resume.Next() // overlap the next step, so that the spans merge
 	}
 	lo, hi := spanBounds(kindData, s)
 	e.reclaiming.add(freedSpan{lo: lo, hi: hi, bytes: res.Bytes})
 }
 
-// Reclaim returns the space of collected garbage to the filesystem. The owner of the store calls it
-// every few seconds. It blocks while it compacts, at the pace of other compactions.
+// Reclaim returns the space of collected garbage to the filesystem. The store's owner should call
+// it every few seconds. It blocks during its compactions, which are paced like all others.
 func (e *Engine) Reclaim(ctx context.Context) error {
 	return e.compacting(ctx, func(ctx context.Context) error {
 		if r := &e.reclaiming; r.committed.Swap(0) > reclaimBusyBytes && r.skips < reclaimSkipsMax {
@@ -129,7 +131,7 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 	})
 }
 
-// Defragment compacts the versions of a span, however little was deleted in it.
+// Defragment compacts the versions in s, regardless of how much was deleted.
 func (e *Engine) Defragment(ctx context.Context, s kv.Span) error {
 	if s.IsEmpty() {
 		return nil
@@ -140,15 +142,17 @@ func (e *Engine) Defragment(ctx context.Context, s kv.Span) error {
 	})
 }
 
-// compactInSteps compacts one table of the last level at a time. A compaction deletes its input only
-// at its end, so one of a whole span could need more space than a nearly full disk has.
+// compactInSteps compacts [lo, hi) one bottom-level sstable at a time. A compaction deletes its
+// inputs only when it finishes, so compacting the whole span at once could exhaust a nearly full
+// disk.
 func (e *Engine) compactInSteps(ctx context.Context, lo, hi []byte) error {
 	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(lo, hi))
 	if err != nil {
 		return err
 	}
 	for _, t := range levels[len(levels)-1] {
-		// Pebble includes the end of the range, so a step ends at a table's last key.
+		// Pebble's Compact has an inclusive end bound, so each step ends at an sstable's largest
+		// key.
 		if end := t.Largest.UserKey; compareKeys(lo, end) < 0 && compareKeys(end, hi) < 0 {
 			end = slices.Clone(end[:splitKey(end)])
 			if compareKeys(lo, end) >= 0 {
@@ -166,7 +170,8 @@ func (e *Engine) compactInSteps(ctx context.Context, lo, hi []byte) error {
 	return e.db.Compact(ctx, lo, hi, true)
 }
 
-// compacting runs manual compactions, one caller at a time. Their context ends when the store closes.
+// compacting calls compact, serialized with other manual compactions. The context passed to compact
+// is canceled when the store closes.
 func (e *Engine) compacting(ctx context.Context, compact func(context.Context) error) error {
 	e.reclaiming.compacting.Lock()
 	defer e.reclaiming.compacting.Unlock()
@@ -175,8 +180,8 @@ func (e *Engine) compacting(ctx context.Context, compact func(context.Context) e
 	if e.closing.Err() != nil {
 		return kv.Errorf(kv.Closed, "the store is closed")
 	}
-	// Damage must not be read again. That another compaction has lacked space is no obstacle: this one
-	// drops deleted data, and may be the only way to get some.
+	// Do not read corrupt data again. Do proceed if only another compaction ran out of space,
+	// because this compaction drops deleted data and may be the only way to free space.
 	if err := e.Health(); err != nil && (kv.KindOf(err) != kv.DiskFull || e.FlushFailed() != nil) {
 		return err
 	}
@@ -186,7 +191,7 @@ func (e *Engine) compacting(ctx context.Context, compact func(context.Context) e
 	return compact(ctx)
 }
 
-// FileBytes is DiskBytes for a caller that may overlap with closing. It returns 0 on any error.
+// FileBytes is like DiskBytes but may be called concurrently with Close. It returns 0 on any error.
 func (e *Engine) FileBytes(s kv.Span) int64 {
 	e.users.RLock()
 	defer e.users.RUnlock()

@@ -8,29 +8,30 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// RecordState is what a transaction record says.
+// RecordState is the state of a transaction record.
 type RecordState uint8
 
-// The states. Durable.
+// The record states are stored on disk.
 const (
 	RecordCommitted RecordState = 1
-	RecordStaging   RecordState = 2 // committed once all its parts are durable (rule P5)
+	RecordStaging   RecordState = 2 // committed once all of the transaction's parts are durable (rule P5)
 )
 
-// Record is the durable record of a transaction over several partitions, beside its anchor key,
-// until all participants have confirmed (rules H5, H8, P2, P6).
+// Record is the durable record of a cross-partition transaction. It is stored under the
+// transaction's anchor key until all participants have confirmed the outcome. Rules H5 and H8 cover
+// its use in two-phase commits, and P2 and P6 in parallel commits.
 type Record struct {
 	kv.Attempt
 	State        RecordState
-	Timestamp    kv.Timestamp // c
+	Timestamp    kv.Timestamp // commit timestamp
 	Participants []Participant
 }
 
-// Participant is a partition in which the transaction holds locks, and where.
+// Participant identifies a partition in which a transaction holds locks.
 type Participant struct {
 	Partition kv.PartitionID
-	Span      kv.Span // covers all its locks there, so that it still leads to them after a split
-	Term      kv.Term // of its leader, in which alone it stages (rule P3); 0 in a two-phase commit
+	Span      kv.Span // covers all locks there, so that they can be found after a split
+	Term      kv.Term // only leader term in which it may stage (rule P3); 0 in a two-phase commit
 }
 
 const recordFormat byte = 1
@@ -41,7 +42,7 @@ func appendRecordKey(dst []byte, anchor kv.Key, id kv.TxID) []byte {
 	return append(dst, recordSuffixBytes)
 }
 
-// splitRecordKey takes the engine key of a record apart; the full key is a copy.
+// splitRecordKey decodes the engine key of a record. The returned anchor key is a copy.
 func splitRecordKey(ek []byte) (anchor kv.Key, id kv.TxID, err error) {
 	n := len(ek) - recordSuffixBytes
 	if n < 2 || ek[0] != kindRecord || ek[len(ek)-1] != recordSuffixBytes || ek[n-1] != sentinel {
@@ -64,7 +65,7 @@ func appendRecord(dst []byte, r *Record) []byte {
 	return dst
 }
 
-// decodeRecord fills r but for what is in the key of a record.
+// decodeRecord decodes the fields of r that are not part of its engine key.
 func decodeRecord(b []byte, r *Record) error {
 	c := codec.NewReader(b)
 	if f := c.Byte(); f != recordFormat {
@@ -85,7 +86,7 @@ func decodeRecord(b []byte, r *Record) error {
 	return decoded(&c, "a transaction record")
 }
 
-// PutRecord writes the first record of a transaction.
+// PutRecord writes the record of a transaction that has no record yet.
 func (b *Batch) PutRecord(r *Record) error {
 	ek, err := b.checkRecord(r)
 	if err != nil {
@@ -98,7 +99,7 @@ func (b *Batch) PutRecord(r *Record) error {
 	return nil
 }
 
-// ReplaceRecord writes a record in the place of the transaction's former one.
+// ReplaceRecord overwrites a transaction's existing record.
 func (b *Batch) ReplaceRecord(r *Record) error {
 	ek, err := b.checkRecord(r)
 	if err != nil {
@@ -112,7 +113,7 @@ func (b *Batch) ReplaceRecord(r *Record) error {
 	return b.set(ek, row.stored)
 }
 
-// checkRecord returns the engine key of a record.
+// checkRecord validates r and returns its engine key.
 func (b *Batch) checkRecord(r *Record) ([]byte, error) {
 	if r.State != RecordCommitted && r.State != RecordStaging {
 		return nil, kv.Errorf(kv.Internal, "a record at the key %x has the state %d: report this", r.Anchor, r.State)
@@ -129,8 +130,8 @@ func (b *Batch) DeleteRecord(anchor kv.Key, id kv.TxID) error {
 	return wrapError("deleting a record", b.deleteKey(ek))
 }
 
-// Records calls fn for the records whose anchor keys lie in the span, by anchor and id, until fn
-// returns an error.
+// Records calls fn for each record whose anchor key is in s, ordered by anchor key and transaction
+// ID, and stops at the first error.
 func (r *Reader) Records(s kv.Span, fn func(*Record) error) error {
 	if s.IsEmpty() {
 		return nil
@@ -156,7 +157,7 @@ func (r *Reader) Records(s kv.Span, fn func(*Record) error) error {
 	return wrapError("reading records", r.it.Error())
 }
 
-// RecordOf is the record of a transaction; false if there is none.
+// RecordOf returns the record of a transaction, or false if there is none.
 func (r *Reader) RecordOf(anchor kv.Key, id kv.TxID) (*Record, bool, error) {
 	v, ok, err := r.raw(appendRecordKey(nil, anchor, id))
 	if err != nil || !ok {

@@ -6,26 +6,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// retained has in memory what each read must know of a replica: to read it from the store would cost a fifth of a short scan.
+// retained caches the replica metadata that every read needs. Reading it from Pebble would cost a
+// fifth as much as a short scan.
 //
-// Invariant: an entry is set before the replica state with the same content can be seen, and removed before
-// the replica's data are deleted. So a Reader that is opened before the entry is read sees all
-// that the entry promises.
+// Invariant: an entry is set before the corresponding replica state becomes visible, and removed
+// before the replica's data is deleted. A Reader that was opened before the entry is looked up
+// therefore contains all versions that the entry describes as retained.
 type retained struct {
 	mu          sync.RWMutex
 	byPartition map[kv.PartitionID]Retained
 }
 
-// Retained is what a store keeps of a replica.
+// Retained is the in-memory metadata of a replica, which describes the keys and versions that the
+// store retains for it.
 type Retained struct {
 	Replica kv.ReplicaID
-	GC      kv.Timestamp // the GC threshold: versions that were overwritten before it may be gone (rule D6)
-	// Descriptor is read only. It is set before the state that has it is committed: a Reader may see one that is newer
-	// than its state. That is harmless as long as spans only shrink.
+	GC      kv.Timestamp // GC threshold; versions overwritten before it may be deleted (rule D6)
+	// Descriptor must not be modified. It is set before the corresponding state is committed, so it
+	// may be newer than a Reader's view. This is safe as long as spans only shrink.
 	Descriptor *kv.Descriptor
 }
 
-// set takes over a state that is about to be written.
+// set updates the cache from a replica state that is about to be written.
 func (t *retained) set(p kv.PartitionID, s *ReplicaState) {
 	desc := s.Descriptor
 	t.mu.Lock()
@@ -39,14 +41,15 @@ func (t *retained) remove(p kv.PartitionID) {
 	delete(t.byPartition, p)
 }
 
-// Replica is what is retained of the replica of a partition, false if there is none. It is that of the
-// Reader's state, or of a newer one: its GC threshold may refuse a little more, never less.
+// Replica returns the metadata of partition p's replica, or false if there is no replica. The
+// metadata may be newer than the Reader's view, so its GC threshold may reject more reads than
+// necessary, but never fewer.
 func (r *Reader) Replica(p kv.PartitionID) (Retained, bool) { return r.e.retained.get(p) }
 
-// Replica is what is retained of the replica of a partition now, false if there is none.
+// Replica returns the current metadata of partition p's replica, or false if there is no replica.
 func (e *Engine) Replica(p kv.PartitionID) (Retained, bool) { return e.retained.get(p) }
 
-// GCThreshold is the GC threshold of a partition's replica, false if there is no replica.
+// GCThreshold returns the GC threshold of partition p's replica, or false if there is no replica.
 func (r *Reader) GCThreshold(p kv.PartitionID) (kv.Timestamp, bool) {
 	x, ok := r.Replica(p)
 	return x.GC, ok
@@ -59,7 +62,7 @@ func (t *retained) get(p kv.PartitionID) (Retained, bool) {
 	return x, ok
 }
 
-// loadRetained fills the table when the store is opened.
+// loadRetained populates the cache when the store is opened.
 func (e *Engine) loadRetained() error {
 	states, err := e.Replicas()
 	if err != nil {

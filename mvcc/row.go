@@ -10,16 +10,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A row is a value without versions: the newest batch that wrote it is all that is known of it. It is addressed by a full key, and has
-// nothing to do with the versions of that key. Revisioned keyspaces keep their newest revision and their leases in rows.
+// A row is an unversioned value: each write replaces the previous one. A row is keyed by a full key
+// but is independent of the versions of that key. Revisioned keyspaces store their current revision
+// and their leases in rows.
 
-// rowKeyBytesMax bounds the key of a row: it may hold a full key, with something before that.
+// rowKeyBytesMax is the maximum length of a row key, which may consist of a short prefix and a full
+// key.
 const rowKeyBytesMax = fullKeyBytesMax + 32
 
 // appendRowKey appends the engine key of a row.
 func appendRowKey(dst []byte, k kv.Key) []byte { return appendPrefix(dst, kindRow, k) }
 
-// splitRowKey is the full key of a row; it aliases ek.
+// splitRowKey returns the full key of a row. The result aliases ek.
 func splitRowKey(ek []byte) (kv.Key, error) {
 	if len(ek) < 2 || ek[0] != kindRow || ek[len(ek)-1] != sentinel {
 		return nil, kv.Errorf(kv.Corruption, "engine key %x is not the key of a row: replace this replica", ek)
@@ -37,18 +39,18 @@ func (b *Batch) PutRow(k kv.Key, value []byte) error {
 	return b.set(ek, value)
 }
 
-// DeleteRow removes a row, if there is one.
+// DeleteRow deletes a row if it exists.
 func (b *Batch) DeleteRow(k kv.Key) error {
 	ek := appendRowKey(nil, k)
 	b.rows.row(ek).stored = nil
 	return wrapError("deleting a row", b.deleteKey(ek))
 }
 
-// TakeRows removes the rows of a span as this batch leaves them, and calls fn with the key of each,
-// in order. The key is valid only during the call, which must not write rows.
+// TakeRows deletes the rows in s, including rows written by this batch, and calls fn with each key
+// in order. The key is valid only during the call, and fn must not write rows.
 func (b *Batch) TakeRows(s kv.Span, fn func(k kv.Key) error) error {
 	var own []kv.Key
-	for _, r := range b.rows.at { // in any order: they are sorted below
+	for _, r := range b.rows.at { // iteration order does not matter; the keys are sorted below
 		if k, err := splitRowKey(r.ek); err == nil && r.stored != nil && s.Contains(k) {
 			own = append(own, k)
 		}
@@ -89,7 +91,8 @@ func (b *Batch) TakeRows(s kv.Span, fn func(k kv.Key) error) error {
 	return takeOwn(nil)
 }
 
-// Row is a copy of a row as this batch leaves it: what it has written counts, then the newest committed state; false if there is none.
+// Row returns a copy of a row, or false if it does not exist. It considers the changes in this
+// batch first and then the committed state.
 func (b *Batch) Row(k kv.Key) ([]byte, bool, error) {
 	ek := appendRowKey(nil, k)
 	if stored, known := b.rows.get(ek, k); known {
@@ -103,14 +106,15 @@ func (b *Batch) Row(k kv.Key) ([]byte, bool, error) {
 		return nil, false, wrapError("reading a row", err)
 	}
 	value := clone(stored, false)
-	_ = closer.Close() // returns memory only
+	_ = closer.Close() // only releases memory
 	return value, true, nil
 }
 
-// Row is a copy of a row; false if there is none.
+// Row returns a copy of a row, or false if it does not exist.
 func (r *Reader) Row(k kv.Key) ([]byte, bool, error) { return r.raw(appendRowKey(nil, k)) }
 
-// Rows calls fn for the rows whose keys lie in the span, in order, until fn returns an error. Key and value are valid only during the call.
+// Rows calls fn for each row in s, in key order, and stops at the first error. The key and value
+// are valid only during the call.
 func (r *Reader) Rows(s kv.Span, fn func(k kv.Key, value []byte) error) error {
 	if s.IsEmpty() {
 		return nil

@@ -10,26 +10,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// pendingRows is what an open batch does to short-lived rows, which are locks or records. A row that is put here is
-// written when the batch ends, unless it was removed before: one that comes and goes within a batch costs the store
-// nothing. That counts on a row being put where the store has none: ids are not used twice, and a leader knows its
-// locks. And TakeLock sees here what the batch has done: a Pebble batch that can be read costs an index of all its
-// writes. Of rows without versions it only knows what the batch has done: they are written at once.
+// pendingRows buffers a batch's changes to locks or transaction records, which are short-lived.
+// Puts are deferred until Commit, so an entry that is put and deleted within one batch is never
+// written (rule S12). This requires that a put never overwrites an entry in the store, which holds
+// because transaction IDs are unique and a leader knows its locks.
+//
+// pendingRows also lets TakeLock read the batch's own writes without the cost of an indexed Pebble
+// batch. For unversioned rows that is its only purpose, since they are written to the Pebble batch
+// immediately.
 type pendingRows struct {
 	at    map[string]*pendingRow // by engine key
-	put   []*pendingRow          // in order, with repetitions: all replicas write the same batch
-	spans []kv.Span              // whose rows were removed before what is in at
-	bytes int                    // put and not written yet; some may have been removed
+	put   []*pendingRow          // in put order, with duplicates, so that all replicas write the same batch
+	spans []kv.Span              // spans that were deleted before the changes in at
+	bytes int                    // size of deferred puts, including puts that were deleted again
 }
 
-// pendingRow is a row as the batch leaves it.
+// pendingRow is the state of one entry after the batch's changes so far.
 type pendingRow struct {
 	ek        []byte
-	stored    []byte // nil: removed
-	unwritten bool   // not written yet
+	stored    []byte // nil if deleted
+	unwritten bool   // not yet written to the Pebble batch
 }
 
-// row is where the batch keeps what becomes of a row.
+// row returns the pendingRow for ek, creating it if necessary.
 func (p *pendingRows) row(ek []byte) *pendingRow {
 	r := p.at[string(ek)]
 	if r == nil {
@@ -42,7 +45,7 @@ func (p *pendingRows) row(ek []byte) *pendingRow {
 	return r
 }
 
-// set keeps a row to be written when the batch ends.
+// set defers a put until the batch is committed.
 func (p *pendingRows) set(ek, stored []byte) {
 	r := p.row(ek)
 	r.stored, r.unwritten = stored, true
@@ -50,7 +53,8 @@ func (p *pendingRows) set(ek, stored []byte) {
 	p.bytes += len(ek) + len(stored)
 }
 
-// remove notes that a row goes. It reports whether it never came into the store.
+// remove marks an entry as deleted. It reports whether the entry was never written, in which case
+// no deletion needs to be written either.
 func (p *pendingRows) remove(ek []byte) (never bool) {
 	r := p.row(ek)
 	never = r.unwritten
@@ -58,7 +62,7 @@ func (p *pendingRows) remove(ek []byte) (never bool) {
 	return never
 }
 
-// write calls set for the rows that are left, once.
+// write calls set once for each deferred put that was not deleted again.
 func (p *pendingRows) write(set func(ek, stored []byte) error) error {
 	for _, r := range p.put {
 		if !r.unwritten {
@@ -73,9 +77,9 @@ func (p *pendingRows) write(set func(ek, stored []byte) error) error {
 	return nil
 }
 
-// dropSpan is a removal of all rows in a span, as split tells their full keys.
+// dropSpan marks all entries in s as deleted. split extracts the full key from an engine key.
 func (p *pendingRows) dropSpan(s kv.Span, split func(ek []byte) (kv.Key, error)) {
-	for ek, r := range p.at { // in any order: each is looked at alone
+	for ek, r := range p.at { // iteration order does not matter
 		if k, err := split(r.ek); err == nil && s.Contains(k) {
 			r.unwritten = false
 			delete(p.at, ek)
@@ -84,7 +88,8 @@ func (p *pendingRows) dropSpan(s kv.Span, split func(ek []byte) (kv.Key, error))
 	p.spans = append(p.spans, s)
 }
 
-// get reports known if the batch decides what is at the engine key ek of a row at k.
+// get returns the batch's value for the engine key ek, whose full key is k. known is false if the
+// batch has not changed the entry.
 func (p *pendingRows) get(ek []byte, k kv.Key) (stored []byte, known bool) {
 	if r := p.at[string(ek)]; r != nil {
 		return r.stored, true
@@ -92,14 +97,14 @@ func (p *pendingRows) get(ek []byte, k kv.Key) (stored []byte, known bool) {
 	return nil, p.dropped(k)
 }
 
-// dropped reports whether the batch has removed everything at k.
+// dropped reports whether k is in a span that the batch has deleted.
 func (p *pendingRows) dropped(k kv.Key) bool {
 	return slices.ContainsFunc(p.spans, func(s kv.Span) bool { return s.Contains(k) })
 }
 
-// checkNew is what pendingRows relies on, in builds with the tag "invariants": a row is put where the store has none, or
-// the batch has removed it. One that this batch has put may be put again: a transaction locks a key and a span that begins
-// there in one row.
+// checkNew asserts, in builds with the tag "invariants", that a put does not overwrite an entry in
+// the store, unless the batch has deleted that entry. The batch may overwrite its own put: a
+// transaction's locks on a key and on a span that starts at that key share one entry.
 func (b *Batch) checkNew(p *pendingRows, ek []byte, k kv.Key) error {
 	if !invariant.Expensive {
 		return nil
@@ -114,7 +119,7 @@ func (b *Batch) checkNew(p *pendingRows, ek []byte, k kv.Key) error {
 	if err != nil {
 		return wrapError("looking for a row", err)
 	}
-	_ = closer.Close() // returns memory only
+	_ = closer.Close() // only releases memory
 	invariant.Check(false, "the row %x is put where one is already", ek)
 	return nil
 }

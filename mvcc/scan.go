@@ -8,46 +8,51 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ScanArgs say what to read; the meanings are those of kv.Scan.
+// ScanArgs specifies a scan. The fields have the same meaning as in kv.Scan.
 type ScanArgs struct {
 	Span      kv.Span
-	Timestamp kv.Timestamp // MaxTimestamp: the newest versions
-	// After, if set, leaves out the keys whose version is not newer. Deletions are rows then: those whose Version is 0.
+	Timestamp kv.Timestamp // MaxTimestamp reads the newest versions
+	// After, if not zero, omits keys whose version is at or below it. Deleted keys are then
+	// returned as rows with Version 0.
 	After     kv.Timestamp
 	Reverse   bool
 	KeysOnly  bool
 	CountOnly bool
-	// ValueBytes cuts each value off behind so many bytes; 0 = never. The limits count what is left.
+	// ValueBytes, if not zero, truncates each value to this length. The limits apply to the
+	// truncated values.
 	ValueBytes int
-	Keys       int // at most so many rows; 0 = kv.ScanPageKeysMax
-	Bytes      int // at most so many bytes of keys and values; 0 = kv.ScanPageBytesMax
-	// Newest, if it is not nil, is raised to the newest version that the page shows, deletions included. It may be
-	// raised to that of the first key behind the page, or of a tombstone near the span, too.
+	Keys       int // maximum number of rows; 0 means kv.ScanPageKeysMax
+	Bytes      int // maximum total size of keys and values; 0 means kv.ScanPageBytesMax
+	// Newest, if not nil, is raised to the newest timestamp among the page's versions, including
+	// tombstones. It may also be raised to the timestamp of the first key after the page or of a
+	// tombstone near the span.
 	Newest *kv.Timestamp
 }
 
-// ScanExaminedMax bounds the versions that one Scan looks at: a page that meets more deleted
-// or overwritten versions than that ends early, with a resume key.
+// ScanExaminedMax limits the versions that one Scan examines. A page that encounters more deleted
+// or overwritten versions ends early with a resume key.
 const ScanExaminedMax = 1 << 20
 
-// yieldEvery is how many versions a scan looks at between two calls of what Reader.SetYield has set: about a
-// tenth of a millisecond.
+// yieldEvery is the number of versions that a scan examines between calls of the Reader's yield
+// function. They take about 0.1 ms.
 const yieldEvery = 256
 
-// Steps within one key before a seek is cheaper.
+// Limits for stepping through the versions of a key, beyond which a seek is cheaper.
 const (
 	versionStepsMax = 4
-	// reverseStepsMax is more: what they save is two seeks.
+	// reverseStepsMax is higher because stepping in reverse saves two seeks.
 	reverseStepsMax = 12
-	// copyBytesMax is the length from which a reverse scan seeks the right version at once,
-	// instead of copying candidates on its way.
+	// copyBytesMax is the value size above which a reverse scan seeks directly to the visible
+	// version instead of copying each candidate.
 	copyBytesMax = 4 << 10
 )
 
-// Scan reads the rows of a span as of a timestamp. resume is where to go on, nil when the
-// span is done: forward the first key not looked at, in reverse the exclusive upper bound of
-// what is left. The first row is returned even if it alone is above the limit of bytes.
-// Keys and values must not be changed: other scans may get the same memory.
+// Scan returns one page of the rows in a span as of a timestamp. The first row is returned even if
+// it exceeds the byte limit. The caller must not modify keys or values, because other scans may
+// share their memory.
+//
+// resume is nil if the span is exhausted. Otherwise it is the start of the remaining span in a
+// forward scan, or its exclusive end in a reverse scan.
 func (r *Reader) Scan(a ScanArgs) (rows []kv.Row, resume kv.Key, count int64, err error) {
 	return r.scan(a, ScanExaminedMax)
 }
@@ -85,7 +90,7 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	}
 }
 
-// pass reads s.a.Span, or as much of it as the page has room for.
+// pass reads s.a.Span until it is exhausted or the page is full.
 func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	if s.a.Span.IsEmpty() {
 		return nil
@@ -103,11 +108,11 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	}
 	if lo, hi := spanBounds(kindData, s.a.Span); s.a.After == 0 {
 		r.setBounds(lo, hi)
-	} else { // blocks that hold nothing newer are not read
+	} else { // skip blocks without newer versions
 		if s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: filters(newerThan(s.a.After))}); err != nil {
 			return err
 		}
-		defer func() { _ = s.it.Close() }() // its error is looked at below
+		defer func() { _ = s.it.Close() }() // the iterator's error is checked below
 	}
 	s.runDetector = runDetector{runs: runs, reverse: s.a.Reverse, run: deadRun{span: s.a.Span, batch: r.lastBatch}}
 	if s.a.Reverse {
@@ -125,7 +130,7 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	return err
 }
 
-// scan is one Scan under way.
+// scan holds the state of one Scan call.
 type scan struct {
 	it     *pebble.Iterator
 	a      ScanArgs
@@ -134,21 +139,21 @@ type scan struct {
 	count  int64
 	bytes  int
 	left   int    // versions that may still be examined
-	prefix []byte // engine key of the current key, without suffix
-	stored []byte // a candidate in reverse: a stored value
-	arena  []byte // what rows are copied into
+	prefix []byte // engine key prefix of the current key
+	stored []byte // stored value of the candidate version in a reverse scan
+	arena  []byte // buffer into which rows are copied
 
-	gap    *cachedSpan // what the cache lacks, as far as it was read; nil: it gets nothing
-	shared bool        // rows come from memory that never changes, and are not copied
+	gap    *cachedSpan // span being collected for the scan cache, or nil
+	shared bool        // rows come from immutable cache memory and are not copied
 
 	runDetector runDetector
-	hidden      bool // the current key may have a version that is too new for the scan
+	hidden      bool // the current key may have a version above the read timestamp
 
 	yield   func()
-	yieldAt int // value of left
+	yieldAt int // value of left at which to yield next
 }
 
-// maybeYield calls what Reader.SetYield has set, now and then.
+// maybeYield calls the Reader's yield function once every yieldEvery versions.
 func (s *scan) maybeYield() {
 	if s.left <= s.yieldAt && s.yield != nil {
 		s.yieldAt = s.left - yieldEvery
@@ -196,8 +201,8 @@ func (s *scan) forward() error {
 	return nil
 }
 
-// olderForward moves from a version that is too new to the newest one of the same key that is
-// not, or else to the next key.
+// olderForward advances from a version above the read timestamp to the visible version of the same
+// key. If there is none, it advances to the next key and returns false.
 func (s *scan) olderForward() (found bool, err error) {
 	ek := s.it.Key()
 	s.prefix = append(s.prefix[:0], ek[:splitKey(ek)]...)
@@ -215,7 +220,7 @@ func (s *scan) olderForward() (found bool, err error) {
 	return ok && samePrefix(s.it.Key(), s.prefix), nil
 }
 
-// seekVersion moves to the version of the current key that the scan wants, or beyond.
+// seekVersion seeks to the visible version of the current key, or past the key if there is none.
 func (s *scan) seekVersion() bool {
 	n := len(s.prefix)
 	s.prefix = appendVersion(s.prefix, s.a.Timestamp)
@@ -224,7 +229,8 @@ func (s *scan) seekVersion() bool {
 	return ok
 }
 
-// here takes the version at which the iterator stands. It reports false when the page is full.
+// addCurrent adds the version at the iterator's position to the page. It returns false if the page
+// is full.
 func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	if ts <= s.a.After {
 		return true, nil
@@ -241,7 +247,8 @@ func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	return s.candidate(k, ts, b)
 }
 
-// candidate takes a stored value that is the version the scan wants.
+// candidate decodes the visible version of k and adds it to the page. It returns false if the page
+// is full.
 func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, err error) {
 	v, err := splitStored(stored)
 	if err != nil {
@@ -259,14 +266,14 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 	return s.row(k, ts, v.Value), nil
 }
 
-// shows notes a version that the page depends on.
+// observe raises ScanArgs.Newest to ts, the timestamp of a version on which the page depends.
 func (s *scan) observe(ts kv.Timestamp) {
 	if s.a.Newest != nil {
 		*s.a.Newest = max(*s.a.Newest, ts)
 	}
 }
 
-// row adds a row, or reports false if the page has no room for it.
+// row appends a row to the page. It returns false if the row does not fit.
 func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
 	s.runDetector.stop()
 	size := len(k)
@@ -295,11 +302,12 @@ func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
 	return true
 }
 
-// Rows are copied into chunks: two allocations a row are more than reading it costs.
+// Rows are copied into shared arenas, because two allocations per row would cost more than reading
+// the row.
 const (
 	arenaBytesMin = 4 << 10
 	arenaBytesMax = 64 << 10
-	rowsCapacity  = 32 // at first
+	rowsCapacity  = 32 // initial capacity
 )
 
 func (s *scan) copy(b []byte) []byte {
@@ -307,7 +315,7 @@ func (s *scan) copy(b []byte) []byte {
 		return slices.Clip(b)
 	}
 	if len(b) >= BlobValueBytesDefault {
-		return slices.Clip(slices.Clone(b)) // memory of its own need not be cleared first
+		return slices.Clip(slices.Clone(b)) // a separate allocation avoids zeroing the memory first
 	}
 	if len(b) > cap(s.arena)-len(s.arena) {
 		n := min(max(2*cap(s.arena), arenaBytesMin), arenaBytesMax)
@@ -318,7 +326,7 @@ func (s *scan) copy(b []byte) []byte {
 	return s.arena[n:len(s.arena):len(s.arena)]
 }
 
-// reverse meets the oldest version of a key first.
+// reverse scans backward, so it encounters the oldest version of each key first.
 func (s *scan) reverse() error {
 	for ok := s.it.Last(); ok; {
 		ek := s.it.Key()
@@ -356,14 +364,14 @@ func (s *scan) reverse() error {
 	return nil
 }
 
-// take is candidate for a version whose stored value was kept aside.
+// take calls candidate with the value saved in s.stored.
 func (s *scan) take(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	return s.candidate(k, ts, s.stored)
 }
 
-// newestBackward finds, from the oldest version of a key, the newest one that is not too new,
-// and keeps its stored value in s.stored. ts is 0 if there is none. left says whether the
-// iterator has left the key, to the one before.
+// newestBackward starts at the oldest version of a key, finds the visible version and saves its
+// stored value in s.stored. ts is 0 if no version is visible. left reports whether the iterator has
+// already moved to the previous key.
 func (s *scan) newestBackward() (ts kv.Timestamp, left bool, err error) {
 	s.hidden = true
 	for range reverseStepsMax {
@@ -397,7 +405,8 @@ func (s *scan) newestBackward() (ts kv.Timestamp, left bool, err error) {
 	return ts, false, s.keep()
 }
 
-// leaveBackward tries whether the key before is a few steps away: then they cost less than a seek.
+// leaveBackward tries to reach the previous key in a few steps, which is cheaper than a seek, and
+// reports whether it succeeded.
 func (s *scan) leaveBackward() (left bool) {
 	for range versionStepsMax {
 		s.left--
@@ -411,7 +420,7 @@ func (s *scan) leaveBackward() (left bool) {
 func (s *scan) keep() error {
 	if s.a.KeysOnly || s.a.CountOnly {
 		if lv := s.it.LazyValue(); lv.Len() > tombstoneBytesMax {
-			s.stored = append(s.stored[:0], 0) // any present value
+			s.stored = append(s.stored[:0], 0) // placeholder for a live value
 			return nil
 		}
 	}

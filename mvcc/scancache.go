@@ -12,43 +12,46 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// scanCache has what short scans have read lately, above the engine. There each of them seeks in every level and steps over older
-// versions, and one over a hash keyspace does so in every bucket. A write drops the stretch that its key lies in.
+// scanCache caches the spans that short scans have read recently. In Pebble, each such scan seeks
+// in every level and steps over old versions, and a scan of a hash keyspace does so for every
+// bucket. A write evicts the cached span that contains its key.
 //
-// Batches are numbered by versionCache, whose invariants hold here too: a stretch is dropped before a batch that writes into it can
-// be seen, and added only if no batch after the reader's has written a version.
+// Batch numbers come from versionCache, whose invariants also apply here. A span is evicted before
+// a batch that writes into it becomes visible, and it is added only if no batch has written a
+// version since the Reader was opened.
 type scanCache struct {
 	mu          sync.Mutex
-	cachedSpans *btree.BTreeG[*cachedSpan] // by their ends; none overlap. nil: there are none
+	cachedSpans *btree.BTreeG[*cachedSpan] // disjoint, ordered by end key; may be nil
 	probe       cachedSpan
-	hand        kv.Key // the stretch behind it is the next one to make room
-	written     uint64 // the newest batch that wrote a version, in the engine or on its way there
+	hand        kv.Key // eviction cursor; the span after it is evicted next
+	written     uint64 // newest batch, committed or being committed, that wrote a version
 	bytes, max  int
 }
 
-// stretch is the newest version of every key of a span, deletions included. Once it is in the cache it never changes.
+// cachedSpan holds the newest version of every key in a span, including tombstones. It is immutable
+// once it is in the cache.
 type cachedSpan struct {
 	span   kv.Span
-	rows   []byte // each: key (bytes), timestamp (8), the value as stored (bytes)
+	rows   []byte // per row: key (bytes), timestamp (8), stored value (bytes)
 	newest kv.Timestamp
-	batch  uint64 // from which on it holds
+	batch  uint64 // first batch for which the contents are valid
 }
 
 const (
-	scanCacheShare     = 2        // the version cache is so many times as large
-	cachedScanKeysMax  = 128      // the longest limit of a scan that uses the cache
-	cachedSpanBytesMax = 16 << 10 // of rows
+	scanCacheShare     = 2        // ratio of version cache size to scan cache size
+	cachedScanKeysMax  = 128      // scans with a higher key limit bypass the cache
+	cachedSpanBytesMax = 16 << 10 // maximum size of cachedSpan.rows
 	cachedSpanOverhead = 128      // bytes
 )
 
-// stretchRoom is where rows are gathered until their length is known.
+// spanBufferPool holds buffers in which rows are collected until their total size is known.
 var spanBufferPool = sync.Pool{New: func() any { return new([cachedSpanBytesMax]byte) }}
 
 func (x *cachedSpan) size() int {
 	return cachedSpanOverhead + len(x.span.Start) + len(x.span.End) + cap(x.rows)
 }
 
-// from is the stretch that has a key, or else the next one; nil: there is none. It runs under mu.
+// from returns the cached span that contains k, or else the next one, or nil. c.mu must be held.
 func (c *scanCache) from(k kv.Key) (found *cachedSpan) {
 	if c.cachedSpans == nil {
 		return nil
@@ -91,7 +94,7 @@ func (c *scanCache) drop(x *cachedSpan) {
 	c.bytes -= x.size()
 }
 
-// write notes that batch n writes or removes a version of a key.
+// write evicts the span that contains k, because batch n writes or deletes a version of k.
 func (c *scanCache) write(n uint64, k kv.Key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,21 +104,22 @@ func (c *scanCache) write(n uint64, k kv.Key) {
 	}
 }
 
-// clear empties the cache, before batch n can be seen.
+// clear empties the cache. It must be called before batch n becomes visible.
 func (c *scanCache) clear(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.cachedSpans, c.bytes, c.written = nil, 0, n
 }
 
-// serves reports whether a scan is one for the cache.
+// serves reports whether a scan is eligible for the cache.
 func (c *scanCache) serves(a *ScanArgs) bool {
 	return c.max > 0 && a.Keys <= cachedScanKeysMax && !a.Reverse && a.After == 0 && !a.KeysOnly && !a.CountOnly &&
 		len(a.Span.End) > 0 && !a.Span.Start.Keyspace().Revisioned()
 }
 
-// fromCache takes rows as far as the cache has them for the view that shows batch seen. Unless the page is done, the span is what
-// is left for the engine, and the gap in the cache is to be filled on the way.
+// fromCache adds cached rows that are valid for a view that includes batch seen. If done is false,
+// s.a.Span is the remainder that must be read from Pebble, and s.gap, if set, is the uncached span
+// to collect during that read.
 func (s *scan) fromCache(c *scanCache, seen uint64) (done bool, err error) {
 	for left := &s.a.Span; !left.IsEmpty(); {
 		x := c.find(left.Start)
@@ -154,7 +158,8 @@ func (s *scan) readCachedSpan(x *cachedSpan) error {
 	return nil
 }
 
-// note adds the newest version of a key, at which the iterator stands, to the gap. The gap ends before one that it cannot take.
+// note adds the version at the iterator's position, the newest version of k, to s.gap. If the
+// version does not fit or cannot be read, the gap is truncated before k.
 func (s *scan) note(k kv.Key, ts kv.Timestamp) {
 	x := s.gap
 	if x == nil || bytes.Compare(k, x.span.End) >= 0 {
@@ -170,7 +175,8 @@ func (s *scan) note(k kv.Key, ts kv.Timestamp) {
 	x.span.End = slices.Clone(k)
 }
 
-// fillGap gives the cache what the engine had. The key at which a page ends was noted, too.
+// fillGap adds the rows collected in s.gap to the cache. They include the resume key, at which the
+// page ended.
 func (s *scan) fillGap(c *scanCache) {
 	x := s.gap
 	if s.resume != nil && x.span.Contains(s.resume) {

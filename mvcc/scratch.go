@@ -9,8 +9,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// WithScratch calls fn with a copy of a closed store, and throws the copy away. Tables and blob files never change, so
-// they are linked and take no space. The copy lies in the staging folder, which Open empties after a crash.
+// WithScratch calls fn with a temporary copy of a closed store and then deletes the copy. Sstables
+// and blob files are immutable, so they are hard-linked and need no extra space. The copy is in the
+// staging directory, which Open empties after a crash.
 func WithScratch(opts Options, fn func(*Engine) error) error {
 	opts.setDefaults()
 	fs, from := opts.FS, opts.Dir

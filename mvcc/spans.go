@@ -8,11 +8,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// spans is which partition's replica holds which keys of this store.
+// spans records which partition's replica owns each key span in this store.
 //
-// Invariant: no two entries overlap, and no partition has two.
+// Invariant: entries do not overlap, and each partition has at most one entry.
 type spans struct {
-	bySpan *btree.BTreeG[claimedSpan] // by start
+	bySpan *btree.BTreeG[claimedSpan] // ordered by start key
 	byID   map[kv.PartitionID]kv.Span
 }
 
@@ -23,10 +23,12 @@ type claimedSpan struct {
 
 func startsBefore(a, b claimedSpan) bool { return bytes.Compare(a.span.Start, b.span.Start) < 0 }
 
-// ClaimSpan reserves the keys of a span for the replica of a partition that is about to be made in this
-// store. Another partition that has, or has reserved, some of them is returned as the holder, and
-// nothing is reserved then; 0: there is none. A reservation lasts until ReleaseSpan, or until the store
-// is opened again: from then on it is what replicas are there. Of ClaimSpan and ReleaseSpan only one may run at a time.
+// ClaimSpan reserves span for a replica of partition p that is about to be created in this store.
+// If another partition owns or has reserved part of the span, ClaimSpan reserves nothing and
+// returns that partition. Otherwise it returns 0.
+//
+// A reservation lasts until ReleaseSpan or until the store is reopened, after which the spans are
+// rebuilt from the existing replicas. Calls of ClaimSpan and ReleaseSpan must not run concurrently.
 func (e *Engine) ClaimSpan(p kv.PartitionID, span kv.Span) (holder kv.PartitionID, err error) {
 	const degree = 32
 	if e.spans == nil {
@@ -47,10 +49,10 @@ func (e *Engine) ClaimSpan(p kv.PartitionID, span kv.Span) (holder kv.PartitionI
 	return 0, nil
 }
 
-// ReleaseSpan ends the claim of a partition's replica: its data are deleted.
+// ReleaseSpan releases the span of partition p's replica, whose data has been deleted.
 func (e *Engine) ReleaseSpan(p kv.PartitionID) {
 	if e.spans == nil {
-		return // what was deleted before the first claim is not found by it
+		return // the first ClaimSpan loads only replicas that still exist
 	}
 	if span, ok := e.spans.byID[p]; ok {
 		e.spans.bySpan.Delete(claimedSpan{span: span})
@@ -58,7 +60,8 @@ func (e *Engine) ReleaseSpan(p kv.PartitionID) {
 	}
 }
 
-// HoldSpan notes which keys a replica has after a split: they were claimed before, by it or by the one that it is split from.
+// HoldSpan records the span of a replica after a split. The keys must already be claimed by this
+// replica or by the replica from which it was split.
 func (e *Engine) HoldSpan(p kv.PartitionID, span kv.Span) {
 	if e.spans != nil {
 		e.ReleaseSpan(p)
@@ -71,14 +74,14 @@ func (x *spans) put(p kv.PartitionID, span kv.Span) {
 	x.byID[p] = span
 }
 
-// overlapping is a partition that has keys of the span, 0 if none has. Entries do not overlap each other, so
-// it is the last one that begins before the span's end, or none.
+// overlapping returns a partition whose span overlaps span, or 0 if there is none. Entries are
+// disjoint, so only the last entry that starts before span.End needs to be checked.
 func (x *spans) overlapping(span kv.Span) (p kv.PartitionID) {
 	look := func(h claimedSpan) bool {
 		if h.span.Overlaps(span) {
 			p = h.partition
 		}
-		return len(span.End) != 0 && bytes.Equal(h.span.Start, span.End) // begins behind the span: one more
+		return len(span.End) != 0 && bytes.Equal(h.span.Start, span.End) // the entry starts at span.End, so check the previous one
 	}
 	if len(span.End) == 0 {
 		x.bySpan.Descend(look)

@@ -9,28 +9,29 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 )
 
-// ReplicaState is what the store knows of a replica beside its data. It is written in the
-// batches of that data, so each state of the store is a state that the replica has been in.
+// ReplicaState is the persistent metadata of a replica. It is written in the same batches as the
+// replica's data, so every view of the store shows a state that the replica has actually been in.
 type ReplicaState struct {
 	Replica     kv.ReplicaID
 	Applied     kv.LogIndex
 	AppliedTerm kv.Term
 	Descriptor  kv.Descriptor
-	ConfState   []byte       // Raft's configuration as of Applied; opaque here
-	GC          kv.Timestamp // the GC threshold: reads below it are refused (rule D6)
-	Horizon     kv.Timestamp // the outcome horizon: outcomes at or below it may be forgotten (rule I2)
+	ConfState   []byte       // Raft configuration as of Applied; opaque to this package
+	GC          kv.Timestamp // GC threshold; reads below it are rejected (rule D6)
+	Horizon     kv.Timestamp // outcome horizon; outcomes at or below it may be discarded (rule I2)
 	Counters    Counters
-	Sealed      bool // its keyspace is being dropped, and its leaders refuse new work (rule Q2)
+	Sealed      bool // the keyspace is being dropped, so leaders reject new work (rule Q2)
 }
 
-// Counters estimate the size of a partition, as Measure does; their owner keeps them.
+// Counters holds the estimated size of a partition, as computed by Measure. The caller keeps it up
+// to date.
 type Counters struct {
 	Keys    int64
 	Bytes   int64
-	Garbage int64 // versions that are overwritten, or tombstones: what a collection takes sooner or later
+	Garbage int64 // overwritten versions and tombstones, which GC eventually deletes
 }
 
-// ReplicaState is the newest state of the replica of a partition; false if there is none.
+// ReplicaState returns the current state of partition p's replica, or false if there is no replica.
 func (e *Engine) ReplicaState(p kv.PartitionID) (ReplicaState, bool, error) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -40,8 +41,9 @@ func (e *Engine) ReplicaState(p kv.PartitionID) (ReplicaState, bool, error) {
 	return r.ReplicaState(p)
 }
 
-// ReplicaState is the state of the replica of a partition as of this view. It costs a seek for each of its
-// records: a step from one to the next would go over all that the memtables hold of it, one for every apply.
+// ReplicaState returns the state of partition p's replica in this view, or false if there is no
+// replica. It seeks to each of the three records, because stepping between them would visit the
+// obsolete memtable entries that every apply leaves behind.
 func (r *Reader) ReplicaState(p kv.PartitionID) (ReplicaState, bool, error) {
 	var s ReplicaState
 	for _, sub := range [...]byte{stateRecord, stateApplied, stateCounters} {
@@ -74,7 +76,8 @@ func (r *Reader) ReplicaState(p kv.PartitionID) (ReplicaState, bool, error) {
 	return s, true, nil
 }
 
-// Applied is how far the replica of a partition had come in this view; 0 if there is none.
+// Applied returns the applied index of partition p's replica in this view, or 0 if there is no
+// replica.
 func (r *Reader) Applied(p kv.PartitionID) (kv.LogIndex, error) {
 	r.key = appendStateKey(r.key[:0], p, stateApplied)
 	if !r.seekPrefix() {
@@ -88,8 +91,8 @@ func (r *Reader) Applied(p kv.PartitionID) (kv.LogIndex, error) {
 	return index, err
 }
 
-// Retained is what the replica of a partition still keeps as of this view: the GC threshold and the outcome horizon of its
-// state, without the cost of reading all of it; false if there is no replica.
+// Retained returns the GC threshold and outcome horizon of partition p's replica in this view,
+// without decoding the rest of its state. ok is false if there is no replica.
 func (r *Reader) Retained(p kv.PartitionID) (gc, horizon kv.Timestamp, ok bool, err error) {
 	r.key = appendStateKey(r.key[:0], p, stateRecord)
 	if !r.seekPrefix() {
@@ -101,7 +104,7 @@ func (r *Reader) Retained(p kv.PartitionID) (gc, horizon kv.Timestamp, ok bool, 
 	}
 	c := codec.NewReader(v)
 	format := c.Byte()
-	c.Uint64() // the replica's id
+	c.Uint64() // skip the replica ID
 	gc, horizon = kv.Timestamp(c.Uint64()), kv.Timestamp(c.Uint64())
 	if format != stateFormat {
 		return 0, 0, false, unknownFormat("the format of a replica's state", format, stateFormat)
@@ -112,7 +115,7 @@ func (r *Reader) Retained(p kv.PartitionID) (gc, horizon kv.Timestamp, ok bool, 
 	return gc, horizon, true, nil
 }
 
-// Replicas are the newest states of all replicas in the store, by partition.
+// Replicas returns the current states of all replicas in the store, ordered by partition.
 func (e *Engine) Replicas() ([]ReplicaState, error) {
 	r, err := e.NewReader()
 	if err != nil {
@@ -137,8 +140,8 @@ func (e *Engine) Replicas() ([]ReplicaState, error) {
 	return states, nil
 }
 
-// FlushedReplicaStates calls fn for every replica, by partition, with the applied index and
-// term that a crash now would leave.
+// FlushedReplicaStates calls fn for every replica, in partition order, with the applied index and
+// term that would survive a crash.
 func (e *Engine) FlushedReplicaStates(fn func(p kv.PartitionID, applied kv.LogIndex, term kv.Term)) error {
 	r, err := e.newReader(&pebble.IterOptions{OnlyReadGuaranteedDurable: true})
 	if err != nil {
@@ -148,8 +151,8 @@ func (e *Engine) FlushedReplicaStates(fn func(p kv.PartitionID, applied kv.LogIn
 	return r.applied(fn)
 }
 
-// FlushedApplied is the applied index of a partition that a crash now would leave, 0 if none:
-// the log may be cut up to it (rule 51).
+// FlushedApplied returns the applied index of partition p that would survive a crash, or 0 if there
+// is none. The Raft log may be truncated up to this index (rule 51).
 func (e *Engine) FlushedApplied(p kv.PartitionID) (kv.LogIndex, error) {
 	key := appendStateKey(nil, p, stateApplied)
 	r, err := e.newReader(&pebble.IterOptions{OnlyReadGuaranteedDurable: true})
@@ -165,7 +168,8 @@ func (e *Engine) FlushedApplied(p kv.PartitionID) (kv.LogIndex, error) {
 	return index, err
 }
 
-// applied calls fn for every replica of this view, by partition.
+// applied calls fn with the applied index and term of every replica in this view, in partition
+// order.
 func (r *Reader) applied(fn func(kv.PartitionID, kv.LogIndex, kv.Term)) error {
 	r.setBounds(appendPrefix(nil, kindReplica, nil), appendPrefix(nil, kindReplica+1, nil))
 	for ok := r.it.First(); ok; ok = r.it.Next() {
@@ -194,7 +198,8 @@ const (
 	countersBytes = 24
 	// stateFormat is the first byte of the state record.
 	stateFormat byte = 1
-	// stateSealed ends the state record of a sealed partition, since kv.VersionSeals.
+	// stateSealed is the last byte of a sealed partition's state record. It was added in
+	// kv.VersionSeals.
 	stateSealed byte = 1
 )
 
@@ -228,8 +233,8 @@ func readCounters(c *codec.Reader) Counters {
 	return Counters{Keys: int64(c.Uint64()), Bytes: int64(c.Uint64()), Garbage: int64(c.Uint64())}
 }
 
-// appendStateRecord appends everything of a state but the applied index and the counters,
-// which are records of their own.
+// appendStateRecord appends all fields of s except the applied index and term and the counters,
+// which are separate records.
 func appendStateRecord(dst []byte, s *ReplicaState) []byte {
 	d := &s.Descriptor
 	dst = append(dst, stateFormat)
@@ -255,7 +260,7 @@ func appendStateRecord(dst []byte, s *ReplicaState) []byte {
 	return dst
 }
 
-// decodeStateRecord fills s; what it stores is a copy.
+// decodeStateRecord decodes b into s. The result does not alias b.
 func decodeStateRecord(b []byte, s *ReplicaState) error {
 	c := codec.NewReader(b)
 	if f := c.Byte(); f != stateFormat {

@@ -12,27 +12,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// tables writes the tables of a snapshot being taken in. No two overlap, as Pebble demands.
+// tables writes the sstables of an incoming snapshot. Pebble requires that ingested sstables do not
+// overlap.
 //
-// The old data of the span is excised when they are ingested. Pebble excises one range of keys
-// only, so the old locks, records, rows and system records, which are few, are deleted by
-// range deletions in the new tables: each table deletes what was before its own keys, and
-// together they cover the section without a gap.
+// Ingestion excises the span's old versions. Pebble can excise only one key range, so the few old
+// locks, records, rows and system records are removed by range deletions in the new sstables. Each
+// sstable's range deletion starts where the previous one ends, so together they cover the whole
+// section.
 type tables struct {
 	e        *Engine
 	id       uint64
-	sections []section // not finished; the first one is under way
+	sections []section // unfinished sections; the first is being written
 	paths    []string
-	w        *sstable.Writer // open table, nil if none
-	prefix   []byte          // of the last key in it
-	from     []byte          // where the open, or else the next, table of the section begins
-	bytes    int             // in the open table
-	bytesMax int             // a table with more is closed
+	w        *sstable.Writer // open sstable, or nil
+	prefix   []byte          // prefix of the last key written
+	from     []byte          // lower bound of the section's open or next sstable
+	bytes    int             // bytes written to the open sstable
+	bytesMax int             // size at which an sstable is closed
 }
 
 const tableBytesMax = 64 << 20
 
-// set adds an entry; keys come in order.
+// set adds an entry. Keys must be added in ascending order.
 func (t *tables) set(k, v []byte) error {
 	for {
 		if len(t.sections) == 0 || compareKeys(k, t.sections[0].lo) < 0 {
@@ -62,7 +63,7 @@ func (t *tables) set(k, v []byte) error {
 	return wrapError("writing a table", t.w.Set(k, v))
 }
 
-// checkEntry refuses what this store could not read back.
+// checkEntry returns an error if this store could not decode the entry.
 func checkEntry(kind byte, k, v []byte) (err error) {
 	switch kind {
 	case kindData:
@@ -94,7 +95,7 @@ func (t *tables) openTable() error {
 	if err != nil {
 		return wrapError("creating "+path, err)
 	}
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10}) // one sync of a whole table would hold up those of the log
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10}) // syncing a whole sstable at once would delay log syncs
 	t.paths = append(t.paths, path)
 	t.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.e.pebble.MakeWriterOptions(0, t.e.db.TableFormat()))
 	t.bytes = 0
@@ -104,7 +105,7 @@ func (t *tables) openTable() error {
 	return nil
 }
 
-// closeTable ends the open table of the section before the key to.
+// closeTable finishes the open sstable with the exclusive upper bound to.
 func (t *tables) closeTable(to []byte) error {
 	if t.sections[0].kind != kindData {
 		if err := t.w.DeleteRange(t.from, to); err != nil {
@@ -121,8 +122,9 @@ func (t *tables) closeWriter() error {
 	return wrapError("syncing a table", w.Close())
 }
 
-// passSection ends the section under way while the copy arrives. If nothing came for it, what the store
-// will hold there must go all the same: the old replica goes on, so that what it holds now says nothing.
+// passSection finishes the current section while chunks are still arriving. Except for the data
+// section, it writes a range deletion even if both the section and the store's range are empty,
+// because the old replica is still applying entries and may write there before the ingestion.
 func (t *tables) passSection() error {
 	if t.sections[0].kind != kindData {
 		if err := t.openTable(); err != nil {
@@ -132,8 +134,9 @@ func (t *tables) passSection() error {
 	return t.finishSection()
 }
 
-// finishSection ends the section under way. If nothing came for it, what the store holds there
-// must go all the same. Without a table that is known on Ingest only: see passSection.
+// finishSection finishes the current section. If the snapshot has no entries in it, a range
+// deletion is needed only if the store has entries there. That check is reliable only during
+// Ingest; see passSection.
 func (t *tables) finishSection() error {
 	s := t.sections[0]
 	if t.w == nil && s.kind != kindData {
@@ -157,7 +160,8 @@ func (t *tables) finishSection() error {
 	return nil
 }
 
-// received is what the chunks of a copy have made; finish adds to it.
+// received records the progress of tables after the last chunk, so that a failed finish can be
+// rolled back.
 type received struct {
 	sections []section
 	paths    int
@@ -165,19 +169,19 @@ type received struct {
 
 func (t *tables) received() received { return received{t.sections, len(t.paths)} }
 
-// backTo undoes a finish that has failed.
+// rollback undoes a failed finish.
 func (t *tables) rollback(was received) {
 	if t.w != nil {
-		_ = t.w.Close() // an incomplete table, of no use
+		_ = t.w.Close() // the incomplete sstable is discarded
 		t.w = nil
 	}
 	for _, p := range t.paths[was.paths:] {
-		_ = t.e.opts.FS.Remove(p) // a restart removes what is left
+		_ = t.e.opts.FS.Remove(p) // if this fails, the next Open removes the file
 	}
 	t.sections, t.paths, t.from = was.sections, t.paths[:was.paths], nil
 }
 
-// finish ends all sections, and writes the state of the replica into a table of its own.
+// finish completes all sections and writes the replica state to a separate sstable.
 func (t *tables) finish(s *ReplicaState) error {
 	for len(t.sections) > 0 {
 		if err := t.finishSection(); err != nil {
@@ -206,7 +210,8 @@ func (t *tables) finish(s *ReplicaState) error {
 	return t.closeWriter()
 }
 
-// clear adds tables that delete what a span has beside its data, which is excised.
+// clear adds sstables that delete the locks, records and rows in s. The versions in s are excised
+// instead.
 func (t *tables) clear(s kv.Span) error {
 	for _, kind := range spanKinds {
 		if kind == kindData {
@@ -225,19 +230,19 @@ func (t *tables) clear(s kv.Span) error {
 	return nil
 }
 
-// remove deletes the tables that were not ingested.
+// remove deletes the sstables that were not ingested.
 func (t *tables) remove() {
 	if t.w != nil {
-		_ = t.w.Close() // an incomplete table, of no use
+		_ = t.w.Close() // the incomplete sstable is discarded
 		t.w = nil
 	}
 	for _, p := range t.paths {
-		_ = t.e.opts.FS.Remove(p) // a restart removes what is left
+		_ = t.e.opts.FS.Remove(p) // if this fails, the next Open removes the file
 	}
 	t.paths = nil
 }
 
-// holds reports whether the store has anything in [lo, hi).
+// holds reports whether the store has any key in [lo, hi).
 func (e *Engine) holds(lo, hi []byte) (bool, error) {
 	r, err := e.NewReader()
 	if err != nil {

@@ -6,19 +6,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// unflushed is what was committed since a flush was last asked for. Flushes of full memtables do not count:
-// at worst one more comes early.
+// unflushed counts the writes committed since the last requested flush. Pebble's automatic flushes
+// do not reset it, which at worst causes one early flush.
 type unflushed struct {
 	bytes   atomic.Int64
-	deletes atomic.Int64 // of single engine keys
+	deletes atomic.Int64 // number of point deletions
 }
 
-// unflushedDeletesMax is how many deleted keys may be in memory before a flush is asked for. Until then all of them stand
-// before whoever reads across them, 45 to 90 ns each: a scan behind a collection of garbage, a read
-// of a key that is locked and unlocked all the time. Tables keep no deleted key for long.
+// unflushedDeletesMax is the number of point deletions in memtables that triggers a flush. Until
+// the flush, iterators must step over each deletion, at 45 to 90 ns apiece. This slows down scans
+// after garbage collection and reads of frequently locked keys. In sstables, deletions are soon
+// compacted away.
 const unflushedDeletesMax = 1 << 16
 
-// perEntryBytes is above what the memtable adds to an entry.
+// perEntryBytes is an upper bound on the memtable's overhead per entry.
 const perEntryBytes = 128
 
 func (u *unflushed) reset() {
@@ -26,7 +27,8 @@ func (u *unflushed) reset() {
 	u.deletes.Store(0)
 }
 
-// committed adds a batch that is in, and flushes if it is time. A full disk concerns the next batch.
+// committed accounts for a committed batch and starts a flush if one is due. If the disk is full,
+// the next batch gets the error.
 func (e *Engine) committed(bytes, deletes int) error {
 	e.reclaiming.committed.Add(int64(bytes))
 	e.health.written.committed.Add(int64(bytes))
@@ -38,7 +40,8 @@ func (e *Engine) committed(bytes, deletes int) error {
 		}
 		return e.FlushAsync()
 	}
-	// A full memtable would be flushed in the background, at a time of its own choosing.
+	// Flush early, because Pebble would flush a full memtable in the background at a
+	// nondeterministic time.
 	if size <= int64(e.opts.MemTableBytes/8) && gone <= unflushedDeletesMax {
 		return nil
 	}
@@ -48,15 +51,15 @@ func (e *Engine) committed(bytes, deletes int) error {
 	return nil
 }
 
-// writtenBytes counts all bytes since the store was opened.
+// writtenBytes holds cumulative byte counts since the store was opened.
 type writtenBytes struct {
 	committed atomic.Int64
-	flushing  atomic.Int64 // committed when the newest flush began
-	flushed   atomic.Int64 // committed when the newest flush that succeeded began
+	flushing  atomic.Int64 // value of committed when the latest flush started
+	flushed   atomic.Int64 // value of committed when the latest successful flush started
 }
 
-// UnflushedBytes estimates the committed bytes that have no space on the disk yet. It may be short by
-// one memtable. It never blocks.
+// UnflushedBytes estimates the committed bytes that do not occupy disk space yet. It may
+// underestimate by one memtable. It never blocks.
 func (e *Engine) UnflushedBytes() int64 {
 	flushed := e.health.written.flushed.Load()
 	return e.health.written.committed.Load() - flushed

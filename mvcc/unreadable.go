@@ -15,17 +15,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// checkedFS reads the store's tables and blob files. What the disk cannot read is damage, like a block with a wrong
-// checksum. Pebble would take it for an ordinary error.
+// checkedFS reports read errors on sstables and blob files as corruption, like a checksum mismatch.
+// Pebble would treat them as ordinary errors.
 //
-// Blob files are checked here. Pebble gets their damage as an unknown error, since it ends the process when it is to report
-// damage of a blob file (v2.1.7, event.go: reportCorruption knows no blob file while one is opened or rewritten).
+// checkedFS also verifies the checksums of blob files. It passes their corruption to Pebble as an
+// ordinary error, because Pebble terminates the process when it tries to report a corrupt blob file
+// (v2.1.7, event.go: reportCorruption cannot identify a blob file that is being opened or
+// rewritten).
 type checkedFS struct {
 	vfs.FS
 	health *health
 }
 
-// unreadable is the error of a file that cannot be read.
+// unreadable is the error for a file that cannot be read.
 type unreadable struct {
 	path string
 	err  error
@@ -33,7 +35,7 @@ type unreadable struct {
 
 func (u *unreadable) Error() string { return u.path + ": " + u.err.Error() }
 
-// Is makes Pebble take an unreadable table for a damaged one.
+// Is makes Pebble treat an unreadable sstable as corrupt.
 func (u *unreadable) Is(target error) bool {
 	return target == pebble.ErrCorruption && !isBlob(u.path)
 }
@@ -53,29 +55,29 @@ func (fs checkedFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) 
 	})
 	if err == nil && isBlob(path) {
 		if err = f.openBlob(); err != nil {
-			_ = f.Close() // its error says less
+			_ = f.Close() // err is more informative
 		}
 	}
 	if err == nil {
 		return f, nil
 	}
 	if isTable(path) && errors.Is(err, os.ErrNotExist) {
-		return nil, err // Pebble knows whether it must be there
+		return nil, err // Pebble decides whether a missing sstable is an error
 	}
 	return nil, f.asCorruption(err)
 }
 
-// Unwrap is the filesystem below.
+// Unwrap returns the underlying filesystem.
 func (fs checkedFS) Unwrap() vfs.FS { return fs.FS }
 
 type checkedFile struct {
 	vfs.File
 	path   string
 	health *health
-	size   int64 // of a blob file
+	size   int64 // set only for blob files
 }
 
-// openBlob reads the end of a blob file, which says where all else is.
+// openBlob records the size of a blob file and validates its footer.
 func (f *checkedFile) openBlob() error {
 	i, err := f.File.Stat()
 	if err != nil {
@@ -84,12 +86,12 @@ func (f *checkedFile) openBlob() error {
 	f.size = i.Size()
 	r, err := sstable.NewSimpleReadable(f.File)
 	if err == nil {
-		_, err = blob.NewFileReader(context.Background(), r, blob.FileReaderOptions{}) // has nothing to close but f
+		_, err = blob.NewFileReader(context.Background(), r, blob.FileReaderOptions{}) // the reader holds no resource other than f
 	}
 	return err
 }
 
-// ReadAt reads len(p) bytes, or fails.
+// ReadAt reads exactly len(p) bytes or returns an error.
 func (f checkedFile) ReadAt(p []byte, off int64) (n int, err error) {
 	if n, err = f.File.ReadAt(p, off); resourceShortage(err) {
 		err = f.health.retryOnShortage(func() (err error) {
@@ -106,7 +108,8 @@ func (f checkedFile) ReadAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// checkBlobBlock checks a block of a blob file with its trailer: Pebble reads one at a time (v2.1.7, sstable/block/block.go: doRead).
+// checkBlobBlock verifies a blob file block against the checksum in its trailer. It relies on
+// Pebble reading one block per call (v2.1.7, sstable/block/block.go: doRead).
 func checkBlobBlock(p []byte, off int64) error {
 	if len(p) < block.TrailerLen {
 		return errors.New("a block has no checksum")
@@ -115,8 +118,9 @@ func checkBlobBlock(p []byte, off int64) error {
 	return block.ValidateChecksum(block.ChecksumTypeCRC32c, p, h)
 }
 
-// checkBlobs insists that no blob file is gone. Pebble looks for tables only when it opens a store, and would end the process at the first value
-// that it misses. A file that nobody needs any more may hide one that is gone.
+// checkBlobs returns an error if blob files are missing. On open, Pebble checks only for missing
+// sstables, and it would terminate the process on the first read of a missing value. The check
+// compares file counts, so an obsolete file can mask a missing one.
 func (e *Engine) checkBlobs() error {
 	names, err := e.opts.FS.List(e.opts.Dir)
 	if err != nil {
@@ -134,14 +138,15 @@ func (e *Engine) checkBlobs() error {
 	return nil
 }
 
-// damageOf turns an error of reading into damage, unless the error says nothing about the data on the disk.
+// asCorruption converts a read error into a corruption error, unless the error is unrelated to the
+// data on disk.
 func (f checkedFile) asCorruption(err error) error {
 	if resourceShortage(err) || errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrClosed) {
 		return err
 	}
 	bad := &unreadable{f.path, err}
 	if isBlob(f.path) {
-		f.health.report(wrapError("reading a value", bad)) // damage of tables is reported by Pebble
+		f.health.report(wrapError("reading a value", bad)) // Pebble reports sstable corruption itself
 	}
 	return bad
 }

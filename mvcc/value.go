@@ -8,25 +8,25 @@ import (
 type Version struct {
 	Value     []byte // a copy; nil for a tombstone
 	Timestamp kv.Timestamp
-	ID        kv.TxID // of the transaction that wrote it; zero if there was none
+	ID        kv.TxID // ID of the writing transaction, or zero
 	Tombstone bool
-	Cut       bool // Value has only its beginning (Newest.Beginning)
+	Cut       bool // Value is truncated (see Newest.Beginning)
 }
 
-// The flags: the first byte of a stored value. Durable.
+// The first byte of a stored value holds these flags. They are part of the on-disk format.
 const (
-	flagID        byte = 1 << 0 // 16 bytes of transaction id follow
-	flagTombstone byte = 1 << 1 // a deletion: nothing else follows
+	flagID        byte = 1 << 0 // a 16-byte transaction ID follows
+	flagTombstone byte = 1 << 1 // the version is a deletion and has no value
 	flagsKnown         = flagID | flagTombstone
 )
 
 const idBytes = len(kv.TxID{})
 
-// tombstoneBytesMax is the length of the longest stored tombstone: what is longer is a value,
-// so that counting and listing need not fetch it.
+// tombstoneBytesMax is the maximum length of a stored tombstone. Anything longer is a live value,
+// so counts and key-only scans do not need to fetch it.
 const tombstoneBytesMax = 1 + idBytes
 
-// storedLen is the length of a stored value.
+// storedLen returns the encoded length of a value.
 func storedLen(id kv.TxID, value []byte) int {
 	if id.IsZero() {
 		return 1 + len(value)
@@ -34,7 +34,7 @@ func storedLen(id kv.TxID, value []byte) int {
 	return 1 + idBytes + len(value)
 }
 
-// putStored fills dst, which has exactly storedLen bytes.
+// putStored encodes a value into dst, whose length must equal storedLen.
 func putStored(dst []byte, id kv.TxID, value []byte, tombstone bool) {
 	var flags byte
 	n := 1
@@ -49,7 +49,7 @@ func putStored(dst []byte, id kv.TxID, value []byte, tombstone bool) {
 	copy(dst[n:], value)
 }
 
-// splitStored takes a stored value apart; v.Value aliases b.
+// splitStored decodes a stored value. v.Value aliases b.
 func splitStored(b []byte) (v Version, err error) {
 	if len(b) == 0 {
 		return v, kv.Errorf(kv.Corruption, "a stored value is empty: replace this replica")

@@ -12,38 +12,46 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// versionCache has the newest versions of keys that were read lately, above the engine. A search in a large memtable
-// waits for memory at each of its steps, and costs many times what a lookup here does. Reads add
-// versions. Writes only update those that are here, since most keys that a replica writes are not read soon; but those of
-// revisioned keyspaces add theirs, since there each write reads its key first, and what was written is often written again.
-// Of a long value they keep the beginning, which is all that a write wants to know.
+// versionCache caches the newest versions of recently read keys (rule S11). A search in a large
+// memtable has a CPU cache miss at every step and costs many times as much as a lookup here.
 //
-// Batches are numbered in the order in which they are committed. A view (a Reader, or Newest) notes the newest
-// batch that it surely shows. An entry notes the batch from which on it is the newest version of its key.
+// Reads add entries. Writes only update existing entries, because most keys that a replica writes
+// are not read soon afterward. Revisioned keyspaces are the exception: every write there first
+// reads its key, and keys are often rewritten, so writes add entries too. For a large value in such
+// a keyspace the cache keeps only a prefix, which is all that a write needs.
 //
-// Invariants: a shard is updated for batch n before n can be seen in the engine, and n counts as
-// visible only after that. So an entry that is no newer than the view is the newest version in the view's state: a later
-// batch that wrote the key would have updated the entry. And a read adds a version only if no later batch can have written its key.
+// Batches are numbered in commit order. A view (a Reader or Newest) records the newest batch that
+// it is guaranteed to include. An entry records the first batch at which it is known to be the
+// newest version of its key.
+//
+// Invariants:
+//   - The shards are updated for batch n before n is visible in Pebble, and the visible counter
+//     advances only after that. An entry that is not newer than a view is therefore the newest
+//     version in that view, since any later write of the key would have updated the entry.
+//   - A read adds an entry only if no batch after its view can have written the key.
 type versionCache struct {
-	shards  []cacheShard // a power of two, or none: nothing is kept
-	commits sync.Mutex   // one batch at a time is on its way
+	shards  []cacheShard // the length is a power of two, or 0 if the cache is disabled
+	commits sync.Mutex   // serializes batch commits
 	visible atomic.Uint64
-	counts  countCache // forgotten with the versions when a replica's data are replaced or deleted
+	counts  countCache // cleared with the versions when a replica is replaced or deleted
 	scans   scanCache
 	dead    deadRuns
 
-	hits, misses atomic.Int64 // keys that were read from here, or from the engine
+	hits, misses atomic.Int64 // keys read from the cache and from Pebble
 }
 
-// shardBytes is the size of most shards. More shards mean that readers wait less often for the writer.
+// shardBytes is the target size of a shard. More shards reduce lock contention between readers and
+// the writer.
 const (
 	shardBytes = 256 << 10
 	shardsMax  = 256
-	// cacheEntryBytesMax is the longest entry, in bytes: a longer one costs more to copy than to find, and is copied in the loop.
+	// cacheEntryBytesMax is the maximum size of an entry. A larger value costs more to copy than to
+	// look up, and the copy would run on the event loop.
 	cacheEntryBytesMax = 4 << 10
-	// beginningBytes is what is kept of a stored value that is too long for an entry.
+	// valuePrefixBytes is the length to which a stored value is truncated if it is too large for an
+	// entry.
 	valuePrefixBytes = 64
-	// shardEntriesMin is how many of the longest entries fit into a shard at least.
+	// shardEntriesMin is the minimum number of maximum-size entries that fit in a shard.
 	shardEntriesMin = 8
 )
 
@@ -64,7 +72,7 @@ func newVersionCache(maxBytes int64) *versionCache {
 	return c
 }
 
-// hashKey is FNV-1a (Fowler, Noll, Vo): the same in every process, so that a simulated one repeats itself.
+// hashKey returns the FNV-1a hash of k. The hash is unseeded so that simulations are reproducible.
 func hashKey(k kv.Key) uint64 {
 	h := uint64(0xcbf29ce484222325)
 	for _, b := range k {
@@ -77,17 +85,17 @@ func (c *versionCache) shard(hash uint64) *cacheShard {
 	return &c.shards[(hash^hash>>32)&uint64(len(c.shards)-1)]
 }
 
-// cacheResult says whether the cache has the newest version of a key in a view.
+// cacheResult is the outcome of a cache lookup.
 type cacheResult uint8
 
 const (
 	cacheMiss  cacheResult = iota
-	cacheNewer             // its timestamp is above the one that is asked for
+	cacheNewer             // the cached version is newer than the read timestamp
 	cacheHit
 )
 
-// get is the newest version of a key in the view that shows batch seen, if that is at or below ts. Only with beginning may the value
-// be cut.
+// get returns the newest version of k in a view that includes batch seen, if that version is cached
+// and at or below ts. It returns a truncated value only if beginning is set.
 func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning bool) (Version, cacheResult) {
 	if len(c.shards) == 0 {
 		return Version{}, cacheMiss
@@ -107,16 +115,16 @@ func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning boo
 	}
 	v, err := splitStored(e.stored())
 	if err != nil {
-		return Version{}, cacheMiss // the engine says what is the matter
+		return Version{}, cacheMiss // the read from Pebble will report the error
 	}
 	v.Timestamp, v.Value, v.Cut = e.timestamp(), clone(v.Value, v.Tombstone), e.cut()
 	return v, cacheHit
 }
 
-// add keeps the newest version of a key in the view that shows batch seen.
+// add caches the newest version of k, as read from a view that includes batch seen.
 func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64) {
 	if len(c.shards) == 0 || isTombstone(stored) {
-		return // a tombstone may be collected, though it is the newest
+		return // GC may delete a tombstone even if it is the newest version
 	}
 	hash := hashKey(k)
 	s := c.shard(hash)
@@ -128,7 +136,8 @@ func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64
 	s.put(hash, k, seen, ts, stored)
 }
 
-// commit runs do, which makes a batch visible. late: its versions may not be the newest of their keys.
+// commit updates the caches for batch b and then calls do, which commits b. late means that b's
+// versions may not be the newest of their keys.
 func (c *versionCache) commit(b *pebble.Batch, late bool, do func() error) error {
 	if len(c.shards) == 0 {
 		return do()
@@ -141,13 +150,14 @@ func (c *versionCache) commit(b *pebble.Batch, late bool, do func() error) error
 	}
 	err := do()
 	if err != nil {
-		c.clear(n) // nobody knows what is in the engine now
+		c.clear(n) // the state of the store is unknown
 	}
 	c.visible.Store(n)
 	return err
 }
 
-// replace runs do, which changes the engine otherwise than by a batch.
+// replace clears the caches and then calls do, which changes the store without a batch, as an
+// ingestion does.
 func (c *versionCache) replace(do func() error) error {
 	c.commits.Lock()
 	defer c.commits.Unlock()
@@ -158,7 +168,8 @@ func (c *versionCache) replace(do func() error) error {
 	return err
 }
 
-// write updates the shards with batch n; false: the batch changes more than single versions.
+// write updates the caches with batch n. It returns false if the batch has a range deletion or
+// cannot be decoded, in which case the caller must clear the caches.
 func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 	runs := c.dead.begin(n)
 	for r := b.Reader(); ; {
@@ -186,7 +197,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 	}
 }
 
-// clear empties the cache, before batch n can be seen.
+// clear empties all caches. It must be called before batch n becomes visible.
 func (c *versionCache) clear(n uint64) {
 	c.counts.forget(n)
 	c.scans.clear(n)
@@ -196,25 +207,27 @@ func (c *versionCache) clear(n uint64) {
 	}
 }
 
-// cacheShard has the entries of some keys in a ring: the oldest ones go first.
+// cacheShard stores the entries for a subset of the keys in a ring buffer and evicts the oldest
+// first.
 type cacheShard struct {
 	mu      sync.Mutex
-	written uint64            // the newest batch that wrote one of the keys, in the engine or on its way there
-	offsets map[uint64]uint32 // by hash: where the entry begins
+	written uint64            // newest batch, committed or being committed, that wrote to this shard
+	offsets map[uint64]uint32 // offset of the entry in ring, by key hash
 	ring    []byte
-	max     int // bytes
-	next    int // where the next entry goes
-	oldest  int // of the last round: entries from here to end are there, one after the other
+	max     int // capacity in bytes
+	next    int // offset for the next entry
+	oldest  int // ring[oldest:end] holds the entries from before the last wraparound
 	end     int
 }
 
-// cacheEntry is an entry: its length, those of key and stored value (4 each), hash, batch, timestamp (8 each), the
-// key, and the value as stored, or its beginning. It may have more room than it needs.
+// cacheEntry is an encoded entry. It consists of the entry, key and value lengths (4 bytes each),
+// the hash, batch and timestamp (8 bytes each), the key, and the stored value or its prefix. Unused
+// space may follow.
 type cacheEntry []byte
 
 const (
 	cacheEntryHeader = 3*4 + 3*8
-	cacheEntryCut    = 1 << 31 // in the length of the stored value: there is more of it
+	cacheEntryCut    = 1 << 31 // flag in the value length: the value is truncated
 )
 
 func (e cacheEntry) hash() uint64            { return binary.LittleEndian.Uint64(e[12:]) }
@@ -242,7 +255,7 @@ func (s *cacheShard) entry(at int) cacheEntry {
 	return s.ring[at:][:binary.LittleEndian.Uint32(s.ring[at:])]
 }
 
-// find is the entry of a key; nil: there is none.
+// find returns the entry for k, or nil.
 func (s *cacheShard) find(hash uint64, k kv.Key) cacheEntry {
 	at, ok := s.offsets[hash]
 	if !ok {
@@ -254,7 +267,9 @@ func (s *cacheShard) find(hash uint64, k kv.Key) cacheEntry {
 	return nil
 }
 
-// write notes that batch n writes (set) or removes a version of a key. fresh: what it writes is the newest one, and is kept even if the key is not here.
+// write updates the shard for batch n, which writes a version of k if set is true and deletes one
+// otherwise. If fresh is true, the version is known to be the newest and is cached even if k has no
+// entry.
 func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []byte, set, fresh bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -270,7 +285,7 @@ func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []b
 	}
 }
 
-// put keeps an entry in the place of what has its hash.
+// put stores an entry, replacing any entry with the same hash.
 func (s *cacheShard) put(hash uint64, k kv.Key, batch uint64, ts kv.Timestamp, stored []byte) {
 	cut, most := uint32(0), min(cacheEntryBytesMax, s.max/shardEntriesMin)
 	if cacheEntryHeader+len(k)+len(stored) > most && k.Keyspace().Revisioned() {
@@ -296,7 +311,7 @@ func (s *cacheShard) put(hash uint64, k kv.Key, batch uint64, ts kv.Timestamp, s
 	s.offsets[hash] = uint32(at)
 }
 
-// room makes room for an entry, and returns where.
+// room allocates need bytes in the ring, evicting old entries, and returns the offset.
 func (s *cacheShard) room(need int) int {
 	if s.next+need > s.max {
 		s.evict(s.end)
@@ -311,7 +326,7 @@ func (s *cacheShard) room(need int) int {
 	return at
 }
 
-// evict drops entries of the last round, up to the one that reaches to.
+// evict removes the entries from before the last wraparound that start below the offset to.
 func (s *cacheShard) evict(to int) {
 	for s.oldest < to {
 		e := s.entry(s.oldest)
@@ -332,35 +347,37 @@ func (s *cacheShard) clear(n uint64) {
 
 func isTombstone(stored []byte) bool { return len(stored) > 0 && stored[0]&flagTombstone != 0 }
 
-// Newest is a view of one state of the store that has only what is in the version cache: the newest versions of some keys.
+// Newest is a point-in-time view that reads only from the version cache, so it contains the newest
+// versions of only some keys.
 type Newest struct {
 	e         *Engine
 	lastBatch uint64
 }
 
-// Newest is a view of the newest state, as far as the version cache has it.
+// Newest returns a cache-only view of the store's current state.
 func (e *Engine) Newest() Newest { return Newest{e, e.versionCache.visible.Load()} }
 
-// Get is Reader.Get; false says nothing but that the engine must be asked.
+// Get is like Reader.Get, except that false means a cache miss. The caller must then use a Reader.
 func (n Newest) Get(k kv.Key, ts kv.Timestamp) (Version, bool) {
 	v, res := n.e.versionCache.get(k, ts, n.lastBatch, false)
 	return v, res == cacheHit
 }
 
-// Beginning is Get for those who need no more of a value than its first bytes: the rest may be missing (Version.Cut).
+// Beginning is like Get for callers that need only the first bytes of the value. It sets
+// Version.Cut if the value is truncated.
 func (n Newest) Beginning(k kv.Key, ts kv.Timestamp) (Version, bool) {
 	v, res := n.e.versionCache.get(k, ts, n.lastBatch, true)
 	return v, res == cacheHit
 }
 
-// CountHits notes that so many keys were read here.
+// CountHits adds keys to the version cache's hit counter.
 func (n Newest) CountHits(keys int) { n.e.versionCache.hits.Add(int64(keys)) }
 
-// GCThreshold is Reader.GCThreshold.
+// GCThreshold is equivalent to Reader.GCThreshold.
 func (n Newest) GCThreshold(p kv.PartitionID) (kv.Timestamp, bool) {
 	x, ok := n.e.retained.get(p)
 	return x.GC, ok
 }
 
-// Replica is Reader.Replica.
+// Replica is equivalent to Reader.Replica.
 func (n Newest) Replica(p kv.PartitionID) (Retained, bool) { return n.e.retained.get(p) }
