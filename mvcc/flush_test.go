@@ -150,7 +150,7 @@ func TestAManifestThatWaitsFailsTheFlush(t *testing.T) {
 	if n := e.Metrics().Flushes; n != 0 {
 		t.Errorf("%d flushes are done", n)
 	}
-	if err := e.waitForCapacity(e.opts.MemTableBytes); err != nil && kv.KindOf(err) != kv.DiskFull {
+	if err := e.waitForCapacity(e.opts.MemTableBytes, nil); err != nil && kv.KindOf(err) != kv.DiskFull {
 		t.Errorf("waiting for room: %v", err)
 	}
 	full.Store(false)
