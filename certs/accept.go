@@ -97,11 +97,11 @@ type gatedConn struct {
 	held     bool
 }
 
-func (g *gatedConn) acquire(begun bool) error {
+func (g *gatedConn) acquire(started bool) error {
 	if g.slots == nil {
 		return nil
 	}
-	err := g.slots.acquire(begun, g.deadline, g.ended)
+	err := g.slots.acquire(started, g.deadline, g.ended)
 	g.held = err == nil
 	return err
 }

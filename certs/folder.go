@@ -32,8 +32,8 @@ type Folder struct {
 	node    bool
 	current atomic.Pointer[identity]
 
-	mu      sync.Mutex // of Reload
-	problem string     // what Reload has reported last
+	mu        sync.Mutex // of Reload
+	lastError string     // what Reload has reported last
 }
 
 // files is what a folder holds; "" for a file that is not there.
@@ -88,15 +88,15 @@ func (f *Folder) Reload() (changed bool, err error) {
 	old := f.current.Load()
 	id, err := f.read(old)
 	if err == nil {
-		f.problem = ""
+		f.lastError = ""
 		f.current.Store(id)
 		return id != old, nil
 	}
 	e := kv.AsError(err)
-	if e.Message == f.problem {
+	if e.Message == f.lastError {
 		return false, nil
 	}
-	f.problem = e.Message
+	f.lastError = e.Message
 	return false, kv.Errorf(e.Kind, "the certificates in %s cannot be used: %s", f.dir, e.Message)
 }
 
@@ -140,13 +140,13 @@ func (in files) parse(node bool) (_ *identity, err error) {
 	if id.cas, err = parseCertificates(CAFile, in.ca); err != nil {
 		return nil, err
 	}
-	var further []*x509.Certificate
+	var extraCAs []*x509.Certificate
 	if in.clientCA != "" {
-		if further, err = parseCertificates(ClientCAFile, in.clientCA); err != nil {
+		if extraCAs, err = parseCertificates(ClientCAFile, in.clientCA); err != nil {
 			return nil, err
 		}
 	}
-	id.roots, id.clientCAs = poolOf(id.cas), poolOf(slices.Concat(id.cas, further))
+	id.roots, id.clientCAs = poolOf(id.cas), poolOf(slices.Concat(id.cas, extraCAs))
 	if !node && in.cert == "" && in.key == "" {
 		return id, nil
 	}

@@ -32,7 +32,7 @@ func explain(address string, err error) error {
 		return mismatch("%s speaks no TLS: start that node with --certs, or connect without --certs and KVD_CERTS", address)
 	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return explainTheirs(address, e.Err)
+		return explainPeerCertificate(address, e.Err)
 	}
 	alert, ok := errors.AsType[*net.OpError](err) // crypto/tls has no type for the alerts of the other side
 	if !ok || alert.Op != "remote error" {
@@ -47,7 +47,7 @@ func explain(address string, err error) error {
 	return err
 }
 
-func explainTheirs(address string, err error) error {
+func explainPeerCertificate(address string, err error) error {
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
 		return mismatch("the certificate of %s or its CA has expired or is not yet valid (%s to %s): renew it (kvd cert node --renew), or check the clocks",
 			address, e.Cert.NotBefore.Format(time.RFC3339), e.Cert.NotAfter.Format(time.RFC3339))

@@ -27,7 +27,7 @@ const ClockMarginDefault = 10 * time.Second
 const replicasDefault = 3
 
 // held is a replica and the store that has it.
-type held struct {
+type storedReplica struct {
 	*Replica
 	store *Description
 }
@@ -35,9 +35,9 @@ type held struct {
 // planner is the state of one Make.
 type planner struct {
 	plan        Plan
-	stores      []*Description // by node
-	replicas    []held         // the best first
-	byPartition map[kv.PartitionID][]held
+	stores      []*Description  // by node
+	replicas    []storedReplica // the best first
+	byPartition map[kv.PartitionID][]storedReplica
 	records     []kv.Descriptor // of the core
 	generation  kv.Generation   // of new groups
 	replica     kv.ReplicaID    // of new groups
@@ -49,11 +49,11 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	if err := checkStores(stores); err != nil {
 		return nil, err
 	}
-	p := &planner{stores: stores, byPartition: map[kv.PartitionID][]held{}, plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin}}
+	p := &planner{stores: stores, byPartition: map[kv.PartitionID][]storedReplica{}, plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin}}
 	for _, s := range stores {
 		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content()})
 		for i := range s.Replicas {
-			p.replicas = append(p.replicas, held{&s.Replicas[i], s})
+			p.replicas = append(p.replicas, storedReplica{&s.Replicas[i], s})
 		}
 	}
 	slices.SortStableFunc(p.replicas, bestFirst)
@@ -62,7 +62,7 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	}
 	p.chooseCore()
 	p.adoptKeyspaces()
-	p.jump()
+	p.advanceCounters()
 	p.partitions()
 	p.nodes()
 	p.plan.Core.Cluster = hash(p.plan.Encode()) | 1 // stores that got different plans do not speak to each other
@@ -134,9 +134,9 @@ func (p *planner) adoptKeyspaces() {
 func serial(id kv.KeyspaceID) kv.KeyspaceID { return id &^ kv.KeyspaceID(0).For(kv.SchemeRevisioned) }
 
 // jump takes all numbers beyond what may have been given.
-func (p *planner) jump() {
+func (p *planner) advanceCounters() {
 	c := &p.plan.Core
-	see := func(d *kv.Descriptor) {
+	observe := func(d *kv.Descriptor) {
 		p.generation, p.replica = max(p.generation, d.Generation), max(p.replica, d.NextReplica)
 		c.NextPartition = max(c.NextPartition, d.Partition+1)
 		for _, r := range d.Replicas {
@@ -144,10 +144,10 @@ func (p *planner) jump() {
 		}
 	}
 	for i := range p.records {
-		see(&p.records[i])
+		observe(&p.records[i])
 	}
 	for _, r := range p.replicas {
-		see(&r.Descriptor)
+		observe(&r.Descriptor)
 		p.plan.Term = max(p.plan.Term, r.Term)
 		if !r.Descriptor.Keyspace.Revisioned() {
 			c.Bound = max(c.Bound, r.Newest)

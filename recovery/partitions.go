@@ -10,7 +10,7 @@ import (
 
 // bestFirst orders replicas so that of those with a key the first knows most of it. A key only ever moves to a partition
 // with a higher id, and takes its history along. Within a partition it is the order of Raft's elections.
-func bestFirst(a, b held) int {
+func bestFirst(a, b storedReplica) int {
 	return cmp.Or(
 		cmp.Compare(b.End.Partition, a.End.Partition), cmp.Compare(b.End.Term, a.End.Term), cmp.Compare(b.End.Index, a.End.Index),
 		cmp.Compare(len(a.Damage), len(b.Damage)),
@@ -21,7 +21,7 @@ func bestFirst(a, b held) int {
 type piece struct {
 	id     kv.PartitionID // 0: nobody knows under which id they were served last
 	span   kv.Span
-	source held // zero: there is none
+	source storedReplica // zero: there is none
 }
 
 // partitions decides about all keys.
@@ -54,7 +54,7 @@ func (p *planner) partitions() {
 			action = Empty
 		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
 			action = Salvage
-		case x.id != kv.SystemPartition && p.atRest(x.source, exists): // the core's state is always written anew
+		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the core's state is always written anew
 			action = Keep
 		}
 		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))
@@ -69,7 +69,7 @@ func (p *planner) pieces() (pieces []piece) {
 		i, _ := slices.BinarySearch(bounds, string(k))
 		return i
 	}
-	best := make([]held, len(bounds)) // for the keys from each bound to the next
+	best := make([]storedReplica, len(bounds)) // for the keys from each bound to the next
 	for _, r := range slices.Backward(p.replicas) {
 		for i, end := index(r.Descriptor.Span.Start), index(r.Descriptor.Span.End); i < end && r.End.Index != 0; i++ {
 			best[i] = r
@@ -123,13 +123,13 @@ func (p *planner) hasMajority(x piece) bool {
 		return false
 	}
 	for _, voters := range x.source.Voters {
-		sound := 0
+		intact := 0
 		for _, r := range p.byPartition[x.id] {
 			if r.Damage == "" && r.End.Index != 0 && slices.Contains(voters, r.ID) {
-				sound++
+				intact++
 			}
 		}
-		if sound <= len(voters)/2 {
+		if intact <= len(voters)/2 {
 			return false
 		}
 	}
@@ -139,10 +139,10 @@ func (p *planner) hasMajority(x piece) bool {
 // atRest reports whether a group with a majority can be left alone. Each surviving member must know the newest
 // descriptor: one that has yet to apply a split would make a replica that the plan does not have. And no transaction
 // may wait for a partition that does not exist.
-func (p *planner) atRest(best held, exists map[kv.PartitionID]bool) bool {
+func (p *planner) quiescent(best storedReplica, exists map[kv.PartitionID]bool) bool {
 	d := &best.Descriptor
 	for _, member := range d.Replicas {
-		if _, survives := p.plan.Survivor(member.Node); survives && !slices.ContainsFunc(p.byPartition[d.Partition], func(r held) bool {
+		if _, survives := p.plan.Survivor(member.Node); survives && !slices.ContainsFunc(p.byPartition[d.Partition], func(r storedReplica) bool {
 			return r.ID == member.ID && r.Descriptor.Generation == d.Generation && !r.Changing
 		}) {
 			return false

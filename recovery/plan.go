@@ -101,7 +101,7 @@ func (p *Plan) validate() error {
 				return kv.Errorf(kv.Invalid, "its partitions do not cover keyspace %d exactly once", k.ID)
 			}
 			d := &rest[0].Descriptor
-			if seen[d.Partition] || !p.possible(&rest[0]) {
+			if seen[d.Partition] || !p.feasible(&rest[0]) {
 				return kv.Errorf(kv.Invalid, "what it says of partition %d cannot be done", d.Partition)
 			}
 			seen[d.Partition], left.Start = true, d.Span.End
@@ -113,7 +113,7 @@ func (p *Plan) validate() error {
 	return nil
 }
 
-func (p *Plan) possible(x *Partition) bool {
+func (p *Plan) feasible(x *Partition) bool {
 	d := &x.Descriptor
 	switch x.Action {
 	case Keep:
