@@ -12,32 +12,35 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Protocols as a handshake names them (ALPN).
+// ALPN protocol names.
 const (
-	ProtocolKVD   = "kvd" // pipes and links
+	ProtocolKVD   = "kvd" // pipe connections and peer links
 	ProtocolGRPC  = "h2"
 	ProtocolHTTP1 = "http/1.1"
 )
 
-// IsHello reports whether the first bytes of a connection begin a handshake.
+// IsHello reports whether the first bytes of a connection start a TLS handshake.
 func IsHello(first []byte) bool { return len(first) >= 2 && first[0] == 0x16 && first[1] == 3 }
 
-// Acceptor answers the handshakes on all ports of a node.
+// Acceptor performs the server side of TLS handshakes for all ports of a node.
 //
-// A handshake computes only while it has a slot, and has none while it waits for the network. So a crowd of clients leaves CPUs to the
-// event loops, and one that stalls holds up nobody. Who says to be a node queues apart; that proves nothing and grants nothing else.
+// A handshake must hold a slot while it computes, and releases the slot while it waits for the
+// network. A burst of clients therefore leaves CPU time for the event loops, and a stalled client
+// does not block other clients. Peers that claim to be nodes wait in a separate queue. That claim
+// is not verified, and grants nothing else.
 type Acceptor struct {
 	folder         *Folder
 	clients, nodes slots
 }
 
-// NewAcceptor shows the certificate in a node's folder.
+// NewAcceptor returns an Acceptor that presents the node certificate in f.
 func NewAcceptor(f *Folder) *Acceptor {
 	return &Acceptor{folder: f, clients: slots{free: max(runtime.GOMAXPROCS(0)/2, 1)}, nodes: slots{free: 1}}
 }
 
-// Accept makes the handshake on a connection whose first bytes were read already. It agrees on the first of the protocols that the
-// client knows. The wait for a slot ends at the connection's deadline, or when ended is closed. The caller closes the connection.
+// Accept performs the handshake on a connection from which the bytes first have already been read.
+// It negotiates the first of protocols that the client supports. It stops waiting for a slot at the
+// deadline or when ended is closed. The caller must close the connection.
 func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, deadline time.Time, ended <-chan struct{}) (*Conn, error) {
 	gate := &gatedConn{Conn: plain, deadline: deadline, ended: ended}
 	defer gate.release()
@@ -65,14 +68,15 @@ func (id *identity) serverConfig(protocols []string) *tls.Config {
 	}
 }
 
-// suitesOfTLS12 are those that HTTP/2 allows.
+// suitesOfTLS12 lists the TLS 1.2 cipher suites that HTTP/2 allows.
 var suitesOfTLS12 = []uint16{
 	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
 	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// checkIssuer lets only the cluster's own CAs make those who may do everything without a grant.
+// checkIssuer rejects a node or admin certificate that was not issued by one of the cluster's own
+// CAs. These two identities have full access without a grant.
 func (id *identity) checkIssuer(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) == 0 {
 		return nil
@@ -88,12 +92,13 @@ func (id *identity) checkIssuer(s tls.ConnectionState) error {
 	}
 }
 
-// gatedConn is a connection during its handshake. It gives up its slot whenever it may have to wait for the network.
+// gatedConn wraps a connection during its handshake. It releases its slot around every read and
+// write, because these may block on the network.
 type gatedConn struct {
 	net.Conn
 	ended    <-chan struct{}
 	deadline time.Time
-	slots    *slots // nil until the hello has come
+	slots    *slots // nil until the ClientHello has arrived
 	held     bool
 }
 

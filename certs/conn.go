@@ -8,34 +8,40 @@ import (
 )
 
 const (
-	recordBytes = 16 << 10  // the most that one record of TLS carries
-	gatherBytes = 256 << 10 // of a large write, so much goes into one system call
+	recordBytes = 16 << 10  // maximum payload of a TLS record
+	gatherBytes = 256 << 10 // bytes of a large write per system call
 )
 
-// buffer has room for gatherBytes as records. Connections borrow one only while something large passes.
+// buffer holds gatherBytes of payload plus the overhead of TLS records. A connection borrows a
+// buffer only for the duration of a large transfer.
 type buffer [gatherBytes + 8<<10]byte
 
 var buffers = sync.Pool{New: func() any { return new(buffer) }}
 
-// Conn is an encrypted connection whose handshake is done. crypto/tls makes a system call for each record and gives one record
-// to each Read; Conn needs about as few of both as a plain connection. One goroutine may read at a time, and any may write.
+// Conn is an encrypted connection that has completed its handshake. crypto/tls makes one system
+// call per record and returns one record per Read. Conn batches records, so it needs about as few
+// system calls and Reads as a plain connection. Only one goroutine may read at a time. Writes may
+// be concurrent.
 type Conn struct {
-	net.Conn // the plain one. Close closes just that: the closing alert of TLS could wait for a peer that does not read
-	tls      *tls.Conn
-	socket   socket
-	// firstError, if set, may replace the error of the first Read. In TLS 1.3 only that tells a client that its certificate is refused.
+	// The embedded Conn is the underlying plain connection. Close closes it directly, because
+	// sending the TLS close alert could block on a peer that is not reading.
+	net.Conn
+	tls    *tls.Conn
+	socket socket
+	// firstError, if set, may replace the error of the first Read. In TLS 1.3, that error is the
+	// only way for a client to learn that its certificate was rejected.
 	firstError func(error) error
 
 	writing sync.Mutex
-	joined  []byte // of WritePair; at most a record
+	joined  []byte // scratch space for WritePair; at most one record
 }
 
 func newConn(plain net.Conn) *Conn { return &Conn{Conn: plain, socket: socket{Conn: plain}} }
 
-// ConnectionState is what the handshake has established.
+// ConnectionState returns the TLS state of the connection.
 func (c *Conn) ConnectionState() tls.ConnectionState { return c.tls.ConnectionState() }
 
-// Read waits for a record, and adds those that have come with it.
+// Read waits for one record, and then also returns the data of records that are already buffered.
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.tls.Read(b)
 	if explain := c.firstError; explain != nil {
@@ -46,7 +52,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 	c.socket.bufferedOnly = true
 	for more := err; more == nil && n < len(b); {
 		var m int
-		m, more = c.tls.Read(b[n:]) // a real error is kept by crypto/tls for the next Read
+		m, more = c.tls.Read(b[n:]) // crypto/tls saves a real error for the next Read
 		n += m
 	}
 	c.socket.bufferedOnly = false
@@ -61,7 +67,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// WritePair writes a short head and a body as if they were one piece. It stands in for writev.
+// WritePair writes a short head and a body as a single write. It is the TLS counterpart of writev.
 func (c *Conn) WritePair(head, body []byte) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
@@ -88,18 +94,22 @@ func (c *Conn) writeLarge(head, body []byte) error {
 	return err
 }
 
-// socket is the plain connection as crypto/tls sees it.
+// socket is the buffering layer between crypto/tls and the plain connection.
 type socket struct {
 	net.Conn
 
-	received     int // bytes, counted up to gatherBytes: before that no buffer is lent, so strangers get none
+	// received counts the bytes read, up to gatherBytes. No read buffer is borrowed before that
+	// limit is reached, so unauthenticated peers never get one.
+	received     int
 	unread       []byte
-	in           *buffer // in which unread lies; nil: none is borrowed
-	streaming    bool    // the last system call brought all that was asked for: more may wait
-	bufferedOnly bool    // Read makes no system call
+	in           *buffer // borrowed buffer that backs unread, or nil
+	streaming    bool    // the last read filled its buffer, so more data may be waiting
+	bufferedOnly bool    // Read must not make a system call
 
-	mu       sync.Mutex // crypto/tls writes while it reads, too: alerts, and changes of keys
-	out      *buffer    // nil: records are written at once
+	// mu guards the write state. crypto/tls also writes during a Read, to send alerts and key
+	// updates.
+	mu       sync.Mutex
+	out      *buffer // nil if records are written immediately
 	gathered int
 }
 
@@ -107,7 +117,7 @@ func (s *socket) Read(b []byte) (n int, err error) {
 	if len(s.unread) == 0 {
 		switch {
 		case s.bufferedOnly:
-			return 0, os.ErrDeadlineExceeded // the one kind of error after which crypto/tls reads on
+			return 0, os.ErrDeadlineExceeded // crypto/tls treats only timeouts as recoverable
 		case !s.streaming:
 			n, err = s.Conn.Read(b)
 			s.received = min(s.received+n, gatherBytes)
@@ -116,7 +126,7 @@ func (s *socket) Read(b []byte) (n int, err error) {
 		}
 		s.in = buffers.Get().(*buffer)
 		if n, err = s.Conn.Read(s.in[:]); n > 0 {
-			err = nil // it comes again
+			err = nil // the next read returns the error again
 		}
 		s.unread, s.streaming = s.in[:n], n == len(s.in)
 	}
@@ -143,7 +153,7 @@ func (s *socket) Write(record []byte) (int, error) {
 	return len(record), nil
 }
 
-// gather holds records back until flush, or until a buffer is full.
+// gather starts buffering records. They are written by flush, or when the buffer is full.
 func (s *socket) gather() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

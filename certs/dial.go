@@ -7,21 +7,24 @@ import (
 	"slices"
 )
 
-// Dialer encrypts the connections that a node or client opens. A nil Dialer leaves them plain.
+// Dialer encrypts the outgoing connections of a node or client. A nil Dialer leaves them
+// unencrypted.
 type Dialer struct {
-	config     func() *tls.Config // a new one each time
-	serverName string             // that the owner of a tls.Config has set
+	config     func() *tls.Config // returns a new Config on each call
+	serverName string             // ServerName of a caller-supplied tls.Config
 	node       bool
 	orPlain    bool
 }
 
-// NodeDialer shows a node's newest certificate. With orPlain it goes on without TLS where the other side speaks none, but never after a
-// certificate was refused.
+// NodeDialer returns a Dialer that presents the node's current certificate. If orPlain is set, the
+// Dialer falls back to a plain connection when the peer does not speak TLS. It never falls back
+// after a certificate was rejected.
 func (f *Folder) NodeDialer(orPlain bool) *Dialer {
 	return &Dialer{config: f.clientConfig, node: true, orPlain: orPlain}
 }
 
-// ClientDialer reads the folder again before each handshake, which costs far more than that. warn hears of files that cannot be used.
+// ClientDialer returns a Dialer that reloads the directory before each handshake, which is cheap
+// compared with the handshake. It calls warn if the files cannot be used.
 func (f *Folder) ClientDialer(warn func(error)) *Dialer {
 	return &Dialer{config: func() *tls.Config {
 		if _, err := f.Reload(); err != nil {
@@ -31,7 +34,7 @@ func (f *Folder) ClientDialer(warn func(error)) *Dialer {
 	}}
 }
 
-// DialerOf encrypts as a configuration says; nil for nil.
+// DialerOf returns a Dialer that uses c, or nil if c is nil.
 func DialerOf(c *tls.Config) *Dialer {
 	if c == nil {
 		return nil
@@ -43,20 +46,22 @@ func (f *Folder) clientConfig() *tls.Config {
 	id := f.current.Load()
 	return &tls.Config{
 		RootCAs: id.roots, ServerName: NodeName, MinVersion: tls.VersionTLS13,
-		// It is shown even to a node that names other CAs: a refusal says more than being taken for nobody.
+		// Present the certificate even if the node lists other CAs. A rejection is easier to
+		// diagnose than being treated as anonymous.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &id.own, nil },
 	}
 }
 
-// Connect opens a plain connection.
+// Connect is a function that opens a plain connection.
 type Connect func(ctx context.Context, address string) (net.Conn, error)
 
-// TCP is the usual Connect.
+// TCP opens a TCP connection. It is the default Connect.
 func TCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// Dial opens a connection and offers some protocols. It is a *Conn if it is encrypted. The error, or that of the first Read, may be a *Mismatch.
+// Dial opens a connection and offers the given ALPN protocols. An encrypted connection is a *Conn.
+// The error of Dial, or of the first Read, may be a *Mismatch.
 func (d *Dialer) Dial(ctx context.Context, connect Connect, address string, protocols ...string) (net.Conn, error) {
 	plain, err := connect(ctx, address)
 	if err != nil || d == nil {
@@ -74,15 +79,15 @@ func (d *Dialer) Dial(ctx context.Context, connect Connect, address string, prot
 
 func (d *Dialer) fallsBack(err error) bool { return d.orPlain && speaksNoTLS(err) }
 
-// handshake closes the connection if it fails.
+// handshake performs the client side of the handshake, and closes the connection on failure.
 func (d *Dialer) handshake(ctx context.Context, plain net.Conn, address string, protocols []string) (*Conn, error) {
 	config := d.config()
 	config.NextProtos, config.DynamicRecordSizingDisabled = slices.Concat(protocols, config.NextProtos), true
 	if d.node {
-		config.NextProtos = append(config.NextProtos, NodeName) // see Acceptor
+		config.NextProtos = append(config.NextProtos, NodeName) // selects the Acceptor's queue for nodes
 	}
 	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(address) // it was connected to
+		config.ServerName, _, _ = net.SplitHostPort(address) // valid, because dialing it succeeded
 	}
 	c := newConn(plain)
 	c.tls = tls.Client(&c.socket, config)

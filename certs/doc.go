@@ -1,14 +1,18 @@
-// Package certs is kvd's TLS: it makes certificates, reads them, encrypts connections, and says who is at their other end.
+// Package certs implements TLS for kvd. It issues and loads certificates, encrypts connections, and
+// identifies the peer of a connection.
 //
-//	issue.go   Authority makes the certificates of nodes and clients
-//	folder.go  Folder is one identity on disk, read again when its files change
-//	dial.go    Dialer opens connections; mismatch.go says why two sides do not fit
-//	accept.go  Acceptor answers handshakes, with a bounded share of the CPUs (slots.go)
-//	conn.go    Conn is an encrypted connection that needs few system calls
-//	grpc.go    both ends as credentials of gRPC
-//	peer.go    Peer is what a handshake has proved
+//	issue.go     Authority issues node and client certificates
+//	folder.go    Folder loads a certificate directory, and reloads it when its files change
+//	dial.go      Dialer opens connections
+//	mismatch.go  Mismatch explains incompatible TLS settings
+//	accept.go    Acceptor performs server-side handshakes
+//	slots.go     limits the CPUs that handshakes use
+//	conn.go      Conn is an encrypted connection that batches system calls
+//	grpc.go      gRPC credentials for clients and servers
+//	peer.go      Peer is the identity that a handshake established
 //
-// A node is whoever has a certificate with the DNS name NodeName from a CA in ca.crt. kvd's nodes and clients look for that name and
-// not for the host's, so no certificate depends on an address. Sessions are never resumed: each connection is checked against
-// the CAs of its moment. What a peer may do is decided in package access.
+// A peer is a node if its certificate has the DNS name NodeName and was issued by a CA in ca.crt.
+// kvd's nodes and clients verify that name instead of the host name, so certificates do not depend
+// on addresses. TLS sessions are never resumed, so each connection is verified against the current
+// CAs. Package access decides what a peer is allowed to do.
 package certs

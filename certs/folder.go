@@ -17,46 +17,46 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The files of a folder. The first three have the names that a TLS secret of Kubernetes gives them.
+// File names in a certificate directory. The first three match the keys of a Kubernetes TLS secret.
 const (
-	CAFile       = "ca.crt"        // the CAs of the cluster
-	CertFile     = "tls.crt"       // the own certificate, then any intermediate ones; a client may have none
-	KeyFile      = "tls.key"       // its key
-	ClientCAFile = "client-ca.crt" // of a node, optional: further CAs, which vouch for ordinary users only
-	CAKeyFile    = "ca.key"        // only in the folder of an Authority
+	CAFile       = "ca.crt"        // the cluster's CAs
+	CertFile     = "tls.crt"       // own certificate, then intermediates; optional for clients
+	KeyFile      = "tls.key"       // private key of CertFile
+	ClientCAFile = "client-ca.crt" // optional, for nodes: extra CAs for ordinary users only
+	CAKeyFile    = "ca.key"        // only in the directory of an Authority
 )
 
-// Folder is the certificates of one node or client. Any goroutine may use it.
+// Folder is the certificate directory of one node or client. It is safe for concurrent use.
 type Folder struct {
 	dir     string
 	node    bool
 	current atomic.Pointer[identity]
 
-	mu        sync.Mutex // of Reload
-	lastError string     // what Reload has reported last
+	mu        sync.Mutex // serializes Reload
+	lastError string     // the error that Reload reported last
 }
 
-// files is what a folder holds; "" for a file that is not there.
+// files holds the contents of a certificate directory. A missing file is an empty string.
 type files struct{ ca, cert, key, clientCA string }
 
-// identity is files that fit together. It never changes.
+// identity is a parsed and validated set of files. It is immutable.
 type identity struct {
 	files     files
 	cas       []*x509.Certificate
-	roots     *x509.CertPool  // of cas
-	clientCAs *x509.CertPool  // those, and the ones of ClientCAFile
-	own       tls.Certificate // zero: none
-	caExpires time.Time       // of a node: when the CAs above its certificate do
+	roots     *x509.CertPool  // pool of cas
+	clientCAs *x509.CertPool  // pool of cas and the CAs in ClientCAFile
+	own       tls.Certificate // zero if there is no certificate
+	caExpires time.Time       // nodes only: expiry of the issuing CA chain
 }
 
-// OpenNode reads the folder of a node.
+// OpenNode loads the certificate directory of a node.
 func OpenNode(dir string) (*Folder, error) { return open(dir, true) }
 
-// OpenClient reads the folder of a client. It needs no more than CAFile.
+// OpenClient loads the certificate directory of a client. Only CAFile is required.
 func OpenClient(dir string) (*Folder, error) { return open(dir, false) }
 
 func open(dir string, node bool) (*Folder, error) {
-	abs, err := filepath.Abs(dir) // the program may change its directory before the files are read again
+	abs, err := filepath.Abs(dir) // the working directory may change before the next reload
 	if dir == "" || err != nil {
 		return nil, kv.Errorf(kv.Invalid, "%q is no folder of certificates: give one that kvd cert has made", dir)
 	}
@@ -67,7 +67,8 @@ func open(dir string, node bool) (*Folder, error) {
 	return f, nil
 }
 
-// IsClientFolder reports whether a folder has a CA, and either no certificate or one that is no node's.
+// IsClientFolder reports whether dir contains a CA, and either no certificate or a certificate that
+// is not a node's.
 func IsClientFolder(dir string) bool {
 	if _, err := os.Stat(filepath.Join(dir, CAFile)); dir == "" || err != nil {
 		return false
@@ -80,8 +81,9 @@ func IsClientFolder(dir string) bool {
 	return err == nil && !isNode(chain[0])
 }
 
-// Reload reads the files again; connections that are opened afterwards use them. If they do not fit together, the old ones stay.
-// A problem is reported once, however long it lasts.
+// Reload rereads the files, and connections opened afterward use them. If the new files are invalid
+// or inconsistent, the old ones stay in use. Reload reports the same error only once, however long
+// the problem lasts.
 func (f *Folder) Reload() (changed bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,13 +102,13 @@ func (f *Folder) Reload() (changed bool, err error) {
 	return false, kv.Errorf(e.Kind, "the certificates in %s cannot be used: %s", f.dir, e.Message)
 }
 
-// Expires is when a node's certificate expires, and when the CA does that vouches for it.
+// Expires returns the expiry times of a node's certificate and of the CA that issued it.
 func (f *Folder) Expires() (own, ca time.Time) {
 	id := f.current.Load()
 	return id.own.Leaf.NotAfter, id.caExpires
 }
 
-// read returns old if the files are still the same.
+// read loads the directory. It returns old if the files have not changed.
 func (f *Folder) read(old *identity) (_ *identity, err error) {
 	var in files
 	for _, file := range []struct {
@@ -126,7 +128,7 @@ func (f *Folder) read(old *identity) (_ *identity, err error) {
 	return in.parse(f.node)
 }
 
-// readFile gives "" for a file that is not there.
+// readFile returns the contents of a file, or "" if the file does not exist.
 func readFile(dir, name string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -164,7 +166,7 @@ func (in files) parse(node bool) (_ *identity, err error) {
 	return id, id.checkNode(chain)
 }
 
-// checkNode refuses a certificate that other nodes would refuse.
+// checkNode rejects a certificate that other nodes would reject, and sets caExpires.
 func (id *identity) checkNode(chain []*x509.Certificate) error {
 	if !isNode(chain[0]) {
 		return kv.Errorf(kv.Invalid, "%s is the certificate of the client %q, and a node's has the DNS name %s: make one with kvd cert node", CertFile, chain[0].Subject.CommonName, NodeName)
@@ -204,7 +206,8 @@ func checkDates(name string, c *x509.Certificate) error {
 
 const certificateBlock = "CERTIFICATE"
 
-// parseCertificates gives at least one. A file that is cut off is an error: it may be half written.
+// parseCertificates parses PEM text and returns at least one certificate. A truncated file is an
+// error, because it may be only partly written.
 func parseCertificates(name, text string) ([]*x509.Certificate, error) {
 	if text == "" {
 		return nil, kv.Errorf(kv.Invalid, "%s is missing or empty: give a folder that kvd cert node or kvd cert client has made", name)

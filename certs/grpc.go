@@ -10,7 +10,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// ServerCredentials make PeerOfCall work in a gRPC server whose listener has made the handshakes. They make none, and refuse nobody.
+// ServerCredentials returns credentials for a gRPC server whose listener has already performed the
+// TLS handshakes. They only expose the TLS state to PeerOfCall: they perform no handshake and
+// reject no connection.
 func ServerCredentials() credentials.TransportCredentials {
 	return serverCredentials{insecure.NewCredentials()}
 }
@@ -34,8 +36,9 @@ func authInfo(s tls.ConnectionState) credentials.AuthInfo {
 	return credentials.TLSInfo{State: s, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
 }
 
-// Credentials are for a gRPC client of an address. gRPC keeps only the text of errors, so note, if it is not nil, hears
-// of each Mismatch, and hears nil when a handshake ends otherwise.
+// Credentials returns gRPC client credentials for address. gRPC keeps only the text of an error, so
+// the optional callback note receives each Mismatch. It receives nil when a handshake ends without
+// a Mismatch.
 func (d *Dialer) Credentials(address string, note func(*Mismatch)) credentials.TransportCredentials {
 	if d == nil {
 		return insecure.NewCredentials()
@@ -76,7 +79,9 @@ func (c *clientCredentials) fallBack(ctx context.Context, authority string) (net
 	if err != nil {
 		return nil, nil, err
 	}
-	context.AfterFunc(ctx, func() { // when its time to connect is over, gRPC closes only the connection that it has opened itself
+	// When its connect timeout expires, gRPC closes only the connection that it opened itself, so
+	// close this one here.
+	context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			_ = plain.Close()
 		}
@@ -84,7 +89,8 @@ func (c *clientCredentials) fallBack(ctx context.Context, authority string) (net
 	return c.TransportCredentials.ClientHandshake(ctx, authority, plain)
 }
 
-// Info implements credentials.TransportCredentials. From it gRPC takes the scheme and the authority of calls, by which proxies route.
+// Info implements credentials.TransportCredentials. gRPC derives the scheme and authority of calls
+// from it, and proxies route by these.
 func (c *clientCredentials) Info() credentials.ProtocolInfo {
 	return credentials.NewTLS(&tls.Config{ServerName: c.dialer.serverName}).Info()
 }

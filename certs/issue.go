@@ -23,37 +23,44 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// How long certificates are valid unless a Request says otherwise.
+// Default validity periods, used if a Request has no Lifetime.
 const (
 	CALifetimeDefault = 3650 * 24 * time.Hour
 	LifetimeDefault   = 365 * 24 * time.Hour
 )
 
-// backdate is how long before its making a certificate is valid, for machines whose clocks are behind.
+// backdate is how long before its creation a certificate becomes valid. It allows for machines
+// whose clocks are behind.
 const backdate = time.Hour
 
-// Request says where a certificate goes.
+// Request describes a certificate to create and the directory to write it to.
 type Request struct {
-	Dir      string
-	Lifetime time.Duration // 0: the default. No certificate outlives its CA
-	// Renew replaces the certificate in Dir and keeps its key, so that the folder is usable at every moment. Without it Dir must have neither.
+	Dir string
+	// Lifetime is the validity period, or 0 for the default. A certificate never outlives its CA.
+	Lifetime time.Duration
+	// Renew replaces the certificate in Dir and keeps its key, so the directory stays usable
+	// throughout. Without Renew, Dir must contain neither a certificate nor a key.
 	Renew bool
 }
 
-// Authority is a CA with its key.
+// Authority is a CA together with its private key.
 type Authority struct {
-	pair    tls.Certificate
-	trusted string // all of its CAFile: its own certificate, and others while CAs are changed
+	pair tls.Certificate
+	// trusted is the full contents of the CA's CAFile: its own certificate, and other CAs during a
+	// CA rotation.
+	trusted string
 }
 
-// MakeCA makes the folder of a CA. What it has signed stays valid if it is renewed.
+// MakeCA creates or renews the directory of a CA. Certificates that the CA has issued stay valid
+// after a renewal.
 func MakeCA(r Request) (*x509.Certificate, error) {
 	key, old, err := r.key(CAFile, CAKeyFile)
 	if err != nil {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "kvd CA " + rand.Text()[:8]}, // two CAs in one file are told apart by their names
+		// The random suffix distinguishes two CAs in one file.
+		Subject:   pkix.Name{CommonName: "kvd CA " + rand.Text()[:8]},
 		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(cmp.Or(r.Lifetime, CALifetimeDefault)),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
@@ -71,7 +78,7 @@ func MakeCA(r Request) (*x509.Certificate, error) {
 	return c, r.replace(CAFile, encode(c.Raw)+encode(others...))
 }
 
-// OpenAuthority reads the folder of a CA. The first certificate of its CAFile is its own.
+// OpenAuthority loads the directory of a CA. The first certificate in its CAFile must be its own.
 func OpenAuthority(dir string) (*Authority, error) {
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
 	if err == nil && !pair.Leaf.IsCA {
@@ -88,8 +95,9 @@ func OpenAuthority(dir string) (*Authority, error) {
 
 var hostName = regexp.MustCompile(`^(\*\.)?[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_][a-z0-9_-]{0,62})*$`)
 
-// MakeNode makes the folder of a node. It is valid for the loopback interface, and for the host names and IP addresses given;
-// a renewal without any keeps those that it has.
+// MakeNode creates or renews the certificate directory of a node. The certificate is valid for the
+// loopback interface and for the given host names and IP addresses. A renewal without names keeps
+// the existing names.
 func (a *Authority) MakeNode(r Request, names ...string) (*x509.Certificate, error) {
 	key, old, err := r.key(CertFile, KeyFile)
 	switch {
@@ -115,7 +123,7 @@ func (a *Authority) MakeNode(r Request, names ...string) (*x509.Certificate, err
 	return a.issue(r, t, key)
 }
 
-// HostNames are the DNS names and IP addresses that a certificate is valid for.
+// HostNames returns the DNS names and IP addresses for which c is valid.
 func HostNames(c *x509.Certificate) []string {
 	names := slices.Clone(c.DNSNames)
 	for _, ip := range c.IPAddresses {
@@ -124,7 +132,8 @@ func HostNames(c *x509.Certificate) []string {
 	return names
 }
 
-// MakeClient makes the folder of a user. A renewal needs no name.
+// MakeClient creates or renews the certificate directory of a user. For a renewal, user may be
+// empty.
 func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error) {
 	key, old, err := r.key(CertFile, KeyFile)
 	if err != nil {
@@ -170,11 +179,12 @@ func (a *Authority) issue(r Request, t *x509.Certificate, key crypto.Signer) (*x
 	return c, r.replace(CertFile, encode(c.Raw))
 }
 
-// addTrust has a folder trust this CA. A renewal takes no other CA away: a cluster that changes its CA needs both for a while.
+// addTrust writes this CA to the CAFile in r.Dir. A renewal keeps the other CAs in that file,
+// because a cluster needs both the old and the new CA during a rotation.
 func (a *Authority) addTrust(r Request) error {
 	trusted := a.trusted
 	if r.Renew {
-		text, _ := readFile(r.Dir, CAFile) // what cannot be read is replaced
+		text, _ := readFile(r.Dir, CAFile) // an unreadable file is replaced
 		had, _ := parseCertificates(CAFile, text)
 		for _, c := range had {
 			renewed := slices.Equal(c.RawSubjectPublicKeyInfo, a.pair.Leaf.RawSubjectPublicKeyInfo)
@@ -201,7 +211,7 @@ func encode(certificates ...[]byte) (text string) {
 	return text
 }
 
-// key is a new key, or for a renewal the old one with its certificate.
+// key generates a new key. For a renewal, it returns the existing key and certificate instead.
 func (r Request) key(certFile, keyFile string) (crypto.Signer, *tls.Certificate, error) {
 	certFile, keyFile = filepath.Join(r.Dir, certFile), filepath.Join(r.Dir, keyFile)
 	if r.Renew {
@@ -220,7 +230,7 @@ func (r Request) key(certFile, keyFile string) (crypto.Signer, *tls.Certificate,
 	return key, nil, err
 }
 
-// writeKey makes the folder and its key, unless it is renewed.
+// writeKey creates the directory and writes the key. It does nothing for a renewal.
 func (r Request) writeKey(name string, key crypto.Signer) error {
 	if r.Renew {
 		return nil
@@ -239,7 +249,7 @@ func (r Request) writeKey(name string, key crypto.Signer) error {
 	return writeError(cmp.Or(pem.Encode(f, &pem.Block{Type: "PRIVATE KEY", Bytes: der}), f.Sync(), f.Close()))
 }
 
-// replace writes a file so that a running node never sees a part of it.
+// replace writes a file atomically, so that a running node never reads a partial file.
 func (r Request) replace(name, text string) error {
 	f, err := os.CreateTemp(r.Dir, "."+name+"-*")
 	if err != nil {

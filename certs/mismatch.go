@@ -10,23 +10,26 @@ import (
 	"time"
 )
 
-// EncryptedOnly is the answer to a plain connection where none is taken. Clients know it by its text.
+// EncryptedOnly is the response to a plain connection on a port that requires TLS. Clients match on
+// this text, so it must never change.
 const EncryptedOnly = "this node takes encrypted connections only: give --certs DIR or KVD_CERTS (in Go client.WithCerts; in other clients https and the cluster's ca.crt)"
 
-// Mismatch says that the two sides of a connection are set up so that they do not fit, and what to do. Trying again does not help.
+// Mismatch is the error for incompatible TLS settings on the two sides of a connection. Its message
+// includes the remedy. Retrying does not help.
 type Mismatch struct{ Message string }
 
 func (m *Mismatch) Error() string { return m.Message }
 
 func mismatch(format string, args ...any) error { return &Mismatch{fmt.Sprintf(format, args...)} }
 
-// speaksNoTLS reports whether the very first answer to a hello was something else than TLS.
+// speaksNoTLS reports whether the first response to a ClientHello was not TLS.
 func speaksNoTLS(err error) bool {
 	e, ok := errors.AsType[tls.RecordHeaderError](err)
 	return ok && e.Conn != nil
 }
 
-// explain makes a *Mismatch of an error of dialing, if it is one.
+// explain converts a dial error to a *Mismatch if incompatible TLS settings caused it. It returns
+// other errors unchanged.
 func explain(address string, err error) error {
 	if speaksNoTLS(err) {
 		return mismatch("%s speaks no TLS: start that node with --certs, or connect without --certs and KVD_CERTS", address)
@@ -34,7 +37,7 @@ func explain(address string, err error) error {
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return explainPeerCertificate(address, e.Err)
 	}
-	alert, ok := errors.AsType[*net.OpError](err) // crypto/tls has no type for the alerts of the other side
+	alert, ok := errors.AsType[*net.OpError](err) // crypto/tls exports no type for the peer's alerts
 	if !ok || alert.Op != "remote error" {
 		return err
 	}

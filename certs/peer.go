@@ -11,17 +11,18 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// NodeName is the DNS name that the certificate of every node has, and no other.
+// NodeName is the DNS name that identifies a node certificate. Every node certificate has it, and
+// no client certificate does.
 const NodeName = "kvd-node"
 
-// Peer is the other end of a connection, as far as TLS has proved it.
+// Peer is the identity of the other end of a connection, as verified by TLS.
 type Peer struct {
 	Encrypted bool
-	Node      bool   // its certificate has NodeName
-	Name      string // the common name of its certificate; "": it has shown none
+	Node      bool   // the certificate has the DNS name NodeName
+	Name      string // the certificate's common name, or "" without a certificate
 }
 
-// PeerOf is who has made a handshake; nil: there was none.
+// PeerOf returns the peer that a handshake verified. A nil state means a plain connection.
 func PeerOf(s *tls.ConnectionState) Peer {
 	if s == nil || !s.HandshakeComplete {
 		return Peer{}
@@ -33,7 +34,8 @@ func PeerOf(s *tls.ConnectionState) Peer {
 	return Peer{Encrypted: true, Node: isNode(leaf), Name: leaf.Subject.CommonName}
 }
 
-// PeerOfConn is the other end of a connection. Whatever wraps a *tls.Conn must pass ConnectionState on.
+// PeerOfConn returns the peer of a connection. A wrapper around a *tls.Conn must forward
+// ConnectionState.
 func PeerOfConn(c net.Conn) Peer {
 	t, ok := c.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok {
@@ -43,7 +45,7 @@ func PeerOfConn(c net.Conn) Peer {
 	return PeerOf(&s)
 }
 
-// PeerOfCall is who makes the gRPC call that a context belongs to.
+// PeerOfCall returns the caller of the gRPC call that ctx belongs to.
 func PeerOfCall(ctx context.Context) Peer {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// slots bound how many handshakes compute at once. Those that have begun go first, then the newest: clients give up after a
-// second and try again, so in a crowd a fair queue would serve only those who have left.
+// slots limits the number of handshakes that compute concurrently. Handshakes that have already
+// started have priority, followed by the newest ones. Clients time out after a second and retry, so
+// under overload a FIFO queue would serve only clients that have already given up.
 type slots struct {
 	mu             sync.Mutex
 	free           int
-	started, fresh list.List // a channel for each that waits; it is closed to hand a slot over
+	started, fresh list.List // one channel per waiter, closed to grant it a slot
 }
 
-// acquire waits for a slot until the deadline, or until ended is closed.
+// acquire waits for a slot until the deadline passes or ended is closed.
 func (s *slots) acquire(started bool, deadline time.Time, ended <-chan struct{}) (err error) {
 	s.mu.Lock()
 	if s.free > 0 {
@@ -41,7 +42,7 @@ func (s *slots) acquire(started bool, deadline time.Time, ended <-chan struct{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
-	case <-granted: // meanwhile
+	case <-granted: // granted in the meantime
 		return nil
 	default:
 		queue.Remove(place)

@@ -8,48 +8,54 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Description is what a stopped store holds once all of its log is applied, committed or not.
+// Description is the state of a stopped store after applying its entire log, including uncommitted
+// entries.
 type Description struct {
 	Cluster     uint64
 	Node        kv.NodeInfo
 	Incarnation uint64
 	Version     kv.Version
-	Clock       kv.Timestamp  // of its machine, when it was described
-	Peers       []kv.NodeInfo // the registry as last heard
-	Core        *core.Records // nil: it has no state of the core
-	Replicas    []Replica     // by partition
+	Clock       kv.Timestamp  // the machine's wall clock at the time of the description
+	Peers       []kv.NodeInfo // the last known node registry
+	Core        *core.Records // nil if the store has no state of the core
+	Replicas    []Replica     // sorted by partition
 }
 
-// Replica is one replica at the end of its log.
+// Replica is the state of one replica at the end of its log.
 type Replica struct {
 	ID         kv.ReplicaID
 	Descriptor kv.Descriptor
-	// End is where its log ends. If it was made by a split that may not be committed, it is where the log of the
-	// partition that was split ends: it is worth as much as that log.
-	End    Position
-	Term   kv.Term      // the highest that it has seen
-	Newest kv.Timestamp // of its newest version, 0 if it has none; a revision in a revisioned keyspace
-	// Voters has the voters of each configuration that may be in force.
+	// End is the position of the last log entry. For a replica created by a split that may not be
+	// committed, End is the end of the parent partition's log, because the replica is only as
+	// reliable as that log.
+	End  Position
+	Term kv.Term // highest term seen
+	// Newest is the timestamp of the newest version, or 0 if there is none. In a revisioned
+	// keyspace it is a revision.
+	Newest kv.Timestamp
+	// Voters lists the voters of each configuration that may be in effect.
 	Voters [][]kv.ReplicaID
-	// Changing says that a change of its replicas or of its span is not known to be complete.
+	// Changing is set if a change to the partition's replicas or span may be incomplete.
 	Changing bool `json:",omitempty"`
-	// Awaits has the partitions that its locks and transaction records name.
+	// Awaits lists the partitions that the replica's locks and transaction records refer to.
 	Awaits []kv.PartitionID `json:",omitempty"`
-	// Damage says why it may have less than it has acknowledged.
+	// Damage, if not empty, explains why the replica may have lost data that it acknowledged.
 	Damage string `json:",omitempty"`
 }
 
-// Position is a place in the log of a partition. Index 0 is that of a replica that waits for its first snapshot.
+// Position is a position in a partition's log. Index is 0 for a replica that is waiting for its
+// first snapshot.
 type Position struct {
 	Partition kv.PartitionID
 	Term      kv.Term
 	Index     kv.LogIndex
 }
 
-// Tentative reports whether the replica was made by a split that may not be committed.
+// Tentative reports whether the replica was created by a split that may not be committed.
 func (r *Replica) Tentative() bool { return r.End.Partition != r.Descriptor.Partition }
 
-// Content sums up what a plan relies on. It stays the same while a node runs and can do nothing.
+// Content returns a hash of the state that a plan depends on. The hash does not change if the node
+// runs but cannot make progress.
 func (d *Description) Content() uint64 {
 	var b []byte
 	for i := range d.Replicas {

@@ -1,16 +1,18 @@
-// Package recovery decides how a cluster goes on when a majority of some partition's replicas is lost for good.
+// Package recovery plans how to restore a cluster to service after a partition has permanently lost
+// a majority of its replicas.
 //
-//	each stopped survivor ──► Description ──► Make ──► Plan ──► applied at each survivor
+//	each stopped survivor ──► Description ──► Make ──► Plan ──► applied on each survivor
 //
-// It is pure. node/recover_*.go read and change a store's log and engine, host/recover.go has the data directory, and
-// docs/recovery.md is the manual.
+// The package does no I/O. node/recover_*.go read and modify a store's log and engine,
+// host/recover.go handles the data directory, and docs/recovery.md is the manual.
 //
-//	description.go  what one store holds
-//	plan.go         what becomes of the cluster
-//	make.go         the core's records: nodes, keyspaces, and how far numbers jump
-//	partitions.go   which replica goes on with which keys
-//	file.go         both as files
+//	description.go  Description, the contents of one store
+//	plan.go         Plan, the layout of the recovered cluster
+//	make.go         rebuilds the core's records: nodes, keyspaces and counters
+//	partitions.go   chooses the source replica for each key range
+//	file.go         the file format of descriptions and plans
 //
-// The recovered cluster has a new id. That is the fence: nodes of different clusters do not speak to each other, so
-// neither a lost node that returns nor a survivor without the plan can reach it.
+// The recovered cluster has a new ID, which fences off the old one. Nodes of different clusters do
+// not communicate, so neither a lost node that returns nor a survivor that has not applied the plan
+// can reach the recovered cluster.
 package recovery

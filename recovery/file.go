@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A file is one line with its kind, its format and the checksum of the rest, and then JSON.
+// A file consists of a header line followed by JSON. The header holds the kind of file, the format
+// version and the checksum of the JSON.
 const (
 	fileHead        = "kvd-recovery %s %d %016x\n"
 	fileFormat      = 1
@@ -17,19 +18,21 @@ const (
 	kindPlan        = "plan"
 )
 
-// Encode is the description as a file.
+// Encode returns the description in its file format.
 func (d *Description) Encode() []byte { return encode(kindDescription, d) }
 
-// Encode is the plan as a file.
+// Encode returns the plan in its file format.
 func (p *Plan) Encode() []byte { return encode(kindPlan, p) }
 
-// DecodeDescription reads a file. Its errors go on after the file's name.
+// DecodeDescription parses a description file. The caller should prefix an error message with the
+// file's name, which is its subject.
 func DecodeDescription(b []byte) (*Description, error) {
 	d := &Description{}
 	return d, decode(kindDescription, b, d)
 }
 
-// DecodePlan reads a file. Its errors go on after the file's name.
+// DecodePlan parses a plan file. The caller should prefix an error message with the file's name,
+// which is its subject.
 func DecodePlan(b []byte) (*Plan, error) {
 	p := &Plan{}
 	return p, decode(kindPlan, b, p)

@@ -10,40 +10,43 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// How far numbers jump beyond the highest that a survivor knows: the lost majority may have gone on without them, and
-// clients and locks remember what it gave.
+// These constants say how far each counter jumps beyond the highest value that any survivor has
+// seen. The lost majority may have issued higher values, which clients and locks may still refer
+// to.
 const (
 	nodeJump      = 100
 	keyspaceJump  = 10_000
 	partitionJump = core.PartitionsMax
-	groupJump     = 1_000_000 // terms, generations and replica ids
+	groupJump     = 1_000_000 // terms, generations and replica IDs
 	revisionJump  = 1_000_000_000
 )
 
-// ClockMarginDefault is more than the oracle reserves ahead of its clock.
+// ClockMarginDefault is the default clock margin. It exceeds the time range that the timestamp
+// oracle reserves ahead of its clock.
 const ClockMarginDefault = 10 * time.Second
 
-// replicasDefault is what every cluster is founded with.
+// replicasDefault is the replication factor of a new cluster.
 const replicasDefault = 3
 
-// held is a replica and the store that has it.
+// storedReplica is a replica together with the store that holds it.
 type storedReplica struct {
 	*Replica
 	store *Description
 }
 
-// planner is the state of one Make.
+// planner holds the state of one call to Make.
 type planner struct {
 	plan        Plan
-	stores      []*Description  // by node
-	replicas    []storedReplica // the best first
+	stores      []*Description  // sorted by node ID
+	replicas    []storedReplica // sorted by bestFirst
 	byPartition map[kv.PartitionID][]storedReplica
-	records     []kv.Descriptor // of the core
-	generation  kv.Generation   // of new groups
-	replica     kv.ReplicaID    // of new groups
+	records     []kv.Descriptor // the descriptors in the core's records
+	generation  kv.Generation   // generation of new Raft groups
+	replica     kv.ReplicaID    // replica ID in new Raft groups
 }
 
-// Make plans the recovery from the descriptions of all survivors, in any order. Every other node counts as lost.
+// Make plans a recovery from the descriptions of all survivors, which may be in any order. Every
+// other node is considered lost.
 func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	stores = slices.SortedFunc(slices.Values(stores), func(a, b *Description) int { return cmp.Compare(a.Node.ID, b.Node.ID) })
 	if err := checkStores(stores); err != nil {
@@ -65,7 +68,9 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	p.advanceCounters()
 	p.partitions()
 	p.nodes()
-	p.plan.Core.Cluster = hash(p.plan.Encode()) | 1 // stores that got different plans do not speak to each other
+	// Derive the new cluster ID from the plan, so that stores that applied different plans cannot
+	// communicate.
+	p.plan.Core.Cluster = hash(p.plan.Encode()) | 1
 	if err := p.plan.validate(); err != nil {
 		return nil, kv.Errorf(kv.Corruption, "these descriptions make no sound plan: %s: describe the stores again", kv.AsError(err).Message)
 	}
@@ -87,7 +92,8 @@ func checkStores(stores []*Description) error {
 	return nil
 }
 
-// chooseCore begins with the newest records that are left, or with none.
+// chooseCore starts the plan from the newest surviving records of the core, or from empty records
+// if none survive.
 func (p *planner) chooseCore() {
 	c := core.Records{Replicas: replicasDefault, Voters: replicasDefault, NextKeyspace: 1}
 	for _, r := range p.byPartition[kv.SystemPartition] {
@@ -96,18 +102,19 @@ func (p *planner) chooseCore() {
 			break
 		}
 	}
-	c.Voters = min(c.Voters, replicasDefault) // the cluster may stay smaller than it was; the core grows by itself
+	// The cluster may remain smaller than it was. The core adds voters automatically if it can.
+	c.Voters = min(c.Voters, replicasDefault)
 	c.Keyspaces = slices.Clone(c.Keyspaces)
 	p.records, c.Partitions = c.Partitions, nil
 	p.plan.Core = c
 }
 
-// adoptKeyspaces gives records to the keyspaces that are newer than what is left of the core. Older ones without a
-// record were dropped.
+// adoptKeyspaces creates records for keyspaces that are newer than the surviving state of the core.
+// An older keyspace without a record was dropped.
 func (p *planner) adoptKeyspaces() {
 	c := &p.plan.Core
 	var ids []kv.KeyspaceID
-	if c.NextKeyspace == 1 { // the default keyspace is made with the cluster
+	if c.NextKeyspace == 1 { // the default keyspace is created with the cluster
 		c.Keyspaces, c.NextKeyspace = []kv.Keyspace{{ID: 1, Name: core.DefaultKeyspace, Scheme: kv.SchemeRange, Partitions: 1}}, 2
 	}
 	for _, r := range p.replicas {
@@ -130,10 +137,10 @@ func (p *planner) adoptKeyspaces() {
 	slices.SortFunc(c.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// serial is a keyspace's id without the bit that tells its scheme.
+// serial returns a keyspace ID without the bit that encodes the scheme.
 func serial(id kv.KeyspaceID) kv.KeyspaceID { return id &^ kv.KeyspaceID(0).For(kv.SchemeRevisioned) }
 
-// jump takes all numbers beyond what may have been given.
+// advanceCounters moves every counter beyond the values that the lost nodes may have issued.
 func (p *planner) advanceCounters() {
 	c := &p.plan.Core
 	observe := func(d *kv.Descriptor) {
@@ -164,14 +171,15 @@ func (p *planner) advanceCounters() {
 	c.Revision += revisionJump
 }
 
-// nodes makes the registry: every node that anybody has heard of, and all but the survivors as never returning.
+// nodes builds the node registry from all nodes that any survivor knows of. It marks every node
+// except the survivors as replaced.
 func (p *planner) nodes() {
 	c := &p.plan.Core
 	var own, heard []kv.NodeInfo
 	for _, s := range p.stores {
 		own, heard = append(own, s.Node), append(heard, s.Peers...)
 	}
-	all := slices.Concat(own, c.Nodes, heard) // of a node's entries the first counts
+	all := slices.Concat(own, c.Nodes, heard) // the first entry for a node wins
 	slices.SortStableFunc(all, func(a, b kv.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
 	c.Nodes = slices.CompactFunc(all, func(a, b kv.NodeInfo) bool { return a.ID == b.ID })
 	for i := range c.Nodes {

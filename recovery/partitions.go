@@ -8,8 +8,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// bestFirst orders replicas so that of those with a key the first knows most of it. A key only ever moves to a partition
-// with a higher id, and takes its history along. Within a partition it is the order of Raft's elections.
+// bestFirst orders replicas so that, among those that contain a key, the first has the most recent
+// history of that key. A key only moves to a partition with a higher ID, and its history moves with
+// it. Replicas of one partition are ordered as in a Raft election.
 func bestFirst(a, b storedReplica) int {
 	return cmp.Or(
 		cmp.Compare(b.End.Partition, a.End.Partition), cmp.Compare(b.End.Term, a.End.Term), cmp.Compare(b.End.Index, a.End.Index),
@@ -17,14 +18,14 @@ func bestFirst(a, b storedReplica) int {
 	)
 }
 
-// piece is keys that become one partition.
+// piece is a key range that becomes one partition of the recovered cluster.
 type piece struct {
-	id     kv.PartitionID // 0: nobody knows under which id they were served last
+	id     kv.PartitionID // 0 if the partition that last served the range is unknown
 	span   kv.Span
-	source storedReplica // zero: there is none
+	source storedReplica // zero if no replica survives
 }
 
-// partitions decides about all keys.
+// partitions assigns an ID and an action to every key range.
 func (p *planner) partitions() {
 	pieces := p.pieces()
 	exists := map[kv.PartitionID]bool{}
@@ -36,7 +37,7 @@ func (p *planner) partitions() {
 		switch s := x.source; {
 		case x.id != 0:
 		case s.Replica != nil && !exists[s.Descriptor.Partition] && bytes.Equal(s.Descriptor.Span.Start, x.span.Start):
-			x.id = s.Descriptor.Partition // its split counts as committed now
+			x.id = s.Descriptor.Partition // the tentative split is now considered committed
 		default:
 			x.id = p.plan.Core.NextPartition
 			p.plan.Core.NextPartition++
@@ -54,14 +55,15 @@ func (p *planner) partitions() {
 			action = Empty
 		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
 			action = Salvage
-		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the core's state is always written anew
+		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the core's state is always rewritten
 			action = Keep
 		}
 		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))
 	}
 }
 
-// pieces gives each key to the best replica that has it, and cuts where that changes or a partition is known to begin.
+// pieces assigns each key to the best replica that contains it. A new piece starts wherever that
+// replica changes or a known partition starts.
 func (p *planner) pieces() (pieces []piece) {
 	starts := p.starts()
 	bounds := p.bounds()
@@ -69,7 +71,7 @@ func (p *planner) pieces() (pieces []piece) {
 		i, _ := slices.BinarySearch(bounds, string(k))
 		return i
 	}
-	best := make([]storedReplica, len(bounds)) // for the keys from each bound to the next
+	best := make([]storedReplica, len(bounds)) // best[i] covers bounds[i] up to bounds[i+1]
 	for _, r := range slices.Backward(p.replicas) {
 		for i, end := index(r.Descriptor.Span.Start), index(r.Descriptor.Span.End); i < end && r.End.Index != 0; i++ {
 			best[i] = r
@@ -87,7 +89,8 @@ func (p *planner) pieces() (pieces []piece) {
 	return pieces
 }
 
-// starts has the partitions that are known to exist by their first keys, which never change.
+// starts returns the partitions that are known to exist, indexed by start key. A partition's start
+// key never changes.
 func (p *planner) starts() map[string]kv.PartitionID {
 	starts := map[string]kv.PartitionID{string(kv.SystemSpan().Start): kv.SystemPartition}
 	for i := range p.records {
@@ -101,7 +104,7 @@ func (p *planner) starts() map[string]kv.PartitionID {
 	return starts
 }
 
-// bounds is every key at which a span begins or ends, in order.
+// bounds returns the start and end keys of all spans, sorted and without duplicates.
 func (p *planner) bounds() (bounds []string) {
 	add := func(s kv.Span) { bounds = append(bounds, string(s.Start), string(s.End)) }
 	for _, k := range withSystem(p.plan.Core.Keyspaces) {
@@ -117,7 +120,8 @@ func (p *planner) bounds() (bounds []string) {
 	return slices.Compact(bounds)
 }
 
-// hasMajority reports whether nothing can have been committed without a survivor: then the best one has all of it.
+// hasMajority reports whether every commit must have involved an undamaged survivor. If so, the
+// best replica has all committed entries.
 func (p *planner) hasMajority(x piece) bool {
 	if d := &x.source.Descriptor; d.Partition != x.id || !sameSpan(d.Span, x.span) || len(x.source.Voters) == 0 {
 		return false
@@ -136,9 +140,10 @@ func (p *planner) hasMajority(x piece) bool {
 	return true
 }
 
-// atRest reports whether a group with a majority can be left alone. Each surviving member must know the newest
-// descriptor: one that has yet to apply a split would make a replica that the plan does not have. And no transaction
-// may wait for a partition that does not exist.
+// quiescent reports whether a group that has a majority can be left unchanged. Every surviving
+// member must have the newest descriptor, because a member that has yet to apply a split would
+// create a replica that is not in the plan. Also, no transaction may be waiting for a partition
+// that does not exist.
 func (p *planner) quiescent(best storedReplica, exists map[kv.PartitionID]bool) bool {
 	d := &best.Descriptor
 	for _, member := range d.Replicas {
@@ -153,7 +158,7 @@ func (p *planner) quiescent(best storedReplica, exists map[kv.PartitionID]bool) 
 
 func (p *planner) partition(x piece, action Action) Partition {
 	part := Partition{Action: action}
-	store := p.stores[len(p.plan.Partitions)%len(p.stores)] // empty ones go round
+	store := p.stores[len(p.plan.Partitions)%len(p.stores)] // assign empty partitions round-robin
 	if s := x.source; s.Replica != nil {
 		store, part.Source, part.Newest, part.Damage = s.store, s.Descriptor.Partition, s.Newest, s.Damage
 	}

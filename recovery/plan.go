@@ -9,49 +9,50 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Plan says what becomes of a cluster. Each survivor does its own part of it.
+// Plan describes the recovered cluster. Each survivor applies its own part of the plan.
 type Plan struct {
-	Cluster     uint64 // the id until now; Core has the new one
+	Cluster     uint64 // the old cluster ID; Core has the new one
 	Survivors   []Survivor
 	Lost        []kv.NodeInfo
-	Core        core.Records    // without its partitions
-	Unnamed     []kv.KeyspaceID // keyspaces that have data, and no record in what is left of the core
-	Partitions  []Partition     // in key order: the system partition is the first
-	Term        kv.Term         // in which new groups begin
+	Core        core.Records    // excluding the partition descriptors
+	Unnamed     []kv.KeyspaceID // keyspaces with data but no surviving record in the core
+	Partitions  []Partition     // in key order, starting with the system partition
+	Term        kv.Term         // initial term of new Raft groups
 	ClockMargin time.Duration   // how far the lost nodes' clocks may have been ahead
 }
 
-// Survivor is a store as it was described.
+// Survivor identifies a surviving store and its state at the time of its description.
 type Survivor struct {
 	Node        kv.NodeInfo
 	Incarnation uint64
 	Content     uint64
 }
 
-// Action is what is done with a partition. All but Keep make a new group of one replica, and remove the other replicas.
+// Action says how a partition is recovered. Every action except Keep creates a new Raft group with
+// one replica, and removes the other replicas.
 type Action string
 
-// The actions.
+// The recovery actions.
 const (
-	Keep    Action = "keep"    // it has a majority, and is left alone
-	Regroup Action = "regroup" // it has a majority and loses nothing, but cannot stay as it is
-	Salvage Action = "salvage" // it goes on with what one replica has
-	Empty   Action = "empty"   // nothing is left of it
+	Keep    Action = "keep"    // has a majority and is left unchanged
+	Regroup Action = "regroup" // has a majority and loses no data, but needs a new group
+	Salvage Action = "salvage" // lost its majority and continues from one replica
+	Empty   Action = "empty"   // has no surviving replica and restarts empty
 )
 
-// Loses reports whether acknowledged writes may be missing afterwards.
+// Loses reports whether the action may lose acknowledged writes.
 func (a Action) Loses() bool { return a == Salvage || a == Empty }
 
 // Partition is one partition of the recovered cluster.
 type Partition struct {
 	Descriptor kv.Descriptor
 	Action     Action
-	// Source is the partition whose replica has the data, on the node that the descriptor names. It is another one if
-	// that replica has missed a split.
+	// Source is the partition whose replica supplies the data, on the node that Descriptor names.
+	// It differs from Descriptor.Partition if that replica missed a split.
 	Source   kv.PartitionID `json:",omitempty"`
-	Newest   kv.Timestamp   `json:",omitempty"` // of that replica
-	Damage   string         `json:",omitempty"` // of that replica
-	Revision kv.Revision    `json:",omitempty"` // to which a revisioned keyspace jumps
+	Newest   kv.Timestamp   `json:",omitempty"` // newest version in the source replica
+	Damage   string         `json:",omitempty"` // damage to the source replica
+	Revision kv.Revision    `json:",omitempty"` // revision that a revisioned keyspace jumps to
 }
 
 // Needed reports whether any partition has lost its majority.
@@ -59,7 +60,8 @@ func (p *Plan) Needed() bool {
 	return slices.ContainsFunc(p.Partitions, func(x Partition) bool { return x.Action.Loses() })
 }
 
-// Records is the core of the recovered cluster. Lost nodes may have granted timestamps since the plan was made, until now.
+// Records returns the core's records for the recovered cluster. It raises the timestamp bound
+// beyond now, because the lost nodes may have issued timestamps since the plan was created.
 func (p *Plan) Records(now kv.Timestamp) *core.Records {
 	r := p.Core
 	r.Bound = max(r.Bound, now) + kv.MakeTimestamp(p.ClockMargin.Milliseconds(), 0)
@@ -70,13 +72,14 @@ func (p *Plan) Records(now kv.Timestamp) *core.Records {
 	return &r
 }
 
-// JumpTarget is kv.JumpTarget for a revisioned partition, at the time with which the recovered cluster
-// starts. That includes the clock margin, because a restore may have jumped by a lost node's clock.
+// JumpTarget returns kv.JumpTarget for a revisioned partition at the start time of the recovered
+// cluster. That time includes the clock margin, because a restore may have advanced the revision
+// based on a lost node's clock.
 func (p *Plan) JumpTarget(x *Partition) (to kv.Revision, byClock bool) {
 	return kv.JumpTarget(p.Core.Bound+kv.MakeTimestamp(p.ClockMargin.Milliseconds(), 0), kv.Revision(x.Newest))
 }
 
-// Survivor is the one with a node id.
+// Survivor returns the survivor with node ID n, and reports whether it exists.
 func (p *Plan) Survivor(n kv.NodeID) (Survivor, bool) {
 	for _, s := range p.Survivors {
 		if s.Node.ID == n {
@@ -86,7 +89,8 @@ func (p *Plan) Survivor(n kv.NodeID) (Survivor, bool) {
 	return Survivor{}, false
 }
 
-// validate insists on a core that can be loaded, and on partitions that cover each keyspace exactly once.
+// validate checks that the core's records can be loaded and that the partitions cover each keyspace
+// exactly once.
 func (p *Plan) validate() error {
 	if p.Cluster == 0 || p.Core.Cluster == 0 || p.Core.Cluster == p.Cluster || p.ClockMargin < 0 {
 		return kv.Errorf(kv.Invalid, "it lacks the old cluster id, a new one, or the clock margin")
@@ -128,7 +132,7 @@ func (p *Plan) feasible(x *Partition) bool {
 	return false
 }
 
-// withSystem puts keyspace 0 first, which the system partition covers.
+// withSystem prepends keyspace 0, which the system partition covers.
 func withSystem(keyspaces []kv.Keyspace) []kv.Keyspace {
 	return append([]kv.Keyspace{{}}, keyspaces...)
 }

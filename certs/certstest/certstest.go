@@ -1,4 +1,4 @@
-// Package certstest makes certificates for tests.
+// Package certstest creates certificates for tests.
 package certstest
 
 import (
@@ -9,14 +9,14 @@ import (
 	"github.com/kvd-db/kvd/certs"
 )
 
-// CA is a CA whose folders go with the test.
+// CA is a certificate authority whose directories are deleted when the test ends.
 type CA struct {
 	*certs.Authority
 	Dir string
 	tb  testing.TB
 }
 
-// New makes a CA.
+// New creates a CA.
 func New(tb testing.TB) *CA {
 	tb.Helper()
 	ca := &CA{Dir: tb.TempDir(), tb: tb}
@@ -27,7 +27,7 @@ func New(tb testing.TB) *CA {
 	return ca
 }
 
-// Node makes the folder of a node.
+// Node creates the certificate directory of a node and returns its path.
 func (ca *CA) Node() string {
 	ca.tb.Helper()
 	dir := ca.tb.TempDir()
@@ -36,7 +36,8 @@ func (ca *CA) Node() string {
 	return dir
 }
 
-// Client makes the folder of a user; for "" one without a certificate.
+// Client creates the certificate directory of a user and returns its path. If user is empty, the
+// directory contains only the CA's certificate.
 func (ca *CA) Client(user string) string {
 	ca.tb.Helper()
 	dir := ca.tb.TempDir()
