@@ -1,38 +1,39 @@
-// Package sim is the simulator: it runs the released node code of a whole cluster in one
-// goroutine, on virtual time, from one seed.
+// Package sim is kvd's deterministic simulator. It runs the production node code of a whole cluster
+// in one goroutine, in virtual time, from one seed.
 //
-//	                    World: events by (time, sequence), one random source
+//	                    World: events ordered by (time, sequence), one random source
 //	      ┌──────────────────────┬───────────────────────┬─────────────────────┐
 //	   machine 1              machine 2               machine 3             clients
-//	┌───────────────┐      clock, disks, and       ┌───────────────┐     session.Session
-//	│ process, loops│      one process at a time   │ process, loops│     each, workloads
+//	┌───────────────┐      a clock, disks, and     ┌───────────────┐     workloads, each with
+//	│ process, loops│      one process at a time   │ process, loops│     a session.Session
 //	│  inbox ─► node│◄────────── network ─────────►│  inbox ─► node│◄───► requests
-//	│  log, applier │   streams that are slow, cut │  log, applier │
-//	│  reader pool  │   broken, reordered          │  reader pool  │
+//	│  log, applier │   streams can be delayed,    │  log, applier │
+//	│  reader pool  │   cut, broken or reordered   │  reader pool  │
 //	└──────┬────────┘                              └───────────────┘
-//	  wal.MemFS, mvcc.MemFS: survive a crash as far as they were synced; both can be full,
-//	  fail, and lose bits
+//	  wal.MemFS, mvcc.MemFS: keep synced data across a crash; both can fill up,
+//	  fail and corrupt bits
 //
 //	faults and traps (scenario.go) ──► World ──► history ──► sim/check ──► Result
 //
-// Each revisioned keyspace has a history of its own, which sim/check/revised judges (revised.go).
+// Each revisioned keyspace has a separate history, which sim/check/revised verifies (revised.go).
 //
-// A seed is a full report of a bug: the same arguments give the same events, the same trace
-// digest, the same output. What makes it so:
+// A seed reproduces a bug completely: the same arguments produce the same events, trace digest and
+// output. These rules keep runs deterministic:
 //
-//   - One goroutine, one event at a time. Pebble's background goroutines change no result
-//     (mvcc.Options.Deterministic).
-//   - All randomness comes from the seed. raft draws its election jitter from
-//     crypto/rand.Reader, which is replaced while a world runs (entropy.go): one world at a time.
-//   - No map is ranged over where the order can be seen.
-//   - Messages travel encoded, so that nothing is shared between nodes, and the codec is tested.
+//   - One goroutine processes one event at a time. Pebble's background goroutines do not affect
+//     results (mvcc.Options.Deterministic).
+//   - All randomness derives from the seed. The raft library reads its election jitter from
+//     crypto/rand.Reader, which is replaced while a World runs (entropy.go), so only one World can
+//     run at a time.
+//   - No code iterates over a map where the order is observable.
+//   - Messages are encoded in transit, so nodes share no memory and the codec is tested.
 //
-// Beside the history the world checks all the time that memory and queues stay within their limits
-// (limits.go, node.Load), and at the end that they have drained.
+// Besides recording the history, the World continuously checks that memory and queues stay within
+// their limits (limits.go, node.Load), and checks at the end that they have drained.
 //
-// The World keeps the promises that a host must keep to its node (package node): what is answered in
-// order, what a crash loses, that nothing of a dead process reaches the next one. Within
-// these limits it is as hostile as it can: inputs arrive in any order that the streams allow,
-// a process may crash at every step, and clocks run at wrong rates. A process has
-// one to three event loops, drawn at each start. They run, and hang, independently of each other.
+// The World honors the contract between a host and its node (see package node): which completions
+// arrive in order, which data a crash loses, and that no event of a dead process reaches its
+// successor. Within that contract it is as adversarial as possible. Inputs arrive in any order that
+// the streams allow, a process may crash at any step, and clocks drift. Each time a process starts,
+// it gets one to three event loops at random, which run and stall independently.
 package sim

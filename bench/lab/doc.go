@@ -1,19 +1,22 @@
-// Package lab makes hosts on this machine whose links are late, lose packets, or are cut: network namespaces, joined by
-// a hub that is a process of its own.
+// Package lab simulates several hosts on this machine, with links that can delay or drop packets or
+// be cut. Each host is a network namespace, and a separate hub process forwards packets between
+// them.
 //
 //	 host 0            host 1            host 2
-//	server, client     server            server          any program, started or dialing by Host.Do
+//	server, client     server            server          any program, started or dialing via Host.Do
 //	  └─ TUN ──┐         │                 │
-//	           └───────  hub  ─────────────┘             links: from each host to each other one, one way
+//	           └───────  hub  ─────────────┘             one link per direction between any two hosts
 //	                      ▲
 //	                     Lab ── Set(from, to, Link)
 //
-// What it owns: the namespaces and the hub. Neither has a name that another program could meet, and both live only as
-// long as the process that made them and what runs in the hosts: nothing is left behind, even after SIGKILL.
+// The namespaces and the hub are anonymous, so they cannot collide with those of another program.
+// They exist only as long as the creating process and the programs in the hosts, so nothing is left
+// behind, even after SIGKILL.
 //
 // Invariants:
-//   - Packets of a link arrive in the order in which they were sent.
-//   - No packet leaves the lab: a host has a route to the other hosts, and no other one.
+//   - A link delivers packets in the order in which they were sent.
+//   - No packet leaves the lab, because a host has routes only to the other hosts.
 //
-// It needs Linux, root and /dev/net/tun. It never decides what runs in its hosts, nor when a link changes.
+// The package requires Linux, root and /dev/net/tun. The caller decides what runs on the hosts and
+// when links change.
 package lab

@@ -1,12 +1,11 @@
-// Package machine reads what Linux says of this machine: its processes, CPUs, memory and disks.
+// Package machine reads Linux statistics about this machine's processes, CPUs, memory and disks.
 //
-//	/proc/PID/stat, status ──► Process, ResidentBytes     what a server has used, and who its children are
-//	/proc/stat ──────────────► CPUTime                    what all processes together have used
-//	/sys/block ──────────────► DiskPath, DiskCounters     what was written, and how often it was flushed
-//	/proc/cpuinfo, meminfo ──► Hardware                   where a figure was measured
+//	/proc/PID/stat, status ──► Process, ResidentBytes     a server's resource usage and child processes
+//	/proc/stat ──────────────► CPUTime                    the CPU time of all processes
+//	/sys/block ──────────────► DiskPath, DiskCounters     bytes written and number of flushes
+//	/proc/cpuinfo, meminfo ──► Hardware                   the hardware on which a figure was measured
 //
-// It owns nothing: every call reads files. Counters only grow, so that two readings give what was used between them.
-// Where there is no /proc its functions return errors, or nothing.
-//
-// It never says what a figure means.
+// The package is stateless: every call reads the files again. Counters only increase, so the
+// difference between two readings is the usage in that interval. Without /proc, the functions
+// return errors or empty results.
 package machine

@@ -1,10 +1,10 @@
-// Package ycsb holds the core workloads A to F of the Yahoo! Cloud Serving Benchmark as
-// streams of operations: which kind, on which record, how long a scan. It owns the
-// distributions and the names of the records, and nothing that touches a database.
+// Package ycsb generates the core workloads A to F of the Yahoo! Cloud Serving Benchmark as streams
+// of operations. An operation has a kind, a record and, for a scan, a length. The package defines
+// the distributions and record names, and never accesses a database.
 //
-//	Mix (what) + Records (which exist) ──► Source ──► one Stream per worker ──► Op, Op, ...
+//	Mix (operation ratios) + Records (existing records) ──► Source ──► one Stream per worker ──► Op, Op, ...
 //
-//	     read update insert scan rmw   records are chosen by
+//	     read update insert scan rmw   record distribution
 //	A    50 % 50 %                     zipfian (scrambled)
 //	B    95 %  5 %                     zipfian
 //	C   100 %                          zipfian
@@ -12,15 +12,16 @@
 //	E                 5 %  95 %        zipfian start, length uniform 1..100
 //	F    50 %                    50 %  zipfian
 //
-// Definitions follow the original (core workload, 2026): theta 0.99; "zipfian" draws over
-// 10^10 items and spreads them by a hash over the records, so that the hottest record
-// has 3.8 % of the requests and lies anywhere; the textbook Zipf over the records
-// themselves is offered as "zipf" and is much hotter. A record is one value, where the
-// original has ten fields.
+// The definitions follow the original core workload as of 2026, with theta 0.99. "zipfian" samples
+// from 10^10 items and hashes them onto the records, so the hottest record receives 3.8% of the
+// requests and can be anywhere in the key range. "zipf" is the textbook Zipf distribution over the
+// records themselves, and is much more skewed. A record is a single value, whereas the original has
+// ten fields.
 //
 // Invariants:
-//   - A Stream is a function of mix, seed and number, as long as no record is inserted; sequential ones share their place.
-//   - No operation names a record whose insert has not been settled, or has failed.
+//   - As long as no record is inserted, a Stream is determined by its mix, seed and number.
+//     Sequential streams share one position.
+//   - No operation refers to a record whose insert is still in flight or has failed.
 //
-// Records are shared and safe for concurrent use; a Stream belongs to one goroutine.
+// Records is safe for concurrent use. A Stream must be used by only one goroutine.
 package ycsb

@@ -1,24 +1,25 @@
-// Package check judges what clients saw. It knows nothing of how a history came about.
+// Package check verifies the histories that clients observed. It does not depend on how a history
+// was produced.
 //
-//	clients ──► History ──┬──► Serial   every read, replayed in timestamp order against the
-//	                      │             versions that the replicas hold (the Ledger); real time
-//	replicas ─► Ledger ───┘             must agree with timestamps across all keys
-//	                      ├──► Zones    registers with unique values, exact, n log n, no timestamps
-//	                      ├──► Linear   each key by porcupine, no timestamps
-//	                      ├──► Counters, Sets, Totals, Bank, Twins, Ring, Predicates, Sideband: what a
-//	                      │    person would check by hand
-//	transactions ─────────┴──► Lists    append-only lists: what was read tells the order of the
-//	                                    appends; cycles of dependencies, by class (Elle)
+//	clients ──► History ──┬──► Serial   replays every read in timestamp order against the versions
+//	                      │             that the replicas hold (the Ledger), and checks that
+//	replicas ─► Ledger ───┘             timestamps agree with real time across all keys
+//	                      ├──► Zones    registers with unique values; exact, n log n, no timestamps
+//	                      ├──► Linear   linearizability of each key, using porcupine; no timestamps
+//	                      ├──► Counters, Sets, Totals, Bank, Twins, Ring, Predicates, Sideband:
+//	                      │             simple invariants of specific workloads
+//	transactions ─────────┴──► Lists    append-only lists: derives the order of appends from the
+//	                                    reads, and classifies dependency cycles (as in Elle)
 //
-// What clients of a revisioned keyspace saw is judged by package revised.
+// Package revised checks the histories of revisioned keyspaces.
 //
-// Serial is the strongest: it finds a lost write, a doubled one, a write that was refused and
-// applied all the same, a half transaction, a stale read, a fork between keys, a phantom. It
-// trusts timestamps to be the order that the system promises. Zones, Linear and Lists trust nothing
-// but values and real time, so that a mistake which is consistent in timestamps is seen too.
-// Lists judges whole transactions: it names what is wrong by the anomaly that a reader knows.
+// Serial is the strongest check. It detects lost and duplicated writes, rejected writes that were
+// applied anyway, partial transactions, stale reads, forks between keys and phantoms. It assumes
+// that timestamps give the order that the system promises. Zones, Linear and Lists rely only on
+// values and real time, so they also detect bugs whose timestamps are consistent. Lists checks
+// whole transactions, and reports violations under the standard names of the anomalies.
 //
 // Invariants:
-//   - A check is a pure function of the history; findings come in the order of the history.
-//   - A finding names the operations that contradict each other.
+//   - A check is a pure function of the history, and returns its findings in history order.
+//   - A finding identifies the operations that contradict each other.
 package check

@@ -1,17 +1,15 @@
-// Package anomalies shows what cannot happen between two transactions, and what happens instead: each
-// *.txt of it is a pair of kvcli scripts side by side, with what both print. A test runs them all on
-// a real cluster.
+// Package anomalies demonstrates the isolation anomalies that kvd prevents, and what happens
+// instead. Each *.txt file interleaves two kvcli sessions with their expected output. A test runs
+// all files on a real cluster.
 //
-//	$ kvcli keyspace create shop        a command before the sessions begin
-//	A> begin                            a line of the script of session A, or B
+//	$ kvcli keyspace create shop        a command that runs before the sessions start
+//	A> begin                            a line of input for session A (or B)
 //	A> get stock
-//	10                                  what kvcli prints for it
+//	10                                  kvcli's output for that line
 //	VERSION                             the version of a commit
-//	... key "stock": written after ...  "..." stands for what differs from run to run
-//	A exits 4                           the exit code at the end of A's script
+//	... key "stock": written after ...  "..." matches text that differs between runs
+//	A exits 4                           the exit code at the end of session A
 //
-// To try one by hand, open two terminals with kvcli -o raw --keyspace KEYSPACE, the keyspace that
-// the text names, and type the lines in their order.
-//
-// It never decides what is right: the texts do.
+// To try a file manually, run kvcli -o raw --keyspace KEYSPACE in two terminals, with the keyspace
+// that the file names, and type the lines in order.
 package anomalies

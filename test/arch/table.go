@@ -1,6 +1,6 @@
-// Package arch holds the house in its form: which package may import which, what deterministic packages
-// may not do, and how large things may grow. The table is the design; a new edge is a
-// reviewed change of this file.
+// Package arch enforces the architecture: which package may import which, what deterministic
+// packages may not do, and how large files, functions and types may be. A new import between
+// packages requires a change to the table in this file, which makes it visible in review.
 package arch
 
 // floors is the table of allowed imports inside the module. Imports go down only.

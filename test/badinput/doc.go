@@ -1,10 +1,10 @@
-// Package badinput asks real processes for what cannot be, and gives them days on which nothing
-// works: each must answer with one sentence that names the thing, the limit and the remedy,
-// with the right exit code, and lose nothing that was acknowledged.
+// Package badinput tests how real processes handle invalid input and broken environments. Each
+// failure must produce the right exit code and a one-sentence error that names the problem, the
+// limit and the remedy. No acknowledged write may be lost.
 //
-//	requests    too large, too many, unknown, malformed        kvcli and the gRPC door
-//	starts      wrong settings, directories, addresses         kvd start
-//	bad days    no majority, no time, a damaged log, no space  processes, files, a small disk
+//	requests      too large, too many, unknown, malformed            kvcli and gRPC
+//	startup       invalid settings, directories, addresses           kvd start
+//	environment   no majority, timeouts, a damaged log, a full disk  processes, files, a small disk
 //
-// What it owns: the expectations. Processes are package cluster's.
+// Package cluster manages the processes.
 package badinput

@@ -1,26 +1,27 @@
-// Package chaos takes nodes away from a real cluster under load and cuts the network between them, and
-// insists that nothing that was acknowledged is lost, and nothing happens twice.
+// Package chaos kills and pauses nodes and partitions the network of a real cluster under load. It
+// checks that no acknowledged write is lost and that no write is applied twice.
 //
-//	registers   one writer a key, values that name key and number; every write's fate is known
-//	counters    many adders of 1; no two may get the same sum
-//	chains      compare-and-set from n to n+1; no two may win the same step
-//	readers     gets and scans: never older than what was acknowledged before they began,
-//	            never a value whose write was called aborted
+//	registers   one writer per key; each value encodes its key and sequence number
+//	counters    many clients add 1; no two may receive the same sum
+//	chains      compare-and-set from n to n+1; no two clients may win the same step
+//	readers     gets and scans; they must see all writes acknowledged before they started,
+//	            and never a write that was reported as aborted
 //	     │
-//	   Load ── Await(n): n more writes ── Verify: the cluster holds what the books say
+//	   Load ── Await(n): wait for n more writes ── Verify: compare the cluster with the records
 //
-// A write is acknowledged, or did not happen, or is unknown: then its outcome is asked
-// for until it is known, and that answer must be true for ever. So at the end there is
-// one right value of every key.
+// A write is acknowledged, failed or ambiguous. The outcome of an ambiguous write is queried until
+// it is known, and that outcome must never change. Every key therefore has exactly one correct
+// value at the end.
 //
-// Transactions are another load, over partitions of several keyspaces:
+// A second load runs transactions across partitions of several keyspaces:
 //
-//	lists       appends to lists; sim/check finds out whether any order explains what was read
-//	bank        transfers, and audits whose sum must be right at every moment, now and in the past
-//	markers     commits whose answer is given up at a random moment: their outcome must become
-//	            known, be true, and hold for both of the marker's partitions
+//	lists       appends to lists; sim/check verifies that some serial order explains the reads
+//	bank        transfers, and audits that must find the right total at current and past timestamps
+//	markers     commits whose client gives up at a random moment; the outcome must become known,
+//	            be correct, and apply to both partitions of the marker
 //
-// What it owns: the books, and the choice of faults (soak). Processes and the network are package
-// cluster's. TestSoak makes faults at random for KVD_SOAK=10m, half a minute if nobody says (make
-// soak). A run that fails says the seed, all faults and what contradicts what, and keeps the logs.
+// This package keeps the records of expected values and chooses the faults. Package cluster manages
+// the processes and the network. TestSoak injects random faults for the duration in KVD_SOAK, which
+// is 30 seconds by default and 10 minutes in `make soak`. A failed run prints its seed, its faults
+// and the contradicting observations, and keeps the logs.
 package chaos

@@ -1,3 +1,3 @@
-// Package clocks tests cluster time on real processes: outages, changes of the core's leader, and
-// wall clocks that are wrong. The machine's own clock is never changed.
+// Package clocks tests cluster time on real processes under outages, changes of the core's leader
+// and incorrect wall clocks. It never changes the machine's own clock.
 package clocks

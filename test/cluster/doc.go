@@ -1,24 +1,21 @@
-// Package cluster runs real kvd processes for tests: the binaries that users get, on real disks
-// and ports, with real signals.
+// Package cluster runs real kvd processes for tests, with real disks, ports and signals.
 //
-//	Start ──► kvd, kvd, kvd          one process a Node, its directory and log below Cluster.Dir
-//	            │ ready              Start returns when all have said so
+//	Start ──► kvd, kvd, kvd          one process per Node, with its data and log under Cluster.Dir
+//	            │ ready              Start returns when all nodes are ready
 //	            ▼
-//	Node.Kill, Pause, Continue,      SIGKILL, SIGSTOP, SIGCONT, SIGTERM; Restart brings a node back
-//	     Stop, Restart, Wipe         with the same address, and its data unless they were wiped
+//	Node.Kill, Pause, Continue,      SIGKILL, SIGSTOP, SIGCONT, SIGTERM; Restart starts a node again
+//	     Stop, Restart, Wipe         at the same address, with its data unless it was wiped
 //	            │
 //	Cluster.CLI, Client              kvcli as a process, and the Go client
-//	Cluster.Network                  proxies between nodes and before them: ways that can be cut
+//	Cluster.Network                  proxies between and in front of the nodes, which tests can cut
 //
-// What it owns: processes, ports, proxies, directories, and their end. Whatever becomes of the test,
-// no process outlives it: each is ended by a cleanup, and on Linux by the kernel if the
-// test's own process dies.
+// The package creates and cleans up processes, ports, proxies and directories. No process outlives
+// its test: a cleanup function stops it, and on Linux the kernel does if the test process dies. The
+// package makes no assertions about data.
 //
 // Invariants:
-//   - A process that ends without being asked to fails the test, with the end of its log.
-//   - Nothing is timed. Every wait ends as soon as its condition holds, and has a patience
-//     that is far beyond what a loaded machine needs.
-//   - The environment's KVD_* variables do not reach the processes.
-//
-// It never decides what is right: it says nothing about data, only about processes.
+//   - A process that exits unexpectedly fails the test, and the end of its log is printed.
+//   - No wait has a fixed duration. Each wait ends as soon as its condition holds, and has a
+//     timeout far longer than a loaded machine needs.
+//   - The KVD_* variables of the environment are not passed to the processes.
 package cluster

@@ -1,3 +1,4 @@
-// Package commands tests on real processes that kvcli and kvd do no harm around them: a job ends
-// with its lock, files survive a power failure, and a benchmark leaves other data alone.
+// Package commands tests on real processes that kvcli and kvd have no harmful side effects: a job
+// terminates when it loses its lock, files survive a power failure, and a benchmark does not
+// overwrite other data.
 package commands

@@ -1,6 +1,6 @@
-// Package console tests the console of real nodes in a real browser: a headless Chromium, driven over the pipe of its DevTools
-// protocol.
+// Package console tests the web console of real nodes in headless Chromium, which it controls
+// through the DevTools protocol over a pipe.
 //
-// KVD_TEST_BROWSER names the browser, which must then exist. Otherwise one is looked for in PATH, and without one the tests are
-// skipped. `go test -artifacts` keeps screenshots.
+// If KVD_TEST_BROWSER is set, it must name an existing browser. Otherwise the tests search PATH,
+// and are skipped if they find no browser. `go test -artifacts` keeps screenshots.
 package console

@@ -1,11 +1,13 @@
-// Package etcd tests what a user of etcd's own client and tools relies on: the same tests run against real etcd, which is the control, and
-// against kvd.
+// Package etcd tests the behavior that users of etcd's client and tools rely on. The same tests run
+// against kvd and against real etcd, which serves as the control.
 //
-//	go test                                   three nodes of kvd
-//	KVD_TEST_STORE=etcd go test               three members of real etcd
+//	go test                                   a three-node kvd cluster
+//	KVD_TEST_STORE=etcd go test               a three-member etcd cluster
 //
-// All tests share one store and run one after the other, each on keys below its own name. So revisions are dense within a test: nobody else
-// writes. Tests that kill or pause members bring them back.
+// The tests share one cluster and run sequentially, each on keys prefixed with its own name. A test
+// is therefore the only writer, and sees consecutive revisions. Tests that kill or pause members
+// restore them afterward.
 //
-// The module is one of its own, so that etcd's client and tools are no dependency of kvd. README.md has the table of what is checked.
+// This is a separate module, so that kvd does not depend on etcd's client and tools. README.md
+// lists what is tested.
 package etcd

@@ -1,10 +1,11 @@
-// Package kubernetes runs what Kubernetes stores its objects with on kvd, and holds no code itself.
+// Package kubernetes contains no code. Its subdirectories run the Kubernetes storage layer on kvd.
 //
-//	make test-kubernetes    the tests of k8s.io/apiserver/pkg/storage/etcd3, as they are, in their own module
-//	make control-plane      a program that does what an API server does while leaders are killed
+//	make test-kubernetes    the unmodified tests of k8s.io/apiserver/pkg/storage/etcd3
+//	make control-plane      a program that acts like an API server while leaders are killed
 //
-// Those tests start their etcd by package embed of etcd's server. In this module another package has that name (etcdserver/embed), which
-// gives them a keyspace of kvd. So nothing of them is copied or changed.
+// The Kubernetes tests start etcd through the etcd server's package embed. This module replaces
+// that package with etcdserver/embed, which provides a kvd keyspace instead, so the tests are
+// neither copied nor changed.
 //
-// The module is one of its own, so that nothing of this is a dependency of kvd.
+// This is a separate module, so that kvd does not depend on Kubernetes.
 package kubernetes

@@ -1,5 +1,6 @@
-// Package planted runs tests against planted bugs (package invariant): a test that shows a rule must fail with the bug that
-// breaks it. It says nothing in binaries without the build tag "mutants", which plant nothing.
+// Package planted runs tests against planted bugs (see package invariant). A test that covers a
+// rule must fail when the bug that breaks the rule is enabled. The package does nothing without the
+// build tag "mutants", because such binaries contain no planted bugs.
 package planted
 
 import (

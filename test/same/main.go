@@ -1,5 +1,6 @@
-// Command same compares two versions of kvd by what their simulator does: the digest of a seed covers every event and the
-// bytes of every message, so a change of structure alone leaves it as it is. From the root of the module:
+// Command same checks that the simulator behaves identically in the working tree and in an earlier
+// commit. A run's digest covers every event and the bytes of every message, so a pure refactoring
+// leaves it unchanged. Run it from the module root:
 //
 //	go run ./test/same COMMIT [SEEDS]
 package main

@@ -1,3 +1,4 @@
-// Package secure tests TLS on real processes: the move from plain to encrypted, who is refused and with what words, and renewals.
-// The commands of docs/security.md are run by test/readme.
+// Package secure tests TLS on real processes: the migration from plain to encrypted connections,
+// rejected connections and their error messages, and certificate renewal. test/readme runs the
+// commands in docs/security.md.
 package secure

@@ -1,2 +1,2 @@
-// Package slow tests real processes whose disks are slow. strace delays their syncs.
+// Package slow tests real processes with slow disks. It uses strace to delay their fsync calls.
 package slow

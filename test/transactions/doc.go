@@ -1,6 +1,6 @@
-// Package transactions uses the transactions of kvcli as a script does: by lines, what they print,
-// and exit codes.
+// Package transactions tests kvcli's transactions as a script would use them, through input lines,
+// output and exit codes.
 //
-// What it owns: nothing; processes and proxies are package cluster's. What two sessions do to each
-// other is told in package anomalies.
+// Package cluster manages the processes and proxies. Package anomalies covers the interaction of
+// two sessions.
 package transactions

@@ -1,6 +1,7 @@
-// Package upgrade goes from each release to this tree, and back where that is promised: with the
-// release's binaries in one cluster, and with a store that the release wrote.
+// Package upgrade tests upgrades from each release to the current source tree, and rollbacks where
+// they are supported. It runs mixed clusters with the released binaries, and opens stores that a
+// release wrote.
 //
-// It owns testdata/COMMIT, which holds that store and the answers that the release gave from it.
-// Package cluster owns the processes.
+// testdata/COMMIT holds such a store, and the responses that the release returned from it. Package
+// cluster manages the processes.
 package upgrade

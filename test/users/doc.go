@@ -1,2 +1,3 @@
-// Package users tests grants and tokens from outside: on real processes with TLS, through the Go client, gRPC, pipes and kvcli.
+// Package users tests grants and tokens end to end, on real processes with TLS, through the Go
+// client, gRPC, pipe connections and kvcli.
 package users

@@ -1,4 +1,4 @@
-// Package watching has a writer and a watcher for tests of watches, on real nodes and on made-up ones.
+// Package watching provides a writer and a watcher for testing watches against real or fake nodes.
 package watching
 
 import (

@@ -1,6 +1,6 @@
-// Command protogen generates the Go code of kvd's .proto files without protoc: it
-// compiles the files by itself and hands the descriptors to protoc-gen-go and
-// protoc-gen-go-grpc, which go.mod beside it pins, as protoc would.
+// Command protogen generates the Go code for kvd's .proto files without protoc. It compiles the
+// files itself, and passes the descriptors to protoc-gen-go and protoc-gen-go-grpc as protoc would.
+// tools/go.mod pins the versions of both plugins.
 //
 // Usage, from the root of the repository:
 //

@@ -1,65 +1,71 @@
-// Command duel measures kvd beside etcd, in one run on one machine: three processes of each,
-// the same harness (package bench), the same keys and values, in turns. One point has PostgreSQL
-// for its other side, if it is installed: one server of the run's own.
+// Command duel compares kvd with etcd in one run on one machine. It starts three processes of each
+// and measures them in alternating turns, with the same harness (package bench), keys and values.
+// One benchmark point compares kvd with PostgreSQL instead, if it is installed, and starts a
+// private server for that.
 //
-//	             ┌─ kvdTarget ────── package client ──► kvd  kvd  kvd     one of the
-//	bench.Run ───┼─ etcdTarget ───── clientv3 ────────► etcd etcd etcd    sides runs,
-//	             └─ postgresTarget ─ pgx ─────────────► postgres          the others are stopped
+//	             ┌─ kvdTarget ────── package client ──► kvd  kvd  kvd     one side runs
+//	bench.Run ───┼─ etcdTarget ───── clientv3 ────────► etcd etcd etcd    while the others
+//	             └─ postgresTarget ─ pgx ─────────────► postgres          are suspended
 //
-//	rounds:  etcd kvd etcd kvd etcd kvd ─► medians ─► ratios, beside the floors and goals
+//	rounds:  etcd kvd etcd kvd etcd kvd ─► medians ─► ratios, compared with minimums and goals
 //
-// What is fair, and why:
-//   - Each side runs with its own defaults, fsync on, three nodes and the client on this
-//     machine, the data of all on one disk.
-//   - PostgreSQL is one node, without replicas, at serializable isolation, with fsync and synchronous_commit on.
-//     A transaction is two messages: begin and read, then write (in the order of keys) and commit. It is tried
-//     again at SQLSTATE 40001 and 40P01, after the waits of kvd's client. Sequential scans are off: a table as
-//     small as the bank's would be read whole for one row, and locked whole.
-//   - The side that is not measured is stopped by SIGSTOP, so that its timers cost the other
-//     nothing and both keep their caches. Before a turn all dirty pages are written back
-//     (sync), so that no side pays for another's; after SIGCONT the turn waits until the
-//     side accepts writes to all its partitions again, and then a little longer.
-//   - Server CPU is utime+stime of the three processes, and of PostgreSQL's children; it holds where the ops/s of a busy
-//     machine do not. "others" is what neither side's processes nor the driver used.
-//   - Errors are counted apart, and never folded into a latency.
+// These rules keep the comparison fair:
+//   - Each side runs with its own defaults and with fsync on. The three nodes and the client run on
+//     this machine, and all data is on one disk.
+//   - PostgreSQL is a single node without replicas, at serializable isolation, with fsync and
+//     synchronous_commit on. A transaction takes two messages: begin and read, then write (in key
+//     order) and commit. It is retried on SQLSTATE 40001 and 40P01, with the backoff of kvd's
+//     client. Sequential scans are disabled, because otherwise the small bank table would be read
+//     and locked in full for a single row.
+//   - The side that is not being measured is suspended with SIGSTOP, so its timers use no CPU and
+//     both sides keep their caches. Dirty pages are synced before each turn, so neither side pays
+//     for the other's writes. After SIGCONT, a turn waits until all partitions accept writes again,
+//     plus a short delay.
+//   - Server CPU is the utime plus stime of the three processes, or of PostgreSQL and its children.
+//     It stays meaningful on a busy machine, where ops/s does not. "others" is the CPU time used by
+//     neither the servers nor the driver.
+//   - Errors are counted separately and never included in a latency.
 //
-// With -delay D each server and the client has a host of its own (package lab), whose links are late by D one way:
+// With -delay D, each server and the client runs on its own simulated host (package lab), and each
+// link has a one-way delay of D:
 //
 //	host1: kvd1 etcd1    host2: kvd2 etcd2    host3: kvd3 etcd3    client: this program
 //
-// There the other side is not stopped but idle: a cluster that was stopped elects other leaders, and its partitions
-// follow them in the middle of what is measured.
+// In that mode, the other side stays idle instead of being suspended. A suspended cluster would
+// elect new leaders, and its partitions would follow them during the measurement.
 //
-// Points come in four groups: speed, transactions, cloud, which is about round trips, and door. If none is named, those of
-// speed are measured, with -delay those of cloud.
+// The benchmark points form four groups: speed, transactions, cloud (round trips) and door (kvd's
+// etcd port). The default group is speed, or cloud with -delay.
 //
-// In the group door both sides are asked by etcd's client, over as many connections, for the same things:
+// In the door group, etcd's client sends the same requests to both sides over the same number of
+// connections:
 //
-//	bench.Run ───┬─ doorTarget ── clientv3, one connection for 8 workers ──► etcd etcd etcd
+//	bench.Run ───┬─ doorTarget ── clientv3, one connection per 8 workers ──► etcd etcd etcd
 //	  or a trial ┘                                                       └─► kvd  kvd  kvd (--etcd-listen)
 //
-// Each turn there begins with a compaction of what was before. Large points have clusters of their own, whose data goes
-// with them; -scale makes them smaller.
+// Each turn in that group starts by compacting the earlier history. Large points use separate
+// clusters, which are deleted afterward. -scale makes these points smaller.
 //
-// A transaction of etcd is a read at one revision and a put under the condition that nothing has changed since, from the
-// start again if something has; its latency and its CPU are those of all attempts. The bank's closure and its audits are the
-// same on all sides.
+// An etcd transaction reads at one revision, then writes on the condition that nothing has changed
+// since, and restarts otherwise. Its latency and CPU time cover all attempts. The bank workload's
+// transaction function and audits are the same on all sides.
 //
-// Modes: the duel itself, -failover N (kill -9 of the node that leads, and the gap in the
-// writes to each partition), -idle N (what N idle partitions cost), -size GB (a large
-// store against a small one, by etcd's client), and -regions DELAYS (what a client waits for beside
-// each node of kvd, if each is in a region of its own).
+// Other modes:
+//   - -failover N kills the leading node with SIGKILL and measures the write gap of each partition.
+//   - -idle N measures the cost of N idle partitions.
+//   - -size GB compares a large store with a small one, using etcd's client.
+//   - -regions DELAYS puts each kvd node in its own region and measures the latency of a client
+//     next to each node.
+//   - -bad-day subjects both sides to slow disks, busy CPUs, lost leaders and restarts. Each
+//     situation is a faultRun with a new cluster and a load per client, whose observations are
+//     checked and printed as a table.
+//   - -bounds measures the memory of kvd's nodes under heavy load, and the cost of deleted data.
+//   - -baseline BINARY compares two builds of kvd, and -snapshot-cost compares two kinds of client
+//     snapshot. Both alternate short turns and compare the turns pairwise.
 //
-// -bad-day puts both sides through slow disks, busy CPUs, lost leaders and restarts:
+// docs/benchmarks.md describes the methods.
 //
-//	situation ─► faultRun (a new cluster, a load for each client) ─► observation ─► checks ─► table
-//
-// -bounds measures the memory of kvd's nodes under heavy loads, and what deleted data costs.
-//
-// -baseline BINARY compares two builds of kvd on the points, and -snapshot-cost two kinds of
-// snapshots of its client. Both alternate short turns and compare within each pair of them.
-// docs/benchmarks.md has the methods.
-//
-// Everything that is started is stopped, at SIGINT too, and by the kernel if the driver dies; what that cannot
-// reach is PostgreSQL's children while they are suspended: SIGCONT lets them end.
+// The command stops every process that it started, including on SIGINT, and the kernel stops them
+// if the command dies. The exception is PostgreSQL's child processes while they are suspended: send
+// them SIGCONT to let them exit.
 package main

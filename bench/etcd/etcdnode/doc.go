@@ -1,8 +1,9 @@
-// Command etcdnode is one member of an etcd cluster, as package embed makes it, with etcd's own
-// defaults: what kvd is measured beside. It says "ready client=HOST:PORT version=V" on stderr
-// once it serves, and ends at SIGTERM or SIGINT.
+// Command etcdnode runs one member of the etcd cluster that kvd is compared with. It starts the
+// member with package embed and etcd's defaults, and changes no setting that affects speed or
+// safety, so fsync stays on.
 //
 //	duel ─► etcdnode ─► embed.StartEtcd
 //
-// It changes nothing that decides about speed or safety; fsync stays on.
+// It prints "ready client=HOST:PORT version=V" to stderr when it is serving, and exits on SIGTERM
+// or SIGINT.
 package main

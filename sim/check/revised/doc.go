@@ -1,18 +1,22 @@
-// Package revised judges what clients of a revisioned keyspace saw (kv.Revised).
+// Package revised verifies the history that clients of a revisioned keyspace observed (kv.Revised).
 //
-//	clients ──► History ─┬─ Ops: what each has asked, when, and what it was told
-//	                     └─ Log: all changes, as somebody was told who has followed them from the beginning
+//	clients ──► History ─┬─ Ops: each client's requests and responses, with their times
+//	                     └─ Log: all changes, as received by a watcher that started at the beginning
 //	                          │
 //	                          ▼
-//	                        model: every state that there was, one revision after the other
+//	                        model: the state at every revision
 //
-// Whoever has written something is told its revision, and these are dense: so the order is known, and nothing has to be
-// searched for. Each answer is compared with the model's at its revision: transactions, ranges, counts, what watchers got,
-// leases. Then the order must agree with real time. A write of which nobody knows the outcome has made a
-// revision that nobody else was told of, or none; its value says so, since all values differ. The Log comes from the
-// keyspace too, and is trusted in nothing: it must be dense, and every revision in it made by somebody.
+// A successful write returns its revision, and revisions have no gaps, so the order of writes is
+// known and needs no search. Each response is compared with the model at its revision. This covers
+// transactions, ranges, counts, watch events and leases. The order must also agree with real time.
+//
+// A write with an unknown outcome either created a revision that no other write received, or had no
+// effect. All values are unique, so the value shows which case applies. The Log comes from the
+// keyspace under test and is not trusted: it must have no gaps, and every revision in it must be
+// explained by an operation.
 //
 // Invariants:
 //   - Judge is a pure function of the History.
-//   - What is not known counts for the keyspace: a finding is always a broken promise.
+//   - Uncertain cases are decided in favor of the keyspace, so a finding is always a real
+//     violation.
 package revised

@@ -1,3 +1,3 @@
-// Package outage tests, on real processes and through etcd's client, what a node does without a
-// majority, while it stops, and when it is stalled. Each test has a cluster of its own.
+// Package outage uses etcd's client and real processes to test how a node behaves without a
+// majority, during shutdown and while stalled. Each test starts its own cluster.
 package outage

@@ -1,13 +1,16 @@
-// Package store starts what the tests of this module talk to: three members that serve etcd's API. KVD_TEST_STORE says of what kind:
+// Package store starts the three-member cluster that the tests of this module use. KVD_TEST_STORE
+// selects the implementation of etcd's API:
 //
-//	kvd    three nodes of kvd, the program under test; so it is when nothing is said
-//	etcd   three members of real etcd: the control. A test that fails here is wrong
+//	kvd    three kvd nodes, the system under test (the default)
+//	etcd   three members of real etcd, the control; a test that fails here is itself wrong
 //
 //	Start ──► Store ── Member, Member, Member      one process each, on 127.0.0.1
 //	                     Kill, Pause, Continue, Restart
-//	          Leader, Endpoints, Open              by etcd's own client
+//	          Leader, Endpoints, Open              using etcd's client
 //
-// What it owns: the processes, and their directories below Options.Dir. Stop ends them; if the program dies first, the kernel does.
+// The package manages the processes and their directories under Options.Dir. Stop terminates the
+// processes, and the kernel does so if the calling program dies first.
 //
-// Programs are built from this tree, unless KVD_TEST_BINARIES names a directory that has them.
+// The binaries are built from this source tree, unless KVD_TEST_BINARIES names a directory that
+// contains them.
 package store

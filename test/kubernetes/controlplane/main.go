@@ -1,12 +1,14 @@
-// Command controlplane shows that kvd can be what a Kubernetes control plane stores its objects in. It starts three nodes of kvd, and gives
-// Kubernetes' own storage layer (k8s.io/apiserver) their addresses in the place of etcd's. Then it does what an API server does: it creates
-// pods, updates them from several sides, lists and watches them, and meanwhile kills the node that leads.
+// Command controlplane demonstrates kvd as the store of a Kubernetes control plane. It starts three
+// kvd nodes and points the Kubernetes storage layer (k8s.io/apiserver) at them instead of etcd. It
+// then acts like an API server: it creates pods, updates them concurrently, lists and watches them.
+// During this load it kills the leading node.
 //
-//	writers ──► Kubernetes' storage layer ──► etcd's client ──► three nodes of kvd, one of them killed
+//	writers ──► Kubernetes storage layer ──► etcd's client ──► three kvd nodes, one of them killed
 //	watcher ◄──
 //
-// Every update adds 1 to a number that its writer has in the pod. So a lost update, one that was done twice, and a change that the watch has
-// left out or told twice are all seen. It says what happened in a few lines, and exits with 0 only if nothing was lost.
+// Each update increments the writer's own counter in the pod. This exposes lost and duplicated
+// updates, as well as missing and duplicated watch events. The command prints a short summary, and
+// exits with code 0 only if nothing was lost.
 package main
 
 import (

@@ -1,10 +1,11 @@
-// Command storagetests runs the tests of Kubernetes' storage layer, k8s.io/apiserver/pkg/storage/etcd3, as they are. Its arguments are those of
-// `go test`.
+// Command storagetests runs the unmodified tests of the Kubernetes storage layer,
+// k8s.io/apiserver/pkg/storage/etcd3. It passes its arguments to `go test`.
 //
-//	storagetests ─► three nodes of kvd, which serve some hundred empty keyspaces, each as an etcd of its own
-//	     └───────► go test k8s.io/apiserver/pkg/storage/etcd3 ─► package embed hands a keyspace to each test that starts an etcd
+//	storagetests ─► three kvd nodes that serve a few hundred empty keyspaces, each as a separate etcd
+//	     └───────► go test k8s.io/apiserver/pkg/storage/etcd3 ─► package embed gives each test a keyspace
 //
-// With KVD_TEST_STORE=etcd each test starts three members of real etcd instead, which takes longer.
+// With KVD_TEST_STORE=etcd, each test starts three members of real etcd instead, which takes
+// longer.
 package main
 
 import (

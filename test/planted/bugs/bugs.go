@@ -1,14 +1,15 @@
-// Package bugs holds the planted bugs: changes of the product, each of which switches one rule off. They are hunks as in a diff, in a
-// file for each package of the product:
+// Package bugs holds the planted bugs. Each bug is a change to the product that disables one design
+// rule. The bugs are written as diff hunks, in one file per product package:
 //
 //	--- partition/commits.go
 //	@@ NoWound
 //	-	if age.OlderThan(c.req.Age) {
 //	+	if age.OlderThan(c.req.Age) && !invariant.Mutated(invariant.NoWound) {
 //
-// A hunk names its bugs. Where it belongs is where its old lines, those with "-" and " ", stand in the file: exactly once, which the
-// test of this package sees to. The new ones ask invariant.Mutated whether their bug is planted, so one binary has
-// them all: Overlay writes what `go build -overlay` wants for it.
+// A hunk's header names its bugs. A hunk is located by its old lines, which start with "-" or " ".
+// They must occur exactly once in the file, and this package's test checks that. The new lines call
+// invariant.Mutated to find out whether their bug is enabled, so a single binary contains all bugs.
+// Overlay writes the input for `go build -overlay` that produces this binary.
 package bugs
 
 import (

@@ -1,4 +1,4 @@
-// Command overlay prepares a build with the planted bugs, from the root of the module:
+// Command overlay prepares a build that contains the planted bugs. Run it from the module root:
 //
 //	go run ./test/planted/overlay bin/_planted
 //	go build -tags mutants -overlay bin/_planted/overlay.json ./cmd/kvd

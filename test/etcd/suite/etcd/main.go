@@ -1,9 +1,10 @@
-// Command etcd takes the place of real etcd in etcd's own tests. Those start a program of this name with etcd's flags. It starts a node of
-// kvd with what they mean, and says what etcd says when it is ready.
+// Command etcd stands in for the real etcd binary in etcd's own tests, which start a program of
+// this name with etcd's flags. It translates the flags, starts a kvd node, and prints etcd's
+// readiness message when the node is ready.
 //
 //	etcd's tests ─► etcd --name … --listen-client-urls … ─► kvd start --etcd-listen …
 //
-// kvd must lie beside it. Flags for which kvd has no counterpart are ignored.
+// The kvd binary must be in the same directory. Flags that have no equivalent in kvd are ignored.
 package main
 
 import (

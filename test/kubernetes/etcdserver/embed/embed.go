@@ -1,8 +1,9 @@
-// Package embed stands where the package of this name stands in etcd's server. Kubernetes' storage tests start their etcd with it; here
-// they get an empty store of the kind that package store speaks of: kvd, or real etcd. So the tests run as they are, from the module that has
-// them, and nothing of them is copied.
+// Package embed replaces the etcd server's package of the same name, which the Kubernetes storage
+// tests use to start etcd. It gives each test an empty store on kvd or on real etcd, as selected by
+// package store. The tests therefore run unmodified from their own module.
 //
-// It has the names that those tests use, and no others. What they set for a server of their own (ports, files, logs) has no effect.
+// The package declares only the names that those tests use. Their server settings, such as ports,
+// files and logs, have no effect.
 package embed
 
 import (
