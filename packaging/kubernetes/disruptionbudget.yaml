@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/name: kvd
 spec:
-  # A partition has three replicas, however many nodes there are.
+  # A partition has three replicas, regardless of the number of nodes.
   maxUnavailable: 1
   selector:
     matchLabels:

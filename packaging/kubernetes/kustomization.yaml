@@ -6,7 +6,7 @@ resources:
   - statefulset.yaml
   - disruptionbudget.yaml
 images:
-  # Name the image that you have built from packaging/Containerfile.
+  # Set this to the image that you built from packaging/Containerfile.
   - name: kvd
     newName: kvd
     newTag: local

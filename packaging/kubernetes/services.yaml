@@ -1,4 +1,4 @@
-# This gives each pod the name under which nodes and clients reach it.
+# This headless service gives each pod the DNS name that nodes and clients connect to.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,7 +15,7 @@ spec:
     - {name: kvd, port: 7411, targetPort: kvd}
     - {name: admin, port: 7412, targetPort: admin}
 ---
-# This is the target for clients. They learn the nodes' own names from any ready node.
+# Clients use this service as their target. Any ready node then tells them the names of all nodes.
 apiVersion: v1
 kind: Service
 metadata:

@@ -6,11 +6,11 @@ metadata:
     app.kubernetes.io/name: kvd
 spec:
   serviceName: kvd-nodes
-  # Three or more. Decommission a node before you scale it away.
+  # Use at least three. Decommission a node before you scale down.
   replicas: 3
-  # A first start waits for all nodes of --join, so no pod may wait for another to be ready.
+  # On its first start, a node waits for all nodes in --join, so the pods must start in parallel.
   podManagementPolicy: Parallel
-  # This is time for caches of DNS to learn a pod's new address before the next pod stops.
+  # This gives DNS caches time to learn a pod's new address before the next pod stops.
   minReadySeconds: 30
   selector:
     matchLabels:
@@ -57,9 +57,9 @@ spec:
             - --listen=:7411
             - --admin-listen=:7412
             - --advertise=$(POD_NAME).$(DOMAIN):7411
-            # The first three found the cluster, and further pods join it: the list never changes.
+            # The first three pods bootstrap the cluster and later pods join it, so this list never changes.
             - --join=kvd-0.$(DOMAIN):7411,kvd-1.$(DOMAIN):7411,kvd-2.$(DOMAIN):7411
-            # Keep it at three quarters of the container's limit.
+            # Keep this at three quarters of the container's limit.
             - --memory-limit=1536MiB
           env:
             - name: POD_NAME
@@ -68,13 +68,13 @@ spec:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
-            # This resolves in every namespace, whatever the cluster's domain is.
+            # This name resolves from every namespace, regardless of the cluster domain.
             - name: DOMAIN
               value: kvd-nodes.$(POD_NAMESPACE).svc
           ports:
             - {name: kvd, containerPort: 7411}
             - {name: admin, containerPort: 7412}
-          # /livez is also fine while a node waits for the others, or reads its log.
+          # /livez also succeeds while a node is waiting for the others or replaying its log.
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 10
