@@ -1,15 +1,16 @@
-// Package readme keeps README.md and docs/transactions.md true: it runs every command that stands there.
+// Package readme tests the documentation. It runs the commands in docs/tutorial.md,
+// docs/transactions.md and docs/security.md, and checks all relative links in the repository.
 //
-//	```sh blocks ──► Script: lines, joined where they go on, without comments
-//	     │ addresses and directories of the machine replaced by free ones
-//	     ▼
-//	make ...       is left out: it is what runs the tests
-//	export A=B     holds for what follows
-//	... &          a process; what follows waits until it says that it is ready
-//	anything else  is run, and must end with exit code 0
+// The commands come from a page's sh code blocks. Their addresses are replaced with free ports, and
+// /tmp with the test's own directory. Each line is handled as follows:
 //
-// A command followed by "# prints TEXT" must print TEXT. Some more claims, which the README makes in
-// its prose, are in the test.
+//	make ...       is skipped, because make is what runs the tests
+//	export A=B     sets a variable for the following commands
+//	... &          starts a process; the next foreground command waits until it is ready
+//	wait           waits for all processes, which must exit with code 0 unless they were killed
+//	go run ...     runs in the repository root, and must exit with code 0
+//	anything else  runs in the test's directory, and must exit with code 0
 //
-// What it never does: leave a process behind, or touch anything outside of its directory.
+// A command followed by "# prints TEXT" must print TEXT. The tests also check some claims that the
+// pages make in prose.
 package readme

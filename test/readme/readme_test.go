@@ -17,8 +17,8 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// claims are what the README says that commands do; each is an expression for what a command with
-// these words prints.
+// claims lists what the tutorial says in prose. The output of a command that contains the words
+// must match the expression.
 var claims = []struct{ words, prints string }{
 	{"get greeting", `hello, world`},
 	{"keyspace create users", `users`},
@@ -29,13 +29,13 @@ var claims = []struct{ words, prints string }{
 	{"explain put", `"consensus_ms":[0-9]`},
 }
 
-// lostNode is in the command of the node that the README kills.
-const lostNode = "/kvd3 "
+// lostNode identifies the command of the node that the tutorial kills.
+const lostNode = "/node3 "
 
-// bobs are what bob may have before and after the commit whose answer is lost, by its outcome.
+// bobs maps the outcome of the commit whose response is lost to bob's value afterward.
 var bobs = map[string]string{"aborted": `"value":"20"`, "committed": `"value":"35"`}
 
-// page is a document of the tree, and a session to run it in.
+// page returns the text of a document and a session to run its commands in.
 func page(t *testing.T, path string) (string, *session) {
 	t.Helper()
 	root, err := cluster.Root()
@@ -46,20 +46,12 @@ func page(t *testing.T, path string) (string, *session) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &session{t: t, dir: t.TempDir(), env: cluster.Environment()}
+	s := &session{t: t, root: root, dir: t.TempDir(), env: cluster.Environment()}
 	if err := os.Symlink(cluster.Build(t).Dir, filepath.Join(s.dir, "bin")); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range link.FindAllStringSubmatch(string(text), -1) {
-		if _, err := os.Stat(filepath.Join(root, filepath.Dir(path), m[1])); err != nil {
-			t.Errorf("%s has a link to %s: %v", path, m[1], err)
-		}
-	}
 	return string(text), s
 }
-
-// link is a link to another file of the tree, or to a heading of one.
-var link = regexp.MustCompile(`\]\(([^):#]+)(#[^)]*)?\)`)
 
 // TestTransactionsPage runs what docs/transactions.md shows.
 func TestTransactionsPage(t *testing.T) {
@@ -79,17 +71,22 @@ func TestTransactionsPage(t *testing.T) {
 	}
 }
 
-// TestReadme runs all of it.
-func TestReadme(t *testing.T) {
-	text, s := page(t, "README.md")
+// TestTutorial runs the commands and the Go program of docs/tutorial.md.
+func TestTutorial(t *testing.T) {
+	text, s := page(t, "docs/tutorial.md")
 	document, to := text, map[string]string{}
 	named := Addresses(document)
 	for i, free := range cluster.FreeAddresses(t, len(named)) {
 		to[named[i]] = free
 	}
-	lines := Script(Moved(document, to, s.dir))
-	claimed, bob := map[string]bool{}, ""
+	document = Moved(document, to, s.dir)
+	lines := Script(document)
+	claimed, bob, ranProgram := map[string]bool{}, "", false
 	for _, l := range lines {
+		if file, ok := strings.CutPrefix(l.Command, "go run "); ok {
+			saveProgram(t, document, file)
+			ranProgram = true
+		}
 		s.run(l)
 		for _, c := range claims {
 			if strings.Contains(l.Command, c.words) {
@@ -106,22 +103,39 @@ func TestReadme(t *testing.T) {
 			}
 		}
 	}
-	if len(lines) < 5 || len(claimed) < len(claims) || bob == "" || len(s.processes) == 0 {
-		t.Errorf("the README has %d commands, %d processes and %d known claims: is the test looking at the right document?", len(lines), len(s.processes), len(claimed))
+	if len(lines) < 5 || len(claimed) < len(claims) || bob == "" || len(s.processes) == 0 || !ranProgram {
+		t.Errorf("the tutorial has %d commands, %d processes and %d known claims, and ran its program: %v; is the test looking at the right document?",
+			len(lines), len(s.processes), len(claimed), ranProgram)
 	}
 	for _, p := range s.processes {
-		if !strings.Contains(p.command, lostNode) {
-			p.stop(t)
-		} else if p.Running() {
-			t.Errorf("$ %s\nis said to be killed, and runs", p.command)
+		if p.Running() {
+			t.Errorf("$ %s\nis still running at the end of the tutorial", p.command)
 		}
+	}
+	if _, err := os.Stat(filepath.Join(s.dir, "kvd-tutorial")); err == nil {
+		t.Error("the tutorial does not delete its directory")
 	}
 }
 
-// session is a shell, as it were.
+// goProgram matches the tutorial's Go program.
+var goProgram = regexp.MustCompile("(?s)```go\n(package main.*?)```")
+
+// saveProgram writes the Go program in document to a file, as the tutorial asks the reader to.
+func saveProgram(t *testing.T, document, file string) {
+	t.Helper()
+	m := goProgram.FindStringSubmatch(document)
+	if m == nil {
+		t.Fatal("the tutorial has no Go program")
+	}
+	if err := os.WriteFile(file, []byte(m[1]), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// session emulates the shell in which a reader types the commands of a page.
 type session struct {
 	t         *testing.T
-	dir       string
+	root, dir string
 	env       []string
 	processes []*process
 	waited    int // processes that are known to be ready
@@ -142,10 +156,18 @@ func (s *session) run(l Line) {
 	for ; s.waited < len(s.processes); s.waited++ {
 		s.processes[s.waited].waitReady(s.t)
 	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), cluster.Patience)
+	if l.Command == "wait" {
+		s.wait()
+		return
+	}
+	dir, timeout := s.dir, cluster.Patience
+	if strings.HasPrefix(l.Command, "go run ") {
+		dir, timeout = s.root, 5*time.Minute // the build cache may be empty
+	}
+	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", l.Command)
-	cmd.Dir, cmd.Env = s.dir, s.env
+	cmd.Dir, cmd.Env = dir, s.env
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.WaitDelay = time.Second // a command that hangs outlives its shell
@@ -155,6 +177,20 @@ func (s *session) run(l Line) {
 	s.printed = stdout.String()
 	if l.Prints != "" {
 		s.expect(l.Command, l.Prints)
+	}
+}
+
+// wait waits for all background processes. Only the lost node may have exited with an error, and it
+// must have.
+func (s *session) wait() {
+	s.t.Helper()
+	for _, p := range s.processes {
+		if _, err := p.Wait(cluster.Patience); err != nil {
+			s.t.Fatalf("$ %s\n%s%v", p.command, p.said(), err)
+		}
+		if killed := strings.Contains(p.command, lostNode); p.State().Success() == killed {
+			s.t.Errorf("$ %s\n%sended with %v", p.command, p.said(), p.State())
+		}
 	}
 }
 

@@ -7,12 +7,12 @@ import (
 
 // Line is one command of a script.
 type Line struct {
-	Command    string // for a shell; empty if there is none
-	Background bool   // it ended with &
-	Prints     string // what "# prints TEXT" claims; empty: nothing
+	Command    string // the shell command
+	Background bool   // the line ended with &
+	Prints     string // the TEXT of "# prints TEXT", if any
 }
 
-// Script is the commands of all sh blocks of a document, in order, without those of make.
+// Script returns the commands in all sh blocks of a document, in order, except for make commands.
 func Script(document string) []Line {
 	const fence, kind = "```", "```sh"
 	var lines []Line
@@ -57,7 +57,7 @@ var (
 	temporary = regexp.MustCompile(`/tmp/`)
 )
 
-// Addresses are the addresses that a document names, each once, in the order of appearance.
+// Addresses returns the distinct loopback addresses in a document, in order of appearance.
 func Addresses(document string) []string {
 	var list []string
 	seen := map[string]bool{}
@@ -70,7 +70,8 @@ func Addresses(document string) []string {
 	return list
 }
 
-// Moved is the document with other addresses, and with a directory of its own in place of /tmp.
+// Moved returns the document with its addresses replaced according to the map, and /tmp replaced
+// with dir.
 func Moved(document string, to map[string]string, dir string) string {
 	document = address.ReplaceAllStringFunc(document, func(a string) string { return to[a] })
 	return temporary.ReplaceAllLiteralString(document, dir+"/")
