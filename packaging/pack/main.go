@@ -1,10 +1,10 @@
-// Command pack makes the archives of `make dist` out of the binaries of `make cross`, and their SHA256SUMS.
-// It runs in the root of the repository:
+// Command pack builds the archives of `make dist` and their SHA256SUMS from the binaries of
+// `make cross`. Run it from the root of the repository:
 //
 //	pack -version v1.2.3 -time 1767225600 -bin bin -out dist linux/amd64 darwin/arm64
 //
-// An archive depends on the content of its files and on these arguments alone: not on the files' times, modes or
-// owners, nor on the machine's tar and gzip.
+// An archive depends only on the contents of its files and on these arguments. It does not depend
+// on the files' times, modes or owners, or on the machine's tar and gzip.
 package main
 
 import (
@@ -16,17 +16,20 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/doclink"
 )
 
-// release is what all archives have in common.
+// release holds the settings that all archives share.
 type release struct {
 	version  string
-	time     int64 // of every file, in Unix seconds
+	time     int64 // modification time of every file, in Unix seconds
 	bin, out string
 }
 
@@ -40,8 +43,8 @@ func main() {
 	var r release
 	flag.StringVar(&r.version, "version", "", "the version in the archives' names")
 	flag.Int64Var(&r.time, "time", 0, "the time of all files, in Unix seconds")
-	flag.StringVar(&r.bin, "bin", "bin", "the folder with OS-ARCH/kvd and OS-ARCH/kvcli")
-	flag.StringVar(&r.out, "out", "dist", "the folder for the archives")
+	flag.StringVar(&r.bin, "bin", "bin", "the directory with OS-ARCH/kvd and OS-ARCH/kvcli")
+	flag.StringVar(&r.out, "out", "dist", "the directory for the archives")
 	flag.Parse()
 	if err := r.write(flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "pack:", err)
@@ -49,22 +52,26 @@ func main() {
 	}
 }
 
-// write makes an archive for each platform, and SHA256SUMS.
+// write creates an archive for each platform, and SHA256SUMS.
 func (r release) write(platforms []string) error {
 	if !regexp.MustCompile(`^[\w.+~-]+$`).MatchString(r.version) {
-		return fmt.Errorf("the version %q cannot be part of a file's name: give one like VERSION=v1.2.3", r.version)
+		return fmt.Errorf("the version %q is not valid in a file name: use a version like VERSION=v1.2.3", r.version)
 	}
 	if len(platforms) == 0 {
-		return errors.New("there is no platform: give one like PLATFORMS=linux/amd64")
+		return errors.New("no platform was given: pass one like PLATFORMS=linux/amd64")
 	}
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
+		return err
+	}
+	docs, err := documentation()
+	if err != nil {
 		return err
 	}
 	var sums []byte
 	for _, platform := range slices.Compact(slices.Sorted(slices.Values(platforms))) {
 		platform = strings.ReplaceAll(platform, "/", "-")
 		name := "kvd-" + r.version + "-" + platform
-		archive, err := r.archive(name, r.files(platform))
+		archive, err := r.archive(name, append(r.files(platform), docs...))
 		if err != nil {
 			return err
 		}
@@ -77,11 +84,37 @@ func (r release) write(platforms []string) error {
 	return os.WriteFile(filepath.Join(r.out, "SHA256SUMS"), sums, 0o644)
 }
 
-// files are those of the archive for OS-ARCH.
+// documentation returns README.md and every file that is reachable from it through relative links,
+// so that all links work in the unpacked archive. A link to a directory stands for its README.md.
+func documentation() ([]file, error) {
+	var files []file
+	for queue := []string{"README.md"}; len(queue) > 0; queue = queue[1:] {
+		name := queue[0]
+		if info, err := os.Stat(name); err == nil && info.IsDir() {
+			name = path.Join(name, "README.md")
+		}
+		if name == "LICENSE" || slices.ContainsFunc(files, func(f file) bool { return f.name == name }) {
+			continue // already in the archive
+		}
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return nil, fmt.Errorf("dead link in the documentation: %w", err)
+		}
+		files = append(files, file{name, name, 0o644})
+		if path.Ext(name) == ".md" {
+			for _, l := range doclink.Links(name, string(text)) {
+				queue = append(queue, l.Path)
+			}
+		}
+	}
+	slices.SortFunc(files, func(a, b file) int { return strings.Compare(a.name, b.name) })
+	return files, nil
+}
+
+// files returns the members of the archive for OS-ARCH, except for the documentation.
 func (r release) files(platform string) []file {
 	return []file{
 		{"LICENSE", "LICENSE", 0o644},
-		{"README.md", "README.md", 0o644},
 		{"kvcli", filepath.Join(r.bin, platform, "kvcli"), 0o755},
 		{"kvd", filepath.Join(r.bin, platform, "kvd"), 0o755},
 		{"kvd.service", "packaging/systemd/kvd.service", 0o644},
@@ -89,8 +122,8 @@ func (r release) files(platform string) []file {
 	}
 }
 
-// archive is a .tar.gz with the files in one folder.
-func (r release) archive(folder string, files []file) ([]byte, error) {
+// archive returns a .tar.gz that contains the files under the directory dir.
+func (r release) archive(dir string, files []file) ([]byte, error) {
 	var out bytes.Buffer
 	zipper := gzip.NewWriter(&out)
 	w := tar.NewWriter(zipper)
@@ -99,7 +132,7 @@ func (r release) archive(folder string, files []file) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		header := &tar.Header{Name: folder + "/" + f.name, Mode: f.mode, Size: int64(len(content)), ModTime: time.Unix(r.time, 0)}
+		header := &tar.Header{Name: dir + "/" + f.name, Mode: f.mode, Size: int64(len(content)), ModTime: time.Unix(r.time, 0)}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}

@@ -19,6 +19,7 @@ var floors = []struct {
 	{0, "proto/peerpb", nil, false},
 	{0, "proto/consolepb", []string{"proto/kvpb"}, false},
 	{0, "proto/wire", []string{"kv", "kv/codec", "proto/kvpb"}, false},
+	{0, "internal/doclink", nil, false},
 	{0, "internal/durable", nil, false},
 	{0, "internal/hostname", nil, false},
 	{0, "internal/job", nil, false},
@@ -73,7 +74,7 @@ var floors = []struct {
 	{7, "bench/lab", nil, false},
 	{7, "bench/machine", nil, false},
 	{7, "bench/ycsb", nil, false},
-	{7, "packaging/pack", nil, false},
+	{7, "packaging/pack", []string{"internal/doclink"}, false},
 	// Everything below cmd and test is on floor 7 and may import what it assembles.
 }
 

@@ -6,9 +6,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -55,16 +57,55 @@ func TestDistIsReproducibleAndRuns(t *testing.T) {
 		}
 	}
 
-	files := []string{"LICENSE 644", "README.md 644", "kvcli 755", "kvd 755", "kvd.service 644", "kvd.toml 644"}
-	if got := members(t, archive, name); !slices.Equal(got, files) {
-		t.Errorf("the archive has %q, want %q", got, files)
+	files := []string{"LICENSE 644", "kvcli 755", "kvd 755", "kvd.service 644", "kvd.toml 644", "README.md 644", "docs/console.png 644"}
+	for page := range strings.SplitSeq(shell(t, first, "git ls-files 'docs/*.md'"), "\n") {
+		files = append(files, page+" 644")
+	}
+	got := members(t, archive, name)
+	for _, f := range files {
+		if !slices.Contains(got, f) {
+			t.Errorf("the archive lacks %q", f)
+		}
 	}
 	commit := shell(t, first, "tar xzf dist/*.tar.gz; git rev-parse HEAD")
+	checkLinks(t, filepath.Join(first, name))
 	for _, program := range []string{"kvd", "kvcli"} {
 		if said := shell(t, first, name+"/"+program+" version -o json"); !strings.Contains(said, `"v1.2.3"`) || !strings.Contains(said, `"`+commit+`"`) {
 			t.Errorf("%s of commit %s says %s", program, commit, said)
 		}
 	}
+}
+
+// relativeLink matches the path of a relative Markdown link. It is deliberately independent of the
+// parser that selects the files of the archive.
+var relativeLink = regexp.MustCompile(`\]\(([^):#\s]+)[)#]`)
+
+// checkLinks checks that all relative links in an unpacked archive resolve within it. test/readme
+// checks their anchors.
+func checkLinks(t *testing.T, dir string) {
+	t.Helper()
+	tree, links := os.DirFS(dir), 0
+	check(t, fs.WalkDir(tree, ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(name) != ".md" {
+			return err
+		}
+		for _, m := range relativeLink.FindAllStringSubmatch(read(t, dir, name), -1) {
+			links++
+			if _, err := fs.Stat(tree, filepath.Join(filepath.Dir(name), m[1])); err != nil {
+				t.Errorf("%s in the archive has a dead link: %v", name, err)
+			}
+		}
+		return nil
+	}))
+	if links < 100 {
+		t.Errorf("found only %d links in the archive", links)
+	}
+}
+
+func TestInstall(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "with space")
+	shell(t, repository, fmt.Sprintf("make install BIN='%s' DESTDIR='%s' PREFIX=/opt/kvd", t.TempDir(), dir))
+	shell(t, dir, "opt/kvd/bin/kvd version; opt/kvd/bin/kvcli version")
 }
 
 // members lists names and modes, and insists that nothing tells who has made the archive, or when.
