@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -25,6 +26,9 @@ type applier struct {
 	fail    func(error)
 	logger  hclog.Logger
 	metrics *applyMetrics
+
+	line overtake.Line[*node.Apply]
+	held atomic.Int64 // bytes in line
 
 	collects  *queue[*node.CollectTask] // bounded steps of garbage collection
 	collected func(*node.CollectTask)
@@ -45,6 +49,7 @@ const applyBytesMax = 64 << 20
 
 func startApplier(a *applier) {
 	a.work = newSizedQueue((*node.Apply).Bytes, applyBytesMax)
+	a.line = overtake.Line[*node.Apply]{Classify: classifyApply, Size: (*node.Apply).Bytes}
 	a.wanted, a.end = make(chan struct{}, 1), make(chan struct{})
 	a.collects = newQueue[*node.CollectTask]()
 	a.plans = newQueue[*core.PlanTask]()
@@ -66,24 +71,31 @@ func (a *applier) close() {
 func (a *applier) run() {
 	for {
 		work, ok := a.work.take(nil)
-		if !ok {
+		if !ok || !a.apply(a.admit(work), nil) || !a.applyLarge() {
 			return
 		}
-		begun := time.Now()
-		if err := node.RunApplies(a.engine, work, a.wait); err != nil {
-			if a.ended() {
-				return // the entries are in the log; the next start applies them
-			}
-			a.fail(err)
-			return
-		}
-		if a.waits.Swap(false) {
-			a.logger.Info("the engine takes writes again")
-			a.full(false)
-		}
-		a.metrics.ran(len(work), time.Since(begun))
-		a.applied(work)
 	}
+}
+
+// apply runs applies and reports them to the event loops. It returns false if the applier must stop.
+func (a *applier) apply(work []*node.Apply, pause func()) bool {
+	if len(work) == 0 {
+		return true
+	}
+	begun := time.Now()
+	if err := node.RunAppliesInSteps(a.engine, work, a.wait, pause); err != nil {
+		if !a.ended() { // otherwise the next start applies the entries from the log
+			a.fail(err)
+		}
+		return false
+	}
+	if a.waits.Swap(false) {
+		a.logger.Info("the engine takes writes again")
+		a.full(false)
+	}
+	a.metrics.ran(len(work), time.Since(begun))
+	a.applied(work)
+	return true
 }
 
 // isTransient reports whether an engine error clears once disk space or file descriptors become

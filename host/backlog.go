@@ -13,7 +13,7 @@ import (
 // The per-partition limits are not enough, because thousands of partitions may share one stalled
 // disk.
 func (r *running) behind() bool {
-	return r.disk.work.load()+r.applier.work.load() > r.backlogBytesMax
+	return r.disk.load()+r.applier.load() > r.backlogBytesMax
 }
 
 // refuseWrite returns the error for a request that would add to the backlog, or nil if the request

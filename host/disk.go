@@ -2,11 +2,13 @@ package host
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -30,6 +32,10 @@ type disk struct {
 	fail      func(error)
 	logger    hclog.Logger
 	probeFile wal.File
+
+	line    overtake.Line[diskWork]
+	staging staging
+	held    atomic.Int64 // bytes in line
 
 	health  diskHealth
 	metrics *diskMetrics
@@ -67,6 +73,7 @@ func startDisk(d *disk, probePath string) error {
 		d.low = node.NewLowWater(1)
 	}
 	d.probeFile, d.work, d.end = f, newSizedQueue(diskWork.bytes, diskBatchBytesMax), make(chan struct{})
+	d.line = overtake.Line[diskWork]{Classify: d.classify, Size: diskWork.bytes}
 	d.health.started = time.Now()
 	d.group.Go(d.run)
 	d.group.Go(d.watch)
@@ -88,6 +95,7 @@ func (d *disk) run() {
 	for {
 		work, ok := d.work.take(buf)
 		if !ok {
+			d.advance(true)
 			return
 		}
 		if several {
@@ -95,7 +103,7 @@ func (d *disk) run() {
 			work = d.work.takeMore(work)
 		}
 		several = len(work) > 1
-		if !d.do(work) {
+		if !d.do(d.line.Admit(work)) || !d.advance(false) {
 			return
 		}
 		clear(work)
@@ -117,26 +125,34 @@ func (d *disk) do(work []diskWork) bool {
 			sync = sync || w.append.Sync
 		case w.release != 0:
 			release = max(release, d.low.Raise(w.loop, w.release))
-		default:
+		case w.probe:
 			probe = true
 		}
 	}
 	if len(batch) > 0 {
-		positions, err := d.write(batch, bytes, sync)
-		if err != nil {
-			d.fail(err)
+		positions, err := d.write(len(batch), bytes, sync, func() ([][]wal.Position, error) { return d.log.Write(batch, sync) })
+		if !d.written(appends, positions, err) {
 			return false
 		}
-		if positions == nil {
-			return true // the node is stopping while the disk is full
-		}
-		d.stored(stored{appends: appends, positions: positions})
-		d.reportGrowth(newestSegment(positions))
 	}
 	if release != 0 && !d.release(release) {
 		return false
 	}
 	return !probe || sync || d.probe()
+}
+
+// written reports the result of a write. It returns false if the writer must stop, because the disk
+// has failed or because the node is stopping while the disk is full.
+func (d *disk) written(appends []*replication.Append, positions [][]wal.Position, err error) bool {
+	if err != nil {
+		d.fail(err)
+	}
+	if positions == nil {
+		return false
+	}
+	d.stored(stored{appends: appends, positions: positions})
+	d.reportGrowth(newestSegment(positions))
+	return true
 }
 
 // reportGrowth notifies the loops if the log has advanced to a new segment.
@@ -149,14 +165,14 @@ func (d *disk) reportGrowth(segment uint64) {
 
 // write writes a batch, and retries for as long as the disk is full. It returns nil, nil if the
 // disk is closed in the meantime.
-func (d *disk) write(batch []wal.Append, bytes int64, sync bool) ([][]wal.Position, error) {
+func (d *disk) write(appends int, bytes int64, sync bool, write func() ([][]wal.Position, error)) ([][]wal.Position, error) {
 	for {
 		w := d.health.begin(bytes)
-		positions, err := d.log.Write(batch, sync)
+		positions, err := write()
 		took := d.health.end(w, sync && err == nil)
 		switch {
 		case err == nil:
-			d.metrics.wrote(len(batch), sync, took)
+			d.metrics.wrote(appends, sync, took)
 			return positions, nil
 		case kv.KindOf(err) != kv.DiskFull:
 			return nil, err

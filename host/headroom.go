@@ -43,7 +43,7 @@ type diskUse struct {
 // measureRoom measures the space for new data on the disks of the log and the engine, which may
 // differ, and returns the smaller result. It returns nil if the space is unknown.
 func (h *Host) measureRoom(r *running) (least *diskUse) {
-	pending := r.engine.UnflushedBytes() + r.applier.work.load() + 2*r.disk.work.load()
+	pending := r.engine.UnflushedBytes() + r.applier.load() + 2*r.disk.load()
 	for _, dir := range [...]string{datadir.LogDirName, datadir.StateDirName} {
 		free, total, known := datadir.DiskSpace(h.dir.File(dir))
 		if !known || total == 0 { // some network filesystems report no size

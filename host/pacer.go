@@ -47,6 +47,18 @@ func newPacer(now func() kv.Instant, sleep func(time.Duration)) *pacer {
 	return &pacer{now: now, sleep: sleep, share: 1, yield: func() { runtime.Gosched(); yield() }}
 }
 
+// bulkShareMin is the least share of a CPU for the steps of a large commit. A client waits for
+// them, and its timeout assumes a few MiB per second (replication.ExtraTimeout).
+const bulkShareMin = 0.25
+
+// newBulkPacer returns a running pacer for one step of a large commit.
+func newBulkPacer(sleep func(time.Duration)) *pacer {
+	began := time.Now()
+	p := newPacer(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleep)
+	p.least = func(kv.Instant) float64 { return bulkShareMin }
+	return p
+}
+
 // begin resumes work after an idle period, which counts as neither work nor sleep. asked is the
 // arrival time of the read.
 func (p *pacer) begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }

@@ -73,12 +73,23 @@ func (q *queue[T]) take(buf []T) (items []T, ok bool) {
 		q.filled.Wait()
 	}
 	q.idle = false
+	return q.takeLocked(buf), true
+}
+
+// poll is take without waiting. It returns no items if the queue is empty.
+func (q *queue[T]) poll() []T {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.takeLocked(nil)
+}
+
+func (q *queue[T]) takeLocked(buf []T) (items []T) {
 	if q.bytes.Load() > q.max {
-		return q.takeFirst(buf), true
+		return q.takeFirst(buf)
 	}
 	items, q.items = q.items, buf[:0]
 	q.taken.Store(q.bytes.Swap(0))
-	return items, true
+	return items
 }
 
 // takeFirst moves as many items to buf as fit in a batch, and at least one.

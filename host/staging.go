@@ -1,0 +1,77 @@
+package host
+
+import (
+	"github.com/kvd-db/kvd/internal/overtake"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/wal"
+)
+
+// staging is the large append that is being written ahead, while the log writer serves the other
+// partitions (rule S15).
+type staging struct {
+	work   diskWork
+	staged *wal.Staged
+	filled chan struct{} // closed when Fill has returned
+}
+
+// classify orders the log writer's work. A release waits for all earlier appends, because one of
+// them may have moved a partition's state out of the released segments.
+func (d *disk) classify(w diskWork) (overtake.Kind, kv.PartitionID) {
+	switch {
+	case w.release != 0:
+		return overtake.Ordered, 0
+	case w.append == nil:
+		return overtake.Small, 0
+	case d.log.WorthStaging(&w.append.Log):
+		return overtake.Large, w.append.Partition()
+	}
+	return overtake.Small, w.append.Partition()
+}
+
+// advance writes the staged append if it is filled, then the work that waited for it, and stages
+// the next one. With drain it waits until no work is held. It returns false if the disk has failed.
+func (d *disk) advance(drain bool) bool {
+	defer func() { d.held.Store(d.line.Bytes()) }()
+	for d.line.Busy() {
+		if w, ok := d.line.Start(); ok {
+			d.stage(w)
+		}
+		s := &d.staging
+		if !drain && !isClosed(s.filled) {
+			return true
+		}
+		<-s.filled
+		positions, err := d.write(1, s.work.bytes(), true, func() ([][]wal.Position, error) { return d.log.WriteStaged(s.staged) })
+		if !d.written([]*replication.Append{s.work.append}, positions, err) {
+			return false
+		}
+		*s = staging{}
+		if !d.do(d.line.Finish()) {
+			return false
+		}
+	}
+	return true
+}
+
+func (d *disk) stage(w diskWork) {
+	s := staging{work: w, staged: d.log.Stage(&w.append.Log), filled: make(chan struct{})}
+	d.staging = s
+	d.group.Go(func() {
+		s.staged.Fill(newBulkPacer(sleeper(d.end)).pause)
+		close(s.filled)
+		d.work.put(diskWork{}) // wakes the writer
+	})
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// load returns the bytes that wait for the log or are being written.
+func (d *disk) load() int64 { return d.work.load() + d.held.Load() }
