@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 )
@@ -36,14 +37,14 @@ func (b *background) pace(w mvcc.Background) func() {
 	if w.Flush {
 		r = &b.flushes
 	}
-	p := newPacer(b.now, sleeper(w.Ended))
-	p.least, p.share = w.Share, math.Float64frombits(r.share.Load())
-	p.begin(b.now())
+	p := pace.New(b.now, pace.Sleeper(w.Ended))
+	p.Least, p.Share = w.Share, math.Float64frombits(r.share.Load())
+	p.Begin(b.now())
 	return func() {
-		slept := p.slept
-		p.pause()
-		r.share.Store(math.Float64bits(p.share))
-		r.total.Add(int64(p.slept - slept))
+		slept := p.Slept
+		p.Pause()
+		r.share.Store(math.Float64bits(p.Share))
+		r.total.Add(int64(p.Slept - slept))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/overtake"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -99,7 +100,7 @@ func (d *disk) run() {
 			return
 		}
 		if several {
-			yield() // let runnable writers add to this batch
+			pace.Yield() // let runnable writers add to this batch
 			work = d.work.takeMore(work)
 		}
 		several = len(work) > 1

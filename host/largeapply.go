@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/overtake"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -27,16 +28,16 @@ func (a *applier) applyLarge() bool {
 	for large, due := a.line.Start(); due; large, due = a.line.Start() {
 		ok := true
 		others := func() { ok = ok && a.apply(a.admit(a.work.poll()), nil) }
-		sleep := sleeper(a.end)
-		p := newBulkPacer(func(d time.Duration) {
+		sleep := pace.Sleeper(a.end)
+		p := pace.Bulk(func(d time.Duration) {
 			for until := time.Now().Add(d); time.Now().Before(until) && !a.ended(); others() {
 				sleep(time.Millisecond)
 			}
 		})
 		pause := func() {
-			p.pause()
+			p.Pause()
 			others()
-			p.begin(0)
+			p.Begin(0)
 		}
 		if !a.apply([]*node.Apply{large}, pause) || !ok {
 			return false

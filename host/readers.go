@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -69,7 +70,7 @@ func startReaders(r *readers) {
 		r.group.Go(func() { w.work(r) })
 	}
 	for range n - 1 {
-		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: newPacer(r.now, sleeper(r.ending.Done()))}
+		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: pace.New(r.now, pace.Sleeper(r.ending.Done()))}
 		r.group.Go(func() { w.work(r) })
 	}
 }
@@ -165,8 +166,8 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 // worker is one goroutine of the pool. It serves its lanes in order of priority.
 type worker struct {
 	lanes  []lane
-	filled *sync.Cond // signals work in these lanes
-	pace   *pacer     // nil if the worker is not throttled
+	filled *sync.Cond  // signals work in these lanes
+	pace   *pace.Pacer // nil if the worker is not throttled
 
 	chunk  []readWork // reused buffer
 	reads  []*node.Read
@@ -237,7 +238,7 @@ func (w *worker) run(r *readers) {
 		r.done(done)
 	}
 	if w.pace != nil && len(w.reads) > 0 {
-		w.pace.pause()
+		w.pace.Pause()
 	}
 }
 
@@ -246,6 +247,6 @@ func (w *worker) read(r *readers) {
 		node.RunReads(r.engine, w.reads, stopwatch, nil)
 		return
 	}
-	w.pace.begin(w.chunk[0].at)
-	node.RunReads(r.engine, w.reads, w.pace.working, w.pace.pause)
+	w.pace.Begin(w.chunk[0].at)
+	node.RunReads(r.engine, w.reads, w.pace.Working, w.pace.Pause)
 }

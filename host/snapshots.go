@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -165,12 +166,12 @@ func (s *snapshots) pace(ctx context.Context) func(work func()) {
 		return func(work func()) { work() }
 	}
 	began := time.Now()
-	p := newPacer(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleeper(ctx.Done()))
-	p.least = func(kv.Instant) float64 { return snapshotShareMin }
+	p := pace.New(func() kv.Instant { return kv.Instant(time.Since(began)) }, pace.Sleeper(ctx.Done()))
+	p.Least = func(kv.Instant) float64 { return snapshotShareMin }
 	return func(work func()) {
-		p.begin(p.now())
+		p.Begin(p.now())
 		work()
-		p.pause()
+		p.Pause()
 	}
 }
 

@@ -2,6 +2,7 @@ package host
 
 import (
 	"github.com/kvd-db/kvd/internal/overtake"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
@@ -58,7 +59,7 @@ func (d *disk) stage(w diskWork) {
 	s := staging{work: w, staged: d.log.Stage(&w.append.Log), filled: make(chan struct{})}
 	d.staging = s
 	d.group.Go(func() {
-		s.staged.Fill(newBulkPacer(sleeper(d.end)).pause)
+		s.staged.Fill(pace.Bulk(pace.Sleeper(d.end)).Pause)
 		close(s.filled)
 		d.work.put(diskWork{}) // wakes the writer
 	})

@@ -1,4 +1,6 @@
-package host
+// Package pace throttles long-running work, such as scans, flushes and large commits, while other
+// goroutines or processes are waiting for a CPU (docs/adr/0020-scans-give-way.md).
+package pace
 
 import (
 	"runtime"
@@ -7,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Parameters for throttling scans and the engine's flushes and compactions. When CPUs are scarce,
-// such work increases the latency of short requests. It therefore runs in slices and yields to
+// Parameters for throttling. When CPUs are scarce, long-running work
+// increases the latency of short requests. It therefore runs in slices and yields to
 // other goroutines and processes after each one. A slow yield shows that others are waiting for a
 // CPU; the worker then reduces its CPU share by sleeping.
 const (
@@ -27,48 +29,48 @@ const (
 	paceUp   = 1.2
 )
 
-// pacer throttles one worker. It is not safe for concurrent use.
-type pacer struct {
+// Pacer throttles one worker. It is not safe for concurrent use.
+type Pacer struct {
 	now   func() kv.Instant
 	yield func() // lets other goroutines and processes run
-	// least returns the minimum share at a given time. If it is nil, the minimum is paceShareMin,
+	// Least returns the minimum share at a given time. If it is nil, the minimum is paceShareMin,
 	// and reads older than paceAgeMax are not throttled.
-	least  func(kv.Instant) float64
+	Least  func(kv.Instant) float64
 	asked  kv.Instant          // arrival time of the current read
-	slept  time.Duration       // total time slept
+	Slept  time.Duration       // total time slept
 	sleep  func(time.Duration) // sleeps for about the given time
-	share  float64             // share of one CPU, from paceShareMin to 1
+	Share  float64             // share of one CPU, from paceShareMin to 1
 	worked time.Duration       // work done in the current slice
 	owed   time.Duration       // sleep that is due; negative after oversleeping
 	began  kv.Instant          // when work last resumed
 }
 
-func newPacer(now func() kv.Instant, sleep func(time.Duration)) *pacer {
-	return &pacer{now: now, sleep: sleep, share: 1, yield: func() { runtime.Gosched(); yield() }}
+func New(now func() kv.Instant, sleep func(time.Duration)) *Pacer {
+	return &Pacer{now: now, sleep: sleep, Share: 1, yield: func() { runtime.Gosched(); Yield() }}
 }
 
 // bulkShareMin is the least share of a CPU for the steps of a large commit. A client waits for
 // them, and its timeout assumes a few MiB per second (replication.ExtraTimeout).
 const bulkShareMin = 0.25
 
-// newBulkPacer returns a running pacer for one step of a large commit.
-func newBulkPacer(sleep func(time.Duration)) *pacer {
+// Bulk returns a running pacer for one step of a large commit.
+func Bulk(sleep func(time.Duration)) *Pacer {
 	began := time.Now()
-	p := newPacer(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleep)
-	p.least = func(kv.Instant) float64 { return bulkShareMin }
+	p := New(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleep)
+	p.Least = func(kv.Instant) float64 { return bulkShareMin }
 	return p
 }
 
-// begin resumes work after an idle period, which counts as neither work nor sleep. asked is the
+// Begin resumes work after an idle period, which counts as neither work nor sleep. asked is the
 // arrival time of the read.
-func (p *pacer) begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }
+func (p *Pacer) Begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }
 
-// working returns the current time minus the time slept, that is, a clock that stops during sleeps.
-func (p *pacer) working() kv.Instant { return p.now().Add(-p.slept) }
+// Working returns the current time minus the time slept, that is, a clock that stops during sleeps.
+func (p *Pacer) Working() kv.Instant { return p.now().Add(-p.Slept) }
 
-// pause ends the current slice if it has run long enough. It then yields, adjusts the share, and
+// Pause ends the current slice if it has run long enough. It then yields, adjusts the share, and
 // sleeps if enough sleep is due.
-func (p *pacer) pause() {
+func (p *Pacer) Pause() {
 	now := p.now()
 	p.worked += time.Duration(now - p.began)
 	if p.began = now; p.worked < paceSlice {
@@ -77,29 +79,29 @@ func (p *pacer) pause() {
 	p.yield()
 	p.began = p.now()
 	if time.Duration(p.began-now) > paceLate {
-		p.share = max(paceShareMin, p.share*paceDown)
+		p.Share = max(paceShareMin, p.Share*paceDown)
 	} else {
-		p.share = min(1, p.share*paceUp)
+		p.Share = min(1, p.Share*paceUp)
 	}
-	share := p.share
-	if p.least != nil {
-		share = max(share, p.least(p.began))
+	share := p.Share
+	if p.Least != nil {
+		share = max(share, p.Least(p.began))
 	}
 	p.owed = min(p.owed+time.Duration(float64(min(p.worked, paceWorkMax))*(1/share-1)), paceRestMax)
-	if p.worked = 0; p.owed < paceRestMin || p.least == nil && time.Duration(now-p.asked) > paceAgeMax {
+	if p.worked = 0; p.owed < paceRestMin || p.Least == nil && time.Duration(now-p.asked) > paceAgeMax {
 		return
 	}
 	p.sleep(p.owed)
 	now = p.now()
 	rested := time.Duration(now - p.began)
-	p.slept += rested
+	p.Slept += rested
 	p.owed = max(p.owed-rested, -paceRestMin)
 	p.began = now
 }
 
-// sleeper returns a sleep function for one goroutine. The function returns early once ended is
+// Sleeper returns a sleep function for one goroutine. The function returns early once ended is
 // closed.
-func sleeper(ended <-chan struct{}) func(time.Duration) {
+func Sleeper(ended <-chan struct{}) func(time.Duration) {
 	t := time.NewTimer(0)
 	return func(d time.Duration) {
 		t.Reset(d)

@@ -1,9 +1,9 @@
-package host
+package pace
 
 import "syscall"
 
-// yield lets other runnable threads and processes use this CPU first. It returns immediately if a
+// Yield lets other runnable threads and processes use this CPU first. It returns immediately if a
 // CPU is idle. Call it before an expensive step whose cost their work could share, such as a sync.
 // It uses a raw system call so that the Go scheduler does not hand this goroutine's processor to
 // another thread.
-func yield() { _, _, _ = syscall.RawSyscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) }
+func Yield() { _, _, _ = syscall.RawSyscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) }

@@ -1,0 +1,64 @@
+package host
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/partition/view"
+)
+
+// A page that waits for its turn is read when the pool closes, and at once.
+func TestReadersCloseEndsRests(t *testing.T) {
+	e, err := mvcc.Open(mvcc.Options{Dir: "state", FS: mvcc.NewMemFS(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	done := make(chan int, 100)
+	clock := NewClock()
+	r := &readers{engine: e, now: clock.Now, done: func(d []readDone) { done <- len(d) }}
+	startReaders(r)
+	rested := make(chan struct{})
+	go func() {
+		pace.Sleeper(r.ending.Done())(time.Hour)
+		close(rested)
+	}()
+	var work []readWork
+	for range 3 {
+		q := &kv.Request{Partition: 7, Scan: &kv.Scan{Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}}
+		work = append(work, readWork{read: &node.Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Bare: true}})
+	}
+	if l := work[0].lane(); l != laneScan {
+		t.Fatalf("a scan without a limit is in lane %d", l)
+	}
+	gone := &openRequest{}
+	gone.answered.Store(true)
+	q := &kv.Request{Partition: 7, Scan: &kv.Scan{Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}}
+	unread := &node.Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Bare: true}
+	r.put(append(work, readWork{read: unread, request: gone}))
+	closed := make(chan struct{})
+	go func() {
+		r.close()
+		close(closed)
+	}()
+	select {
+	case <-closed:
+	case <-ctx.Done():
+		t.Fatal("the pool does not close")
+	}
+	select {
+	case <-rested:
+	case <-ctx.Done():
+		t.Fatal("a rest goes on in a closed pool")
+	}
+	if len(done) != 4 || unread.Result != nil || work[2].read.Result == nil {
+		t.Errorf("%d pages of 4 are done; that which nobody waits for was read: %v", len(done), unread.Result != nil)
+	}
+}

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package host
-
-import "runtime"
-
-// yield lets other runnable goroutines run first.
-func yield() { runtime.Gosched() }
