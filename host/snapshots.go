@@ -169,7 +169,7 @@ func (s *snapshots) pace(ctx context.Context) func(work func()) {
 	p := pace.New(func() kv.Instant { return kv.Instant(time.Since(began)) }, pace.Sleeper(ctx.Done()))
 	p.Least = func(kv.Instant) float64 { return snapshotShareMin }
 	return func(work func()) {
-		p.Begin(p.now())
+		p.Begin(0)
 		work()
 		p.Pause()
 	}
