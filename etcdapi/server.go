@@ -67,6 +67,7 @@ type Server struct {
 	grpc    *grpc.Server
 	http    *http.Server
 	hub     *hub
+	opener  opener
 	leader  *leaderMonitor
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
@@ -84,7 +85,7 @@ func New(o Options) *Server { return newServer(o, lostAfter) }
 func newServer(o Options, lostAfter time.Duration) *Server {
 	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
-	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
+	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
 	if s.options.ProgressEvery == 0 {
 		s.options.ProgressEvery = ProgressEveryDefault
 	}

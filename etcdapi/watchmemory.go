@@ -88,6 +88,14 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	}, nil
 }
 
+// exceedsAllowance reports whether the connection of ctx holds more than its allowance.
+func (m *watchMemory) exceedsAllowance(ctx context.Context) bool {
+	address := clientAddress(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.held[address] > connectionAllowanceBytes
+}
+
 // clientAddress returns the remote address of a call, which identifies its connection.
 func clientAddress(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
