@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -44,6 +45,7 @@ type charges struct {
 type upload struct {
 	charge  memory.Charge
 	refusal *kv.Error // set if the body was skipped
+	pace    *pace.Pacer
 }
 
 func (u *upload) admitted() bool { return u.charge != memory.Charge{} }
@@ -77,9 +79,14 @@ func (m meter) Admit(bytes int) bool {
 	return m.stream.receiver.upload.refusal == nil
 }
 
-// Stalled implements wire.Meter.
-func (m meter) Stalled(bytes int, took time.Duration) bool {
-	return m.stream.server.port.Budget.Stalled(int64(bytes), took)
+// Received implements wire.Meter. An upload yields to other work while the CPUs are busy.
+func (m meter) Received(step, length int, took time.Duration) bool {
+	u := &m.stream.receiver.upload
+	if u.pace == nil {
+		u.pace = pace.Bulk(time.Sleep)
+	}
+	u.pace.Transferred(step)
+	return !m.stream.server.port.Budget.Stalled(int64(length), took)
 }
 
 // pipeTransport carries batches over a pipe connection.

@@ -65,6 +65,20 @@ func Bulk(sleep func(time.Duration)) *Pacer {
 // arrival time of the read.
 func (p *Pacer) Begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }
 
+// byteCost is the approximate CPU time that both ends of a connection spend on one byte.
+const byteCost = 2 * time.Nanosecond
+
+// Transferred calls Spend for bytes that were sent or received.
+func (p *Pacer) Transferred(bytes int) { p.Spend(time.Duration(bytes) * byteCost) }
+
+// Spend is Pause for work that cannot be timed, because it happens elsewhere or includes waits for
+// the network. The caller estimates its cost instead.
+func (p *Pacer) Spend(cost time.Duration) {
+	p.Begin(p.now())
+	p.worked += cost
+	p.Pause()
+}
+
 // Working returns the current time minus the time slept, that is, a clock that stops during sleeps.
 func (p *Pacer) Working() kv.Instant { return p.now().Add(-p.Slept) }
 

@@ -13,8 +13,9 @@ type Meter interface {
 	// Admit is called with the length of a frame before memory is allocated for it, and may block.
 	// If it returns false, the frame's body is skipped.
 	Admit(bytes int) bool
-	// Stalled reports whether the sender of an admitted frame has taken too long.
-	Stalled(bytes int, took time.Duration) bool
+	// Received is called after each step of an admitted frame except the last, and may block. It
+	// returns false if the sender has taken too long for a frame of that length.
+	Received(step, length int, took time.Duration) bool
 }
 
 var errStalled = kv.Errorf(kv.Unavailable, "a long request arrives too slowly while others wait for its memory: retry it")
@@ -97,7 +98,7 @@ func (p *Pipe) longFrame(n int, m Meter) ([]byte, error) {
 		if err := p.fill(rest[:step]); err != nil {
 			return nil, err
 		}
-		if rest = rest[step:]; len(rest) > 0 && m.Stalled(n, time.Since(began)) {
+		if rest = rest[step:]; len(rest) > 0 && !m.Received(step, n, time.Since(began)) {
 			return nil, errStalled
 		}
 	}

@@ -14,7 +14,7 @@ import (
 type oddMeter struct{}
 
 func (oddMeter) Admit(bytes int) bool            { return bytes%2 == 1 }
-func (oddMeter) Stalled(int, time.Duration) bool { return false }
+func (oddMeter) Received(int, int, time.Duration) bool { return true }
 
 // readerConn is a connection that only reads.
 type readerConn struct {

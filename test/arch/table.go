@@ -55,19 +55,19 @@ var floors = []struct {
 	{4, "host/logging", []string{"kv"}, false},
 	{5, "internal/admission", []string{"internal/memory", "host/mux", "kv", "proto/wire"}, false},
 	{5, "host/internal/datadir", []string{"internal/durable", "kv", "wal", "node"}, false},
-	{5, "host/internal/link", []string{"certs", "kv", "proto/peerpb", "node"}, false},
+	{5, "host/internal/link", []string{"internal/pace", "certs", "kv", "proto/peerpb", "node"}, false},
 	{5, "host", []string{"internal/pace", "internal/overtake", "internal/admission", "internal/memory", "internal/delay", "internal/durable", "internal/hostname", "access", "certs", "host/heat", "host/internal/datadir", "host/internal/link", "host/mux", "host/logging", "kv", "invariant", "proto", "proto/kvpb", "proto/peerpb", "proto/wire", "wal", "mvcc", "replication", "core", "partition", "partition/view", "node", "recovery"}, false},
 	{5, "sim", []string{"internal/overtake", "internal/delay", "kv", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/machine", "partition/view", "txn", "node", "client/session", "expiry/sweep", "sim/check", "sim/check/revised"}, false},
 	{5, "sim/check", []string{"kv", "invariant"}, false},
 	{5, "sim/check/revised", []string{"kv", "sim/check"}, false},
 	{6, "client/router", []string{"internal/memory", "certs", "kv", "invariant", "proto/kvpb", "proto/wire", "client/session"}, false},
 	{6, "client", []string{"certs", "kv", "kv/codec", "proto/kvpb", "proto/wire", "client/session", "client/router"}, false},
-	{6, "server", []string{"internal/admission", "internal/memory", "access", "certs", "host/mux", "host/logging", "kv", "proto/kvpb", "proto/peerpb", "proto/wire", "client/session", "client/router"}, false},
+	{6, "server", []string{"internal/pace", "internal/admission", "internal/memory", "access", "certs", "host/mux", "host/logging", "kv", "proto/kvpb", "proto/peerpb", "proto/wire", "client/session", "client/router"}, false},
 	{6, "expiry", []string{"kv", "client/router", "client/session", "expiry/sweep"}, false},
 	{6, "console", []string{"internal/hostname", "access", "certs", "host/heat", "kv", "proto/consolepb", "proto/kvpb", "proto/wire"}, false},
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
-	{6, "etcdapi", []string{"internal/admission", "internal/hold", "internal/memory", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
+	{6, "etcdapi", []string{"internal/pace", "internal/admission", "internal/hold", "internal/memory", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
 	{6, "internal/etcdport", []string{"client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                 // optional: only cmd/kvd/etcd.go imports it
 	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},

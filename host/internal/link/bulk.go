@@ -146,3 +146,8 @@ func (a *assembly) add(frame []byte) (whole []byte, err error) {
 	whole, a.whole = a.whole, nil
 	return whole, nil
 }
+
+// isPart reports whether a batch of frames begins with a part of a bulk message.
+func isPart(frames []byte) bool {
+	return len(frames) > frameHeadBytes && frames[frameHeadBytes] == framePart
+}

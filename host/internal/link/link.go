@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -23,6 +24,7 @@ type link struct {
 	conn    net.Conn
 	in      *bufio.Reader
 	pulseAt time.Time // when the next pulse is due
+	part    []byte    // buffer for the parts of bulk messages
 }
 
 // Magic is the first four bytes of a link, by which the listener recognizes the protocol.
@@ -89,6 +91,11 @@ func (l *link) read() ([]byte, error) {
 	if come := l.in.Buffered(); total <= come {
 		b, _ := l.in.Peek(come)
 		total = wholeFrames(b)
+	} else if b, _ := l.in.Peek(min(total, frameHeadBytes+1)); isPart(b) && total <= 2*chunkBytes {
+		// A part is copied into its message, so its buffer can be reused.
+		l.part = slices.Grow(l.part[:0], total)[:total]
+		_, err = io.ReadFull(l.in, l.part)
+		return l.part, err
 	}
 	frames := make([]byte, total)
 	_, err = io.ReadFull(l.in, frames)

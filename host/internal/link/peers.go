@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -265,9 +266,15 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 		x.out.shut()
 		_ = conn.Close()
 	})
+	// Bulk messages yield on busy CPUs. That also keeps them from filling the socket's buffers ahead
+	// of short messages, which wait for one rest of a few milliseconds at most.
+	bulk := pace.Bulk(time.Sleep)
 	for frames := x.out.take(nil); frames != nil && err == nil; frames = x.out.take(frames) {
 		_, err = conn.Write(frames)
 		x.sent.Add(int64(len(frames)))
+		if isPart(frames) {
+			bulk.Transferred(len(frames))
+		}
 	}
 	_ = conn.Close()
 	return <-ended // a surviving watcher would shut the next link's outbox
