@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -61,10 +63,12 @@ func (e *Engine) newBatch(p *pebble.Batch) *Batch {
 }
 
 // Len returns the size of the batch in bytes. It may overestimate slightly.
-func (b *Batch) Len() int { return b.b.Len() + b.locks.bytes + b.records.bytes }
+func (b *Batch) Len() int { return b.b.Len() + b.locks.bytes + b.records.bytes + b.rows.bytes }
 
 // Empty reports whether nothing was written to the batch.
-func (b *Batch) Empty() bool { return b.b.Count() == 0 && len(b.locks.put)+len(b.records.put) == 0 }
+func (b *Batch) Empty() bool {
+	return b.b.Count() == 0 && len(b.locks.put)+len(b.records.put)+len(b.rows.put) == 0
+}
 
 // Late declares that the batch may write versions that are older than existing versions of the same
 // keys.
@@ -418,7 +422,9 @@ func (b *Batch) Commit() error {
 	if err := b.e.waitForCapacity(b.Len(), b.pause); err != nil {
 		return err
 	}
-	for _, rows := range [...]*pendingRows{&b.locks, &b.records} {
+	// In key order, each insert into the memtable continues the search of the one before it.
+	slices.SortFunc(b.rows.put, func(x, y *pendingRow) int { return bytes.Compare(x.ek, y.ek) })
+	for _, rows := range [...]*pendingRows{&b.locks, &b.records, &b.rows} {
 		if err := rows.write(b.set); err != nil {
 			return err
 		}

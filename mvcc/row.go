@@ -34,15 +34,14 @@ func (b *Batch) PutRow(k kv.Key, value []byte) error {
 	if len(k) > rowKeyBytesMax || len(value) > valueBytesMax {
 		return kv.LimitError("the length of a row's key and value in bytes", rowKeyBytesMax+valueBytesMax, int64(len(k)+len(value)), "use a shorter key")
 	}
-	ek := appendRowKey(nil, k)
-	b.rows.row(ek).stored = clone(value, false)
-	return b.set(ek, value)
+	b.rows.set(appendRowKey(nil, k), clone(value, false))
+	return nil
 }
 
 // DeleteRow deletes a row if it exists.
 func (b *Batch) DeleteRow(k kv.Key) error {
 	ek := appendRowKey(nil, k)
-	b.rows.row(ek).stored = nil
+	b.rows.remove(ek)
 	return wrapError("deleting a row", b.deleteKey(ek))
 }
 

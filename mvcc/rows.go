@@ -16,8 +16,8 @@ import (
 // because transaction IDs are unique and a leader knows its locks.
 //
 // pendingRows also lets TakeLock read the batch's own writes without the cost of an indexed Pebble
-// batch. For unversioned rows that is its only purpose, since they are written to the Pebble batch
-// immediately.
+// batch. Unversioned rows may overwrite stored ones, so their deletions are always written. Of
+// several puts of such a row, only the last one is.
 type pendingRows struct {
 	at    map[string]*pendingRow // by engine key
 	put   []*pendingRow          // in put order, with duplicates, so that all replicas write the same batch
