@@ -1,21 +1,17 @@
 package etcdapi
 
 import (
-	"context"
 	"math"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/tap"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
-	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -37,30 +33,6 @@ const windowBytes = 128 << 10
 var waitingMethods = map[string]bool{
 	pb.Watch_Watch_FullMethodName: true, "/v3lockpb.Lock/Lock": true,
 	"/v3electionpb.Election/Campaign": true, "/v3electionpb.Election/Observe": true,
-}
-
-// openCost is the approximate CPU time of starting or rejecting one waiting call.
-const openCost = 300 * time.Microsecond
-
-// opener throttles the connections that open waiting calls by the thousand (rule M7).
-type opener struct {
-	mu   sync.Mutex // held during a rest, so that all such connections share one CPU allowance
-	pace *pace.Pacer
-}
-
-// tap runs on the goroutine that reads a connection, before a call gets its own. A rest here leaves
-// further calls in the client's socket, instead of in the run queue ahead of other clients' requests.
-func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if waitingMethods[info.FullMethodName] && s.hub.memory.exceedsAllowance(ctx) {
-		o := &s.opener
-		o.mu.Lock()
-		if o.pace == nil {
-			o.pace = pace.Bulk(time.Sleep)
-		}
-		o.pace.Spend(openCost)
-		o.mu.Unlock()
-	}
-	return s.admit(ctx, info)
 }
 
 // admissionPort returns the configuration for charging this server's calls to the memory budget.

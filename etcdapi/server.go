@@ -67,7 +67,7 @@ type Server struct {
 	grpc    *grpc.Server
 	http    *http.Server
 	hub     *hub
-	opener  opener
+	opening throttle
 	leader  *leaderMonitor
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
@@ -117,7 +117,7 @@ func (s *Server) Serve(l net.Listener) {
 	if m, ok := l.(*mux.Listener); ok {
 		l = m.Graceful() // so that Drain does not abort HTTP requests
 	}
-	s.group.Go(func() { _ = s.grpc.Serve(l) }) // returns when the listener is closed
+	s.group.Go(func() { _ = s.grpc.Serve(&throttledListener{Listener: l}) }) // returns when l is closed
 }
 
 // Drain stops accepting connections, sends GOAWAY on the open ones, and waits until the calls in

@@ -42,6 +42,7 @@ type Pacer struct {
 	Share  float64             // share of one CPU, from paceShareMin to 1
 	worked time.Duration       // work done in the current slice
 	owed   time.Duration       // sleep that is due; negative after oversleeping
+	bulk   bool                // made by Bulk
 	began  kv.Instant          // when work last resumed
 }
 
@@ -49,15 +50,16 @@ func New(now func() kv.Instant, sleep func(time.Duration)) *Pacer {
 	return &Pacer{now: now, sleep: sleep, Share: 1, yield: func() { runtime.Gosched(); Yield() }}
 }
 
-// bulkShareMin is the least share of a CPU for the steps of a large commit. A client waits for
-// them, and its timeout assumes a few MiB per second (replication.ExtraTimeout).
+// bulkShareMin is the least share of a CPU for bulk work. A client waits for that work, and its
+// timeout assumes a few MiB per second (replication.ExtraTimeout).
 const bulkShareMin = 0.25
 
-// Bulk returns a running pacer for one step of a large commit.
+// Bulk returns a running pacer for work that a client waits for, such as one stage of a large
+// commit.
 func Bulk(sleep func(time.Duration)) *Pacer {
 	began := time.Now()
 	p := New(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleep)
-	p.Least = func(kv.Instant) float64 { return bulkShareMin }
+	p.bulk, p.Least = true, func(kv.Instant) float64 { return bulkShareMin }
 	return p
 }
 
@@ -92,7 +94,14 @@ func (p *Pacer) Pause() {
 	}
 	p.yield()
 	p.began = p.now()
-	if time.Duration(p.began-now) > paceLate {
+	yielded := time.Duration(p.began - now)
+	if p.bulk && yielded > paceRestMin {
+		// On a starved machine one yield lasts as long as many rests, so it counts as rest.
+		p.Share, p.owed = bulkShareMin, 0
+		p.worked = paceSlice - time.Duration(float64(yielded)*bulkShareMin/(1-bulkShareMin))
+		return
+	}
+	if yielded > paceLate {
 		p.Share = max(paceShareMin, p.Share*paceDown)
 	} else {
 		p.Share = min(1, p.Share*paceUp)

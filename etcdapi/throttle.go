@@ -1,0 +1,55 @@
+package etcdapi
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/tap"
+
+	"github.com/kvd-db/kvd/internal/pace"
+)
+
+// The approximate CPU time of serving a new connection, and of starting or rejecting a waiting call.
+const (
+	connectionCost = 500 * time.Microsecond
+	callCost       = 300 * time.Microsecond
+)
+
+// throttle spreads out work that arrives in bursts, while the CPUs are busy (rule M7). The work then
+// waits in the clients' sockets, instead of in the run queue ahead of other clients' requests.
+type throttle struct {
+	mu   sync.Mutex // held during a rest, so that all callers share one CPU allowance
+	pace *pace.Pacer
+}
+
+func (t *throttle) spend(cost time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.pace == nil {
+		t.pace = pace.Bulk(time.Sleep)
+	}
+	t.pace.Spend(cost)
+}
+
+// tap runs on the goroutine that reads a connection, before a call gets its own. It throttles the
+// connections that open waiting calls by the hundred.
+func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if waitingMethods[info.FullMethodName] && s.hub.memory.exceedsAllowance(ctx) {
+		s.opening.spend(callCost)
+	}
+	return s.admit(ctx, info)
+}
+
+// throttledListener throttles new connections.
+type throttledListener struct {
+	net.Listener
+	throttle
+}
+
+// Accept implements net.Listener. It rests before it waits, so a lone connection is not delayed.
+func (l *throttledListener) Accept() (net.Conn, error) {
+	l.spend(connectionCost)
+	return l.Listener.Accept()
+}
