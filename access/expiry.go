@@ -32,7 +32,7 @@ func (r *Rights) entry(w *kv.Write) *kv.Error {
 			}
 		}
 	}
-	return r.refuseIn(r.table.expiry, kv.VerbWrite, "this entry", "only the client writes there, for a key with a TTL or a lease")
+	return r.refuseIn(r.table.expiry, kv.VerbWrite, "this entry", "this keyspace is written only by the client library, for keys with a TTL or a lease")
 }
 
 // decodeCanonicalEntry decodes an entry and reports whether it is exactly as the client would write

@@ -66,10 +66,10 @@ var (
 	plainRights = &Rights{user: "(plain connection)", all: true, node: true}
 	adminRights = &Rights{user: kv.UserAdmin, all: true}
 
-	plainTokenRights = unauthenticated("", "a token is not taken over a plain connection: connect with TLS, and replace the token, which others may have read")
+	plainTokenRights = unauthenticated("", "tokens are not accepted over a plain connection, which is unencrypted: connect with TLS, and replace the token, because it may have been intercepted")
 	plainPeerRights  = unauthenticated("", "this node takes encrypted connections only: give --certs")
-	anonymousRights  = unauthenticated("", "neither a client certificate nor a token was shown: give --certs with a certificate, or --token")
-	noPolicyRights   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node does not know the users yet: try again")}
+	anonymousRights  = unauthenticated("", "no client certificate or token was provided: pass --certs with a certificate, or --token")
+	noPolicyRights   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node has not loaded the users yet: try again")}
 )
 
 func unauthenticated(name, why string) *Rights {
@@ -136,10 +136,10 @@ func (c Caller) Rights() *Rights {
 
 // unauthenticatedBy returns the rights of a caller that t does not recognize, with the reason.
 func (c Caller) unauthenticatedBy(t *table) *Rights {
-	const wrongToken = "the token is wrong, was taken away, or is another user's: an admin makes one with kvcli user token"
+	const wrongToken = "the token is wrong, was revoked, or belongs to another user: an admin can create one with kvcli user token"
 	switch {
 	case !c.hasToken:
-		return unauthenticated(c.name, fmt.Sprintf("the cluster has no user %q: an admin adds one with kvcli user add", c.name))
+		return unauthenticated(c.name, fmt.Sprintf("the cluster has no user %q: an admin can add it with kvcli user add", c.name))
 	case t.users[c.name] == nil: // the name may be a misplaced token, which errors must not reveal
 		return unauthenticated("", wrongToken)
 	}

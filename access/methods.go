@@ -99,7 +99,7 @@ func (r *Rights) Method(method string) *kv.Error {
 	case rule.who == admins:
 		return r.Admin(fmt.Sprintf("the call %.64q", path.Base(method)))
 	}
-	return r.refuse("act as a node", fmt.Sprintf("the call %.64q needs the certificate of a node", path.Base(method)))
+	return r.refuse("act as a node", fmt.Sprintf("the call %.64q needs a node certificate", path.Base(method)))
 }
 
 // Message authorizes the message of a call that Method has allowed. Some methods are open to
@@ -108,7 +108,7 @@ func (r *Rights) Message(message any) *kv.Error {
 	switch m := message.(type) {
 	case *kvpb.TopologyRequest:
 		if m.GetDetail() {
-			return r.Admin("the detail of partitions, which names hot keys,")
+			return r.Admin("listing partition details, which reveal hot keys,")
 		}
 	case *kvpb.CreateKeyspaceRequest:
 		if !createsInternalKeyspace(m) {

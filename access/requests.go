@@ -7,7 +7,7 @@ import "github.com/kvd-db/kvd/kv"
 func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 	switch {
 	case q.UsesWriteID() && !r.node:
-		return r.refuse("act as a node", "only nodes give writes an ID or ask for receipts")
+		return r.refuse("act as a node", "only nodes may use write IDs or query receipts")
 	case r.all:
 		return nil
 	case q.Read != nil:
@@ -26,7 +26,7 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 		}
 		return r.part(q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes)
 	}
-	return r.refuse("act as a node", "only nodes send this request")
+	return r.refuse("act as a node", "only nodes may send this request")
 }
 
 func (r *Rights) read(q *kv.Read) *kv.Error {

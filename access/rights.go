@@ -91,12 +91,12 @@ func (r *Rights) Some(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	if r.all || len(r.in(id).spans(v)) > 0 {
 		return nil
 	}
-	return r.refuseIn(id, v, "anything", "an admin allows it with kvcli user grant")
+	return r.refuseIn(id, v, "anything", "an admin can allow it with kvcli user grant")
 }
 
 // Revoked returns the error for a watch whose grant was revoked. It mentions no key.
 func (r *Rights) Revoked(id kv.KeyspaceID) *kv.Error {
-	return r.refuseIn(id, kv.VerbRead, "what it watches", "the grant was taken away")
+	return r.refuseIn(id, kv.VerbRead, "the watched keys", "the grant was revoked")
 }
 
 // whole returns an error unless the caller has verb v for all keys of the keyspace. what describes
@@ -143,7 +143,7 @@ func (r *Rights) refuseIn(id kv.KeyspaceID, v kv.Verb, what, why string) *kv.Err
 	case k.ID != 0:
 		where = fmt.Sprintf("in keyspace %q", k.Name)
 	case id != 0 && r.unknown == nil:
-		return kv.Errorf(kv.Unavailable, "this node does not know who may use keyspace %d, which is new or was dropped", id)
+		return kv.Errorf(kv.Unavailable, "this node has no access policy for keyspace %d, which is either new or was dropped", id)
 	}
 	err := r.refuse(fmt.Sprint(v, " ", what, " ", where), why)
 	err.What = r.refuse(fmt.Sprint(v, " ", where), why).What

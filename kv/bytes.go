@@ -24,7 +24,7 @@ func ParseBytes(s string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 || n > math.MaxInt64>>shift {
-		return 0, cmp.Or(err, fmt.Errorf("%s is out of range", s))
+		return 0, cmp.Or(err, fmt.Errorf("size %s is out of range", s))
 	}
 	return n << shift, nil
 }

@@ -102,9 +102,9 @@ func DecodeDescriptor(b []byte) (*Descriptor, error) {
 func (d *Descriptor) Validate() error {
 	switch {
 	case d.Partition == 0:
-		return Errorf(Invalid, "a descriptor without a partition id")
+		return Errorf(Invalid, "descriptor has no partition ID")
 	case d.Generation == 0:
-		return Errorf(Invalid, "the descriptor of partition %d has no generation; the first is 1", d.Partition)
+		return Errorf(Invalid, "descriptor of partition %d has generation 0; generations start at 1", d.Partition)
 	case d.Span.IsEmpty():
 		return Errorf(Invalid, "the span of partition %d is empty", d.Partition)
 	case len(d.Replicas) == 0 || len(d.Replicas) > ReplicasMax:
@@ -114,11 +114,11 @@ func (d *Descriptor) Validate() error {
 	for i, r := range d.Replicas {
 		switch {
 		case r.ID == 0 || r.Node == 0:
-			return Errorf(Invalid, "partition %d has a replica without an id or a node", d.Partition)
+			return Errorf(Invalid, "partition %d has a replica without a replica ID or node ID", d.Partition)
 		case i > 0 && d.Replicas[i-1].ID >= r.ID:
-			return Errorf(Invalid, "the replicas of partition %d are not in the order of their ids", d.Partition)
+			return Errorf(Invalid, "the replicas of partition %d are not sorted by ID", d.Partition)
 		case r.ID >= d.NextReplica:
-			return Errorf(Invalid, "replica %d of partition %d is not below its next replica id %d", r.ID, d.Partition, d.NextReplica)
+			return Errorf(Invalid, "replica %d of partition %d is not below the next replica ID %d", r.ID, d.Partition, d.NextReplica)
 		case r.Role != RoleVoter && r.Role != RoleLearner:
 			return Errorf(Invalid, "replica %d of partition %d has the unknown role %d", r.ID, d.Partition, r.Role)
 		case slices.Contains(nodes, r.Node):
@@ -231,7 +231,7 @@ func (d *Decoder) Err() error {
 // Finish returns the first error. Unread input counts as an error.
 func (d *Decoder) Finish() error {
 	if d.More() {
-		d.Fail("%d bytes too many", len(d.in.Rest()))
+		d.Fail("%d unexpected trailing bytes", len(d.in.Rest()))
 	}
 	return d.Err()
 }
@@ -247,9 +247,9 @@ func (d *Decoder) Byte() byte { return d.in.Byte() }
 func (d *Decoder) Format(known byte) {
 	switch v := d.Byte(); {
 	case v > known:
-		d.Newer("format %d; this version knows formats up to %d", v, known)
+		d.Newer("format %d is unknown; this release supports formats up to %d", v, known)
 	case v < known:
-		d.Fail("format %d; this version knows format %d only", v, known)
+		d.Fail("format %d is invalid; this release supports only format %d", v, known)
 	}
 }
 
@@ -260,7 +260,7 @@ func (d *Decoder) Uint64() uint64 { return d.in.Uint64() }
 func (d *Decoder) Uvarint(limit uint64) uint64 {
 	v := d.in.Uvarint()
 	if v > limit {
-		d.Fail("a number of %d where at most %d is allowed", v, limit)
+		d.Fail("number %d exceeds the maximum of %d", v, limit)
 		return 0
 	}
 	return v
@@ -271,7 +271,7 @@ func (d *Decoder) Uvarint(limit uint64) uint64 {
 func (d *Decoder) Count(limit, elementBytes int) int {
 	n := d.Uvarint(uint64(limit))
 	if left := len(d.in.Rest()); n > uint64(left/max(elementBytes, 1)) {
-		d.Fail("%d elements announced, %d bytes left", n, left)
+		d.Fail("list claims %d elements, but only %d bytes remain", n, left)
 		return 0
 	}
 	return int(n)
@@ -308,7 +308,7 @@ func (d *Decoder) Descriptor() *Descriptor {
 			d.Newer("unknown role %d", r.Role)
 		}
 		if !d.in.Failed() && i > 0 && v.Replicas[i-1].ID >= r.ID {
-			d.Fail("replicas not in the order of their ids")
+			d.Fail("replicas are not sorted by ID")
 		}
 		if d.in.Failed() {
 			return v

@@ -105,7 +105,7 @@ func (e *Expiry) Encode() (key, value []byte) {
 // DecodeExpiry decodes an entry written by Encode. version is the version of the index row. The
 // returned Key does not alias the input.
 func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
-	k := NewDecoder("key of an entry about a key that expires", key)
+	k := NewDecoder("expiry index key", key)
 	e.Shard = k.Byte()
 	switch kind := k.Byte(); kind {
 	case expiryTimed:
@@ -124,7 +124,7 @@ func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
 	if err := k.Finish(); err != nil {
 		return e, err
 	}
-	v := NewDecoder("entry about a key that expires", value)
+	v := NewDecoder("expiry index entry", value)
 	v.Format(expiryFormat)
 	e.TTL = time.Duration(v.Uvarint(uint64(TTLMax.Milliseconds()))) * time.Millisecond
 	if e.Version = Timestamp(v.Uvarint(math.MaxUint64)); e.Version == 0 {

@@ -114,7 +114,7 @@ func (id TxID) String() string { return hex.EncodeToString(id[:]) }
 func ParseTxID(s string) (TxID, error) {
 	var id TxID
 	if len(s) != 2*len(id) {
-		return id, fmt.Errorf("a transaction id has %d hexadecimal digits, not %d", 2*len(id), len(s))
+		return id, fmt.Errorf("a transaction ID must have %d hexadecimal digits, got %d", 2*len(id), len(s))
 	}
 	_, err := hex.Decode(id[:], []byte(s))
 	return id, err

@@ -35,9 +35,9 @@ const (
 func CheckRetention(d time.Duration) *Error {
 	switch {
 	case d < 0 || d != 0 && d < RetentionMin:
-		return Errorf(Invalid, "a retention of %v is too short: the least is %v, since that is how long outcomes of commits can be asked for; 0 is the default of the nodes", d, RetentionMin)
+		return Errorf(Invalid, "a retention of %v is too short: the minimum is %v, the time for which commit outcomes can be queried; use 0 for the nodes' default", d, RetentionMin)
 	case d > RetentionMax:
-		return Errorf(Invalid, "a retention of %v is too long: the most is %v", d, RetentionMax)
+		return Errorf(Invalid, "a retention of %v is too long: the maximum is %v", d, RetentionMax)
 	}
 	return nil
 }

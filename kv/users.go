@@ -18,11 +18,11 @@ const UserAdmin = "admin"
 // outside kvd.
 func CheckUserName(name string) *Error {
 	if len(name) > UserNameBytesMax {
-		return LimitError("the length of a user's name", UserNameBytesMax, int64(len(name)), "choose a shorter one")
+		return LimitError("the length of a user's name", UserNameBytesMax, int64(len(name)), "choose a shorter name")
 	}
 	hidden := func(r rune) bool { return !unicode.IsPrint(r) }
 	if name == "" || name != strings.TrimSpace(name) || !utf8.ValidString(name) || strings.ContainsFunc(name, hidden) {
-		return Errorf(Invalid, "user name %q: a name is made of printable characters, with no blank at either end", name)
+		return Errorf(Invalid, "invalid user name %q: use printable characters, without leading or trailing spaces", name)
 	}
 	return nil
 }

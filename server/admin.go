@@ -84,10 +84,10 @@ func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 func passedOnError(err error, node kv.NodeID) *kv.Error {
 	e := wire.FromStatus(err)
 	if e.Message == certs.EncryptedOnly { // this node was rejected, not its caller
-		return kv.Errorf(kv.Unavailable, "node %d takes encrypted connections only, and the node that was asked has no certificates: start it with --certs", node)
+		return kv.Errorf(kv.Unavailable, "node %d takes encrypted connections only, but the node that forwarded the request has no certificates: start it with --certs", node)
 	}
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {
-		return kv.Errorf(kv.Ambiguous, "node %d, which the question was passed on to, gave no answer: %s", node, e.Message)
+		return kv.Errorf(kv.Ambiguous, "the request was forwarded to node %d, which did not respond: %s", node, e.Message)
 	}
 	return e
 }

@@ -24,7 +24,7 @@ func callAdmin[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest
 	}
 	m := pick(a)
 	if m == nil {
-		return nil, wire.Status(kv.Errorf(kv.Internal, "the node's answer lacks what was asked for"))
+		return nil, wire.Status(kv.Errorf(kv.Internal, "the node's response lacks the requested data"))
 	}
 	return m, nil
 }

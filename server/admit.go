@@ -84,7 +84,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	// A client's early Prepare is only an optimization (rule H10), so the commit proceeds if it is
 	// rejected. If it named a nonexistent anchor, its locks could never be resolved.
 	if q.Prepare != nil && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
-		return p, kv.Errorf(kv.Unavailable, "this node does not know that partition %d has the anchor's key and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
+		return p, kv.Errorf(kv.Unavailable, "this node cannot confirm that partition %d holds the anchor key and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
 	}
 	return p, nil
 }

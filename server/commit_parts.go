@@ -24,7 +24,7 @@ func joinParts(q *kv.Commit) *kv.Error {
 	for i := range q.Writes {
 		key := q.Writes[i].Key
 		if seen[string(key)] {
-			return &kv.Error{Kind: kv.Invalid, Key: key, Message: "a key is written in two parts of a commit: write it once"}
+			return &kv.Error{Kind: kv.Invalid, Key: key, Message: "a key is written in two parts of the commit: write each key only once"}
 		}
 		seen[string(key)] = true
 	}

@@ -32,7 +32,7 @@ func (svc *kvService) Add(ctx context.Context, m *kvpb.AddRequest) (*kvpb.Commit
 func (svc *kvService) CompareAndSet(ctx context.Context, m *kvpb.CompareAndSetRequest) (*kvpb.CommitResponse, error) {
 	e, err := expectOf(m.GetExpect())
 	if err == nil && e.Kind == kv.ExpectNothing {
-		err = kv.Errorf(kv.Invalid, "a compare-and-set must say what it expects")
+		err = kv.Errorf(kv.Invalid, "a compare-and-set must specify an expectation")
 	}
 	if err != nil {
 		return nil, wire.Status(err)
@@ -53,7 +53,7 @@ func expectOf(m *kvpb.Expectation) (kv.Expect, *kv.Error) {
 	case *kvpb.Expectation_Value:
 		return kv.Expect{Kind: kv.ExpectValue, Value: is.Value}, nil
 	}
-	return kv.Expect{}, kv.Errorf(kv.Invalid, "an expectation that is absent must be so")
+	return kv.Expect{}, kv.Errorf(kv.Invalid, "the field absent of an expectation must be true if it is set")
 }
 
 // commitOne commits a single write.
@@ -90,11 +90,11 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 	case len(c.Writes) > 0:
 		anchor = c.Writes[0].Key
 	case len(c.Parts) > 0:
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit with parts must write something outside of them: the first key written names its anchor"))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit with parts must have at least one write outside the parts: the first key written is its anchor"))
 	case len(c.Reads)+len(c.Spans) > 0:
 		anchor = firstRead(c)
 	default:
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit must read or write something"))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit must contain at least one read or write"))
 	}
 	return svc.commit(ctx, spaces, anchor, m.GetName(), c)
 }
@@ -124,7 +124,7 @@ func (svc *kvService) body(ctx context.Context, m bodyMessage, reads *[]kv.ReadM
 // ageOf parses a transaction's age. An empty age counts as the youngest.
 func ageOf(b []byte, age *kv.Age) *kv.Error {
 	if len(b) != 0 && len(b) != len(age) {
-		return kv.Errorf(kv.Invalid, "the age of a commit has %d bytes, not %d", len(age), len(b))
+		return kv.Errorf(kv.Invalid, "the age of a commit must have %d bytes, got %d", len(age), len(b))
 	}
 	copy(age[:], b)
 	return nil
@@ -132,7 +132,7 @@ func ageOf(b []byte, age *kv.Age) *kv.Error {
 
 func spansOf(ks kv.Keyspace, ranges []*kvpb.KeyRange) ([]kv.Span, *kv.Error) {
 	if len(ranges) > 0 && ks.Scheme == kv.SchemeHash {
-		return nil, kv.Errorf(kv.Invalid, "a range of a hash keyspace lies in all its partitions: read its keys one by one")
+		return nil, kv.Errorf(kv.Invalid, "a range of a hash keyspace spans all its partitions: read the keys individually")
 	}
 	var spans []kv.Span
 	for _, r := range ranges {
@@ -178,7 +178,7 @@ func (svc *kvService) write(ks kv.Keyspace, m *kvpb.Write) (w kv.Write, err *kv.
 	case *kvpb.Write_Add:
 		w.Kind, w.Delta = kv.WriteAdd, op.Add
 	default:
-		return w, kv.Errorf(kv.Invalid, "a write of key %q says neither put, delete nor add", m.GetKey())
+		return w, kv.Errorf(kv.Invalid, "the write of key %q must specify put, delete or add", m.GetKey())
 	}
 	return w, nil
 }
@@ -198,7 +198,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	}
 	if name != nil {
 		if len(name.GetId()) != len(q.ID) {
-			return nil, wire.Status(kv.Errorf(kv.Invalid, "the id of a commit has %d bytes, not %d", len(q.ID), len(name.GetId())))
+			return nil, wire.Status(kv.Errorf(kv.Invalid, "the ID of a commit must have %d bytes, got %d", len(q.ID), len(name.GetId())))
 		}
 		copy(q.ID[:], name.GetId())
 		q.Term, q.AsOf = kv.Term(name.GetTerm()), kv.Timestamp(name.GetAsOf())
@@ -281,7 +281,7 @@ func (svc *kvService) Outcome(ctx context.Context, m *kvpb.OutcomeRequest) (*kvp
 	name, anchor := m.GetName(), ks.FullKey(m.GetKey())
 	q := &kv.OutcomeOf{Term: kv.Term(name.GetTerm()), AsOf: kv.Timestamp(name.GetAsOf()), Anchor: anchor}
 	if len(name.GetId()) != len(q.ID) {
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "the id of a commit has %d bytes, not %d", len(q.ID), len(name.GetId())))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "the ID of a commit must have %d bytes, got %d", len(q.ID), len(name.GetId())))
 	}
 	copy(q.ID[:], name.GetId())
 	c := svc.server.router.NewCall()

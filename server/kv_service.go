@@ -126,7 +126,7 @@ func pairMessage(ks kv.Keyspace, r *kv.Row) *kvpb.Pair {
 // GetMany reads keys at one timestamp.
 func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvpb.GetManyResponse, error) {
 	if len(m.GetKeys()) == 0 {
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "no key is named"))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "the request must contain at least one key"))
 	}
 	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetKeys()...)
 	if err != nil {
@@ -163,7 +163,7 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 		return wire.Status(err)
 	}
 	if m.GetLimit() < 0 {
-		return wire.Status(kv.Errorf(kv.Invalid, "limit %d: it must not be negative", m.GetLimit()))
+		return wire.Status(kv.Errorf(kv.Invalid, "limit must not be negative, got %d", m.GetLimit()))
 	}
 	q := router.ScanQuery{
 		Keyspace: ks, Start: m.GetStart(), End: m.GetEnd(), From: from(m),

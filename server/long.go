@@ -61,9 +61,9 @@ func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
 // so a write must not get Limit, which would claim that it had no effect.
 func tooLong(q *kv.Request, limit, length int) *kv.Error {
 	if !q.Writes() || q.IsReadOnlyTransaction() {
-		return kv.LimitError("bytes of one answer", int64(limit), int64(length), "ask for less at once")
+		return kv.LimitError("bytes of one answer", int64(limit), int64(length), "request less data at a time")
 	}
-	return kv.Errorf(kv.Ambiguous, "the request was executed, but its response has %d bytes and this client takes %d: read what it changed before you repeat it", length, limit)
+	return kv.Errorf(kv.Ambiguous, "the request was executed, but its response has %d bytes and this client accepts only %d: check what it changed before you repeat it", length, limit)
 }
 
 // sendPart sends the next part of one long reply, in round-robin order. Every client call thus sees

@@ -22,23 +22,23 @@ func checkRevised(q *kv.Revised) *kv.Error {
 		return c.transaction(q.Transaction, 1)
 	case q.Changes != nil:
 		if q.Changes.Wait > kv.ChangesWaitMax {
-			return kv.Errorf(kv.Invalid, "changes are waited for %v: the most is %v, ask again after that", q.Changes.Wait, kv.ChangesWaitMax)
+			return kv.Errorf(kv.Invalid, "a wait of %v for changes is too long: the maximum is %v; repeat the request to wait longer", q.Changes.Wait, kv.ChangesWaitMax)
 		}
 		return c.keys(q.Changes.Keys)
 	case q.Lease != nil:
 		if n := len(q.Lease.Renew); n > kv.CommitKeysMax {
-			return kv.LimitError("leases of one renewal", kv.CommitKeysMax, int64(n), "renew them in parts")
+			return kv.LimitError("leases of one renewal", kv.CommitKeysMax, int64(n), "renew them in several requests")
 		}
 	case q.State != nil:
 		if e := q.State.Announce; e != nil && len(e.URL) > kv.AddressBytesMax {
-			return kv.LimitError("bytes of an endpoint's URL", kv.AddressBytesMax, int64(len(e.URL)), "announce a shorter one")
+			return kv.LimitError("bytes of an endpoint's URL", kv.AddressBytesMax, int64(len(e.URL)), "announce a shorter URL")
 		}
 	case q.Receipt != nil && q.Receipt.Write != nil:
 		return checkRevised(q.Receipt.Write)
 	case q.Import != nil:
 		return c.imported(q.Import)
 	case q.Compact == nil && q.Digest == nil && q.Jump == nil:
-		return kv.Errorf(kv.Invalid, "a request to a revisioned keyspace must ask for something")
+		return kv.Errorf(kv.Invalid, "a request to a revisioned keyspace must specify an operation")
 	}
 	return nil
 }
@@ -50,7 +50,7 @@ func (c *revisedCheck) imported(q *kv.Import) *kv.Error {
 			return err
 		}
 		if x.ModRevision == 0 || !x.Deleted && (x.CreateRevision == 0 || x.CreateRevision > x.ModRevision || x.Version <= 0) {
-			return kv.Errorf(kv.Invalid, "a key is to be imported with the revisions %d and %d and version %d, which no key can have", x.CreateRevision, x.ModRevision, x.Version)
+			return kv.Errorf(kv.Invalid, "cannot import a key with create revision %d, mod revision %d and version %d: the combination is invalid", x.CreateRevision, x.ModRevision, x.Version)
 		}
 		c.totals.keys++
 		c.totals.bytes += len(x.Key) + len(x.Value)
@@ -80,7 +80,7 @@ func (c *revisedCheck) in(k kv.Key) *kv.Error {
 		c.keyspace = k.Keyspace()
 	}
 	if k.Keyspace() != c.keyspace || c.keyspace == 0 {
-		return kv.Errorf(kv.Invalid, "keys of keyspaces %d and %d in one request: a revisioned keyspace is asked alone", c.keyspace, k.Keyspace())
+		return kv.Errorf(kv.Invalid, "the request has keys of keyspaces %d and %d: a request to a revisioned keyspace must stay within that keyspace", c.keyspace, k.Keyspace())
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (c *revisedCheck) keys(k kv.Keys) *kv.Error {
 // transactions.
 func (c *revisedCheck) transaction(q *kv.Transaction, depth int) *kv.Error {
 	if depth > kv.TransactionDepthMax {
-		return kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(depth), "nest them less")
+		return kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(depth), "reduce the nesting depth")
 	}
 	c.totals.keys += len(q.Compares) + len(q.Then) + len(q.Else)
 	if err := c.totals.check(); err != nil {
@@ -138,10 +138,10 @@ func (c *revisedCheck) operation(o *kv.Operation, depth int) *kv.Error {
 	case o.Transaction != nil:
 		return c.transaction(o.Transaction, depth+1)
 	case o.Put == nil:
-		return kv.Errorf(kv.Invalid, "an operation of a transaction must do something")
+		return kv.Errorf(kv.Invalid, "each operation of a transaction must be a range, put, delete or nested transaction")
 	}
 	if n := len(o.Put.Value); n > kv.ValueBytesMax {
-		return kv.LimitError("value bytes", kv.ValueBytesMax, int64(n), "store the value in parts")
+		return kv.LimitError("value bytes", kv.ValueBytesMax, int64(n), "split the value across several keys")
 	}
 	c.totals.bytes += len(o.Put.Key) + len(o.Put.Value)
 	return c.key(o.Put.Key)

@@ -133,7 +133,7 @@ func (s *stream) expire(now time.Time, rights *access.Rights) {
 	for id, o := range s.inFlight.waiting {
 		var err *kv.Error
 		if now.After(o.deadline) {
-			err = kv.Errorf(kv.Timeout, "the deadline passed before the answer was there")
+			err = kv.Errorf(kv.Timeout, "the deadline passed before the response was ready")
 		} else if o.Request.IsLongPoll() && s.server.drain.hasBegun() {
 			err = errDraining
 		} else if !o.permit.Request.Writes() {

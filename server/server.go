@@ -157,7 +157,7 @@ func checkLimits(q *kv.Request) *kv.Error {
 		if n := len(q.Read.Keys); n == 0 {
 			return kv.Errorf(kv.Invalid, "a read must name at least one key")
 		} else if n > kv.GetManyKeysMax {
-			return kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(n), "read in parts")
+			return kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(n), "split the read into several requests")
 		}
 		for _, k := range q.Read.Keys {
 			if err := checkKey(k); err != nil {
@@ -172,7 +172,7 @@ func checkLimits(q *kv.Request) *kv.Error {
 		return checkRevised(q.Revised)
 	case q.Prepare != nil:
 		if q.Prepare.ID.IsZero() || q.Prepare.Partition == 0 {
-			return kv.Errorf(kv.Invalid, "a Prepare must name its transaction, and the partition of the anchor")
+			return kv.Errorf(kv.Invalid, "a Prepare must specify its transaction ID and its anchor partition")
 		}
 		if err := checkKey(q.Prepare.Anchor); err != nil {
 			return err
@@ -193,7 +193,7 @@ const fullKeyBytesMax = kv.KeyspacePrefixBytes + kv.BucketBytes + kv.KeyBytesMax
 func checkKey(k kv.Key) *kv.Error {
 	switch {
 	case len(k) <= kv.KeyspacePrefixBytes:
-		return kv.Errorf(kv.Invalid, "a full key of %d bytes: the keyspace alone takes %d", len(k), kv.KeyspacePrefixBytes)
+		return kv.Errorf(kv.Invalid, "a full key of %d bytes is too short: it must be longer than its %d-byte keyspace prefix", len(k), kv.KeyspacePrefixBytes)
 	case len(k) > fullKeyBytesMax:
 		return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(k)-kv.KeyspacePrefixBytes), "use a shorter key")
 	}
@@ -202,7 +202,7 @@ func checkKey(k kv.Key) *kv.Error {
 
 func checkCommit(c *kv.Commit) *kv.Error {
 	if c.ID.IsZero() {
-		return kv.Errorf(kv.Invalid, "a commit must have an id")
+		return kv.Errorf(kv.Invalid, "a commit must have a transaction ID")
 	}
 	t := totals{}
 	if err := t.add(c.Reads, c.Spans, c.Writes); err != nil {
@@ -228,10 +228,10 @@ type totals struct{ keys, bytes int }
 
 func (t *totals) check() *kv.Error {
 	if t.keys > kv.CommitKeysMax {
-		return kv.LimitError("keys of one commit", kv.CommitKeysMax, int64(t.keys), "commit in parts")
+		return kv.LimitError("keys of one commit", kv.CommitKeysMax, int64(t.keys), "split it into several commits")
 	}
 	if t.bytes > kv.CommitBytesMax {
-		return kv.LimitError("bytes of one commit", kv.CommitBytesMax, int64(t.bytes), "commit in parts")
+		return kv.LimitError("bytes of one commit", kv.CommitBytesMax, int64(t.bytes), "split it into several commits")
 	}
 	return nil
 }
@@ -252,7 +252,7 @@ func (t *totals) add(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *k
 		}
 		for _, v := range [][]byte{w.Value, w.Expect.Value} {
 			if len(v) > kv.ValueBytesMax {
-				return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(v)), "store the value in parts")
+				return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(v)), "split the value across several keys")
 			}
 		}
 		t.bytes += len(w.Key) + len(w.Value)

@@ -190,7 +190,7 @@ func (s *stream) handleBatch(m []byte, first bool) *kv.Error {
 		case f.Type != wire.FrameToken:
 			s.handleFrame(f)
 		case !first:
-			return kv.Errorf(kv.Invalid, "a token must be the first frame of a stream")
+			return kv.Errorf(kv.Invalid, "a token frame must be the first frame of a stream")
 		}
 	}
 }
@@ -235,7 +235,7 @@ func (s *stream) handleFrame(f wire.Frame) {
 			s.backend.Cancel(&o.Submission)
 		}
 	default:
-		s.replyWithError(f.ID, kv.Errorf(kv.Invalid, "a client sends no frame of type %d", f.Type))
+		s.replyWithError(f.ID, kv.Errorf(kv.Invalid, "frame type %d is not valid from a client", f.Type))
 	}
 }
 
@@ -283,11 +283,11 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 	case s.server.drain.hasBegun():
 		bad = errDraining
 	case s.inFlight.waiting[o.id] != nil:
-		bad = kv.Errorf(kv.Invalid, "id %d names a request that is under way", o.id)
+		bad = kv.Errorf(kv.Invalid, "request ID %d is already in use by an in-flight request", o.id)
 	case s.inFlight.active >= OpsInFlightMax:
-		bad = kv.Errorf(kv.Unavailable, "%d requests of this stream are under way: wait for some of them", OpsInFlightMax)
+		bad = kv.Errorf(kv.Unavailable, "this stream already has %d requests in flight: wait for some of them to finish", OpsInFlightMax)
 	case s.inFlight.reserved+o.reserved > InFlightBytesMax && s.inFlight.active > 0:
-		bad = kv.Errorf(kv.Unavailable, "requests and answers of this stream take more than %d bytes: wait for some of them", InFlightBytesMax)
+		bad = kv.Errorf(kv.Unavailable, "the in-flight requests and responses of this stream exceed %d bytes: wait for some of them to finish", InFlightBytesMax)
 	default:
 		s.inFlight.waiting[o.id] = o
 		if o.group != nil {

@@ -24,9 +24,9 @@ type Reader struct {
 
 // The failures that a Reader detects itself.
 const (
-	cutShort  = "cut short"
-	badNumber = "cut short, or a number of more than 64 bits"
-	padded    = "a number that is not in its shortest form"
+	cutShort  = "unexpected end of data"
+	badNumber = "varint is truncated or exceeds 64 bits"
+	padded    = "varint is not in its shortest form"
 )
 
 // NewReader returns a Reader for b.

@@ -60,7 +60,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	}
 	a, err := callSince8(ctx, c, q, opts)
 	if status.Code(err) == codes.Unimplemented {
-		return nil, kv.Errorf(kv.TooNew, "a node runs a kvd that does not know this request, which needs version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionSplits)
+		return nil, kv.Errorf(kv.TooNew, "a node runs an older kvd that does not support this request, which needs version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionSplits)
 	}
 	return a, err
 }
@@ -84,7 +84,7 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 		m, err := c.Events(ctx, &kvpb.EventsRequest{After: q.Events.After, Limit: uint32(min(max(q.Events.Limit, 0), math.MaxInt32))}, opts...)
 		return &kv.AdminResponse{Events: EventsOf(m)}, err
 	}
-	return nil, kv.Errorf(kv.Invalid, "an admin request with no part set")
+	return nil, kv.Errorf(kv.Invalid, "the admin request has no operation set")
 }
 
 // CreateKeyspaceMessage converts a kv.CreateKeyspace to its protobuf message.

@@ -15,7 +15,7 @@ import (
 func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, opts []grpc.CallOption) (*kvpb.PolicyResponse, error) {
 	switch {
 	case q.User != nil && !utf8.ValidString(q.User.Name+" "+q.User.Keyspace+" "+q.User.TokenID):
-		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names and ids are text in UTF-8", q.User.Name, q.User.Keyspace)
+		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names and token IDs must be valid UTF-8", q.User.Name, q.User.Keyspace)
 	case q.User != nil:
 		return c.ChangeUser(ctx, UserChangeMessage(q.User), opts...)
 	case q.Quota != nil:

@@ -74,11 +74,11 @@ type Batch struct {
 func OpenBatch(b []byte) (Batch, *kv.Error) {
 	r := newReader(b)
 	if v := r.Byte(); v != Version {
-		return Batch{}, invalid("a batch of version %d: this side speaks version %d", v, Version)
+		return Batch{}, invalid("unsupported batch version %d: only version %d is supported", v, Version)
 	}
 	heard := r.timestamp()
 	if r.Failed() {
-		return Batch{}, invalid("a batch of %d bytes: its head alone takes %d", len(b), HeadBytes)
+		return Batch{}, invalid("batch of %d bytes is shorter than its %d-byte header", len(b), HeadBytes)
 	}
 	return Batch{Heard: heard, rest: r.Rest()}, nil
 }
@@ -90,18 +90,18 @@ func (b *Batch) Next() (Frame, bool) {
 		return Frame{}, false
 	}
 	if len(b.rest) < lengthBytes {
-		return b.broken("a batch ends inside the length of a frame")
+		return b.broken("batch ends inside a frame's length field")
 	}
 	n := binary.BigEndian.Uint32(b.rest)
 	body := b.rest[lengthBytes:]
 	if uint64(n) > uint64(len(body)) || n < frameBytesMin {
-		return b.broken("a frame says that it has %d bytes where %d are left", n, len(body))
+		return b.broken("invalid frame length %d: %d bytes remain in the batch", n, len(body))
 	}
 	b.rest = body[n:]
 	r := newReader(body[:n:n])
 	f := Frame{Type: FrameType(r.Byte()), ID: r.Uvarint()}
 	if r.Failed() {
-		return b.broken("a frame ends inside its id")
+		return b.broken("frame ends inside its ID")
 	}
 	f.Body = r.Rest()
 	return f, true

@@ -118,10 +118,10 @@ func DecodeAnswer(b []byte) (a *kv.Response, answer, bad *kv.Error) {
 	case answerError:
 		var m kvpb.Error
 		if err := proto.Unmarshal(r.Rest(), &m); err != nil {
-			return nil, nil, invalid("the error of a call: %v", err)
+			return nil, nil, invalid("malformed error in the reply to a call: %v", err)
 		}
 		return nil, ErrorOf(&m), nil
 	default:
-		return nil, nil, invalid("an answer to a call of kind %d: the kinds are 1 and 2", kind)
+		return nil, nil, invalid("the reply to a call has unknown kind %d: expected 1 or 2", kind)
 	}
 }

@@ -105,7 +105,7 @@ func (c grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
-		return nil, fmt.Errorf("a message of type %T is no protocol buffer", v)
+		return nil, fmt.Errorf("a message of type %T is not a protocol buffer", v)
 	}
 	b := buffers.Get(proto.Size(m))
 	out, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend((*b)[:0], m)
@@ -120,7 +120,7 @@ func (c grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
 func (grpcCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	m, ok := v.(proto.Message)
 	if !ok {
-		return fmt.Errorf("a message of type %T is no protocol buffer", v)
+		return fmt.Errorf("a message of type %T is not a protocol buffer", v)
 	}
 	b := data.MaterializeToBuffer(&buffers)
 	defer b.Free()

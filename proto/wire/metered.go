@@ -18,7 +18,7 @@ type Meter interface {
 	Received(step, length int, took time.Duration) bool
 }
 
-var errStalled = kv.Errorf(kv.Unavailable, "a long request arrives too slowly while others wait for its memory: retry it")
+var errStalled = kv.Errorf(kv.Unavailable, "a large request is arriving too slowly while other requests wait for its memory: retry it")
 
 // frameHeadMax is the maximum length of a frame header: the length, type and ID.
 const frameHeadMax = lengthBytes + 1 + binary.MaxVarintLen64
@@ -73,7 +73,7 @@ func (p *Pipe) RecvMetered(long int, m Meter) ([]byte, error) {
 // frameLength returns the length of the next frame of a large batch, including its length field.
 func (p *Pipe) frameLength() (int, error) {
 	if p.split.left < lengthBytes {
-		return 0, invalid("a batch ends inside the length of a frame")
+		return 0, invalid("batch ends inside a frame's length field")
 	}
 	head, err := p.in.Peek(lengthBytes)
 	if err != nil {
@@ -81,7 +81,7 @@ func (p *Pipe) frameLength() (int, error) {
 	}
 	n, left := binary.BigEndian.Uint32(head), p.split.left-lengthBytes
 	if uint64(n) > uint64(left) || n < frameBytesMin {
-		return 0, invalid("a frame says that it has %d bytes where %d are left", n, left)
+		return 0, invalid("invalid frame length %d: %d bytes remain in the batch", n, left)
 	}
 	return lengthBytes + int(n), nil
 }
@@ -113,7 +113,7 @@ func (p *Pipe) skipFrame(n int) ([]byte, error) {
 	}
 	id, length := binary.Uvarint(head[lengthBytes+1:])
 	if length <= 0 {
-		return nil, invalid("a frame ends inside its id")
+		return nil, invalid("frame ends inside its ID")
 	}
 	for left := n - len(head); left > 0; {
 		if err := p.renew(); err != nil {

@@ -176,7 +176,7 @@ func DecodePart(body []byte) (Part, *kv.Error) {
 	r := newReader(body)
 	left, rest := r.Uvarint(), r.Rest()
 	if r.Failed() || len(rest) == 0 || left < uint64(len(rest)) || left > ResponseBytesMax {
-		return Part{}, invalid("a part of %d bytes says that %d bytes of its response are left", len(rest), left)
+		return Part{}, invalid("invalid response part: it has %d bytes and claims that %d bytes remain", len(rest), left)
 	}
 	return Part{Left: int(left), Bytes: rest}, nil
 }
@@ -196,7 +196,7 @@ func NewAssembly(length int) *Assembly { return &Assembly{body: make([]byte, 0, 
 // DecodeResponse.
 func (a *Assembly) Add(p Part) ([]byte, *kv.Error) {
 	if missing := cap(a.body) - len(a.body); p.Left != missing {
-		return nil, invalid("a part says that %d bytes of its response are left, but %d are missing", p.Left, missing)
+		return nil, invalid("response part claims that %d bytes remain, but %d are missing", p.Left, missing)
 	}
 	if a.body = kv.AppendInSteps(a.body, p.Bytes); !p.Last() {
 		return nil, nil

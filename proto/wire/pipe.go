@@ -102,7 +102,7 @@ func (p *Pipe) length() (int, error) {
 	}
 	n := binary.BigEndian.Uint32(head)
 	if n > MessageBytesMax {
-		return 0, kv.LimitError("bytes of one batch", MessageBytesMax, int64(n), "send smaller ones")
+		return 0, kv.LimitError("bytes of one batch", MessageBytesMax, int64(n), "send smaller batches")
 	}
 	_, _ = p.in.Discard(lengthBytes) // cannot fail after Peek
 	return int(n), nil

@@ -258,7 +258,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	op.Request.Trace = part&partTraced != 0
 	part &^= partTraced
 	if part > parts && (parts != lastSharedPart || part < partAhead || part > lastClientOnlyPart) {
-		return invalid("a request with part %d: the parts here are 1 to %d", part, parts)
+		return invalid("unsupported request part %d: expected 1 to %d", part, parts)
 	}
 	switch part {
 	case partRead, partReadStamped:
@@ -303,10 +303,10 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	case partResolve:
 		op.Request.Resolve = &kv.Resolve{ID: r.id(), Commit: r.timestamp()}
 	default:
-		return invalid("a request without a part: the parts here are 1 to %d", parts)
+		return invalid("the request has no operation: expected part 1 to %d", parts)
 	}
 	if !r.Done() {
-		return invalid("a request whose length does not fit what it holds")
+		return invalid("malformed request: its contents are invalid or do not match its length")
 	}
 	return nil
 }

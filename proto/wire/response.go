@@ -171,7 +171,7 @@ func DecodeResponse(body []byte, p *Reply) *kv.Error {
 		decodeMore(&r, a)
 	}
 	if !r.Done() {
-		return invalid("a response frame whose length does not fit what it holds")
+		return invalid("malformed response frame: its contents are invalid or do not match its length")
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func appendError(b []byte, e *kv.Error) []byte {
 func DecodeError(body []byte) *kv.Error {
 	var m kvpb.Error
 	if err := proto.Unmarshal(body, &m); err != nil {
-		return invalid("an error frame: %v", err)
+		return invalid("malformed error frame: %v", err)
 	}
 	return ErrorOf(&m)
 }

@@ -27,11 +27,11 @@ const (
 func CheckToken(user, token string) *kv.Error {
 	switch {
 	case token == "":
-		return kv.Errorf(kv.Invalid, "the token is empty: give what kvcli user token has printed")
+		return kv.Errorf(kv.Invalid, "the token is empty: pass the token that kvcli user token printed")
 	case len(token) > tokenBytesMax || strings.ContainsFunc(token, func(c rune) bool { return c <= ' ' || c == ':' || c > '~' }):
-		return kv.Errorf(kv.Invalid, "a token is at most %d characters of printable ASCII, without blanks or ':': give only the token that kvcli user token has printed", tokenBytesMax)
+		return kv.Errorf(kv.Invalid, "a token is at most %d printable ASCII characters, without spaces or ':': pass only the token that kvcli user token printed", tokenBytesMax)
 	case len(user) > kv.UserNameBytesMax:
-		return kv.Errorf(kv.Invalid, "the user's name beside a token has at most %d bytes: it may be left out", kv.UserNameBytesMax)
+		return kv.Errorf(kv.Invalid, "the user name sent with a token is limited to %d bytes; it can be omitted", kv.UserNameBytesMax)
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func ReadFirstBatch(from io.Reader) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > FirstBatchBytesMax {
-		return nil, kv.Errorf(kv.Denied, "a batch of %d bytes from an unknown user, who may send %d: send the token first, in a batch of its own", n, FirstBatchBytesMax)
+		return nil, kv.Errorf(kv.Denied, "an unauthenticated client sent a batch of %d bytes, but the limit is %d: send the token first, in a batch of its own", n, FirstBatchBytesMax)
 	}
 	batch := make([]byte, n)
 	_, err := io.ReadFull(from, batch)
@@ -106,5 +106,5 @@ func TokenOfCall(ctx context.Context) (user, token string, err *kv.Error) {
 			return splitToken(string(text))
 		}
 	}
-	return "", "", kv.Errorf(kv.Invalid, `the header %s must come once, as "Bearer TOKEN" or "Bearer USER:TOKEN"`, TokenHeader)
+	return "", "", kv.Errorf(kv.Invalid, `the header %s must appear exactly once, as "Bearer TOKEN" or "Bearer USER:TOKEN"`, TokenHeader)
 }
