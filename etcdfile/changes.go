@@ -50,14 +50,14 @@ func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 			at, ok := parseRevisionKey(key)
 			c = kv.Change{Deleted: at.deleted}
 			if !ok || parseKeyValue(value, &c.KeyValue) != nil {
-				return kv.Errorf(kv.Invalid, "it is damaged: there is no change at %x", key)
+				return kv.Errorf(kv.Invalid, "the file is damaged: invalid change record at %x", key)
 			}
 			c.ModRevision = at.revision
 			if at.deleted {
 				c.KeyValue = kv.KeyValue{Key: c.Key, ModRevision: at.revision}
 			}
 			if len(c.Key) > 0 && !c.Deleted && (c.CreateRevision == 0 || c.CreateRevision > c.ModRevision || c.Version <= 0) {
-				return kv.Errorf(kv.Invalid, "it is damaged: the key %q has the revisions %d and %d and version %d", c.Key, c.CreateRevision, c.ModRevision, c.Version)
+				return kv.Errorf(kv.Invalid, "the file is damaged: key %q has inconsistent metadata (create revision %d, mod revision %d, version %d)", c.Key, c.CreateRevision, c.ModRevision, c.Version)
 			}
 			if !yield(&c, nil) {
 				return errStopIteration
@@ -77,7 +77,7 @@ func (f *File) Leases() iter.Seq2[kv.LeaseState, error] {
 		err := f.each(bucketLease, func(key, value []byte) error {
 			l, err := parseLease(value)
 			if err != nil || l.ID == 0 || l.TTL <= 0 {
-				return kv.Errorf(kv.Invalid, "it is damaged: there is no lease at %x", key)
+				return kv.Errorf(kv.Invalid, "the file is damaged: invalid lease record at %x", key)
 			}
 			if !yield(l, nil) {
 				return errStopIteration

@@ -72,7 +72,7 @@ func read(file *os.File) (*File, error) {
 	case err != nil:
 		return nil, readError(err)
 	case !info.Mode().IsRegular():
-		return nil, kv.Errorf(kv.Invalid, "it is no file")
+		return nil, kv.Errorf(kv.Invalid, "not a regular file")
 	}
 	return readAt(file, info.Size())
 }
@@ -109,7 +109,7 @@ func (f *File) check() error {
 		return readError(err)
 	}
 	if !bytes.Equal(h.Sum(nil), want[:]) {
-		return kv.Errorf(kv.Invalid, "it is damaged: its checksum is another one; save the snapshot again, with etcdctl snapshot save")
+		return kv.Errorf(kv.Invalid, "the file is damaged: checksum mismatch; save the snapshot again with etcdctl snapshot save")
 	}
 	f.Checked = true
 	return nil
@@ -121,7 +121,7 @@ func (f *File) find() error {
 	err := f.pages.walk(f.pages.root, func(flags uint32, name, value []byte) (bool, error) {
 		const headBytes = 16 // root page ID and a sequence number that etcd does not use
 		if flags&leafBucket == 0 || len(value) < headBytes {
-			return false, f.pages.damaged(f.pages.root, "it names no tree")
+			return false, f.pages.damaged(f.pages.root, "a root element is not a bucket")
 		}
 		x := bucket{root: order.Uint64(value)}
 		if x.root == 0 {
@@ -134,13 +134,13 @@ func (f *File) find() error {
 		return err
 	}
 	if _, ok := f.buckets[bucketKey]; !ok {
-		return kv.Errorf(kv.Invalid, "it has no keys as etcd stores them since version 3")
+		return kv.Errorf(kv.Invalid, "the file has no etcd v3 key bucket")
 	}
 	return f.each(bucketMeta, func(name, value []byte) error {
 		if n := string(name); n == metaScheduled || n == metaFinished {
 			at, ok := parseRevisionKey(value)
 			if !ok {
-				return kv.Errorf(kv.Invalid, "it is damaged: %s is %x", n, value)
+				return kv.Errorf(kv.Invalid, "the file is damaged: %s has the invalid value %x", n, value)
 			}
 			f.Compacted = max(f.Compacted, at.revision)
 		}

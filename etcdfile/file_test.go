@@ -99,13 +99,13 @@ func TestBadFiles(t *testing.T) {
 		path, want string
 	}{
 		{filepath.Join(t.TempDir(), "none"), "no such file"},
-		{t.TempDir(), "it is no file"},
-		{write(t, nil), "it is no file of an etcd store"},
-		{write(t, []byte("key=value\n")), "it is no file of an etcd store"},
-		{write(t, bytes.Repeat([]byte("key=value\n"), 10_000)), "it is no file of an etcd store"},
-		{write(t, b[:14_000]), "it is cut short: it has 14000 bytes of 20480"},
-		{write(t, b[:8192+32]), "it is cut short: it has 8192 bytes of 20480"},
-		{write(t, flipped), "its checksum is another one"},
+		{t.TempDir(), "not a regular file"},
+		{write(t, nil), "not an etcd snapshot file"},
+		{write(t, []byte("key=value\n")), "not an etcd snapshot file"},
+		{write(t, bytes.Repeat([]byte("key=value\n"), 10_000)), "not an etcd snapshot file"},
+		{write(t, b[:14_000]), "the file is truncated: it has 14000 of 20480 bytes"},
+		{write(t, b[:8192+32]), "the file is truncated: it has 8192 of 20480 bytes"},
+		{write(t, flipped), "checksum mismatch"},
 	} {
 		if _, err := list(c.path); kv.KindOf(err) != kv.Invalid || !strings.Contains(fmt.Sprint(err), c.want) || !strings.Contains(fmt.Sprint(err), c.path) {
 			t.Errorf("%v; want %q", err, c.want)

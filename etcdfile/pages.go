@@ -59,9 +59,9 @@ func (p *pages) open() *kv.Error {
 	}
 	switch {
 	case p.bytes == 0:
-		return kv.Errorf(kv.Invalid, "it is no file of an etcd store: etcdctl snapshot save writes one")
+		return kv.Errorf(kv.Invalid, "not an etcd snapshot file; create one with etcdctl snapshot save")
 	case p.count > uint64(p.size/p.bytes):
-		return kv.Errorf(kv.Invalid, "it is cut short: it has %d bytes of %d", p.size, p.count*uint64(p.bytes))
+		return kv.Errorf(kv.Invalid, "the file is truncated: it has %d of %d bytes", p.size, p.count*uint64(p.bytes))
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (p *pages) meta(at int64) []byte {
 // read reads a page and its overflow pages, reusing buf if it is large enough.
 func (p *pages) read(id uint64, buf []byte) (page, error) {
 	if id < 2 || id >= p.count {
-		return nil, p.damaged(id, "there is no such page")
+		return nil, p.damaged(id, "the page ID is out of range")
 	}
 	if int64(cap(buf)) < p.bytes {
 		buf = make([]byte, p.bytes)
@@ -96,11 +96,11 @@ func (p *pages) read(id uint64, buf []byte) (page, error) {
 	more := uint64(order.Uint32(buf[12:]))
 	switch {
 	case order.Uint64(buf) != id:
-		return nil, p.damaged(id, "another page is in its place")
+		return nil, p.damaged(id, "the page header has a different ID")
 	case more == 0:
 		return buf, nil
 	case more >= p.count-id || (int64(more)+1)*p.bytes > pageTotalBytesMax:
-		return nil, p.damaged(id, "it is too long")
+		return nil, p.damaged(id, "too many overflow pages")
 	}
 	long := (int64(more) + 1) * p.bytes
 	if int64(cap(buf)) < long {
@@ -113,10 +113,10 @@ func (p *pages) read(id uint64, buf []byte) (page, error) {
 	return buf, nil
 }
 
-func readError(err error) *kv.Error { return kv.Errorf(kv.Invalid, "it cannot be read: %v", err) }
+func readError(err error) *kv.Error { return kv.Errorf(kv.Invalid, "cannot read the file: %v", err) }
 
 func (p *pages) damaged(id uint64, why string) *kv.Error {
-	return kv.Errorf(kv.Invalid, "it is damaged at page %d: %s; save the snapshot again, with etcdctl snapshot save", id, why)
+	return kv.Errorf(kv.Invalid, "the file is damaged at page %d: %s; save the snapshot again with etcdctl snapshot save", id, why)
 }
 
 // page is the content of a page, including its header.
@@ -178,7 +178,7 @@ func (p *pages) walk(root uint64, each func(flags uint32, key, value []byte) (bo
 // walkInline is like walk, but for an inline bucket.
 func (p *pages) walkInline(x page, each func(flags uint32, key, value []byte) (bool, error)) error {
 	if len(x) < pageHeaderBytes || x.flags() != pageLeaf {
-		return p.damaged(p.root, "a small tree in it is none")
+		return p.damaged(p.root, "invalid inline bucket")
 	}
 	_, err := (&walk{pages: p, each: each}).leaf(p.root, x)
 	return err
@@ -186,7 +186,7 @@ func (p *pages) walkInline(x page, each func(flags uint32, key, value []byte) (b
 
 func (w *walk) below(id uint64, depth int) (more bool, err error) {
 	if depth == depthMax {
-		return false, w.pages.damaged(id, "the way to it is too long")
+		return false, w.pages.damaged(id, "the tree is too deep")
 	}
 	x, err := w.pages.read(id, w.buffers[depth])
 	if err != nil {
@@ -199,21 +199,21 @@ func (w *walk) below(id uint64, depth int) (more bool, err error) {
 	case pageBranch:
 		return w.branch(id, x, depth)
 	}
-	return false, w.pages.damaged(id, "it is no part of a tree")
+	return false, w.pages.damaged(id, "not a branch or leaf page")
 }
 
 func (w *walk) branch(id uint64, x page, depth int) (more bool, err error) {
 	for i := range x.count() {
 		e := x.element(i)
 		if e == nil {
-			return false, w.pages.damaged(id, "it ends too early")
+			return false, w.pages.damaged(id, "an element is out of bounds")
 		}
 		before := w.seen
 		if more, err = w.below(order.Uint64(e[8:]), depth+1); !more || err != nil {
 			return more, err
 		}
 		if w.seen == before { // every subtree must yield a key, which guarantees termination
-			return false, w.pages.damaged(id, "a part of it is empty")
+			return false, w.pages.damaged(id, "a subtree is empty")
 		}
 	}
 	return true, nil
@@ -224,9 +224,9 @@ func (w *walk) leaf(id uint64, x page) (more bool, err error) {
 		flags, key, value, ok := x.leaf(i)
 		switch {
 		case !ok:
-			return false, w.pages.damaged(id, "it ends too early")
+			return false, w.pages.damaged(id, "an element is out of bounds")
 		case w.seen > 0 && bytes.Compare(key, w.last) <= 0:
-			return false, w.pages.damaged(id, "its keys are out of order")
+			return false, w.pages.damaged(id, "keys are out of order")
 		}
 		w.last = append(w.last[:0], key...)
 		w.seen++

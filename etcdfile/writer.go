@@ -62,7 +62,7 @@ func Create(below, prefix string) (*Writer, error) {
 }
 
 func writeError(err error) *kv.Error {
-	return kv.Errorf(kv.Internal, "the snapshot's file cannot be written: %v", err)
+	return kv.Errorf(kv.Internal, "cannot write the snapshot file: %v", err)
 }
 
 // Close deletes the file and its temporary directory.

@@ -135,7 +135,7 @@ func (b *Batch) PutFirst(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, to
 		if err != nil {
 			return err
 		}
-		invariant.Check(!there, "the key %x has a version at %v already, which is called the first", k, ts)
+		invariant.Check(!there, "key %x already has a version at %v, but PutFirst requires that it has none", k, ts)
 		return b.PutResolved(k, ts, id, value, tombstone)
 	}
 	if tombstone {
@@ -180,7 +180,7 @@ func (b *Batch) hasVersion(ek []byte, k kv.Key) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, wrapError("looking for a version", err)
+		return false, wrapError("looking up a version", err)
 	}
 	_ = closer.Close() // only releases memory
 	return true, nil
@@ -204,14 +204,14 @@ func checkVersion(k kv.Key, ts kv.Timestamp, value []byte) error {
 		return err
 	}
 	if ts == 0 || ts == MaxTimestamp {
-		return kv.Errorf(kv.Invalid, "a version of the key %x would have the timestamp %d, which means none or the newest: draw one from the oracle", k, uint64(ts))
+		return kv.Errorf(kv.Invalid, "cannot write key %x at the reserved timestamp %d; use a timestamp from the oracle", k, uint64(ts))
 	}
 	return nil
 }
 
 func checkLengths(k kv.Key, value []byte) error {
 	if len(value) > valueBytesMax {
-		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(value)), "store it in parts")
+		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(value)), "split the value across several keys")
 	}
 	if len(k) > fullKeyBytesMax {
 		return kv.LimitError("the length of a full key in bytes", fullKeyBytesMax, int64(len(k)), "use a shorter key")
@@ -256,7 +256,7 @@ func (b *Batch) checkOrder(k kv.Key, v Version) error {
 			return err
 		}
 		invariant.Check(found && same.Timestamp == v.Timestamp && same.ID == v.ID,
-			"versions of the key %x are written in timestamp order: %v by %v comes after %v by %v (rule B4)", k, v.Timestamp, v.ID, newest.Timestamp, newest.ID)
+			"versions of key %x must be written in timestamp order, but %v by %v follows %v by %v (rule B4)", k, v.Timestamp, v.ID, newest.Timestamp, newest.ID)
 		return nil
 	}
 	invariant.Check(!ok || newest.Timestamp < v.Timestamp || newest.ID == v.ID,
@@ -279,7 +279,7 @@ func (b *Batch) checkResolved(k kv.Key, v Version) error {
 		return err
 	}
 	invariant.Check(!ok || there.Timestamp != v.Timestamp || there.ID == v.ID,
-		"the key %x has another version at %v, by %v, than the transaction %v resolves (rule B4)", k, v.Timestamp, there.ID, v.ID)
+		"key %x already has a version at %v by %v, which conflicts with resolving transaction %v (rule B4)", k, v.Timestamp, there.ID, v.ID)
 	w, both := b.written[string(k)]
 	invariant.Check(!both || w.Timestamp != v.Timestamp || w.ID == v.ID,
 		"two transactions write the key %x at %v: %v and %v (rule B4)", k, v.Timestamp, w.ID, v.ID)
@@ -308,7 +308,7 @@ func (b *Batch) CheckOutcome(anchor kv.Key, id kv.TxID, asOf, ts kv.Timestamp) e
 	if w, both := b.outcomes[id]; both {
 		c, ok = w, true
 	}
-	invariant.Check(!ok || c == ts, "a transaction commits once: %v at %v, and at %v (rule C7)", id, c, ts)
+	invariant.Check(!ok || c == ts, "transaction %v committed twice, at %v and at %v (rule C7)", id, c, ts)
 	b.outcomes[id] = ts
 	return nil
 }
@@ -316,7 +316,7 @@ func (b *Batch) CheckOutcome(anchor kv.Key, id kv.TxID, asOf, ts kv.Timestamp) e
 // SetReplicaState writes the complete state of a replica.
 func (b *Batch) SetReplicaState(p kv.PartitionID, s *ReplicaState) error {
 	if s.Descriptor.Partition != p {
-		return kv.Errorf(kv.Internal, "the state of partition %d names partition %d: report this", p, s.Descriptor.Partition)
+		return kv.Errorf(kv.Internal, "the replica state for partition %d has the descriptor of partition %d; report this as a bug", p, s.Descriptor.Partition)
 	}
 	b.e.retained.set(p, s)
 	if err := b.set(appendStateKey(nil, p, stateRecord), appendStateRecord(nil, s)); err != nil {

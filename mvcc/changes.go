@@ -149,7 +149,7 @@ func (c *changeScan) find() error {
 			}
 		}
 	}
-	return wrapError("looking for changes", c.it.Error())
+	return wrapError("scanning for changes", c.it.Error())
 }
 
 // open creates an iterator whose block filter uses the current upTo, and seeks to the engine key
@@ -258,7 +258,7 @@ func (c *changeScan) fetch() error {
 			return err
 		}
 		if !ok || v.Timestamp != x.Timestamp {
-			return kv.Errorf(kv.Corruption, "the version of the key %x at %d is gone while it is read: replace this replica", x.Key, x.Timestamp)
+			return kv.Errorf(kv.Corruption, "the version of key %x at %d disappeared during a read; replace this replica", x.Key, x.Timestamp)
 		}
 		x.Version, x.size, x.later = v, len(x.Key)+len(v.Value)+c.overhead, false
 	}

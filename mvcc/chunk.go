@@ -55,14 +55,14 @@ func sealChunk(b []byte) ([]byte, uint32) {
 func decodeChunk(b []byte) (chunk, error) {
 	n := len(b) - chunkTrailerBytes
 	if n < chunkHeaderBytes {
-		return chunk{}, kv.Errorf(kv.Corruption, "a chunk of a snapshot has %d bytes, at least %d are needed: send the snapshot again", len(b), chunkHeaderBytes+chunkTrailerBytes)
+		return chunk{}, kv.Errorf(kv.Corruption, "snapshot chunk has %d bytes, expected at least %d; send the snapshot again", len(b), chunkHeaderBytes+chunkTrailerBytes)
 	}
 	sum := binary.BigEndian.Uint32(b[n:])
 	if crc32.Checksum(b[:n], castagnoli) != sum {
-		return chunk{}, kv.Errorf(kv.Corruption, "the checksum of a chunk of a snapshot is wrong: send the snapshot again")
+		return chunk{}, kv.Errorf(kv.Corruption, "snapshot chunk has a checksum mismatch; send the snapshot again")
 	}
 	if b[0] != chunkFormat {
-		return chunk{}, kv.Errorf(kv.Invalid, "a chunk of a snapshot has format %d, this binary knows %d: run nodes of neighbouring versions", b[0], chunkFormat)
+		return chunk{}, kv.Errorf(kv.Invalid, "snapshot chunk has format %d, but this binary supports format %d; run the same or adjacent releases on all nodes", b[0], chunkFormat)
 	}
 	return chunk{
 		kind:      b[1],
@@ -95,7 +95,7 @@ func (t *snapshotTotals) append(dst []byte) []byte {
 func decodeTotals(b []byte) (t snapshotTotals, err error) {
 	c := codec.NewReader(b)
 	t.entries, t.bytes, t.sums = c.Uint64(), c.Uint64(), c.Uint32()
-	return t, decoded(&c, "the end of a snapshot")
+	return t, decoded(&c, "the snapshot trailer")
 }
 
 // SnapshotArgs specifies the contents of a replica snapshot.
@@ -124,7 +124,7 @@ func decodeSnapshotHeader(b []byte) (a SnapshotArgs, s ReplicaState, err error) 
 	s.Applied, s.AppliedTerm = kv.LogIndex(c.Uint64()), kv.Term(c.Uint64())
 	s.Counters = readCounters(&c)
 	if c.Failed() {
-		return a, s, decoded(&c, "the beginning of a snapshot")
+		return a, s, decoded(&c, "the snapshot header")
 	}
 	err = decodeStateRecord(c.Rest(), &s)
 	a.Partition = s.Descriptor.Partition

@@ -8,7 +8,7 @@ import (
 // decoded returns a Corruption error unless r has consumed exactly its input without an error.
 func decoded(r *codec.Reader, what string) error {
 	if !r.Done() {
-		return kv.Errorf(kv.Corruption, "%s does not decode: replace this replica", what)
+		return kv.Errorf(kv.Corruption, "cannot decode %s; replace this replica", what)
 	}
 	return nil
 }

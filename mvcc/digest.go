@@ -49,7 +49,7 @@ func (r *Reader) digestKind(kind byte, s kv.Span, h *xxhash.Digest) (n int64, er
 	for ok := r.it.First(); ok; ok = r.it.Next() {
 		v, err := r.it.ValueAndErr()
 		if err != nil {
-			return n, wrapError("taking a fingerprint", err)
+			return n, wrapError("computing a digest", err)
 		}
 		if err := checkEntry(kind, r.it.Key(), v); err != nil {
 			return n, err
@@ -58,7 +58,7 @@ func (r *Reader) digestKind(kind byte, s kv.Span, h *xxhash.Digest) (n int64, er
 		buf = kv.AppendBytes(kv.AppendBytes(buf[:0], r.it.Key()), v)
 		_, _ = h.Write(buf) // never fails
 	}
-	return n, wrapError("taking a fingerprint", r.it.Error())
+	return n, wrapError("computing a digest", r.it.Error())
 }
 
 func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *xxhash.Digest) error {
@@ -98,7 +98,7 @@ func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *xx
 		_, _ = h.Write(buf) // never fails
 		_, _ = h.Write(b)
 	}
-	return wrapError("taking a fingerprint", r.it.Error())
+	return wrapError("computing a digest", r.it.Error())
 }
 
 // DigestVersions is like Digest but ignores locks, records and rows. For a given timestamp, the

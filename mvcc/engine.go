@@ -228,5 +228,5 @@ func (e *Engine) diskBytes(lo, hi []byte) (uint64, error) {
 }
 
 func wrapFatal(format string, args ...any) string {
-	return "the store cannot go on: " + fmt.Sprintf(format, args...)
+	return "fatal storage engine error: " + fmt.Sprintf(format, args...)
 }

@@ -66,7 +66,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 	}
 	must(t, writeFileSync(fs, fs.PathJoin(testDir, formatFileName), encodeFormat(FormatVersion-1)))
 	_, err = Open(Options{Dir: testDir, FS: fs})
-	if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), fmt.Sprint("needs version ", FormatVersion)) || !strings.Contains(err.Error(), "export") {
+	if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), fmt.Sprint("requires version ", FormatVersion)) || !strings.Contains(err.Error(), "export") {
 		t.Errorf("an older store: %v", err)
 	}
 	must(t, writeFileSync(fs, fs.PathJoin(testDir, formatFileName), []byte("kvdmvcc\n damaged")))

@@ -25,11 +25,11 @@ func wrapError(what string, err error) error {
 	switch {
 	case errors.As(err, &bad), pebble.IsCorruptionError(err):
 		text, _, _ := strings.Cut(err.Error(), "\n") // further lines hold Pebble's internal details
-		return kv.Errorf(kv.Corruption, "%s: %s: what is damaged is never served; replace the replicas on this store", what, text)
+		return kv.Errorf(kv.Corruption, "%s: %s: damaged data is never served; replace the replicas on this store", what, text)
 	case noSpace(err):
 		return kv.Errorf(kv.DiskFull, "%s: %v: free space on the disk of the data directory, or raise its quota", what, err)
 	case resourceShortage(err):
-		return kv.Errorf(kv.Unavailable, "%s: %v: try again, and let the process have more open files (ulimit -n) and memory", what, err)
+		return kv.Errorf(kv.Unavailable, "%s: %v: raise the process's limits on open files (ulimit -n) and memory, then try again", what, err)
 	case errors.Is(err, pebble.ErrClosed), errors.Is(err, os.ErrClosed):
 		return kv.Errorf(kv.Closed, "%s: the store is closed", what)
 	}
@@ -57,7 +57,7 @@ func resourceShortage(err error) bool {
 // corruption.
 func unknownFormat(what string, found, newest byte) error {
 	if found > newest {
-		return kv.Newer("%s is %d, and this program knows those up to %d", what, found, newest)
+		return kv.Newer("%s is %d, but this binary supports only values up to %d", what, found, newest)
 	}
-	return kv.Errorf(kv.Corruption, "%s is %d, which has no meaning: replace this replica", what, found)
+	return kv.Errorf(kv.Corruption, "%s has the invalid value %d; replace this replica", what, found)
 }

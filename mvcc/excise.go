@@ -25,7 +25,7 @@ func (e *Engine) checkExcise(r pebble.KeyRange) error {
 	for tries := 1; ; tries++ {
 		err := e.checkTables(r)
 		if tries == tableListsMax || !errors.Is(err, fs.ErrNotExist) {
-			return wrapError("looking for damage before a snapshot is taken in", err)
+			return wrapError("checking for corruption before ingesting a snapshot", err)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func (e *Engine) checkExcise(r pebble.KeyRange) error {
 func (e *Engine) checkTables(r pebble.KeyRange) error {
 	levels, err := e.db.SSTables()
 	if err != nil {
-		return wrapError("listing the tables", err)
+		return wrapError("listing sstables", err)
 	}
 	for _, level := range levels {
 		for i := range level {
@@ -92,5 +92,5 @@ func damagedEnd(path string, err error) error {
 	if kv.KindOf(err) != kv.Corruption {
 		return err
 	}
-	return kv.Errorf(kv.Corruption, "a snapshot cannot take the place of a replica whose table holds others too, and is damaged: %v", err)
+	return kv.Errorf(kv.Corruption, "cannot ingest a snapshot because an sstable shared with other replicas is damaged: %v", err)
 }

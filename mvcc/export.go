@@ -25,7 +25,7 @@ type SnapshotSource struct {
 // the replica ID set to zero.
 func (e *Engine) NewSnapshotSource(a SnapshotArgs) (*SnapshotSource, error) {
 	if a.Span.IsEmpty() {
-		return nil, kv.Errorf(kv.Internal, "a copy of partition %d with an empty span is asked for: report this", a.Partition)
+		return nil, kv.Errorf(kv.Internal, "snapshot of partition %d requested with an empty span; report this as a bug", a.Partition)
 	}
 	r, err := e.NewReader()
 	if err != nil {
@@ -33,7 +33,7 @@ func (e *Engine) NewSnapshotSource(a SnapshotArgs) (*SnapshotSource, error) {
 	}
 	s, ok, err := r.ReplicaState(a.Partition)
 	if err == nil && !ok {
-		err = kv.Errorf(kv.NotFound, "the store has no replica of partition %d to copy", a.Partition)
+		err = kv.Errorf(kv.NotFound, "cannot create a snapshot: the store has no replica of partition %d", a.Partition)
 	}
 	if err != nil {
 		r.Close()
@@ -97,7 +97,7 @@ func (s *SnapshotSource) fill(b []byte) ([]byte, error) {
 		}
 		v, err := s.it.ValueAndErr()
 		if err != nil {
-			return b, wrapError("copying a replica", err)
+			return b, wrapError("reading a replica snapshot", err)
 		}
 		k := s.it.Key()
 		b = binary.AppendUvarint(b, uint64(len(k)))
@@ -128,7 +128,7 @@ func (s *SnapshotSource) entry() (bool, error) {
 		if ok {
 			return true, nil
 		}
-		err := wrapError("copying a replica", s.it.Error())
+		err := wrapError("reading a replica snapshot", s.it.Error())
 		_ = s.it.Close() // Close returns the same error as err
 		s.it = nil
 		if err != nil {

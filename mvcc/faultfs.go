@@ -153,7 +153,7 @@ type Table struct {
 func (e *Engine) Tables() ([]Table, error) {
 	levels, err := e.db.SSTables()
 	if err != nil {
-		return nil, wrapError("listing the tables", err)
+		return nil, wrapError("listing sstables", err)
 	}
 	var all []Table
 	for _, level := range levels {
@@ -161,7 +161,7 @@ func (e *Engine) Tables() ([]Table, error) {
 			t := Table{Path: e.tablePath(&level[i])}
 			i, err := e.opts.FS.Stat(t.Path)
 			if err != nil {
-				return nil, wrapError("looking at "+t.Path, err)
+				return nil, wrapError("reading the size of "+t.Path, err)
 			}
 			t.Bytes = i.Size()
 			all = append(all, t)

@@ -100,7 +100,7 @@ func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 		}
 		if !waits {
 			e.health.stalls.Add(1)
-			e.opts.Logger.Infof("writes wait: %s", why)
+			e.opts.Logger.Infof("write stall: %s", why)
 		}
 		if err := e.health.flushError(); err != nil {
 			return err
@@ -123,9 +123,9 @@ func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 func stallReason(m *pebble.Metrics, memTable uint64) string {
 	switch {
 	case m.MemTable.Size >= memTablesQueuedMax*memTable:
-		return "flushes are behind"
+		return "memtable flushes are falling behind"
 	case m.Levels[0].Sublevels >= l0SublevelsMax:
-		return "compactions of L0 are behind"
+		return "L0 compactions are falling behind"
 	}
 	return ""
 }

@@ -94,7 +94,7 @@ func (h *health) retryWhileFull(do func() error) error {
 			return err
 		}
 		if failed == nil {
-			failed = kv.AsError(wrapError("writing the list of tables", err))
+			failed = kv.AsError(wrapError("writing the manifest", err))
 		}
 		h.report(failed)
 		h.flushFailed(failed)

@@ -126,7 +126,7 @@ func (g *collector) run() error {
 			ok = it.NextPrefix()
 		}
 	}
-	return wrapError("looking for garbage", it.Error())
+	return wrapError("scanning for garbage", it.Error())
 }
 
 // hasGarbage reports whether the iterator shows garbage for its current key: two versions at or

@@ -54,14 +54,14 @@ func (h *health) flushError() error {
 func (h *health) listener(log Logger) *pebble.EventListener {
 	l := &pebble.EventListener{
 		BackgroundError: func(err error) {
-			e := wrapError("background work of the store", err)
+			e := wrapError("background flush or compaction", err)
 			switch kv.KindOf(e) {
 			case kv.DiskFull, kv.Corruption, kv.Unavailable:
 				// Pebble retries several times per second, so log at a low level. The node alerts
 				// operators based on Health.
 				log.Infof("%v", e)
 			default:
-				log.Errorf("background work of the store failed: %v", err)
+				log.Errorf("background flush or compaction failed: %v", err)
 			}
 			h.report(e)
 			if h.isFlushError(err) {
@@ -70,17 +70,17 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			if h.firstReport(i.Path) {
-				log.Errorf("damage in the store: %v", i)
+				log.Errorf("storage corruption detected: %v", i)
 			} else if h.gate == nil {
 				time.Sleep(damagePause)
 			}
-			h.report(kv.Errorf(kv.Corruption, "the file %s of the store is damaged (%v): what is damaged is never served; replace the replicas on this store", i.Path, i.Details))
+			h.report(kv.Errorf(kv.Corruption, "store file %s is damaged (%v): damaged data is never served; replace the replicas on this store", i.Path, i.Details))
 		},
 		FlushBegin: func(pebble.FlushInfo) { h.written.flushing.Store(h.written.committed.Load()) },
 		FlushEnd:   func(i pebble.FlushInfo) { h.flushEnded(i.Err) },
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
 			h.stalls.Add(1)
-			log.Infof("writes wait: %s", i.Reason)
+			log.Infof("write stall: %s", i.Reason)
 		},
 	}
 	l.EnsureDefaults(log)

@@ -63,7 +63,7 @@ func appendDataKey(dst []byte, k kv.Key, ts kv.Timestamp) []byte {
 func splitDataKey(ek []byte) (kv.Key, kv.Timestamp, error) {
 	n := len(ek) - versionSuffixBytes
 	if n < 2 || ek[0] != kindData || ek[len(ek)-1] != versionSuffixBytes || ek[n-1] != sentinel {
-		return nil, 0, kv.Errorf(kv.Corruption, "engine key %x is not the key of a version: replace this replica", ek)
+		return nil, 0, kv.Errorf(kv.Corruption, "engine key %x is not a valid version key; replace this replica", ek)
 	}
 	return kv.Key(ek[1 : n-1]), kv.Timestamp(^binary.BigEndian.Uint64(ek[n:])), nil
 }
@@ -100,7 +100,7 @@ func appendStateKey(dst []byte, p kv.PartitionID, sub byte) []byte {
 
 func splitStateKey(ek []byte) (p kv.PartitionID, sub byte, err error) {
 	if len(ek) != stateKeyBytes || ek[0] != kindReplica || ek[stateKeyBytes-1] != sentinel {
-		return 0, 0, kv.Errorf(kv.Corruption, "engine key %x is not the key of a replica's state: replace this store", ek)
+		return 0, 0, kv.Errorf(kv.Corruption, "engine key %x is not a valid replica state key; replace this store", ek)
 	}
 	return kv.PartitionID(binary.BigEndian.Uint64(ek[1:])), ek[9], nil
 }
@@ -118,7 +118,7 @@ func appendSystemKey(dst []byte, key string) []byte {
 
 func splitSystemKey(ek []byte) (string, error) {
 	if len(ek) < 2 || ek[0] != kindSystem || ek[len(ek)-1] != sentinel {
-		return "", kv.Errorf(kv.Corruption, "engine key %x is not the key of a system record: replace this store", ek)
+		return "", kv.Errorf(kv.Corruption, "engine key %x is not a valid system record key; replace this store", ek)
 	}
 	return string(ek[1 : len(ek)-1]), nil
 }

@@ -44,7 +44,7 @@ func appendLockKey(dst []byte, k kv.Key, s Strength, id kv.TxID) []byte {
 func splitLockKey(ek []byte) (k kv.Key, s Strength, id kv.TxID, err error) {
 	n := len(ek) - lockSuffixBytes
 	if n < 2 || ek[0] != kindLock || ek[len(ek)-1] != lockSuffixBytes || ek[n-1] != sentinel {
-		return nil, 0, id, kv.Errorf(kv.Corruption, "engine key %x is not the key of a lock: replace this replica", ek)
+		return nil, 0, id, kv.Errorf(kv.Corruption, "engine key %x is not a valid lock key; replace this replica", ek)
 	}
 	if s = Strength(ek[n]); s != Exclusive && s != Shared {
 		return nil, 0, id, unknownFormat("the strength of a lock", byte(s), byte(Shared))

@@ -299,7 +299,7 @@ func (e *Engine) tables(lo, hi []byte) ([]pebble.SSTableInfo, error) {
 		return nil, nil
 	}
 	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(lo, hi), pebble.WithApproximateSpanBytes())
-	return slices.Concat(levels...), wrapError("listing tables", err)
+	return slices.Concat(levels...), wrapError("listing sstables", err)
 }
 
 // MeasureSystem counts the system records whose keys begin with prefix.

@@ -75,7 +75,7 @@ func (r *Reader) walkToMiddle() (middle, lone kv.Key, err error) {
 		total += int64(len(k) + value.Len())
 	}
 	if err := r.it.Error(); err != nil || len(stones) == 0 {
-		return nil, nil, wrapError("looking for the middle of a partition", err)
+		return nil, nil, wrapError("finding the middle key of a partition", err)
 	}
 	if len(stones) == 1 {
 		return nil, stones[0].key, nil

@@ -40,7 +40,7 @@ func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, 
 			return append(kv.Key{}, k...), ts, true, nil
 		}
 	}
-	return nil, 0, false, wrapError("looking for newer versions", it.Error())
+	return nil, 0, false, wrapError("scanning for newer versions", it.Error())
 }
 
 // FirstAfter returns the timestamp of the oldest version or tombstone of k that is newer than
@@ -48,7 +48,7 @@ func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, 
 func (r *Reader) FirstAfter(k kv.Key, after kv.Timestamp) (kv.Timestamp, bool, error) {
 	r.setBounds(appendDataKey(nil, k, MaxTimestamp), appendDataKey(nil, k, after)) // versions sort newest first
 	if !r.it.Last() {
-		return 0, false, wrapError("looking for a newer version", r.it.Error())
+		return 0, false, wrapError("looking up a newer version", r.it.Error())
 	}
 	_, ts, err := splitDataKey(r.it.Key())
 	return ts, err == nil, err

@@ -140,7 +140,7 @@ func clone(b []byte, tombstone bool) []byte {
 // wrote. Such a version of the anchor key proves that the transaction committed at that timestamp
 // (rule I9).
 func (r *Reader) FindOutcome(k kv.Key, id kv.TxID, after kv.Timestamp) (kv.Timestamp, bool, error) {
-	invariant.Check(!id.IsZero(), "an outcome is asked for with an id: key %x", k)
+	invariant.Check(!id.IsZero(), "FindOutcome requires a transaction ID (key %x)", k)
 	r.key = appendDataKey(r.key[:0], k, MaxTimestamp)
 	for ok := r.seekPrefix(); ok; ok = r.it.Next() {
 		v, _, err := r.version()
@@ -154,7 +154,7 @@ func (r *Reader) FindOutcome(k kv.Key, id kv.TxID, after kv.Timestamp) (kv.Times
 			return v.Timestamp, true, nil
 		}
 	}
-	return 0, false, wrapError("looking for an outcome", r.it.Error())
+	return 0, false, wrapError("looking up a transaction outcome", r.it.Error())
 }
 
 // raw returns a copy of the value stored under exactly the given engine key.

@@ -58,7 +58,7 @@ func (r *recentLocks) clear() {
 // PutLock writes a lock.
 func (b *Batch) PutLock(l *Lock) error {
 	if l.Strength != Exclusive && l.Strength != Shared || l.Write > kv.WriteDelete {
-		return kv.Errorf(kv.Internal, "a lock on the key %x has the strength %d and the kind of write %d: report this", l.Key, l.Strength, l.Write)
+		return kv.Errorf(kv.Internal, "lock on key %x has an invalid strength (%d) or write kind (%d); report this as a bug", l.Key, l.Strength, l.Write)
 	}
 	if invariant.Expensive && l.Strength == Exclusive {
 		if err := b.checkExclusive(l); err != nil {
@@ -145,7 +145,7 @@ func (b *Batch) checkExclusive(l *Lock) error {
 			holder = last
 		}
 	}
-	invariant.Check(holder == l.ID, "the key %x is locked by %v already when %v locks it", l.Key, holder, l.ID)
+	invariant.Check(holder == l.ID, "key %x is already locked by %v and cannot be locked by %v", l.Key, holder, l.ID)
 	b.holders[string(l.Key)] = l.ID
 	return nil
 }

@@ -24,7 +24,7 @@ func appendRowKey(dst []byte, k kv.Key) []byte { return appendPrefix(dst, kindRo
 // splitRowKey returns the full key of a row. The result aliases ek.
 func splitRowKey(ek []byte) (kv.Key, error) {
 	if len(ek) < 2 || ek[0] != kindRow || ek[len(ek)-1] != sentinel {
-		return nil, kv.Errorf(kv.Corruption, "engine key %x is not the key of a row: replace this replica", ek)
+		return nil, kv.Errorf(kv.Corruption, "engine key %x is not a valid row key; replace this replica", ek)
 	}
 	return kv.Key(ek[1 : len(ek)-1]), nil
 }

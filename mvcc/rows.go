@@ -117,9 +117,9 @@ func (b *Batch) checkNew(p *pendingRows, ek []byte, k kv.Key) error {
 		return nil
 	}
 	if err != nil {
-		return wrapError("looking for a row", err)
+		return wrapError("looking up a row", err)
 	}
 	_ = closer.Close() // only releases memory
-	invariant.Check(false, "the row %x is put where one is already", ek)
+	invariant.Check(false, "put of row %x would overwrite an existing row", ek)
 	return nil
 }

@@ -62,7 +62,7 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 		return nil, nil, 0, nil
 	}
 	if a.Timestamp == 0 {
-		return nil, nil, 0, kv.Errorf(kv.Internal, "a scan came without a timestamp: report this")
+		return nil, nil, 0, kv.Errorf(kv.Internal, "scan has no timestamp; report this as a bug")
 	}
 	s := scan{it: r.it, a: a, left: examinedMax, yield: r.yield, yieldAt: examinedMax - yieldEvery}
 	if s.a.Keys <= 0 || s.a.Keys > kv.ScanPageKeysMax {

@@ -18,7 +18,7 @@ func WithScratch(opts Options, fn func(*Engine) error) error {
 	opts.Dir = fs.PathJoin(from, stagingDirName, "scratch")
 	defer func() { _ = fs.RemoveAll(opts.Dir) }()
 	if err := linkStore(fs, from, opts.Dir); err != nil {
-		return wrapError("making a scratch copy in "+opts.Dir, err)
+		return wrapError("creating a scratch copy in "+opts.Dir, err)
 	}
 	e, err := Open(opts)
 	if err != nil {

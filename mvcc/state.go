@@ -71,7 +71,7 @@ func (r *Reader) ReplicaState(p kv.PartitionID) (ReplicaState, bool, error) {
 		}
 	}
 	if s.Descriptor.Partition != p {
-		return s, false, kv.Errorf(kv.Corruption, "the state of partition %d names partition %d: replace this replica", p, s.Descriptor.Partition)
+		return s, false, kv.Errorf(kv.Corruption, "the replica state for partition %d has the descriptor of partition %d; replace this replica", p, s.Descriptor.Partition)
 	}
 	return s, true, nil
 }
@@ -110,7 +110,7 @@ func (r *Reader) Retained(p kv.PartitionID) (gc, horizon kv.Timestamp, ok bool, 
 		return 0, 0, false, unknownFormat("the format of a replica's state", format, stateFormat)
 	}
 	if c.Failed() {
-		return 0, 0, false, kv.Errorf(kv.Corruption, "the state of a replica is cut short: replace this replica")
+		return 0, 0, false, kv.Errorf(kv.Corruption, "the replica state is truncated; replace this replica")
 	}
 	return gc, horizon, true, nil
 }
@@ -210,7 +210,7 @@ func appendApplied(dst []byte, index kv.LogIndex, term kv.Term) []byte {
 
 func decodeApplied(b []byte) (kv.LogIndex, kv.Term, error) {
 	if len(b) != appliedBytes {
-		return 0, 0, kv.Errorf(kv.Corruption, "an applied index has %d bytes, not %d: replace this replica", len(b), appliedBytes)
+		return 0, 0, kv.Errorf(kv.Corruption, "the applied index record has %d bytes, expected %d; replace this replica", len(b), appliedBytes)
 	}
 	return kv.LogIndex(binary.BigEndian.Uint64(b)), kv.Term(binary.BigEndian.Uint64(b[8:])), nil
 }
@@ -223,7 +223,7 @@ func appendCounters(dst []byte, c Counters) []byte {
 
 func decodeCounters(b []byte) (Counters, error) {
 	if len(b) != countersBytes {
-		return Counters{}, kv.Errorf(kv.Corruption, "the counters of a replica have %d bytes, not %d: replace this replica", len(b), countersBytes)
+		return Counters{}, kv.Errorf(kv.Corruption, "the replica counters have %d bytes, expected %d; replace this replica", len(b), countersBytes)
 	}
 	c := codec.NewReader(b)
 	return readCounters(&c), nil

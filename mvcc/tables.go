@@ -37,7 +37,7 @@ const tableBytesMax = 64 << 20
 func (t *tables) set(k, v []byte) error {
 	for {
 		if len(t.sections) == 0 || compareKeys(k, t.sections[0].lo) < 0 {
-			return kv.Errorf(kv.Corruption, "a snapshot holds the engine key %x, which lies outside of its span: send it again, from another replica", k)
+			return kv.Errorf(kv.Corruption, "snapshot contains engine key %x, which is outside its span; send it again from another replica", k)
 		}
 		if compareKeys(k, t.sections[0].hi) < 0 {
 			break
@@ -60,7 +60,7 @@ func (t *tables) set(k, v []byte) error {
 	}
 	t.prefix = append(t.prefix[:0], prefix...)
 	t.bytes += len(k) + len(v)
-	return wrapError("writing a table", t.w.Set(k, v))
+	return wrapError("writing an sstable", t.w.Set(k, v))
 }
 
 // checkEntry returns an error if this store could not decode the entry.
@@ -109,7 +109,7 @@ func (t *tables) openTable() error {
 func (t *tables) closeTable(to []byte) error {
 	if t.sections[0].kind != kindData {
 		if err := t.w.DeleteRange(t.from, to); err != nil {
-			return wrapError("writing a table", err)
+			return wrapError("writing an sstable", err)
 		}
 	}
 	t.from = slices.Clone(to)
@@ -119,7 +119,7 @@ func (t *tables) closeTable(to []byte) error {
 func (t *tables) closeWriter() error {
 	w := t.w
 	t.w = nil
-	return wrapError("syncing a table", w.Close())
+	return wrapError("syncing an sstable", w.Close())
 }
 
 // passSection finishes the current section while chunks are still arriving. Except for the data
@@ -193,7 +193,7 @@ func (t *tables) finish(s *ReplicaState) error {
 	}
 	p := s.Descriptor.Partition
 	if err := t.w.DeleteRange(stateBounds(p)); err != nil {
-		return wrapError("writing a table", err)
+		return wrapError("writing an sstable", err)
 	}
 	for _, e := range [...]struct {
 		sub   byte
@@ -204,7 +204,7 @@ func (t *tables) finish(s *ReplicaState) error {
 		{stateCounters, appendCounters(nil, s.Counters)},
 	} {
 		if err := t.w.Set(appendStateKey(nil, p, e.sub), e.value); err != nil {
-			return wrapError("writing a table", err)
+			return wrapError("writing an sstable", err)
 		}
 	}
 	return t.closeWriter()
@@ -221,7 +221,7 @@ func (t *tables) clear(s kv.Span) error {
 			return err
 		}
 		if err := t.w.DeleteRange(spanBounds(kind, s)); err != nil {
-			return wrapError("writing a table", err)
+			return wrapError("writing an sstable", err)
 		}
 		if err := t.closeWriter(); err != nil {
 			return err

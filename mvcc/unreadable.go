@@ -112,7 +112,7 @@ func (f checkedFile) ReadAt(p []byte, off int64) (n int, err error) {
 // Pebble reading one block per call (v2.1.7, sstable/block/block.go: doRead).
 func checkBlobBlock(p []byte, off int64) error {
 	if len(p) < block.TrailerLen {
-		return errors.New("a block has no checksum")
+		return errors.New("block is too short to have a checksum")
 	}
 	h := block.Handle{Offset: uint64(off), Length: uint64(len(p) - block.TrailerLen)}
 	return block.ValidateChecksum(block.ChecksumTypeCRC32c, p, h)
@@ -133,7 +133,7 @@ func (e *Engine) checkBlobs() error {
 		}
 	}
 	if live := e.db.Metrics().BlobFiles.LiveCount; there < live {
-		return kv.Errorf(kv.Corruption, "of the %d blob files of the store %s only %d are there: bring the others back, or replace the replicas on this store", live, e.opts.Dir, there)
+		return kv.Errorf(kv.Corruption, "expected %d blob files in store %s but found only %d; restore the missing files, or replace the replicas on this store", live, e.opts.Dir, there)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func putStored(dst []byte, id kv.TxID, value []byte, tombstone bool) {
 // splitStored decodes a stored value. v.Value aliases b.
 func splitStored(b []byte) (v Version, err error) {
 	if len(b) == 0 {
-		return v, kv.Errorf(kv.Corruption, "a stored value is empty: replace this replica")
+		return v, kv.Errorf(kv.Corruption, "stored value is empty; replace this replica")
 	}
 	flags, rest := b[0], b[1:]
 	if flags&^flagsKnown != 0 {
@@ -60,16 +60,16 @@ func splitStored(b []byte) (v Version, err error) {
 	}
 	if flags&flagID != 0 {
 		if len(rest) < idBytes {
-			return v, kv.Errorf(kv.Corruption, "a stored value ends within its transaction id, after %d bytes: replace this replica", len(rest))
+			return v, kv.Errorf(kv.Corruption, "stored value is truncated after %d bytes of its transaction ID; replace this replica", len(rest))
 		}
 		rest = rest[copy(v.ID[:], rest):]
 		if v.ID.IsZero() {
-			return v, kv.Errorf(kv.Corruption, "a stored value carries the transaction id zero: replace this replica")
+			return v, kv.Errorf(kv.Corruption, "stored value has a zero transaction ID; replace this replica")
 		}
 	}
 	if flags&flagTombstone != 0 {
 		if len(rest) != 0 {
-			return v, kv.Errorf(kv.Corruption, "a stored tombstone carries a value of %d bytes: replace this replica", len(rest))
+			return v, kv.Errorf(kv.Corruption, "stored tombstone has an unexpected value of %d bytes; replace this replica", len(rest))
 		}
 		v.Tombstone = true
 		return v, nil

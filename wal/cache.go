@@ -82,7 +82,7 @@ func (t *tail) drop(n int) {
 // release subtracts es from the cache's size and drops the references to their Data.
 func (t *tail) release(es []Entry) {
 	if t.cache == nil {
-		invariant.Check(len(es) == 0, "a view without a cache caches %d entries", len(es))
+		invariant.Check(len(es) == 0, "view has no cache but holds %d cached entries", len(es))
 		return
 	}
 	for i := range es {

@@ -102,9 +102,9 @@ func (l *Log) openEndFile(names []string) error {
 		switch {
 		case !ok:
 		case version > endVersion:
-			return kv.Errorf(kv.Denied, "%s has format %d, this program knows up to %d: upgrade it", path, version, endVersion)
+			return kv.Errorf(kv.Denied, "%s has format %d, but this binary supports only formats up to %d; upgrade kvd", path, version, endVersion)
 		case store != l.files.store:
-			return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to %x: this is the directory of another store", path, store, l.files.store)
+			return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to store %x; the directory contains the log of another store", path, store, l.files.store)
 		case f.after(k.written):
 			k.written, k.slot = f, (slot+1)%endSlots
 		}
@@ -191,7 +191,7 @@ func (k *endFile) create(l *Log, f durableEnd) error {
 }
 
 func (k *endFile) publish(l *Log, file File, temporary string, f durableEnd) error {
-	s, what := l.files, "making "+l.files.path(EndName)
+	s, what := l.files, "creating "+l.files.path(EndName)
 	if _, err := file.WriteAt(f.encode(s.store), 0); err != nil {
 		return writeError(what, err)
 	}
@@ -224,7 +224,7 @@ func (r *replay) checkEnd(known durableEnd) {
 	if known.next <= r.pos.next {
 		return
 	}
-	d := r.damaged(known.segment, 0, 0, fmt.Sprintf("the log ends before record %d, and went up to record %d in this segment: its newest part is missing", r.pos.next, known.next-1))
+	d := r.damaged(known.segment, 0, 0, fmt.Sprintf("the newest part of the log is missing: it ends before record %d, but had reached record %d in this segment", r.pos.next, known.next-1))
 	r.lose(d, known.next-r.pos.next, false)
 	r.short = known.next - r.pos.next
 	r.pos.next = known.next

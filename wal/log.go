@@ -48,10 +48,10 @@ func (o Options) withDefaults() (Options, error) {
 		o.RecycleMax = 0
 	}
 	if o.FS == nil || o.Dir == "" || o.StoreID == 0 {
-		return o, kv.Errorf(kv.Invalid, "the log needs a filesystem, a directory and a store id")
+		return o, kv.Errorf(kv.Invalid, "the log options must specify a filesystem, a directory and a store ID")
 	}
 	if o.SegmentBytes < SegmentBytesMin || o.SegmentBytes > SegmentBytesMax || o.SegmentBytes%headerBytes != 0 {
-		return o, kv.Errorf(kv.Invalid, "a log segment of %d bytes: choose a multiple of %d from %d to %d", o.SegmentBytes, headerBytes, SegmentBytesMin, SegmentBytesMax)
+		return o, kv.Errorf(kv.Invalid, "invalid log segment size of %d bytes; choose a multiple of %d from %d to %d", o.SegmentBytes, headerBytes, SegmentBytesMin, SegmentBytesMax)
 	}
 	return o, nil
 }
@@ -156,7 +156,7 @@ func (l *Log) ReleaseBefore(segment uint64) error {
 		return err
 	}
 	if segment > l.end.segment.number {
-		return kv.Errorf(kv.Invalid, "segment %d cannot be released: the current one is %d", segment-1, l.end.segment.number)
+		return kv.Errorf(kv.Invalid, "cannot release log segment %d: the current segment is %d", segment-1, l.end.segment.number)
 	}
 	if segment <= l.base {
 		return nil
@@ -190,7 +190,7 @@ func (l *Log) checkRelease(segment uint64) error {
 	if holder == 0 {
 		return nil
 	}
-	return kv.Errorf(kv.Invalid, "segment %d cannot be released: it holds the newest state of group %d; write a checkpoint of the group first", l.groups[holder].stateSegment, holder)
+	return kv.Errorf(kv.Invalid, "cannot release log segment %d: it holds the newest state of group %d; write a checkpoint of the group first", l.groups[holder].stateSegment, holder)
 }
 
 // Close syncs the log and closes its files. After a clean close, recovery detects corruption even

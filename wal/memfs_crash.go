@@ -232,7 +232,7 @@ func (m *MemFS) damage(path string, last int64, change func([]byte)) error {
 		return notExist("damage", path)
 	}
 	if last >= int64(len(n.disk)) || last < 0 {
-		return kv.Errorf(kv.Invalid, "%s has %d durable bytes, no byte %d", path, len(n.disk), last)
+		return kv.Errorf(kv.Invalid, "%s has only %d durable bytes; offset %d is out of range", path, len(n.disk), last)
 	}
 	change(n.disk)
 	change(n.view)

@@ -66,7 +66,7 @@ func Create(o Options) (*Log, *Recovered, error) {
 		return nil, nil, err
 	}
 	if len(inv.segments) > 0 {
-		return nil, nil, kv.Errorf(kv.Exists, "%s holds a log already: open it", o.Dir)
+		return nil, nil, kv.Errorf(kv.Exists, "cannot create a log: %s already contains one; open it instead", o.Dir)
 	}
 	if err := l.files.prepare(0); err != nil {
 		return nil, nil, err
@@ -85,7 +85,7 @@ func Open(o Options) (*Log, *Recovered, error) {
 		return nil, nil, err
 	}
 	if len(inv.segments) == 0 {
-		return nil, nil, kv.Errorf(kv.NotFound, "%s holds no log segment: a lost log cannot be replaced by an empty one", o.Dir)
+		return nil, nil, kv.Errorf(kv.NotFound, "%s contains no log segment; a lost log cannot be replaced by an empty one", o.Dir)
 	}
 	var rec *Recovered
 	if err = l.openEndFile(inv.names); err == nil {
@@ -120,7 +120,7 @@ func prepareOpen(o Options) (*Log, *inventory, error) {
 	}
 	inv := &inventory{}
 	if inv.names, err = o.FS.List(o.Dir); err != nil {
-		return nil, nil, kv.Errorf(kv.Internal, "listing the log's directory %s: %v", o.Dir, err)
+		return nil, nil, kv.Errorf(kv.Internal, "listing the log directory %s: %v", o.Dir, err)
 	}
 	for _, name := range inv.names {
 		if n, ok := parseSegmentName(name); ok {
@@ -181,7 +181,7 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	}
 	if last == nil {
 		if inv.segments[0] != 1 {
-			return nil, kv.Errorf(kv.Corruption, "no log segment in %s holds a readable frame, and the oldest is %d: the log is lost; start this node with an empty directory, and it comes back as a new node", l.files.dir, inv.segments[0])
+			return nil, kv.Errorf(kv.Corruption, "the log is lost: no segment in %s has a readable frame, and the oldest segment is %d; start this node with an empty data directory to rejoin as a new node", l.files.dir, inv.segments[0])
 		}
 		last, empty = empty[len(empty)-1], empty[:len(empty)-1]
 		r.lastSegment, l.base = 1, 1
@@ -271,7 +271,7 @@ func (l *Log) load(n uint64, buf []byte) (*image, error) {
 		return nil, kv.Errorf(kv.Internal, "log segment %s: %v", path, err)
 	}
 	if s.size > segmentMax {
-		return nil, kv.Errorf(kv.Invalid, "log segment %s has %d bytes, the limit is %d: it is no log segment", path, s.size, segmentMax)
+		return nil, kv.Errorf(kv.Invalid, "%s is not a valid log segment: it has %d bytes, and the limit is %d", path, s.size, segmentMax)
 	}
 	m := &image{segment: n, seed: s.seed}
 	m.read(f, int(l.used(n, s.size)), buf)
@@ -302,9 +302,9 @@ func (l *Log) checkHeader(m *image, size int64, path string) error {
 	case !ok || h.segment != m.segment:
 		m.headerBad = true
 	case h.version > formatVersion:
-		return kv.Errorf(kv.Denied, "%s has log format %d, this program knows up to %d: upgrade it", path, h.version, formatVersion)
+		return kv.Errorf(kv.Denied, "%s has log format %d, but this binary supports only formats up to %d; upgrade kvd", path, h.version, formatVersion)
 	case h.store != l.files.store:
-		return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to %x: this is the directory of another store", path, h.store, l.files.store)
+		return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to store %x; the directory contains the log of another store", path, h.store, l.files.store)
 	case uint64(size) < h.size:
 		m.incomplete = true
 	}
@@ -354,7 +354,7 @@ func (l *Log) wipe(m *image, from uint32) error {
 	zeros := make([]byte, min(to-from, fillBytes))
 	for off := from; off < to; off += uint32(len(zeros)) {
 		if _, err := file.WriteAt(zeros[:min(to-off, uint32(len(zeros)))], int64(off)); err != nil {
-			return writeError(fmt.Sprintf("wiping the torn tail of log segment %d", m.segment), err)
+			return writeError(fmt.Sprintf("zeroing the torn tail of log segment %d", m.segment), err)
 		}
 	}
 	if err := file.Sync(); err != nil {

@@ -67,7 +67,7 @@ func (r *replay) segment(m *image) {
 	start := r.pos
 	r.pos.off, r.pos.sealed, r.pos.torn = headerBytes, false, false
 	if m.headerBad {
-		r.damaged(m.segment, 0, headerBytes, "the segment header fails its checksum")
+		r.damaged(m.segment, 0, headerBytes, "the segment header has a checksum mismatch")
 	}
 	opened := false
 	for !r.pos.sealed {
@@ -89,7 +89,7 @@ func (r *replay) segment(m *image) {
 		r.pos.off, r.pos.fresh, r.pos.prev, r.pos.prevKnown = headerBytes, true, start.prev, start.prevKnown
 	}
 	if m.incomplete && m.segment == r.lastSegment {
-		d := r.damaged(m.segment, r.pos.off, 0, "the file is shorter than it was made, or cannot be read")
+		d := r.damaged(m.segment, r.pos.off, 0, "the file is truncated or unreadable")
 		r.lose(d, 0, true)
 	}
 }
@@ -169,7 +169,7 @@ func (r *replay) frame(m *image, f *frame) bool {
 		if intact && ok {
 			r.directory(m, f, ds)
 		} else if r.wasDurable(m, f.first) {
-			r.damaged(m.segment, f.off, f.end()-f.off, "the directory fails its checksum")
+			r.damaged(m.segment, f.off, f.end()-f.off, "the directory frame has a checksum mismatch")
 		}
 	}
 	r.pos.next, r.pos.nextKnown = f.next(), true
@@ -194,13 +194,13 @@ func (r *replay) skipTo(m *image, f *frame) {
 func (r *replay) batch(m *image, f *frame, intact bool) {
 	d := -1
 	if !intact {
-		d = r.damaged(m.segment, f.off, f.end()-f.off, "the batch fails its checksum")
+		d = r.damaged(m.segment, f.off, f.end()-f.off, "the batch has a checksum mismatch")
 		r.loss.damage = d
 	}
 	n := r.records(m, f.off+frameHeaderBytes, f.off+frameHeaderBytes+f.bodyBytes, !intact)
 	if n < uint64(f.count) {
 		if d < 0 {
-			d = r.damaged(m.segment, f.off, f.end()-f.off, "the batch holds fewer records than it says")
+			d = r.damaged(m.segment, f.off, f.end()-f.off, "the batch has fewer records than its header declares")
 		}
 		r.lose(d, uint64(f.count)-n, false)
 	}
@@ -239,7 +239,7 @@ func (r *replay) record(m *image, off uint32, rec *record, verify bool) {
 		return
 	}
 	if !c.apply(m, off, rec, verify) {
-		c.lose(r.lastDamage(m, off, "an entry fails its checksum"))
+		c.lose(r.lastDamage(m, off, "an entry has a checksum mismatch"))
 	}
 }
 
@@ -361,12 +361,12 @@ func (c *groupReplay) directoryReplica() kv.ReplicaID {
 // fault returns the error that prevents the group's replica from starting.
 func (r *replay) fault(g kv.PartitionID, c *groupReplay) error {
 	if c.damage < 0 {
-		c.damage = r.damaged(0, 0, 0, "the log begins with the group incomplete")
+		c.damage = r.damaged(0, 0, 0, "the group's records are incomplete at the start of the log")
 	}
 	d := &r.damage[c.damage]
 	if i, found := slices.BinarySearchFunc(d.Groups, g, cmp.Compare); !found {
 		d.Groups = slices.Insert(d.Groups, i, g)
 	}
-	return kv.Errorf(kv.Corruption, "group %d, replica %d: log records that it needs are lost or damaged (segment %d, offset %d: %s); its last good index is %d: the replica must be replaced under a new id",
+	return kv.Errorf(kv.Corruption, "group %d, replica %d: required log records are lost or damaged (segment %d, offset %d: %s); the last good index is %d; the replica must be replaced by one with a new ID",
 		g, c.view.state.replica, d.Segment, d.Offset, d.Reason, c.lastGood)
 }

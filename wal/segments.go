@@ -107,7 +107,7 @@ func (s *segments) discardNext() error {
 	}
 	s.next = nil
 	if err := s.discard(n); err != nil {
-		return writeError("giving up "+segmentName(n.number), err)
+		return writeError("discarding "+segmentName(n.number), err)
 	}
 	return nil
 }
@@ -313,7 +313,7 @@ func (f *fault) set(what string, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil {
-		f.err = kv.Errorf(kv.Internal, "%s: sync failed: %v: the log takes no more writes; check the disk and restart the node", what, err)
+		f.err = kv.Errorf(kv.Internal, "%s: sync failed: %v: the log rejects all further writes; check the disk and restart the node", what, err)
 	}
 	return f.err
 }

@@ -45,10 +45,10 @@ func (t *tracker) restartPoint(a *Append) point {
 // check rejects a write that is inconsistent with the group's log.
 func (t *tracker) check(a *Append) error {
 	if a.Group == 0 {
-		return kv.Errorf(kv.Invalid, "a log write names no group")
+		return kv.Errorf(kv.Invalid, "log write has no group ID")
 	}
 	if t.damaged && a.Mark.Kind != MarkCreate && (a.Mark.Kind != MarkTombstone || a.Mark.Replica < t.state.replica) {
-		return kv.Errorf(kv.Corruption, "group %d: replica %d has lost log records and takes no more writes: write its tombstone and create a replica with a new id", a.Group, t.state.replica)
+		return kv.Errorf(kv.Corruption, "group %d: replica %d has lost log records and accepts no more writes; write its tombstone and create a replica with a new ID", a.Group, t.state.replica)
 	}
 	if err := t.checkMark(a); err != nil {
 		return err
@@ -56,7 +56,7 @@ func (t *tracker) check(a *Append) error {
 	st := t.state
 	st.apply(&Append{Group: a.Group, Mark: a.Mark})
 	if st.replica == 0 && (a.HardState != nil || len(a.Entries) > 0 || a.LowWater > 0) {
-		return kv.Errorf(kv.Invalid, "group %d has no living replica in the log: write a MarkCreate first", a.Group)
+		return kv.Errorf(kv.Invalid, "group %d has no current replica in the log; write a MarkCreate first", a.Group)
 	}
 	last := t.last
 	if restarts(a.Mark.Kind, &st) {
@@ -74,24 +74,24 @@ func (t *tracker) checkMark(a *Append) error {
 	case MarkNone:
 	case MarkCreate:
 		if gone := max(t.state.replica, t.state.tombstone); m.Replica <= gone {
-			return kv.Errorf(kv.Invalid, "group %d: replica id %d was used already (up to %d): ids never come back", a.Group, m.Replica, gone)
+			return kv.Errorf(kv.Invalid, "group %d: replica ID %d cannot be reused; IDs up to %d are taken", a.Group, m.Replica, gone)
 		}
 	case MarkInstall, MarkReset:
 		if t.state.replica == 0 || m.Index == 0 {
-			return kv.Errorf(kv.Invalid, "group %d: a %v mark at index %d needs a living replica (it is %d) and an index", a.Group, m.Kind, m.Index, t.state.replica)
+			return kv.Errorf(kv.Invalid, "group %d: a %v mark at index %d requires a current replica (have %d) and a nonzero index", a.Group, m.Kind, m.Index, t.state.replica)
 		}
 		if m.Kind == MarkInstall && len(a.Entries) > 0 {
-			return kv.Errorf(kv.Invalid, "group %d: entries come after the reset of a snapshot, not with its install mark", a.Group)
+			return kv.Errorf(kv.Invalid, "group %d: a write with an install mark cannot have entries; append them after the reset mark", a.Group)
 		}
 	case MarkTombstone:
 		if m.Replica == 0 {
-			return kv.Errorf(kv.Invalid, "group %d: a tombstone needs a replica id", a.Group)
+			return kv.Errorf(kv.Invalid, "group %d: a tombstone requires a replica ID", a.Group)
 		}
 	case MarkCheckpoint:
 		return t.checkCheckpoint(a)
 	case MarkForget:
 		if t.sequence == 0 || t.state.replica != 0 {
-			return kv.Errorf(kv.Invalid, "group %d: only a group without a living replica can be forgotten (it is %d)", a.Group, t.state.replica)
+			return kv.Errorf(kv.Invalid, "group %d: only an existing group without a current replica can be forgotten (current replica %d)", a.Group, t.state.replica)
 		}
 	default:
 		return kv.Errorf(kv.Invalid, "group %d: unknown mark %d", a.Group, m.Kind)
@@ -108,7 +108,7 @@ func (t *tracker) checkCheckpoint(a *Append) error {
 	}
 	same := a.HardState != nil && *a.HardState == t.state.hard && a.Mark.Replica == t.state.replica && t.state.replica != 0
 	if !same || end.Index != t.last.Index || (end.Term != t.last.Term && end.Term != 0 && t.last.Term != 0) || a.Mark.Index < t.state.low.Index {
-		return kv.Errorf(kv.Invalid, "group %d: the checkpoint (replica %d, entries %d to %d) is not the state of the log (replica %d, needed from %d, last %d): another write was under way",
+		return kv.Errorf(kv.Invalid, "group %d: the checkpoint (replica %d, entries %d to %d) does not match the log (replica %d, low-water mark %d, last index %d) because another write was in flight",
 			a.Group, a.Mark.Replica, a.Mark.Index, end.Index, t.state.replica, t.state.low.Index, t.last.Index)
 	}
 	return nil
@@ -120,10 +120,10 @@ func checkHardState(a *Append, st *state) error {
 		return nil
 	}
 	if h.Term < st.hard.Term {
-		return kv.Errorf(kv.Invalid, "group %d: the term goes back from %d to %d", a.Group, st.hard.Term, h.Term)
+		return kv.Errorf(kv.Invalid, "group %d: the term must not decrease from %d to %d", a.Group, st.hard.Term, h.Term)
 	}
 	if h.Term == st.hard.Term && st.hard.Vote != 0 && h.Vote != st.hard.Vote {
-		return kv.Errorf(kv.Invalid, "group %d: the vote of term %d changes from %d to %d", a.Group, h.Term, st.hard.Vote, h.Vote)
+		return kv.Errorf(kv.Invalid, "group %d: the vote in term %d must not change from %d to %d", a.Group, h.Term, st.hard.Vote, h.Vote)
 	}
 	return nil
 }
@@ -132,11 +132,11 @@ func checkEntries(a *Append, st *state, last point) error {
 	if n := len(a.Entries); n > 0 {
 		first := a.Entries[0].Index
 		if first > last.Index+1 || first <= st.low.Index {
-			return kv.Errorf(kv.Invalid, "group %d: entries from %d do not join on to a log that is needed from %d and ends at %d", a.Group, first, st.low.Index+1, last.Index)
+			return kv.Errorf(kv.Invalid, "group %d: entries starting at index %d are not contiguous with the log, whose live entries are %d to %d", a.Group, first, st.low.Index+1, last.Index)
 		}
 		for i := range a.Entries {
 			if a.Entries[i].Index != first+kv.LogIndex(i) {
-				return kv.Errorf(kv.Invalid, "group %d: entry %d follows entry %d", a.Group, a.Entries[i].Index, first+kv.LogIndex(i)-1)
+				return kv.Errorf(kv.Invalid, "group %d: entries are not consecutive: entry %d follows entry %d", a.Group, a.Entries[i].Index, first+kv.LogIndex(i)-1)
 			}
 		}
 		last.Index = a.Entries[n-1].Index

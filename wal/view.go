@@ -12,9 +12,9 @@ import (
 // Errors that View.Entries and View.Term return for an index outside the View.
 var (
 	// ErrCompacted means that the entry precedes the first index and was discarded.
-	ErrCompacted error = kv.Errorf(kv.NotFound, "the log entry is compacted: the group needs a snapshot instead")
+	ErrCompacted error = kv.Errorf(kv.NotFound, "the log entry has been compacted; the group needs a snapshot instead")
 	// ErrUnavailable means that the entry follows the last index.
-	ErrUnavailable error = kv.Errorf(kv.NotFound, "the log entry is not there yet")
+	ErrUnavailable error = kv.Errorf(kv.NotFound, "the log entry does not exist yet")
 )
 
 // SegmentNone is the result of View.OldestSegment for a group that needs nothing in the log.
@@ -153,8 +153,8 @@ func (v *View) FirstIn(segment uint64) kv.LogIndex {
 // Stored updates the View with a completed write. pos is the result of Log.Write for a. Calls must
 // be made in the order of the writes.
 func (v *View) Stored(a *Append, pos []Position) {
-	invariant.Check(a.Group == v.group, "group %d is shown a write of group %d", v.group, a.Group)
-	invariant.Check(len(pos) == len(a.Entries)+1, "a write of %d entries has %d positions, not one more", len(a.Entries), len(pos))
+	invariant.Check(a.Group == v.group, "the view of group %d received a write of group %d", v.group, a.Group)
+	invariant.Check(len(pos) == len(a.Entries)+1, "a write of %d entries has %d positions, expected one per entry plus one", len(a.Entries), len(pos))
 	st := v.state
 	changed := st.apply(a)
 	first := kv.LogIndex(0)
@@ -219,7 +219,7 @@ func (v *View) setState(st state, segment uint64) {
 // Compact discards the entries at or below index to and retains the term of entry to. The caller
 // must also persist the index with Append.LowWater. Until then, OldestSegment does not advance.
 func (v *View) Compact(to kv.LogIndex) {
-	invariant.Check(to <= v.LastIndex(), "group %d is compacted to %d, its last index is %d", v.group, to, v.LastIndex())
+	invariant.Check(to <= v.LastIndex(), "group %d: cannot compact to index %d, the last index is %d", v.group, to, v.LastIndex())
 	if to <= v.base.Index {
 		return
 	}
@@ -233,10 +233,10 @@ func (v *View) Compact(to kv.LogIndex) {
 // the engine's applied index and term. Rebase returns Corruption if they contradict the log.
 func (v *View) Rebase(index kv.LogIndex, term kv.Term) error {
 	if index < v.base.Index || index > v.LastIndex() {
-		return kv.Errorf(kv.Corruption, "group %d was applied to %d, its log begins after %d and ends at %d: synced log records are gone", v.group, index, v.base.Index, v.LastIndex())
+		return kv.Errorf(kv.Corruption, "group %d: synced log records are missing: the applied index is %d, but the log starts after %d and ends at %d", v.group, index, v.base.Index, v.LastIndex())
 	}
 	if have, err := v.Term(index); err == nil && have != term {
-		return kv.Errorf(kv.Corruption, "group %d: entry %d has term %d in the log and was applied with term %d", v.group, index, have, term)
+		return kv.Errorf(kv.Corruption, "group %d: entry %d has term %d in the log but was applied with term %d", v.group, index, have, term)
 	}
 	v.Compact(index)
 	v.base.Term = term
@@ -315,7 +315,7 @@ func (v *View) fetch(index kv.LogIndex, s slot, e *Entry, read func(Position, *E
 		return err
 	}
 	if e.Index != index || e.Term != s.term {
-		return kv.Errorf(kv.Corruption, "group %d: segment %d holds entry (%d, term %d) at offset %d, not (%d, term %d)", v.group, s.pos.Segment, e.Index, e.Term, s.pos.Offset, index, s.term)
+		return kv.Errorf(kv.Corruption, "group %d: segment %d has entry (%d, term %d) at offset %d, expected (%d, term %d)", v.group, s.pos.Segment, e.Index, e.Term, s.pos.Offset, index, s.term)
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func (l *Log) stage(a *Append) (*tracker, error) {
 	t := l.groups[a.Group]
 	if t == nil {
 		if len(l.groups) >= GroupsMax {
-			return nil, kv.LimitError("GroupsMax", GroupsMax, int64(len(l.groups))+1, "forget removed groups (MarkForget)")
+			return nil, kv.LimitError("GroupsMax", GroupsMax, int64(len(l.groups))+1, "remove deleted groups with MarkForget")
 		}
 		t = new(tracker)
 		if err := t.check(a); err != nil {

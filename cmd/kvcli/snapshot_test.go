@@ -66,7 +66,7 @@ func TestImportEtcdSnapshotRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
-		"--keyspace x --etcd-snapshot " + cut:                        "cut.db: it is cut short",
+		"--keyspace x --etcd-snapshot " + cut:                        "cut.db: the file is truncated",
 		"--keyspace x --etcd-snapshot /nonexistent":                  "no such file",
 		"--etcd-snapshot " + etcdSnapshot:                            "--keyspace NAME",
 		"--keyspace x --jsonl y --etcd-snapshot " + etcdSnapshot:     "exclude each other",
