@@ -116,5 +116,5 @@ func (c cluster) Removed(entries []kv.Expiry, now kv.Timestamp) { c.metrics.remo
 
 // Unreadable implements sweep.Cluster.
 func (c cluster) Unreadable(entry []byte, why *kv.Error) {
-	c.options.Log.Warn("a key that expires stays, since its entry cannot be read: a newer kvd may have written it", "entry", fmt.Sprintf("%x", entry), "why", why.Message)
+	c.options.Log.Warn("cannot decode expiry index entry, possibly written by a newer kvd; its key will not expire", "entry", fmt.Sprintf("%x", entry), "why", why.Message, "error", why.Message)
 }

@@ -10,7 +10,7 @@ type metrics struct{ late prometheus.Histogram }
 
 func newMetrics() *metrics {
 	return &metrics{late: prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "kvd_expired_late_seconds", Help: "How long after their time expired keys were removed by this node; the count is that of the keys.",
+		Name: "kvd_expired_late_seconds", Help: "Delay between the expiration of a key and its deletion by this node. The count is the number of deleted keys.",
 		Buckets: prometheus.ExponentialBuckets(0.125, 2, 14),
 	})}
 }

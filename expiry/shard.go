@@ -61,7 +61,7 @@ func (x *shard) report(err *kv.Error) {
 		return
 	}
 	if x.lastErrorKind != err.Kind {
-		x.log.Warn("keys that have expired stay for now", "why", err.Message)
+		x.log.Warn("cannot delete expired keys; will retry", "why", err.Message, "error", err.Message)
 	}
 	x.lastErrorKind = err.Kind
 }

@@ -185,7 +185,7 @@ func (ks *claims) resolveConflict(k *claim, x *intent) (proceeds bool) {
 		return true
 	case x.reads(key):
 		id, _ := x.owner.transaction()
-		err := limits.KeyError(kv.Conflict, key, "claimed by a transaction that commit %v would overtake: claim it, or read again, and commit under a new id", id)
+		err := limits.KeyError(kv.Conflict, key, "claimed by another transaction, which commit %v would overtake; claim the key or read it again, then commit with a new ID", id)
 		err.Partition = ks.id
 		x.owner.refuse(err)
 	default:

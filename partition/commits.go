@@ -107,15 +107,15 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	if cs.admitted > 0 && cs.admitted+c.declared.bytes > cs.opts.CommitBytesMax {
-		cs.sink.Reply(id, nil, cs.overloaded("bytes of commits that are not applied", cs.opts.CommitBytesMax))
+		cs.sink.Reply(id, nil, cs.overloaded("bytes of unapplied commits", cs.opts.CommitBytesMax))
 		return
 	}
 	if cs.seen.Full(cs.sink.Heard()) {
-		cs.sink.Reply(id, nil, cs.overloaded("commits of the last moments", cs.opts.SeenIDsMax))
+		cs.sink.Reply(id, nil, cs.overloaded("recent transaction IDs", cs.opts.SeenIDsMax))
 		return
 	}
 	if !cs.table.Acquire(&c.guard) {
-		cs.sink.Reply(id, nil, cs.overloaded("commits that wait for the same key", cs.opts.WaitersPerKeyMax))
+		cs.sink.Reply(id, nil, cs.overloaded("commits waiting for the same key", cs.opts.WaitersPerKeyMax))
 		return
 	}
 	cs.enter(c, id)
@@ -220,7 +220,7 @@ func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 		return
 	}
 	if ts <= c.declared.newest {
-		invariant.Violated("a timestamp is above all versions under its latches (rule B4): %d, %d", ts, c.declared.newest)
+		invariant.Violated("a commit timestamp must be above all versions under its latches (rule B4): %d, %d", ts, c.declared.newest)
 	}
 	c.timestamp = ts
 	c.timer.End(cs.sink.Now(), view.Drawing)
@@ -322,7 +322,7 @@ func (cs *commits) abort(c *commit, err *kv.Error) {
 // kill marks the commit's ID as aborted and releases its latches or locks. It returns the list of
 // tickets that still need a response.
 func (cs *commits) kill(c *commit) *lead.Ticket {
-	invariant.Check(c.phase < phaseQueued, "what is proposed is decided by the log alone: %v", c.req.ID)
+	invariant.Check(c.phase < phaseQueued, "a proposed commit must not be aborted outside the log: %v", c.req.ID)
 	cs.seen.Abort(c.req.ID, c.req.AsOf)
 	ts := c.tickets
 	c.tickets = nil
@@ -366,12 +366,12 @@ func (cs *commits) await(c *commit, t *lead.Ticket, id RequestID) {
 	if copies > cs.opts.CopiesMax {
 		oldest := c.tickets
 		c.tickets = oldest.Copy
-		cs.requests.Answer(oldest, nil, cs.ambiguous(c, "too many copies of it wait"))
+		cs.requests.Answer(oldest, nil, cs.ambiguous(c, "too many retries of it are waiting"))
 	}
 }
 
 func (cs *commits) ambiguous(c *commit, why string) *kv.Error {
-	e := kv.Errorf(kv.Ambiguous, "commit %v may or may not have happened, because %s: ask for its outcome", c.req.ID, why)
+	e := kv.Errorf(kv.Ambiguous, "commit %v may or may not have happened because %s; query its outcome", c.req.ID, why)
 	e.Partition, e.ID = cs.id, c.req.ID
 	return e
 }
@@ -402,10 +402,10 @@ func (c *commit) Expired(t *lead.Ticket) {
 		c.in.sink.Reply(t.ID, nil, c.in.waitedTooLong())
 		return
 	case c.phase >= phaseQueued:
-		c.in.sink.Reply(t.ID, nil, c.in.ambiguous(c, "its entry was not committed in time"))
+		c.in.sink.Reply(t.ID, nil, c.in.ambiguous(c, "its log entry was not committed in time"))
 		return
 	}
-	err := kv.Errorf(kv.Aborted, "commit %v waited too long in partition %d: run it again under a new id", c.req.ID, c.in.id)
+	err := kv.Errorf(kv.Aborted, "commit %v waited too long in partition %d; retry it with a new ID", c.req.ID, c.in.id)
 	err.Partition = c.in.id
 	err = c.addTiming(err)
 	c.in.outcomes.answerAborted(t, err)
@@ -422,7 +422,7 @@ func (c *commit) Deposed(t *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Err
 // wounded returns the error for a commit that was aborted in favor of an older transaction. by is
 // the ID of that transaction, or zero if it is unknown.
 func (cs *commits) wounded(c *commit, by kv.TxID) *kv.Error {
-	e := kv.Errorf(kv.Conflict, "transaction %v gave way to an older one that waits for its locks: run it again under a new id", c.req.ID)
+	e := kv.Errorf(kv.Conflict, "transaction %v was aborted because an older transaction is waiting for its locks; retry it with a new ID", c.req.ID)
 	e.Partition, e.Key, e.ID = cs.id, c.req.Writes[0].Key, by
 	return e
 }

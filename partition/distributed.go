@@ -94,7 +94,7 @@ func (ds *distributed) anchoredIn(s kv.Span) string {
 		if !s.Contains(a.Anchor) {
 			return
 		}
-		if x := fmt.Sprintf("transaction %v, which waits for the partitions %v", a.ID, missing(participants, acks)); first == "" || x < first {
+		if x := fmt.Sprintf("transaction %v, which is waiting for partitions %v", a.ID, missing(participants, acks)); first == "" || x < first {
 			first = x
 		}
 	}

@@ -71,7 +71,7 @@ func (ca *remoteRequests) tick() {
 			q.Push(pendingCall{x.token, ca.sink.Now(), x.more - 1})
 		} else if waits {
 			delete(ca.byToken, x.token)
-			c.by.answered(c.i, nil, kv.Errorf(kv.Timeout, "no answer came to a call of partition %d within %v: try again", ca.id, callTimeout))
+			c.by.answered(c.i, nil, kv.Errorf(kv.Timeout, "a call from partition %d received no response within %v; try again", ca.id, callTimeout))
 		}
 	}
 }

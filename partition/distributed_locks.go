@@ -61,7 +61,7 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 	p := pa.byID[q.ID]
 	switch {
 	case q.ID.IsZero():
-		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a Resolve names no transaction"))
+		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the Resolve request has no transaction ID"))
 	case p == nil:
 		pa.confirm(id, q)
 	case p.phase < locking:

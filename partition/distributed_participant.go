@@ -133,13 +133,13 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	}
 	switch {
 	case pa.admitted > 0 && pa.admitted+p.declared.bytes > pa.opts.CommitBytesMax:
-		pa.sink.Reply(id, nil, pa.overloaded("bytes of commits that are not applied", pa.opts.CommitBytesMax))
+		pa.sink.Reply(id, nil, pa.overloaded("bytes of unapplied commits", pa.opts.CommitBytesMax))
 		return
 	case len(pa.byID) >= pa.opts.PreparedMax:
 		pa.sink.Reply(id, nil, pa.overloaded("prepared transactions", pa.opts.PreparedMax))
 		return
 	case !pa.table.Acquire(&p.guard):
-		pa.sink.Reply(id, nil, pa.overloaded("commits that wait for the same key", pa.opts.WaitersPerKeyMax))
+		pa.sink.Reply(id, nil, pa.overloaded("commits waiting for the same key", pa.opts.WaitersPerKeyMax))
 		return
 	}
 	pa.admitted += p.declared.bytes
@@ -258,7 +258,7 @@ func (b *barrier) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Er
 // dropPrepare discards a Prepare that is not proposed. It returns the list of tickets that still
 // need a response.
 func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
-	invariant.Check(p.phase < locking, "what is proposed is decided by the log alone: %v", p.ID)
+	invariant.Check(p.phase < locking, "a proposed Prepare must not be dropped outside the log: %v", p.ID)
 	p.phase, p.task = resolved, nil
 	pa.commits.release(&p.guard)
 	pa.releaseClosing(p)
@@ -385,7 +385,7 @@ func (p *prepared) Expired(t *lead.Ticket) {
 	p.leave(t)
 	p.in.sink.Reply(t.ID, nil, p.in.waitedTooLong())
 	if p.phase == preparing {
-		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d: run it again under a new id", p.ID, p.in.id)
+		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d; retry it with a new ID", p.ID, p.in.id)
 		p.refuse(err)
 	}
 }

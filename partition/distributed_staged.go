@@ -45,7 +45,7 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 	p := pa.byID[q.ID]
 	switch {
 	case q.ID.IsZero() || q.Commit == 0 || q.Term == 0:
-		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a Stage names no transaction, no timestamp or no term"))
+		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a Stage request needs a transaction ID, a timestamp and a term"))
 	case q.Term > pa.term: // only a later leader can respond
 		pa.sink.Reply(id, nil, pa.partition.notLeader(0, q.Term))
 	case p != nil && p.staged.at == q.Commit && p.phase >= locked:
@@ -75,7 +75,7 @@ func (p *prepared) alreadyResolved(c kv.Timestamp) bool {
 
 func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
 	if c <= p.declared.newest {
-		invariant.Violated("a timestamp is above all versions under its locks (rule B4): %d, %d", c, p.declared.newest)
+		invariant.Violated("a commit timestamp must be above all versions under its locks (rule B4): %d, %d", c, p.declared.newest)
 	}
 	p.phase, p.unapplied, p.staged.at, p.timer = locking, true, c, p.timer.Again(pa.sink.Now())
 	pa.releaseClosing(p)
@@ -95,7 +95,7 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
 	if q.Term == pa.term {
 		if pa.seen.Full(pa.sink.Heard()) {
-			pa.sink.Reply(id, nil, pa.overloaded("commits of the last moments", pa.opts.SeenIDsMax))
+			pa.sink.Reply(id, nil, pa.overloaded("recent transaction IDs", pa.opts.SeenIDsMax))
 			return
 		}
 		pa.seen.Abort(q.ID, q.AsOf)

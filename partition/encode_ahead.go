@@ -81,7 +81,7 @@ func (x *intent) entry(c preEncodable, size int) []byte {
 	const checkedMax = 2 << 20
 	if invariant.Expensive && len(data) <= checkedMax {
 		now := c.Append(binary.AppendUvarint([]byte{command.Format}, uint64(size)))
-		invariant.Check(bytes.Equal(data, now), "what is encoded ahead is what would be encoded now: %x, %x", data, now)
+		invariant.Check(bytes.Equal(data, now), "a pre-encoded entry must equal its regular encoding: %x, %x", data, now)
 	}
 	return data
 }

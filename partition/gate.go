@@ -72,7 +72,7 @@ func (p *Partition) Reopen(upper *kv.Descriptor) {
 // describeInFlight describes one unfinished operation in the span, or returns "" if there is none.
 func (l *leader) describeInFlight(s kv.Span) string {
 	if l.restoring {
-		return "the locks that earlier leaders have left"
+		return "the loading of locks left by earlier leaders"
 	}
 	g := l.table.User(s)
 	if g == nil {
@@ -81,7 +81,7 @@ func (l *leader) describeInFlight(s kv.Span) string {
 	if id, _ := g.Owner.(*intent).owner.transaction(); !id.IsZero() {
 		return fmt.Sprintf("transaction %v", id)
 	}
-	return "a claim"
+	return "a transaction's claim on a key"
 }
 
 // mustPark reports whether a request has to wait for the split. While the gate is draining,

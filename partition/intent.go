@@ -114,7 +114,7 @@ func (x *intent) declareMany() *kv.Error {
 	for i, u := range uses {
 		if i > 0 && bytes.Equal(u.key, uses[i-1].key) {
 			if u.write >= 0 {
-				return limits.KeyError(kv.Invalid, u.key, "written twice by one commit: keep the last write only")
+				return limits.KeyError(kv.Invalid, u.key, "written twice in one commit; keep only the last write")
 			}
 			continue
 		}

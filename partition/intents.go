@@ -150,7 +150,7 @@ func (in *intents) pendingWriter(key kv.Key) (id kv.TxID) {
 // writer's ID, or zero if it is unknown.
 func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
 	id, _ := x.owner.transaction()
-	e := limits.KeyError(kv.Conflict, key, "written after %v, at which commit %v read it: read again and commit under a new id", x.req.Start, id)
+	e := limits.KeyError(kv.Conflict, key, "modified after %v, when commit %v read it; read it again and commit with a new ID", x.req.Start, id)
 	e.Partition, e.ID = in.id, by
 	return e
 }
@@ -161,7 +161,7 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	w := &x.req.Writes[i]
 	x.declared.newest = max(x.declared.newest, v.Timestamp)
 	if !meets(&w.Expect, v) {
-		e := limits.KeyError(kv.Expectation, w.Key, "not as expected: nothing was written")
+		e := limits.KeyError(kv.Expectation, w.Key, "the condition was not met, so nothing was written")
 		if v.Present() {
 			e.Actual = &kv.Row{Key: w.Key, Value: v.Value, Version: v.Timestamp}
 		}
@@ -199,10 +199,10 @@ func add(w *kv.Write, v *view.FoundVersion) (int64, *kv.Error) {
 	}
 	n, err := strconv.ParseInt(string(v.Value), 10, 64)
 	if err != nil {
-		return 0, limits.KeyError(kv.Invalid, w.Key, "the value is no decimal integer of 64 bits: nothing can be added to it")
+		return 0, limits.KeyError(kv.Invalid, w.Key, "cannot add to the value because it is not a 64-bit decimal integer")
 	}
 	if w.Delta > 0 && n > math.MaxInt64-w.Delta || w.Delta < 0 && n < math.MinInt64-w.Delta {
-		return 0, limits.KeyError(kv.Invalid, w.Key, "the value is %d: adding %d leaves the range of 64 bits", n, w.Delta)
+		return 0, limits.KeyError(kv.Invalid, w.Key, "the value is %d, and adding %d would overflow a 64-bit integer", n, w.Delta)
 	}
 	return n + w.Delta, nil
 }

@@ -35,7 +35,7 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 		l.outcomes.admit(id, req.Outcome)
 	case l.distributed.admit(id, req):
 	default:
-		l.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the request asks for nothing"))
+		l.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the request contains no operation that this partition supports"))
 	}
 }
 

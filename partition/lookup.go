@@ -64,13 +64,13 @@ func (k *lookup) evaluated(_ *view.Task, r *view.Result) {
 func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 	switch {
 	case horizon != 0 && k.asOf <= horizon:
-		e := kv.Errorf(kv.Expired, "commit %v is from %v, and outcomes are known from %v on: it was not executed now", k.id, k.asOf, horizon)
+		e := kv.Errorf(kv.Expired, "commit %v dates from %v, but outcomes are kept only since %v; this attempt was not executed, and the outcome of earlier attempts is unknown", k.id, k.asOf, horizon)
 		e.Partition = o.id
 		o.requests.Answer(&k.ticket, nil, e)
 	case k.commit == nil:
 		o.answerAborted(&k.ticket, nil)
 	case k.term != o.term:
-		e := kv.Errorf(kv.StaleTerm, "commit %v names term %d, partition %d is in term %d: commit under a new id", k.id, k.term, o.id, o.term)
+		e := kv.Errorf(kv.StaleTerm, "commit %v is for term %d, but partition %d is in term %d; retry it with a new ID", k.id, k.term, o.id, o.term)
 		e.Partition, e.Term = o.id, o.term
 		o.requests.Answer(&k.ticket, nil, e)
 	default:

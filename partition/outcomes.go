@@ -43,7 +43,7 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 			return
 		}
 		if full { // an abort mark takes as much space as a commit
-			o.sink.Reply(id, nil, o.overloaded("commits of the last moments", o.opts.SeenIDsMax))
+			o.sink.Reply(id, nil, o.overloaded("recent transaction IDs", o.opts.SeenIDsMax))
 			return
 		}
 		o.seen.Abort(q.ID, q.AsOf)

@@ -44,7 +44,7 @@ func (p *Partition) Leading() (kv.Term, bool) {
 // and rejects requests until then (rule A6). desc, gc and horizon are the applied state at that
 // moment. The caller must not modify desc afterwards.
 func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, gc, horizon kv.Timestamp) {
-	invariant.Check(p.lead == nil, "partition %d begins to lead once per term", p.id)
+	invariant.Check(p.lead == nil, "partition %d must not start leading twice in one term", p.id)
 	s := newServices(p, term, desc)
 	s.retained.applied(gc, horizon)
 	l := &leader{services: s}
@@ -80,7 +80,7 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 		return
 	}
 	if l.full() {
-		p.sink.Reply(id, nil, l.overloaded("requests without answer", p.opts.RequestsMax))
+		p.sink.Reply(id, nil, l.overloaded("pending requests", p.opts.RequestsMax))
 		return
 	}
 	if l.restoring || l.mustPark(req) {
@@ -214,7 +214,7 @@ func (p *Partition) Waiting() int {
 }
 
 func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
-	e := kv.Errorf(kv.NotLeader, "this node does not lead partition %d: ask its leader", p.id)
+	e := kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d; send the request to the leader", p.id)
 	e.Partition, e.Leader, e.Term = p.id, leader, term
 	return e
 }

@@ -53,7 +53,7 @@ func (sealEntry) Applied() {}
 // sealed returns the error for a request to a sealed partition. Its kind makes a client refresh its
 // partition map, and its key stops a coordinator from looking for the partition on other nodes.
 func (s *services) sealed() *kv.Error {
-	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped: nothing was done", s.id)
+	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped; the request was not executed", s.id)
 	e.Partition, e.Key = s.id, s.desc.Span.Start
 	return e
 }

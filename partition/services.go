@@ -59,25 +59,25 @@ func (s *services) limits() limits.Limits {
 }
 
 func (s *services) overloaded(what string, limit int) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s are at their limit of %d: try again later", s.id, what, limit)
+	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later", s.id, what, limit)
 	e.Partition = s.id
 	return e
 }
 
 func (s *services) aborted(id kv.TxID) *kv.Error {
-	e := kv.Errorf(kv.Aborted, "commit %v was not executed and never will be: run it again under a new id", id)
+	e := kv.Errorf(kv.Aborted, "commit %v was not executed and never will be; retry it with a new ID", id)
 	e.Partition = s.id
 	return e
 }
 
 func (s *services) waitedTooLong() *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "the request waited %v in partition %d, the limit: try again later", s.opts.WaitMax, s.id)
+	e := kv.Errorf(kv.Unavailable, "the request timed out after waiting %v in partition %d; try again later", s.opts.WaitMax, s.id)
 	e.Partition = s.id
 	return e
 }
 
 func (s *services) futureTimestamp(ts kv.Timestamp) *kv.Error {
-	e := kv.Errorf(kv.Future, "the timestamp %v is beyond all that partition %d has heard of: use one that the cluster has drawn", ts, s.id)
+	e := kv.Errorf(kv.Future, "timestamp %v is in the future for partition %d; use a timestamp that the cluster has issued", ts, s.id)
 	e.Partition = s.id
 	return e
 }

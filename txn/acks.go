@@ -16,7 +16,7 @@ func NewAckSet(n int) *AckSet { return &AckSet{make([]bool, n), n} }
 // Answered records the response of participant i and reports whether it was the last one missing.
 // Duplicate responses are ignored.
 func (r *AckSet) Answered(i int) bool {
-	invariant.Check(i >= 0 && i < len(r.answered), "only those asked answer: %d of %d", i, len(r.answered))
+	invariant.Check(i >= 0 && i < len(r.answered), "response from a participant that is out of range: %d of %d", i, len(r.answered))
 	if r.answered[i] {
 		return false
 	}

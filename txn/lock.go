@@ -25,7 +25,7 @@ func lessLocked(a, b *Latch) bool {
 // (rule C2). The guard must have no Blind latch, because the guards that were granted together with
 // it would request their timestamps out of order.
 func (t *Table) Lock(g *Guard) {
-	invariant.Check(g.state == held, "only what is latched is locked")
+	invariant.Check(g.state == held, "Lock requires a guard that holds its latches")
 	t.beginLocks(g)
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -47,7 +47,7 @@ func (t *Table) Lock(g *Guard) {
 // Restore is like Lock for a guard that was never queued. A new leader uses it to load the locks
 // that it finds on disk.
 func (t *Table) Restore(g *Guard) {
-	invariant.Check(g.state == idle, "a guard is declared or restored, not both")
+	invariant.Check(g.state == idle, "Restore requires an idle guard")
 	for i := range g.Latches {
 		l := &g.Latches[i]
 		l.guard = g
@@ -67,9 +67,9 @@ func (t *Table) Restore(g *Guard) {
 
 func (t *Table) beginLocks(g *Guard) {
 	for i := range g.Latches {
-		invariant.Check(g.Latches[i].Mode != Blind, "a blind latch is held together with others: declare what is to be locked as Exclusive")
+		invariant.Check(g.Latches[i].Mode != Blind, "a Blind latch is held together with others and cannot become a lock: use Exclusive")
 	}
-	invariant.Check(t.Blocker(g) == nil, "conflicting locks have one holder (rule C2)")
+	invariant.Check(t.Blocker(g) == nil, "two guards must not hold conflicting locks (rule C2)")
 	t.sequence++
 	t.locks++
 	g.state, g.locks = locked, &locks{order: t.sequence}
@@ -77,13 +77,13 @@ func (t *Table) beginLocks(g *Guard) {
 
 func (t *Table) lockSpan(l *Latch) {
 	_, clash := t.lockedSpans.ReplaceOrInsert(l)
-	invariant.Check(!clash, "a guard names each span once: %x", l.Span.Start)
+	invariant.Check(!clash, "a guard must not contain a span twice: %x", l.Span.Start)
 }
 
 func (k *keyState) setLock(l *Latch) {
 	last := k.shared.tail
 	if k.lock != nil || last != nil && (l.Mode != Shared || last.guard == l.guard) {
-		violated("a guard names each key once: %x", k.key)
+		violated("a guard must not contain a key twice: %x", k.key)
 	}
 	if l.Mode == Shared {
 		k.shared.push(l)
@@ -97,8 +97,8 @@ func (k *keyState) setLock(l *Latch) {
 // writes. Guards that waited for the locks are queued again in arrival order, without the queue
 // limit of Acquire.
 func (t *Table) Unlock(g *Guard) {
-	invariant.Check(g.locks != nil, "only what is locked is unlocked")
-	invariant.Check(g.state != pending, "what is proposed is decided by the log alone")
+	invariant.Check(g.locks != nil, "Unlock requires a guard that holds locks")
+	invariant.Check(g.state != pending, "a proposed guard must not be released before the log decides its outcome")
 	g.state = idle
 	for i := range g.Latches {
 		if l := &g.Latches[i]; !l.Wide && l.Mode != Shared {
@@ -111,7 +111,7 @@ func (t *Table) Unlock(g *Guard) {
 // Withdraw is like Unlock for a proposed guard whose transaction was aborted by a log entry (rule
 // P8). Reads that wait for the guard move to the preceding in-flight writes.
 func (t *Table) Withdraw(g *Guard) {
-	invariant.Check(g.locks != nil && g.state == pending, "only what is proposed under locks can be withdrawn")
+	invariant.Check(g.locks != nil && g.state == pending, "Withdraw requires a proposed guard that holds locks")
 	g.state = idle
 	for i := range g.Latches {
 		l := &g.Latches[i]

@@ -8,13 +8,13 @@ import (
 // Asked records that the guard is about to request its commit timestamp. From now on, reads wait
 // for its writes (rules B3, D3). For guards that share a key, Asked must be called in grant order.
 func (t *Table) Asked(g *Guard) {
-	invariant.Check(g.state == held || g.state == locked, "a timestamp is asked for under all latches or locks (rule B2)")
+	invariant.Check(g.state == held || g.state == locked, "a guard must hold all its latches or locks before it requests a timestamp (rule B2)")
 	g.state = asked
 	if g.locks != nil {
 		return
 	}
 	if invariant.Expensive {
-		invariant.Check(t.Blocker(g) == nil, "a timestamp is asked for past no foreign lock (rule C2)")
+		invariant.Check(t.Blocker(g) == nil, "a guard must not request a timestamp while another guard's lock blocks it (rule C2)")
 	}
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -23,7 +23,7 @@ func (t *Table) Asked(g *Guard) {
 		}
 		k := l.position.key
 		if k.lock != nil {
-			violated("a timestamp is asked for past no foreign lock (rule C2): %x", k.key)
+			violated("a guard must not request a timestamp while another guard's lock blocks it (rule C2): %x", k.key)
 		}
 		k.asked = l
 	}
@@ -34,7 +34,7 @@ func (t *Table) Asked(g *Guard) {
 // the next writer will receive a timestamp above c. Locks are kept until the guard is applied (rule
 // H5).
 func (t *Table) Propose(g *Guard, c kv.Timestamp) {
-	invariant.Check(g.state == asked, "what is proposed has drawn its timestamp under latches or locks (rule B2)")
+	invariant.Check(g.state == asked, "a guard must request its timestamp under latches or locks before it is proposed (rule B2)")
 	g.state = pending
 	for i := range g.Latches {
 		if l := &g.Latches[i]; g.locks == nil && (l.Wide || l.Mode == Shared) {
@@ -56,10 +56,10 @@ func (t *Table) makePending(l *Latch, c kv.Timestamp) {
 	k := l.position.key
 	newest := k.pending.tail
 	if newest != nil && newest.Write.Timestamp >= c {
-		violated("versions of a key ascend (rule B4): %x proposed at %d after %d", k.key, c, newest.Write.Timestamp)
+		violated("the versions of a key must have ascending timestamps (rule B4): %x proposed at %d after %d", k.key, c, newest.Write.Timestamp)
 	}
 	if l.position.prev != nil {
-		violated("the writes of a key are proposed in the order of their grants: %x", k.key)
+		violated("the writes of a key must be proposed in grant order: %x", k.key)
 	}
 	if l != k.lock {
 		t.unqueue(l)
@@ -87,7 +87,7 @@ func (t *Table) Applied(g *Guard) {
 		}
 		k := l.position.key
 		if k.pending.head != l {
-			violated("the pending versions of a key are applied in order: %x", k.key)
+			violated("the pending versions of a key must be applied in order: %x", k.key)
 		}
 		k.pending.remove(l)
 		t.finishAwaits(l)

@@ -82,7 +82,7 @@ func (t *Table) NextGranted() *Guard {
 // them, which may be immediately. If the queue of any key is full, Acquire returns false and has no
 // effect.
 func (t *Table) Acquire(g *Guard) bool {
-	invariant.Check(g.state == idle, "a guard is declared once at a time")
+	invariant.Check(g.state == idle, "Acquire requires an idle guard")
 	g.arrival = t.sequence + 1
 	return t.declare(g, t.waitersMax)
 }
@@ -129,7 +129,7 @@ func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 	}
 	last := k.queue.tail
 	if last != nil && last.guard == l.guard {
-		violated("a guard names each key once: %x", k.key)
+		violated("a guard must not contain a key twice: %x", k.key)
 	}
 	free := last == nil || l.Mode == Shared && k.writers == 0
 	l.position.key = k
@@ -178,7 +178,7 @@ func (t *Table) insertWide(l *Latch) {
 		return true
 	})
 	_, clash := t.spans.ReplaceOrInsert(l)
-	invariant.Check(!clash, "a guard names each span once: %x", l.Span.Start)
+	invariant.Check(!clash, "a guard must not contain a span twice: %x", l.Span.Start)
 	if l.blocks == 0 {
 		t.hold(l)
 	}
@@ -212,8 +212,8 @@ func (t *Table) grant(g *Guard) {
 // guards behind it. Reads that waited for the guard move to the preceding in-flight writes. A
 // parked guard stops waiting, and an idle guard is left unchanged.
 func (t *Table) Drop(g *Guard) {
-	invariant.Check(g.state != pending, "what is proposed is decided by the log alone")
-	invariant.Check(g.locks == nil, "locks go by Unlock, once the outcome of their transaction is known (rule F4)")
+	invariant.Check(g.state != pending, "a proposed guard must not be released before the log decides its outcome")
+	invariant.Check(g.locks == nil, "locks must be released with Unlock, once their transaction's outcome is known (rule F4)")
 	switch g.state {
 	case idle:
 	case parked:
@@ -228,7 +228,7 @@ func (t *Table) leave(l *Latch) {
 	l.blocks = 0
 	if l.Wide {
 		if _, was := t.spans.Delete(l); !was {
-			violated("a span is in the tree until it leaves: %x", l.Span.Start)
+			violated("a queued span latch is missing from the tree: %x", l.Span.Start)
 		}
 		l.held = false
 		t.release(l)

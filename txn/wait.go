@@ -91,8 +91,8 @@ func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 // its latches, and Drop cancels the wait. Waiters are served in the order of their Acquire calls,
 // no matter how often they are parked.
 func (t *Table) Wait(g, holder *Guard) {
-	invariant.Check(g.state == held, "who waits for a lock has found it under latches")
-	invariant.Check(holder.locks != nil, "what is waited for is locked")
+	invariant.Check(g.state == held, "Wait requires a guard that holds its latches")
+	invariant.Check(holder.locks != nil, "Wait requires a holder that has locks")
 	t.dropFirst(g, len(g.Latches))
 	g.state, g.holder = parked, holder
 	i, _ := holder.findWaiter(g)
@@ -102,7 +102,7 @@ func (t *Table) Wait(g, holder *Guard) {
 // unpark removes a parked guard from its holder's waiters.
 func (t *Table) unpark(g *Guard) {
 	i, ok := g.holder.findWaiter(g)
-	invariant.Check(ok, "who is parked waits for its holder")
+	invariant.Check(ok, "a parked guard is missing from its holder's waiters")
 	h := g.holder.locks
 	h.waiters = slices.Delete(h.waiters, i, i+1)
 	g.state, g.holder = idle, nil

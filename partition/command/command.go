@@ -219,7 +219,7 @@ func (d *decoder) bytes() []byte { return d.Take(d.Count(1)) }
 func (d *decoder) timestamp() kv.Timestamp {
 	ts := kv.Timestamp(d.Uint64())
 	if ts == 0 {
-		d.Fail("it has no timestamp")
+		d.Fail("missing timestamp")
 	}
 	return ts
 }
@@ -227,7 +227,7 @@ func (d *decoder) timestamp() kv.Timestamp {
 func (d *decoder) versions(dst []Version) []Version {
 	n := d.Count(2)
 	if n == 0 {
-		d.Fail("it writes nothing")
+		d.Fail("no versions to write")
 	}
 	for range n {
 		dst = append(dst, d.version())
@@ -244,7 +244,7 @@ func (d *decoder) version() Version {
 	case versionKindDel:
 		v.Tombstone = true
 	default:
-		d.unknown("it has a write of unknown kind")
+		d.unknown("unknown write kind")
 	}
 	return v
 }
@@ -256,7 +256,7 @@ func (d *decoder) descriptor() *kv.Descriptor {
 	x, err := kv.DecodeDescriptor(append(format, d.Take(len(d.Rest()))...))
 	switch {
 	case kv.KindOf(err) == kv.TooNew:
-		d.unknown("it has a descriptor of a newer kind")
+		d.unknown("unknown descriptor format")
 	case err != nil:
 		d.Fail(err.Error())
 	}
@@ -291,13 +291,13 @@ func decode(b []byte, c *Command) *kv.Error {
 		d.transaction(c)
 	}
 	if len(d.Rest()) > 0 {
-		d.Fail("bytes follow it")
+		d.Fail("unexpected trailing bytes")
 	}
 	if d.newer {
 		return kv.Newer("a command of kind %d: %s", byte(c.Kind), d.Failure())
 	}
 	if d.Failed() {
-		return kv.Errorf(kv.Corruption, "a command of kind %d in %d bytes does not decode: %s", byte(c.Kind), len(b), d.Failure())
+		return kv.Errorf(kv.Corruption, "cannot decode a command of kind %d (%d bytes): %s", byte(c.Kind), len(b), d.Failure())
 	}
 	return nil
 }
@@ -306,16 +306,16 @@ func decode(b []byte, c *Command) *kv.Error {
 // error.
 func Each(data []byte, f func(*Command) *kv.Error) *kv.Error {
 	if len(data) > 0 && data[0] > Format {
-		return kv.Newer("an entry of the log has format %d, this program knows formats up to %d", data[0], Format)
+		return kv.Newer("a log entry has format %d, but this binary supports only formats up to %d", data[0], Format)
 	}
 	if len(data) == 0 || data[0] != Format {
-		return kv.Errorf(kv.Corruption, "an entry of %d bytes does not begin with format %d", len(data), Format)
+		return kv.Errorf(kv.Corruption, "a log entry of %d bytes does not start with format byte %d", len(data), Format)
 	}
 	var c Command
 	for d := (decoder{Reader: codec.NewReader(data[1:])}); len(d.Rest()) > 0; {
 		b := d.bytes()
 		if d.Failed() {
-			return kv.Errorf(kv.Corruption, "an entry of %d bytes does not decode: %s", len(data), d.Failure())
+			return kv.Errorf(kv.Corruption, "cannot decode a log entry of %d bytes: %s", len(data), d.Failure())
 		}
 		if err := decode(b, &c); err != nil {
 			return err

@@ -34,7 +34,7 @@ func (d *decoder) imported(c *Command) {
 		at := kv.Revision(d.Uvarint())
 		v := d.version()
 		if v.Revision = at; at == 0 {
-			d.Fail("it has a version without a revision")
+			d.Fail("version without a revision")
 		}
 		c.Versions = append(c.Versions, v)
 	}

@@ -124,7 +124,7 @@ func (d *decoder) revise(c *Command) {
 		c.Versions = append(c.Versions, d.version())
 	}
 	if c.Revision == 0 && len(c.Versions) > 0 {
-		d.Fail("it has versions, and no revision for them")
+		d.Fail("versions without a revision")
 	}
 	d.rows(c)
 }
@@ -144,7 +144,7 @@ func (d *decoder) row() Row {
 	case rowSet:
 		r.Value = d.bytes()
 	default:
-		d.unknown("it does to a row what is unknown")
+		d.unknown("unknown row operation")
 	}
 	return r
 }

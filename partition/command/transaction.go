@@ -136,14 +136,14 @@ func (d *decoder) attempt(a *kv.Attempt) {
 	a.Partition = kv.PartitionID(d.Uvarint())
 	a.Anchor = d.bytes()
 	if len(a.Anchor) == 0 || a.Partition == 0 {
-		d.Fail("it names no anchor")
+		d.Fail("missing anchor key or partition")
 	}
 }
 
 func (d *decoder) id(id *kv.TxID) {
 	copy(id[:], d.Take(len(id)))
 	if id.IsZero() {
-		d.Fail("it names no transaction")
+		d.Fail("missing transaction ID")
 	}
 }
 
@@ -178,14 +178,14 @@ func (d *decoder) transaction(c *Command) {
 		c.Anchor = d.bytes()
 	case KindBarrier, KindSeal:
 	default:
-		d.unknown("its kind is unknown")
+		d.unknown("unknown command kind")
 	}
 }
 
 func (d *decoder) bool() bool {
 	b := d.Byte()
 	if b > 1 {
-		d.Fail("it says neither yes nor no")
+		d.Fail("invalid boolean")
 	}
 	return b == 1
 }
@@ -207,7 +207,7 @@ func (d *decoder) lockKeys(c *Command) {
 func (d *decoder) strength() mvcc.Strength {
 	s := mvcc.Strength(d.Byte())
 	if s != mvcc.Exclusive && s != mvcc.Shared {
-		d.unknown("it has a lock of unknown strength")
+		d.unknown("unknown lock strength")
 	}
 	return s
 }

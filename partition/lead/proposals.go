@@ -138,7 +138,7 @@ func (g *Proposals) Take(maxBytes int) []byte {
 		e.proposals = append(e.proposals, x.proposal)
 	}
 	if len(data) != size {
-		invariant.Violated("the length of an entry is known before: %d, not %d", size, len(data))
+		invariant.Violated("an entry's length must match the precomputed length: want %d, got %d", size, len(data))
 	}
 	g.proposed.Push(e)
 	return data
@@ -164,7 +164,7 @@ func (g *Proposals) fitting(maxBytes int) (n, size int) {
 func (g *Proposals) Commit(index kv.LogIndex) (waits bool) {
 	e, ok := g.proposed.Pop()
 	if !ok {
-		invariant.Violated("what is committed was proposed: entry %d", index)
+		invariant.Violated("entry %d was committed but never proposed", index)
 	}
 	e.index = index
 	g.committed.Push(e)

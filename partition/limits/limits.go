@@ -54,7 +54,7 @@ func (l Limits) CheckSpan(s kv.Span) *kv.Error {
 }
 
 func (l Limits) wrongPartition(k kv.Key) *kv.Error {
-	e := KeyError(kv.WrongPartition, k, "not in partition %d: look it up again", l.Partition)
+	e := KeyError(kv.WrongPartition, k, "not in partition %d; look up its partition again", l.Partition)
 	e.Partition, e.Descriptors = l.Partition, append([]*kv.Descriptor{l.Descriptor}, l.SplitOff...)
 	return e
 }
@@ -62,14 +62,14 @@ func (l Limits) wrongPartition(k kv.Key) *kv.Error {
 // CheckCommit rejects a commit that is malformed, too large, or addressed to the wrong partition.
 func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 	if q.ID.IsZero() {
-		return kv.Errorf(kv.Invalid, "a commit has no id: draw 16 random bytes")
+		return kv.Errorf(kv.Invalid, "the commit has no ID; generate one from 16 random bytes")
 	}
 	if n := len(q.Reads) + len(q.Spans); n+len(q.Writes) > kv.CommitKeysMax {
 		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n+len(q.Writes)), "split the transaction")
 	} else if n > 0 && q.Start == 0 {
-		return kv.Errorf(kv.Invalid, "commit %v names reads, but not the timestamp at which they were made", q.ID)
+		return kv.Errorf(kv.Invalid, "commit %v has reads but no read timestamp", q.ID)
 	} else if n+len(q.Writes) == 0 {
-		return kv.Errorf(kv.Invalid, "commit %v neither reads nor writes", q.ID)
+		return kv.Errorf(kv.Invalid, "commit %v has no reads and no writes", q.ID)
 	}
 	size, err := l.checkWrites(q.Writes)
 	if err != nil {
@@ -90,7 +90,7 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 // participant checks the contents of its own part.
 func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 	if len(q.Writes) == 0 {
-		return kv.Errorf(kv.Invalid, "commit %v writes nothing in the partition to which it was sent: send it to that of its first write", q.ID)
+		return kv.Errorf(kv.Invalid, "commit %v has no write in the partition that received it; send it to the partition of its first write", q.ID)
 	}
 	keys := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	named := make(map[kv.PartitionID]bool, len(q.Parts))
@@ -98,10 +98,10 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 		p := &q.Parts[i]
 		n := len(p.Reads) + len(p.Spans) + len(p.Writes)
 		if p.Partition == l.Partition || p.Partition == 0 || named[p.Partition] || n == 0 {
-			return kv.Errorf(kv.Invalid, "commit %v names partition %d twice, or for nothing", q.ID, p.Partition)
+			return kv.Errorf(kv.Invalid, "commit %v has a duplicate, empty or invalid part for partition %d", q.ID, p.Partition)
 		}
 		if n > len(p.Writes) && q.Start == 0 {
-			return kv.Errorf(kv.Invalid, "commit %v names reads, but not the timestamp at which they were made", q.ID)
+			return kv.Errorf(kv.Invalid, "commit %v has reads but no read timestamp", q.ID)
 		}
 		named[p.Partition] = true
 		keys += n
@@ -123,11 +123,11 @@ func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	n := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	switch {
 	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition || len(q.Anchor) == 0 || n == 0:
-		return kv.Errorf(kv.Invalid, "a Prepare of transaction %v names no anchor elsewhere, or nothing to lock", q.ID)
+		return kv.Errorf(kv.Invalid, "the Prepare of transaction %v needs an ID, an anchor in another partition and at least one key or span to lock", q.ID)
 	case n > kv.CommitKeysMax:
 		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n), "split the transaction")
 	case n > len(q.Writes) && q.Start == 0:
-		return kv.Errorf(kv.Invalid, "transaction %v names reads, but not the timestamp at which they were made", q.ID)
+		return kv.Errorf(kv.Invalid, "transaction %v has reads but no read timestamp", q.ID)
 	}
 	if _, err := l.checkWrites(q.Writes); err != nil {
 		return err
@@ -151,13 +151,13 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 		return err
 	}
 	if w.Kind < kv.WritePut || w.Kind > kv.WriteAdd {
-		return KeyError(kv.Invalid, w.Key, "the write has the unknown kind %d", w.Kind)
+		return KeyError(kv.Invalid, w.Key, "unknown write kind %d", w.Kind)
 	}
 	if w.Expect.Kind > kv.ExpectValue || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
-		return KeyError(kv.Invalid, w.Key, "the write has the unknown expectation %d: for an absent key expect its absence", w.Expect.Kind)
+		return KeyError(kv.Invalid, w.Key, "invalid write condition of kind %d; to require a missing key, expect absence instead of version 0", w.Expect.Kind)
 	}
 	if len(w.Value) > kv.ValueBytesMax {
-		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)), "store it in parts")
+		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)), "split the value across several keys")
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (l Limits) checkReads(id kv.TxID, reads []kv.ReadMark, spans []kv.Span) *kv
 	}
 	for _, s := range spans {
 		if s.IsEmpty() {
-			return kv.Errorf(kv.Invalid, "commit %v names a read span that holds no key", id)
+			return kv.Errorf(kv.Invalid, "commit %v has an empty read span", id)
 		}
 		if err := l.CheckSpan(s); err != nil {
 			return err
@@ -181,7 +181,7 @@ func (l Limits) checkReads(id kv.TxID, reads []kv.ReadMark, spans []kv.Span) *kv
 
 func (l Limits) CheckOutcome(q *kv.OutcomeOf) *kv.Error {
 	if q.ID.IsZero() || len(q.Anchor) == 0 {
-		return kv.Errorf(kv.Invalid, "the question for an outcome names no commit, or not its first written key")
+		return kv.Errorf(kv.Invalid, "an outcome query needs the commit's ID and its first written key")
 	}
 	return l.checkKey(q.Anchor)
 }
@@ -197,19 +197,19 @@ func (l Limits) checkTimestamp(ts kv.Timestamp) *kv.Error {
 
 func (l Limits) CheckScan(q *kv.Scan) *kv.Error {
 	if q.Keys < 0 || q.Bytes < 0 {
-		return kv.Errorf(kv.Invalid, "a scan has a negative limit of %d keys, %d bytes", q.Keys, q.Bytes)
+		return kv.Errorf(kv.Invalid, "scan limits must not be negative, got %d keys and %d bytes", q.Keys, q.Bytes)
 	}
 	if q.Keys > kv.ScanPageKeysMax {
-		return kv.LimitError("the number of keys in one scan answer", kv.ScanPageKeysMax, int64(q.Keys), "go on from its resume key")
+		return kv.LimitError("the number of keys in one scan answer", kv.ScanPageKeysMax, int64(q.Keys), "request a smaller page and continue from its resume key")
 	}
 	if q.Bytes > kv.ScanPageBytesMax {
-		return kv.LimitError("the size of one scan answer in bytes", kv.ScanPageBytesMax, int64(q.Bytes), "go on from its resume key")
+		return kv.LimitError("the size of one scan answer in bytes", kv.ScanPageBytesMax, int64(q.Bytes), "request a smaller page and continue from its resume key")
 	}
 	if err := l.CheckSpan(q.Span); err != nil {
 		return err
 	}
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0) {
-		return kv.Errorf(kv.Invalid, "a scan of the newest versions has neither a timestamp nor a bound")
+		return kv.Errorf(kv.Invalid, "a scan of the newest versions cannot have a timestamp or a staleness bound")
 	}
 	if q.Feed != nil {
 		if err := l.checkFeed(q); err != nil {
@@ -224,13 +224,13 @@ func (l Limits) checkFeed(q *kv.Scan) *kv.Error {
 	f := q.Feed
 	switch {
 	case q.Reverse || q.KeysOnly || q.CountOnly || q.Newest || q.Keys != 0:
-		return kv.Errorf(kv.Invalid, "a scan of changes goes forward in time, and brings all keys with their values: leave out what else is asked for")
+		return kv.Errorf(kv.Invalid, "a scan of changes returns all keys and values in time order; remove the reverse, keys-only, count-only, newest and key limit options")
 	case f.After == 0:
-		return kv.Errorf(kv.Invalid, "a scan of changes names no timestamp after which they are: read one first")
+		return kv.Errorf(kv.Invalid, "a scan of changes needs a start timestamp; obtain one with a read first")
 	case q.Timestamp != 0 && q.Timestamp < f.After:
-		return kv.Errorf(kv.Invalid, "changes after %v cannot come before %v", f.After, q.Timestamp)
+		return kv.Errorf(kv.Invalid, "a scan of changes starts after %v, which is later than its end, %v", f.After, q.Timestamp)
 	case q.NotBefore != 0 || f.Wait != 0 && q.Timestamp != 0:
-		return kv.Errorf(kv.Invalid, "a scan of changes has a timestamp, or none and may wait for one: leave out the bound")
+		return kv.Errorf(kv.Invalid, "a scan of changes cannot have a staleness bound, and cannot both wait and have an end timestamp")
 	}
 	return l.checkTimestamp(f.After)
 }
@@ -239,14 +239,14 @@ func (l Limits) checkFeed(q *kv.Scan) *kv.Error {
 // GC threshold.
 func (l Limits) checkBound(at, notBefore kv.Timestamp) *kv.Error {
 	if at != 0 && notBefore != 0 {
-		return kv.Errorf(kv.Invalid, "a read names its timestamp and one that it must not be below: leave one out")
+		return kv.Errorf(kv.Invalid, "a read cannot have both a timestamp and a staleness bound; remove one of them")
 	}
 	return l.checkTimestamp(at)
 }
 
 func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 	if len(q.Keys) == 0 {
-		return kv.Errorf(kv.Invalid, "a read names no key")
+		return kv.Errorf(kv.Invalid, "a read needs at least one key")
 	}
 	if len(q.Keys) > kv.GetManyKeysMax {
 		return kv.LimitError("the number of keys of one read", kv.GetManyKeysMax, int64(len(q.Keys)), "split the read")
@@ -255,7 +255,7 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 		return err
 	}
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0 || !q.Claim.IsZero() || q.Unchanged != 0) {
-		return kv.Errorf(kv.Invalid, "a read of the newest versions has neither a timestamp, nor a bound, nor a claim")
+		return kv.Errorf(kv.Invalid, "a read of the newest versions cannot have a timestamp, a staleness bound or a claim")
 	}
 	if q.Unchanged != 0 {
 		return l.checkUnchanged(q)
@@ -266,16 +266,16 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 // checkUnchanged validates a query for how long keys have remained unchanged (rule D12).
 func (l Limits) checkUnchanged(q *kv.Read) *kv.Error {
 	if q.Follower || q.NotBefore != 0 || !q.Claim.IsZero() {
-		return kv.Errorf(kv.Invalid, "only the leader says until when keys stayed as they were: leave out the bound, the claim and the other replicas")
+		return kv.Errorf(kv.Invalid, "only the leader can check whether keys are unchanged; remove the staleness bound, the claim and the follower option")
 	}
 	if q.Timestamp != 0 && q.Timestamp < q.Unchanged {
-		return kv.Errorf(kv.Invalid, "the keys were read at %v, which is after %v, up to which the question goes", q.Unchanged, q.Timestamp)
+		return kv.Errorf(kv.Invalid, "the keys were read at %v, which is later than %v, the timestamp up to which they are to be checked", q.Unchanged, q.Timestamp)
 	}
 	return l.checkTimestamp(q.Unchanged)
 }
 
 func TooOld(p kv.PartitionID, ts, gc kv.Timestamp) *kv.Error {
-	e := kv.Errorf(kv.TooOld, "the timestamp %v is older than what partition %d retains, which begins at %v: begin again with a newer one", ts, p, gc)
+	e := kv.Errorf(kv.TooOld, "timestamp %v is too old: partition %d retains versions only since %v; retry with a newer timestamp", ts, p, gc)
 	e.Partition, e.Oldest = p, gc
 	return e
 }

@@ -13,7 +13,7 @@ func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) er
 		return err
 	}
 	if m.revisions.newest != initialRevision {
-		return kv.Errorf(kv.Corruption, "a history is to be imported at revision %d, where there is one already: replace this replica", m.revisions.newest)
+		return kv.Errorf(kv.Corruption, "cannot import a history into a keyspace that is already at revision %d; replace this replica", m.revisions.newest)
 	}
 	// A duplicate of this page may be applied after later pages.
 	b.Late()

@@ -42,7 +42,7 @@ func (m *Machine) State() *mvcc.ReplicaState { return &m.state }
 // batch.
 func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte, b *mvcc.Batch) (Result, error) {
 	if index != m.state.Applied+1 {
-		invariant.Violated("entries are applied one by one: %d came after %d", index, m.state.Applied)
+		invariant.Violated("entries must be applied consecutively: got %d after %d", index, m.state.Applied)
 	}
 	res := Result{Index: index}
 	if len(data) > 0 {
@@ -154,7 +154,7 @@ func (m *Machine) transaction(c *command.Command, b *mvcc.Batch, res *Result) er
 func (m *Machine) lock(c *command.Command, b *mvcc.Batch) error {
 	for i := range c.Locks {
 		if !m.state.Descriptor.Span.Contains(c.Locks[i].Key) {
-			invariant.Violated("a partition locks its own keys only: %x", []byte(c.Locks[i].Key))
+			invariant.Violated("a partition must not lock a key outside its span: %x", []byte(c.Locks[i].Key))
 		}
 		if err := b.PutLock(&c.Locks[i]); err != nil {
 			return err
@@ -167,7 +167,7 @@ func (m *Machine) lock(c *command.Command, b *mvcc.Batch) error {
 // transaction. It never touches another transaction's locks (rule F5).
 func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 	if c.Timestamp != 0 && c.Timestamp <= m.state.GC {
-		invariant.Violated("nothing is written at or below G: %d, %d", c.Timestamp, m.state.GC)
+		invariant.Violated("a write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)
 	}
 	put := b.PutResolved
 	if c.First {
@@ -202,7 +202,7 @@ func takeLocks(c *command.Command, b *mvcc.Batch, put func(*mvcc.Lock) error) er
 // "invariants".
 func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 	if c.Timestamp <= m.state.GC {
-		invariant.Violated("nothing is written at or below G: %d, %d", c.Timestamp, m.state.GC)
+		invariant.Violated("a write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)
 	}
 	id := c.ID
 	if len(c.Versions) > 0 {
@@ -213,7 +213,7 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 	for i := range c.Versions {
 		v := &c.Versions[i]
 		if !m.state.Descriptor.Span.Contains(v.Key) {
-			invariant.Violated("a partition writes its own keys only: %x", []byte(v.Key))
+			invariant.Violated("a partition must not write a key outside its span: %x", []byte(v.Key))
 		}
 		var err error
 		if v.Tombstone {

@@ -40,7 +40,7 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	case !ok:
 		x.newest = initialRevision
 	case len(v) != 8 || binary.BigEndian.Uint64(v) <= uint64(initialRevision):
-		return kv.Errorf(kv.Corruption, "the newest revision of keyspace %d is stored as %x: replace this replica", k, v)
+		return kv.Errorf(kv.Corruption, "the stored revision of keyspace %d is invalid (%x); replace this replica", k, v)
 	default:
 		x.newest = kv.Revision(binary.BigEndian.Uint64(v))
 	}
@@ -51,7 +51,7 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 // because a new leader may have observed less than its predecessor.
 func (x *revisions) observe(v []byte) error {
 	if len(v) != 8 {
-		return kv.Errorf(kv.Corruption, "the observed timestamp of a revisioned keyspace is %x: replace this replica", v)
+		return kv.Errorf(kv.Corruption, "the observed timestamp of a revisioned keyspace is invalid (%x); replace this replica", v)
 	}
 	x.observed = max(x.observed, kv.Timestamp(binary.BigEndian.Uint64(v)))
 	return nil
@@ -96,7 +96,7 @@ func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	// A revise without versions may skip revisions (rule R31).
 	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest
 	if c.Revision != m.revisions.newest+1 && !jumps || ts <= m.state.GC {
-		return kv.Errorf(kv.Corruption, "revision %d came after revision %d, with the GC threshold %d: replace this replica", c.Revision, m.revisions.newest, m.state.GC)
+		return kv.Errorf(kv.Corruption, "revision %d cannot follow revision %d with GC threshold %d; replace this replica", c.Revision, m.revisions.newest, m.state.GC)
 	}
 	for i := range c.Versions {
 		if err := m.revisedVersion(&c.Versions[i], ts, i, b); err != nil {
@@ -147,7 +147,7 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 			return err
 		}
 		if bytes.Equal(r.Key, own) {
-			return kv.Errorf(kv.Corruption, "a command in the log sets the newest revision itself: replace this replica")
+			return kv.Errorf(kv.Corruption, "a log command writes directly to the row that stores the newest revision; replace this replica")
 		}
 		var err error
 		switch {
@@ -169,14 +169,14 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 // error, because no leader proposes such a write. It returns other errors unchanged.
 func asCorruption(err error) error {
 	if k := kv.KindOf(err); k == kv.Limit || k == kv.Invalid {
-		return kv.Errorf(kv.Corruption, "a command in the log cannot be applied: %v: replace this replica", err)
+		return kv.Errorf(kv.Corruption, "cannot apply a log command: %v; replace this replica", err)
 	}
 	return err
 }
 
 func (m *Machine) checkKey(k kv.Key) error {
 	if !m.state.Descriptor.Span.Contains(k) {
-		return kv.Errorf(kv.Corruption, "a command in the log writes the key %x, which lies outside of partition %d: replace this replica", []byte(k), m.state.Descriptor.Partition)
+		return kv.Errorf(kv.Corruption, "a log command writes key %x, which is outside partition %d; replace this replica", []byte(k), m.state.Descriptor.Partition)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (m *Machine) compact(gc kv.Timestamp) error {
 		return nil
 	}
 	if gc > kv.Timestamp(m.revisions.newest) {
-		return kv.Errorf(kv.Corruption, "the GC threshold is to be %d, which lies beyond the newest revision, %d: replace this replica", gc, m.revisions.newest)
+		return kv.Errorf(kv.Corruption, "the new GC threshold %d is above the newest revision %d; replace this replica", gc, m.revisions.newest)
 	}
 	m.state.GC, m.state.Horizon = gc, max(gc, m.state.Horizon)
 	m.changed = true

@@ -13,7 +13,7 @@ import (
 // writes the STAGING record (rule P2).
 func (m *Machine) stage(c *command.Command, b *mvcc.Batch) error {
 	if c.Timestamp <= m.state.GC {
-		invariant.Violated("nothing is staged at or below G: %d, %d", c.Timestamp, m.state.GC)
+		invariant.Violated("a staged write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)
 	}
 	if err := m.lock(c, b); err != nil || len(c.Participants) == 0 {
 		return err
@@ -26,7 +26,7 @@ func (m *Machine) stage(c *command.Command, b *mvcc.Batch) error {
 // marked as committed. On abort, the locks and the record are deleted.
 func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if c.Timestamp != 0 && c.Timestamp <= m.state.GC {
-		invariant.Violated("nothing is written at or below G: %d, %d", c.Timestamp, m.state.GC)
+		invariant.Violated("a write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)
 	}
 	err := takeLocks(c, b, func(k *mvcc.Lock) error {
 		id := kv.TxID{}
@@ -51,6 +51,6 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 // checkStaged asserts that a staged lock commits at the timestamp at which it was staged.
 func checkStaged(k *mvcc.Lock, c kv.Timestamp) {
 	if k.Staged != 0 && k.Staged != c {
-		invariant.Violated("what was staged commits at that timestamp: %d, %d", k.Staged, c)
+		invariant.Violated("a staged lock must commit at its staged timestamp: %d, %d", k.Staged, c)
 	}
 }

@@ -68,7 +68,7 @@ func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 			return nil, 0, err
 		}
 		if !ok || v.Timestamp != w.At {
-			return nil, 0, kv.Errorf(kv.Internal, "the version at %v that was written in partition %d is not there: report this", w.At, t.Partition)
+			return nil, 0, kv.Errorf(kv.Internal, "the version written at %v in partition %d is missing; please report this bug", w.At, t.Partition)
 		}
 		left -= len(w.Key) + len(v.Value)
 		all = append(all, mvcc.Changed{Key: w.Key, Version: v})
@@ -133,7 +133,7 @@ func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
 			return nil
 		}
 		if size > kv.CommitBytesMax { // the client then reads the values separately
-			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(size), "watch without previous values, or with a newer client")
+			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(size), "watch without previous values, or upgrade the client")
 		}
 		c.Previous = &kv.Row{Key: c.Key, Value: v.Value, Version: v.Timestamp}
 	}

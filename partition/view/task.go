@@ -212,7 +212,7 @@ type cachedVersions struct {
 	told   int // number of cache hits
 }
 
-var errNotCached = kv.Errorf(kv.Internal, "a version is not at hand: report this")
+var errNotCached = kv.Errorf(kv.Internal, "a version is missing from the version cache; please report this bug")
 
 func (a *cachedVersions) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, error) {
 	v, ok := a.Newest.Get(k, ts)
@@ -310,7 +310,7 @@ func (t *Task) checkRetained(r versions, at kv.Timestamp) *kv.Error {
 }
 
 func replicaRemoved(p kv.PartitionID) *kv.Error {
-	return kv.Errorf(kv.Unavailable, "partition %d has left this node: ask another one", p)
+	return kv.Errorf(kv.Unavailable, "partition %d is no longer on this node; try another node", p)
 }
 
 // execute validates the reads and fetches the newest versions. r may be nil if there are no Spans.
@@ -393,7 +393,7 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 		}
 		sum, bad := strconv.ParseInt(string(v.Value), 10, 64)
 		if !ok || v.Timestamp != c || bad != nil {
-			return Failed(limits.KeyError(kv.Corruption, k, "the sum that commit %v wrote at %v is not there", l.ID, c))
+			return Failed(limits.KeyError(kv.Corruption, k, "the sum that commit %v wrote at %v is missing", l.ID, c))
 		}
 		res.Sums = append(res.Sums, sum)
 	}

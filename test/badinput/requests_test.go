@@ -64,7 +64,7 @@ func TestRequests(t *testing.T) {
 		{[]string{"--timeout", "soon", "get", "k"}, exitUsage, []string{"--timeout", "soon"}},
 		{[]string{"add", "word", "1"}, exitUsage, []string{`key "word"`, "integer"}},
 		{[]string{"--keyspace", "users", "add", "word", "1"}, exitUsage, []string{`key "word"`, "integer"}},
-		{[]string{"--keyspace", "users", "add", "most", "1"}, exitUsage, []string{`key "most"`, "leaves the range"}},
+		{[]string{"--keyspace", "users", "add", "most", "1"}, exitUsage, []string{`key "most"`, "would overflow"}},
 		{[]string{"add", "n", "9223372036854775808"}, exitUsage, []string{"9223372036854775808", "2^63"}},
 		{[]string{"cas", "word", "v"}, exitUsage, []string{"--expect-absent", "--expect-value", "--expect-version"}},
 		{[]string{"cas", "word", "--expect-absent", "v"}, exitConflict, []string{"word", "version"}},
