@@ -65,9 +65,9 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 	r := a.loop.replicas[p]
 	switch {
 	case r == nil && a.creations.making(p):
-		a.reply(id, nil, kv.Errorf(kv.Unavailable, "this node is making its replica of partition %d: try again at once", p))
+		a.reply(id, nil, kv.Errorf(kv.Unavailable, "this node is still creating its replica of partition %d; retry immediately", p))
 	case r == nil && p == kv.SystemPartition:
-		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core: ask node %d", a.locator.leader())
+		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core; send the request to node %d", a.locator.leader())
 		e.Leader, e.Partition = a.locator.leader(), p
 		a.reply(id, nil, e)
 	case r == nil:
@@ -97,7 +97,7 @@ func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {
 		}
 	})
 	slices.SortStableFunc(voters, func(a, b replication.FollowerLog) int { return cmp.Compare(b.Match, a.Match) })
-	err := kv.Errorf(kv.Invalid, "partition %d has no voter on node %d that could lead it", d.Partition, to)
+	err := kv.Errorf(kv.Invalid, "partition %d has no voter on node %d that can become its leader", d.Partition, to)
 	for _, v := range voters {
 		if err = r.group.Transfer(v.Replica); err == nil {
 			a.load.moved(d.Partition)
@@ -120,13 +120,13 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 	p := r.group.Partition()
 	switch {
 	case r.server == nil:
-		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no transactions over several partitions", p))
+		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no cross-partition transactions", p))
 	case r.timestamped == nil:
 		// A revisioned keyspace takes no part in distributed transactions. Return an empty list, so
 		// that a client that queries all partitions can continue.
 		a.reply(id, &kv.AdminResponse{Transactions: &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}}, nil)
 	case r.timestamped.Restoring():
-		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the leader of partition %d does not know yet what is locked: try again at once", p))
+		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the leader of partition %d is still loading its locks; retry immediately", p))
 	default:
 		answer := &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}
 		answer.Transactions, answer.More = r.timestamped.Transactions(kv.TransactionsMax)

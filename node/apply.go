@@ -392,11 +392,11 @@ func putSystem(b *mvcc.Batch, w core.Write) error {
 func reconfigure(m *machine.Machine, conf *raftpb.ConfState, e *raftpb.Entry) error {
 	cc := &raftpb.ConfChangeV2{}
 	if err := proto.Unmarshal(e.GetData(), cc); err != nil {
-		return kv.Errorf(kv.Corruption, "the configuration change at log index %d cannot be read: %v", e.GetIndex(), err)
+		return kv.Errorf(kv.Corruption, "cannot decode the configuration change at log index %d: %v", e.GetIndex(), err)
 	}
 	raw, err := proto.Marshal(conf)
 	if err != nil {
-		return kv.Errorf(kv.Internal, "a configuration has no encoding: %v", err)
+		return kv.Errorf(kv.Internal, "cannot encode the Raft configuration: %v", err)
 	}
 	m.SetConfState(raw)
 	m.SetDescriptor(replication.NextDescriptor(&m.State().Descriptor, cc, conf))

@@ -100,7 +100,7 @@ func (m *Message) bare() Message {
 
 // DecodeBulk decodes a message encoded by AppendBulk. The message's values alias b.
 func DecodeBulk(b []byte) (Message, error) {
-	short := kv.Errorf(kv.Corruption, "a large message between nodes is cut short")
+	short := kv.Errorf(kv.Corruption, "large peer message is truncated")
 	if len(b) < bulkHeadBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-bulkHeadBytes) {
 		return Message{}, short
 	}
@@ -126,7 +126,7 @@ func DecodeBulk(b []byte) (Message, error) {
 		b = b[n:]
 	}
 	if len(b) > 0 {
-		return Message{}, kv.Errorf(kv.Corruption, "a large message between nodes has %d bytes too many", len(b))
+		return Message{}, kv.Errorf(kv.Corruption, "large peer message has %d trailing bytes", len(b))
 	}
 	return m, nil
 }

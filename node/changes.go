@@ -58,14 +58,14 @@ func (m *replicaChanges) begin(r *replica, by changeRequester, add, remove kv.No
 	_, had := d.ReplicaOn(remove)
 	switch {
 	case r.change != nil:
-		m.report(d.Partition, by, kv.Errorf(kv.Unavailable, "partition %d is changing its replicas already: wait for it to end", d.Partition))
+		m.report(d.Partition, by, kv.Errorf(kv.Unavailable, "partition %d already has a membership change in progress; wait for it to finish", d.Partition))
 		return
 	case by.request == 0 && len(r.group.Conf().VotersOutgoing) > 0:
 		// The core mistook the voters of a joint configuration for a single set. It will plan
 		// again.
 		return
 	case add == 0 && remove == 0 || add == remove:
-		m.report(d.Partition, by, kv.Errorf(kv.Invalid, "a change of replicas names a node to add, one to remove, or both, and not the same"))
+		m.report(d.Partition, by, kv.Errorf(kv.Invalid, "a membership change needs a node to add, a node to remove, or both, and the two must differ"))
 		return
 	case remove != 0 && !had && !has && add == 0, add != 0 && has && remove == 0 && roleOn(d, add) == kv.RoleVoter:
 		m.report(d.Partition, by, nil) // nothing to change

@@ -91,7 +91,7 @@ func (s *checks) missing(c *check) (here, gone int) {
 // begin starts a check by proposing an entry at which every replica computes its checksum.
 func (s *checks) begin(r *replica, id RequestID) {
 	if len(s.open) >= checksMax {
-		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable, "%d checks are under way, the most that may: try again", checksMax))
+		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable, "too many consistency checks in progress (limit %d); try again", checksMax))
 		return
 	}
 	c := &check{request: id, rep: r, term: r.term, desc: r.group.Descriptor(), begun: s.loop.now, until: s.loop.now + checkTimeout}
@@ -210,5 +210,5 @@ func (s *checks) tick() {
 }
 
 func (s *checks) gauges() []Gauge {
-	return []Gauge{{"comparisons of replicas", int64(len(s.open)), checksMax, 0}}
+	return []Gauge{{"consistency checks", int64(len(s.open)), checksMax, 0}}
 }

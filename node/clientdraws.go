@@ -18,11 +18,11 @@ type clientDraws struct {
 func (c *clientDraws) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	switch {
 	case leader != c.loop.id.Node:
-		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core: ask node %d for a timestamp", leader)
+		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core; request the timestamp from node %d", leader)
 		e.Leader, e.Partition = leader, kv.SystemPartition
 		c.requests.reply(id, nil, e)
 	case c.waiting.len() >= waitingMax:
-		c.requests.reply(id, nil, kv.Errorf(kv.Unavailable, "%d requests are waiting for a timestamp: try again", waitingMax))
+		c.requests.reply(id, nil, kv.Errorf(kv.Unavailable, "%d requests are already waiting for a timestamp; try again", waitingMax))
 	default:
 		c.arrived++
 		c.waiting.add(waitingRequest{id: id, req: req, at: c.loop.now})
@@ -51,6 +51,6 @@ func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
 // tick rejects the requests that have waited too long. Their clients have a fallback for reading.
 func (c *clientDraws) tick() {
 	for _, w := range c.waiting.takeOlderThan(c.loop.now - leaderWaitMax) {
-		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "the oracle has not granted a timestamp in time: try again"))
+		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "timed out waiting for the timestamp oracle; try again"))
 	}
 }

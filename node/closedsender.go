@@ -114,7 +114,7 @@ func (c *closedSender) drawn(t kv.Timestamp) {
 		}
 		r.closing = true
 		c.left++
-		invariant.Check(r.timestamped.Close(t), "partition %d closes one timestamp after the other", r.group.Partition())
+		invariant.Check(r.timestamped.Close(t), "partition %d closes one timestamp at a time", r.group.Partition())
 	}
 }
 

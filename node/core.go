@@ -216,7 +216,7 @@ func (c *coreReplica) self() kv.NodeInfo {
 func (c *coreReplica) gauges() []Gauge {
 	admins, draws := c.machine.Waiting()
 	return []Gauge{
-		{"draws that the oracle keeps", int64(draws), core.DrawsWaitingMax, 0},
+		{"timestamp requests waiting at the oracle", int64(draws), core.DrawsWaitingMax, 0},
 		{"admin requests of the core", int64(admins), core.AdminWaitingMax, 0},
 	}
 }

@@ -94,7 +94,7 @@ func (x *creations) claimed(a *Apply) {
 	}
 	x.loop.send(c.from, Message{OrderDone: &core.OrderDone{
 		Partition: p, Replica: c.replica,
-		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, which holds some of the same keys", x.loop.id.Node, holder).Message,
+		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, whose key range overlaps", x.loop.id.Node, holder).Message,
 	}})
 }
 
@@ -245,5 +245,5 @@ func (x *creations) has(p kv.PartitionID) bool {
 func (x *lifecycle) gauges() []Gauge {
 	c, t := &x.creations, &x.tombstones
 	under := len(c.creating) + len(c.resetting) + len(c.stopped) + len(t.destroying) + len(t.unflushed) + len(t.flushing)
-	return []Gauge{{"replicas on their way in or out", int64(under), unbounded, int64(len(x.damage.replicas))}}
+	return []Gauge{{"replicas being created or destroyed", int64(under), unbounded, int64(len(x.damage.replicas))}}
 }

@@ -190,7 +190,7 @@ func (d *draws) gauges() []Gauge {
 	}
 	return []Gauge{
 		// The two extra draws are for requestCurrentTime and for a closed timestamp round.
-		{"timestamps waited for", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2), 2},
-		{"draw requests under way", int64(len(d.requests)), drawRequestsMax, 1},
+		{"pending timestamp requests", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2), 2},
+		{"timestamp batches in flight", int64(len(d.requests)), drawRequestsMax, 1},
 	}
 }

@@ -56,7 +56,7 @@ func (f *findings) tick(l *loop) {
 			f.notice(l.now, core.NoticeRestarted, fmt.Sprintf("node %d has restarted (incarnation %d)", id.Node, id.Incarnation))
 		}
 	case gap >= frozenAfter:
-		f.notice(l.now, core.NoticeFrozen, fmt.Sprintf("node %d did not run for %v, after an uptime of %v: its process or machine was paused, or had no CPU",
+		f.notice(l.now, core.NoticeFrozen, fmt.Sprintf("node %d did not run for %v, after an uptime of %v: its process or machine was paused or starved of CPU",
 			id.Node, time.Duration(gap).Round(100*time.Millisecond), time.Duration(f.ticked-f.started).Round(time.Millisecond)))
 	}
 	f.ticked = l.now

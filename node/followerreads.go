@@ -173,5 +173,5 @@ func (s *followerReads) drop(r *replica) {
 }
 
 func (s *followerReads) gauges() []Gauge {
-	return []Gauge{{"reads of followers that wait for anchors", int64(len(s.open)), followerReadsMax, 0}}
+	return []Gauge{{"follower reads waiting for anchor partitions", int64(len(s.open)), followerReadsMax, 0}}
 }

@@ -36,9 +36,9 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	case c.Find != 0:
 		b.respond(w, nil, b.locate(c.Find, c.Key))
 	case q == nil || !q.AllowedBetweenPartitions():
-		b.respond(w, nil, kv.Errorf(kv.Invalid, "a call of node %d asks neither for a prepare, nor a stage, nor a resolve, nor an outcome", from))
+		b.respond(w, nil, kv.Errorf(kv.Invalid, "request from node %d is not a prepare, stage, resolve or outcome request", from))
 	case len(b.open) >= inboundMax:
-		b.respond(w, nil, kv.Errorf(kv.Unavailable, "node %d works on %d calls of other partitions, the most that may be: try again", b.loop.id.Node, inboundMax))
+		b.respond(w, nil, kv.Errorf(kv.Unavailable, "node %d has too many requests from other partitions in progress (limit %d); try again", b.loop.id.Node, inboundMax))
 	default:
 		b.next++
 		id := b.next | InboundRequest
@@ -71,19 +71,19 @@ func (b *inboundRequests) respond(w inboundRequest, resp *kv.Response, err *kv.E
 // is found. Only the core's leader may state that a partition does not exist; other nodes redirect
 // to it.
 func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
-	e := kv.Errorf(kv.WrongPartition, "the core knows no partition %d", p)
+	e := kv.Errorf(kv.WrongPartition, "the core has no record of partition %d", p)
 	d, ok := b.core.descriptor(p)
 	if key != nil {
 		d, ok = b.core.locate(key)
 	}
 	switch to := b.locator.leader(); {
 	case ok:
-		e = kv.Errorf(kv.WrongPartition, "the core knows who has partition %d: ask there", p)
+		e = kv.Errorf(kv.WrongPartition, "the core knows the replicas of partition %d; send the request to one of them", p)
 		e.Descriptors = []*kv.Descriptor{d}
 	case to == 0:
-		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor who leads the core: try again", b.loop.id.Node, p)
+		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor the core's leader; try again", b.loop.id.Node, p)
 	case to != b.loop.id.Node:
-		e = kv.Errorf(kv.NotLeader, "node %d does not know partition %d: ask node %d, which leads the core", b.loop.id.Node, p, to)
+		e = kv.Errorf(kv.NotLeader, "node %d does not know partition %d; send the request to node %d, which leads the core", b.loop.id.Node, p, to)
 		e.Leader = to
 	}
 	e.Partition = p
@@ -91,5 +91,5 @@ func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 }
 
 func (b *inboundRequests) gauges() []Gauge {
-	return []Gauge{{"requests of other partitions", int64(len(b.open)), inboundMax, 0}}
+	return []Gauge{{"requests from other partitions", int64(len(b.open)), inboundMax, 0}}
 }

@@ -45,7 +45,7 @@ func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
 	// Other partitions only ask about transactions, and such responses need no lease (E6). A
 	// serving task, whose reply the host sends, is therefore never for an inbound request.
-	invariant.Check(!t.Serve || t.Request&InboundRequest == 0, "partition %d answers a call by a serving task", t.Partition)
+	invariant.Check(!t.Serve || t.Request&InboundRequest == 0, "partition %d serves no request from another partition with a serving task", t.Partition)
 	if !t.Serve {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
 		return
@@ -67,7 +67,7 @@ func (s *leaderReads) prove(r *replica, x *indexRead) {
 	s.next++
 	x.ctx, x.rep, x.term, x.since = s.next, r, r.term, s.loop.now
 	if s.len() >= proofsMax {
-		s.refuse(x, kv.Errorf(kv.Unavailable, "%d reads wait for a proof of leadership, the most that may: try again", proofsMax))
+		s.refuse(x, kv.Errorf(kv.Unavailable, "too many reads are waiting for leadership confirmation (limit %d); try again", proofsMax))
 		return
 	}
 	if !r.group.ReadIndex(x.ctx) {
@@ -201,5 +201,5 @@ func (s *leaderReads) lostLead(r *replica, p kv.PartitionID) *kv.Error {
 }
 
 func (s *leaderReads) gauges() []Gauge {
-	return []Gauge{{"reads that wait for a proof of leadership", int64(s.len()), proofsMax, 0}}
+	return []Gauge{{"reads waiting for leadership confirmation", int64(s.len()), proofsMax, 0}}
 }

@@ -46,10 +46,10 @@ func (l *loop) groupGauges() []Gauge {
 	writes := int64(f.UncommittedBytesMax+f.InflightBytesMax+f.MessageBytesMax) + entry
 	g := []Gauge{
 		{"bytes proposed and not committed", 0, int64(f.UncommittedBytesMax), 0},
-		{"bytes on their way to the log", 0, 2*writes + checkpointBytesMax, 0},
-		{"bytes of the log that wait for a snapshot", 0, 2 * writes, 0},
-		{"appends held back", 0, 0, 0},
-		{"requests for a proof of leadership", 0, proofsMax, 0},
+		{"bytes of log writes in flight", 0, 2*writes + checkpointBytesMax, 0},
+		{"bytes of log writes waiting for a snapshot", 0, 2 * writes, 0},
+		{"deferred empty appends", 0, 0, 0},
+		{"pending ReadIndex requests", 0, proofsMax, 0},
 		{"requests that wait for a leader", 0, waitingMax, 0},
 		{"snapshots that wait to be installed", 0, 1, 0},
 		{"bytes being applied", 0, int64(f.ApplyBytesMax) + entry, 0},
@@ -83,11 +83,11 @@ func (l *loop) groupGauges() []Gauge {
 func (l *loop) partitionGauges() []Gauge {
 	o := l.cfg.Partition.WithDefaults()
 	g := []Gauge{
-		{"requests of a partition without an answer", 0, int64(o.RequestsMax), 0},
+		{"pending requests of a partition", 0, int64(o.RequestsMax), 0},
 		{"bytes of commits that are not applied", 0, int64(o.CommitBytesMax), 0},
 		// The IDs expire by cluster time, which may stall.
-		{"ids in the window of a partition", 0, int64(o.SeenIDsMax), int64(o.SeenIDsMax)},
-		{"draws of a partition", 0, int64(drawsMax(o.RequestsMax)), 0},
+		{"IDs in the deduplication window of a partition", 0, int64(o.SeenIDsMax), int64(o.SeenIDsMax)},
+		{"timestamp requests of a partition", 0, int64(drawsMax(o.RequestsMax)), 0},
 	}
 	for _, x := range l.groups.Groups() {
 		if r := l.replicas[x.Partition()]; r.server != nil {

@@ -153,7 +153,7 @@ func TestReplicaIsNotMadeOverAnother(t *testing.T) {
 		return done
 	}
 	inside := kv.Span{Start: append(slices.Clone(holder.Span.Start), 'x'), End: holder.Span.End}
-	if d := order(900, inside); d == nil || d.Replica != 1 || !strings.Contains(d.Err, "some of the same keys") || n.lifecycle.creations.has(900) {
+	if d := order(900, inside); d == nil || d.Replica != 1 || !strings.Contains(d.Err, "key range overlaps") || n.lifecycle.creations.has(900) {
 		t.Errorf("a replica over the keys of partition %d: answer %+v, made %v", holder.Partition, d, n.lifecycle.creations.has(900))
 	}
 	free := kv.Keyspace{ID: 77}.Span()

@@ -49,12 +49,12 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		return
 	}
 	if r := d.loop.replicas[p]; r != nil {
-		d.stop(r.group, kv.Errorf(kv.Corruption, "replica %d has been here in place of this one: the disks of this node are an older image of themselves", id))
+		d.stop(r.group, kv.Errorf(kv.Corruption, "replica %d had replaced this replica on this node: the node's disks were restored from an older image", id))
 		return
 	}
 	delete(d.missing, p)
 	d.add(stubState(p, id),
-		kv.Errorf(kv.Corruption, "its leader counts on this replica, and nothing of it is here: the disks of this node are an older image of themselves"))
+		kv.Errorf(kv.Corruption, "the leader expects this replica, but this node has no trace of it: the node's disks were restored from an older image"))
 }
 
 // replicaMade records that the replica of partition p is not missing.

@@ -107,7 +107,7 @@ func (c *outboundRequests) begin(x *outboundRequest) {
 	to := x.req.Partition
 	x.until = (x.at + outboundTimeout).Add(replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)) + c.loop.groups.Slack())
 	if len(c.byNumber)+len(c.failed) >= outboundMax {
-		c.fail(x, outboundError(kv.Unavailable, to, "%d calls of this node are under way, the most that may", outboundMax))
+		c.fail(x, outboundError(kv.Unavailable, to, "this node has too many requests to other partitions in flight (limit %d)", outboundMax))
 		return
 	}
 	if len(c.list) >= 2*outboundMax {
@@ -122,7 +122,7 @@ func (c *outboundRequests) begin(x *outboundRequest) {
 func (c *outboundRequests) idle() bool { return len(c.list)+len(c.failed) == 0 }
 
 func outboundError(k kv.Kind, p kv.PartitionID, format string, args ...any) *kv.Error {
-	e := kv.Errorf(k, "partition %d could not be asked: %s: try again", p, kv.Errorf(k, format, args...).Message)
+	e := kv.Errorf(k, "request to partition %d failed: %s; try again", p, kv.Errorf(k, format, args...).Message)
 	e.Partition = p
 	return e
 }
@@ -182,7 +182,7 @@ func (c *outboundRequests) voterOf(d *kv.Descriptor, except kv.NodeID) kv.NodeID
 // dispatch sends the request to a node under a new number.
 func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find bool) {
 	if node == 0 {
-		c.fail(x, outboundError(kv.Unavailable, x.req.Partition, "no node is known that could say who leads it"))
+		c.fail(x, outboundError(kv.Unavailable, x.req.Partition, "no known node can locate its leader"))
 		return
 	}
 	c.seq++
@@ -303,7 +303,7 @@ func (c *outboundRequests) tick() {
 	for _, x := range failed {
 		c.end(x, nil, x.err)
 	}
-	c.giveUp("node %d has fallen silent", c.fellSilent)
+	c.giveUp("node %d stopped responding", c.fellSilent)
 	var large []*outboundRequest // large requests, whose deadlines are later than those after them
 	for len(c.list) > 0 && (c.list[0].rep == nil || c.loop.now-c.list[0].at > outboundTimeout) {
 		x := c.list[0]
@@ -316,7 +316,7 @@ func (c *outboundRequests) tick() {
 		if x.rep != nil && x.err == nil {
 			p := x.req.Partition
 			c.forgetLeader(p, x.node)
-			c.end(x, nil, outboundError(kv.Timeout, p, "node %d has not answered for %s", x.node, time.Duration(x.until-x.at)))
+			c.end(x, nil, outboundError(kv.Timeout, p, "node %d did not respond within %s", x.node, time.Duration(x.until-x.at)))
 		}
 	}
 	if len(large) > 0 {
@@ -353,7 +353,7 @@ func (c *outboundRequests) receive(from kv.NodeID, d *RemoteResponse) {
 	case err != nil:
 		c.end(x, nil, err)
 	case x.hops == hopsMax:
-		c.end(x, nil, outboundError(kv.Unavailable, p, "%d nodes were asked, and none leads it", hopsMax+1))
+		c.end(x, nil, outboundError(kv.Unavailable, p, "none of the %d nodes tried is its leader", hopsMax+1))
 	default:
 		x.hops++
 		c.remove(x)
@@ -369,7 +369,7 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	switch {
 	case e.Kind == kv.NotLeader && (e.Leader == 0 || e.Leader == x.node):
 		c.forgetLeader(p, x.node)
-		return 0, false, outboundError(kv.Unavailable, p, "node %d does not know who leads it", x.node)
+		return 0, false, outboundError(kv.Unavailable, p, "node %d does not know its leader", x.node)
 	case e.Kind == kv.NotLeader:
 		if !x.find {
 			c.learn(p, e.Leader)
@@ -388,7 +388,7 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 				except = 0
 			}
 			if node = c.voterOf(d, except); node == 0 {
-				err = outboundError(kv.Unavailable, p, "no node is known that has a replica")
+				err = outboundError(kv.Unavailable, p, "no known node has a replica of it")
 			}
 			return node, false, err
 		}
@@ -397,7 +397,7 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 		return 0, false, e
 	}
 	if node, find = c.pickTarget(p); node == 0 {
-		err = outboundError(kv.Unavailable, p, "no node is known that could say who leads it")
+		err = outboundError(kv.Unavailable, p, "no known node can locate its leader")
 	}
 	return node, find, err
 }
@@ -416,7 +416,7 @@ func (c *outboundRequests) followAnchor(x *outboundRequest, e *kv.Error) (node k
 		}
 	}
 	if x.moved != nil {
-		return 0, false, outboundError(kv.Unavailable, x.req.Partition, "it was split, and the core does not know that yet")
+		return 0, false, outboundError(kv.Unavailable, x.req.Partition, "it was split, and the core has not learned of the split yet")
 	}
 	x.moved, x.hops = q.Anchor, 0
 	return c.locator.leader(), true, nil

@@ -147,7 +147,7 @@ func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	if p.Action != recovery.Empty {
 		from := x.old[p.Source]
 		if from == nil || !from.Descriptor.Span.ContainsSpan(d.Span) {
-			return kv.Errorf(kv.Corruption, "node %d does not have the replica of partition %d that it was described with: go back to copies of the data directories, and make a new plan", x.Node, p.Source)
+			return kv.Errorf(kv.Corruption, "node %d does not have the replica of partition %d that its description listed; restore the copies of the data directories and make a new plan", x.Node, p.Source)
 		}
 		s.Applied, s.GC, s.Horizon, s.Counters = from.Applied+1, from.GC, from.Horizon, from.Counters
 		// Damage was already reported and must not prevent the recovery of other partitions.

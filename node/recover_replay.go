@@ -82,7 +82,7 @@ func (r *replay) run(committedOnly bool) error {
 		r.Changing = true
 		return r.noteVoters()
 	case g == nil:
-		return kv.Errorf(kv.Corruption, "its log is lost")
+		return kv.Errorf(kv.Corruption, "the replica's log is lost")
 	}
 	// The replica has a log, so its split was committed.
 	r.parent = nil

@@ -93,7 +93,7 @@ func (a *requester) idle() {
 	a.t.Helper()
 	for i, n := range a.nodes {
 		for _, g := range n.Load() {
-			if g.Now > g.Idle && (strings.HasPrefix(g.Name, "requests to other partitions") || g.Name == "requests of other partitions") {
+			if g.Now > g.Idle && (strings.HasPrefix(g.Name, "requests to other partitions") || g.Name == "requests from other partitions") {
 				a.t.Errorf("node %d holds %d %s", i+1, g.Now, g.Name)
 			}
 		}
@@ -274,7 +274,7 @@ func TestOutboundAvoidsSilentNodes(t *testing.T) {
 	out.learn(901, 7)
 	token := a.ask(900)
 	a.runInside(replication.DefaultParams().SupportDuration)
-	if x := a.only(token); kv.KindOf(x.err) != kv.Unavailable || !strings.Contains(x.err.Message, "silent") {
+	if x := a.only(token); kv.KindOf(x.err) != kv.Unavailable || !strings.Contains(x.err.Message, "stopped responding") {
 		t.Errorf("a request to a node that has fallen silent: %v", x.err)
 	}
 	if to, find := out.pickTarget(901); to == 7 || !find {

@@ -32,7 +32,7 @@ func FillSnapshot(m *raftpb.Message, s mvcc.ReplicaState) error {
 func confOf(s *mvcc.ReplicaState) (*raftpb.ConfState, error) {
 	conf := &raftpb.ConfState{}
 	if err := proto.Unmarshal(s.ConfState, conf); err != nil {
-		return nil, kv.Errorf(kv.Corruption, "partition %d: the stored configuration cannot be read: %v", s.Descriptor.Partition, err)
+		return nil, kv.Errorf(kv.Corruption, "partition %d: cannot decode the stored Raft configuration: %v", s.Descriptor.Partition, err)
 	}
 	return raftpb.EnsureConfState(conf), nil
 }

@@ -158,7 +158,7 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 				"the disks of partition %d are too full for %d more bytes, and nothing was written: free some space on the nodes that kvcli status names, "+
 					"add nodes, drop a keyspace, or delete keys and wait until old versions are collected", req.Partition, bytes)}
 		case s.spent(room):
-			return kv.Errorf(kv.Unavailable, "the disks of partition %d are nearly full: try again in a moment, when the newest writes are counted", req.Partition)
+			return kv.Errorf(kv.Unavailable, "the disks of partition %d are nearly full; try again in a moment, after recent writes have been accounted for", req.Partition)
 		}
 	}
 	s.admitted += bytes

@@ -127,7 +127,7 @@ func (s *splits) advance() {
 			x.proposed = g.LastProposed()
 		case x.phase == splitCutting && g.Applied() >= x.proposed:
 			// Raft replaced the split entry with an empty entry.
-			s.giveUp(x, "its replicas were changing")
+			s.giveUp(x, "a membership change was in progress")
 		}
 	}
 }
@@ -136,12 +136,12 @@ func (s *splits) advance() {
 func (s *splits) cut(x *split) {
 	g := x.rep.group
 	if g.Descriptor().Generation != x.Generation || len(g.Conf().Learners) > 0 {
-		s.giveUp(x, "its replicas were changing")
+		s.giveUp(x, "a membership change was in progress")
 		return
 	}
 	if left := x.rep.timestamped.Shut(); left != "" {
 		if s.loop.now >= x.until {
-			s.giveUp(x, fmt.Sprintf("it has waited %v for %s; kvcli txs shows more", time.Duration(drainMax), left))
+			s.giveUp(x, fmt.Sprintf("it waited %v for %s; run kvcli txs for details", time.Duration(drainMax), left))
 		}
 		return
 	}

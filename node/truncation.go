@@ -243,7 +243,7 @@ func (t *logTruncation) estimateDataSize() {
 
 // outdatedWarning returns the operator warning for a snapshot that may be outdated when it arrives.
 func (t *logTruncation) outdatedWarning(r *replica, to kv.ReplicaID) string {
-	return fmt.Sprintf("the log is kept no longer for the copy of partition %d on its way to node %d, since it is too long or its disk is full: "+
-		"another copy may have to follow. Raise snapshot-bytes-per-second, or write less until the copy is there",
+	return fmt.Sprintf("the log is no longer retained for the snapshot of partition %d being sent to node %d, because the log is too long or its disk is full; "+
+		"another snapshot may be needed. Raise snapshot-bytes-per-second or reduce writes until the transfer completes",
 		r.group.Partition(), r.group.NodeOf(to))
 }

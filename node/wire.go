@@ -296,7 +296,7 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireClockReply:
 		m.ClockReply = decodeClockReply(d)
 	default:
-		d.Fail("kind %d is not known", kind)
+		d.Fail("unknown message kind %d", kind)
 	}
 	return m, d.Finish()
 }
@@ -311,7 +311,7 @@ func loopNumber(d *kv.Decoder) int { return int(d.Uvarint(kv.LoopsMax - 1)) }
 func loopOf(d *kv.Decoder) (l, loops int) {
 	l, loops = loopNumber(d), int(d.Uvarint(kv.LoopsMax))
 	if l >= loops {
-		d.Fail("loop %d of %d is none", l, loops)
+		d.Fail("loop %d is out of range for %d loops", l, loops)
 	}
 	return l, loops
 }
@@ -325,10 +325,10 @@ func decodeFrame(b []byte) (Message, error) {
 	f := &replication.Frame{Partition: kv.PartitionID(ws[0]), Tag: ws[1], Commit: kv.LogIndex(ws[2])}
 	f.Message = &raftpb.Message{}
 	if err := proto.Unmarshal(b, f.Message); err != nil {
-		return Message{}, kv.Errorf(kv.Corruption, "a raft message between nodes cannot be read: %v", err)
+		return Message{}, kv.Errorf(kv.Corruption, "cannot decode Raft message from peer: %v", err)
 	}
 	if f.Message.Type == nil || !fromPeers(f.Message.GetType()) {
-		return Message{}, kv.Errorf(kv.Corruption, "a raft message of type %s never comes from another node", f.Message.GetType())
+		return Message{}, kv.Errorf(kv.Corruption, "Raft message type %s is not valid between nodes", f.Message.GetType())
 	}
 	return Message{Raft: f, Observed: kv.Timestamp(ws[3])}, nil
 }
@@ -340,7 +340,7 @@ func takeWords(b []byte, ws []uint64) ([]byte, error) {
 		ws[i] = r.Uvarint()
 	}
 	if r.Failed() {
-		return nil, kv.Errorf(kv.Corruption, "a message between nodes is cut short")
+		return nil, kv.Errorf(kv.Corruption, "peer message is truncated")
 	}
 	return r.Rest(), nil
 }
@@ -355,12 +355,12 @@ func decodeRemoteRequest(b []byte) (Message, error) {
 	}
 	c := &RemoteRequest{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2]), Find: kv.PartitionID(ws[3])}
 	if ws[1] >= kv.LoopsMax || c.Find == 0 && len(b) == 0 {
-		return Message{}, kv.Errorf(kv.Corruption, "a call between nodes that comes from loop %d, or asks for nothing", ws[1])
+		return Message{}, kv.Errorf(kv.Corruption, "remote request is empty or has an invalid loop (loop %d)", ws[1])
 	}
 	if c.Find == 0 {
 		q, bad := wire.DecodeCall(bytes.Clone(b))
 		if bad != nil {
-			return Message{}, kv.Errorf(kv.Corruption, "a call between nodes cannot be read: %v", bad)
+			return Message{}, kv.Errorf(kv.Corruption, "cannot decode remote request: %v", bad)
 		}
 		c.Request = q
 	} else if len(b) > 0 {
@@ -376,12 +376,12 @@ func decodeRemoteResponse(b []byte) (Message, error) {
 		return Message{}, err
 	}
 	if ws[1] >= kv.LoopsMax {
-		return Message{}, kv.Errorf(kv.Corruption, "the answer to a call of loop %d: there are %d at most", ws[1], kv.LoopsMax)
+		return Message{}, kv.Errorf(kv.Corruption, "remote response is for loop %d, but a node has at most %d loops", ws[1], kv.LoopsMax)
 	}
 	d := &RemoteResponse{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2])}
 	var bad *kv.Error
 	if d.Response, d.Err, bad = wire.DecodeAnswer(bytes.Clone(b)); bad != nil {
-		return Message{}, kv.Errorf(kv.Corruption, "the answer to a call between nodes cannot be read: %v", bad)
+		return Message{}, kv.Errorf(kv.Corruption, "cannot decode remote response: %v", bad)
 	}
 	if d.Response != nil {
 		d.Response.Heard = d.Observed
@@ -459,7 +459,7 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
 		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), d.Byte() == 1
 	default:
-		d.Fail("order %d is not known", kind)
+		d.Fail("unknown order kind %d", kind)
 	}
 	return o
 }

@@ -100,7 +100,7 @@ func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.last.term) || g.Installing() {
 		return false
 	}
-	g.fail(kv.Errorf(kv.Corruption, "this replica has acknowledged log index %d, and its log ends at %d: synced log records are gone", m.GetCommit(), last))
+	g.fail(kv.Errorf(kv.Corruption, "this replica acknowledged log index %d, but its log ends at %d: synced log records were lost", m.GetCommit(), last))
 	return true
 }
 
@@ -230,11 +230,11 @@ func confChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, bool, error) {
 	case raftpb.EntryConfChangeV2:
 		cc := &raftpb.ConfChangeV2{}
 		if err := unmarshal(e.GetData(), cc); err != nil {
-			return nil, false, kv.Errorf(kv.Corruption, "the configuration change at log index %d cannot be read: %v", e.GetIndex(), err)
+			return nil, false, kv.Errorf(kv.Corruption, "cannot decode the configuration change at log index %d: %v", e.GetIndex(), err)
 		}
 		return cc, true, checkContext(e, cc)
 	case raftpb.EntryConfChange:
-		return nil, false, kv.Newer("log index %d holds a configuration change of a kind that this program never writes", e.GetIndex())
+		return nil, false, kv.Newer("log index %d holds a configuration change of a type that this version of kvd never writes", e.GetIndex())
 	}
 	return nil, false, nil
 }

@@ -35,7 +35,7 @@ const deferralsMax = 16
 // campaignAfterLapse plans a campaign after the promise to the leader's node has expired. The
 // surviving voters wait briefly and then campaign one after another (L32, L34).
 func (g *Group) campaignAfterLapse(dead kv.NodeID) {
-	g.elect.after = fmt.Sprintf("node %d was not heard for %s, or has started again", dead, g.set.params.SupportDuration)
+	g.elect.after = fmt.Sprintf("node %d sent no heartbeat for %s or has restarted", dead, g.set.params.SupportDuration)
 	g.campaignInTurn(dead)
 }
 
@@ -356,7 +356,7 @@ func (g *Group) transferTo(to kv.ReplicaID) bool {
 	}
 	g.lead.noLease = g.last.term
 	if g.lead.why == "" {
-		g.lead.why = fmt.Sprintf("handed over to node %d", g.nodeOf(to))
+		g.lead.why = fmt.Sprintf("transferred leadership to node %d", g.nodeOf(to))
 	}
 	g.lead.revoke()
 	g.wake()

@@ -73,7 +73,7 @@ func (g *Group) Born(first bool) {
 	switch {
 	case g.elect.at == 0:
 	case first:
-		g.elect.at, g.elect.eager, g.elect.after = g.set.env.Now(), eagerCampaigns, "the partition was split off"
+		g.elect.at, g.elect.eager, g.elect.after = g.set.env.Now(), eagerCampaigns, "the partition was created by a split"
 	default:
 		g.elect.at = g.elect.at.Add(g.set.params.CampaignRank)
 	}

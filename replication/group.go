@@ -100,7 +100,7 @@ func (s *Set) Open(o OpenGroup) (*Group, error) {
 		DisableProposalForwarding: true, StepDownOnRemoval: true, Logger: s.logger,
 	})
 	if err != nil {
-		return nil, kv.Errorf(kv.KindOf(err), "partition %d: raft refuses to start: %v", g.id, err)
+		return nil, kv.Errorf(kv.KindOf(err), "partition %d: cannot start Raft: %v", g.id, err)
 	}
 	g.refresh()
 	s.insert(g)
@@ -276,10 +276,10 @@ func (g *Group) refresh() {
 // replica is not the leader, is transferring leadership, or has too much uncommitted data.
 func (g *Group) Propose(data []byte) error {
 	if !g.Leads() {
-		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
+		return kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d", g.id)
 	}
 	if err := g.proposeData(data); err != nil {
-		return kv.Errorf(kv.Unavailable, "partition %d takes no proposals now: %v", g.id, err)
+		return kv.Errorf(kv.Unavailable, "partition %d is not accepting proposals right now: %v", g.id, err)
 	}
 	g.lead.uncommitted.add(1, len(data))
 	g.proposed()
@@ -289,13 +289,13 @@ func (g *Group) Propose(data []byte) error {
 // ProposeConf proposes a configuration change. The change's Context carries the new descriptor.
 func (g *Group) ProposeConf(cc *raftpb.ConfChangeV2) error {
 	if !g.Leads() {
-		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
+		return kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d", g.id)
 	}
 	if g.joint() {
-		return kv.Errorf(kv.Unavailable, "partition %d is changing its replicas already", g.id)
+		return kv.Errorf(kv.Unavailable, "partition %d already has a membership change in progress", g.id)
 	}
 	if err := g.rn.ProposeConfChange(cc); err != nil {
-		return kv.Errorf(kv.Unavailable, "partition %d takes no proposals now: %v", g.id, err)
+		return kv.Errorf(kv.Unavailable, "partition %d is not accepting proposals right now: %v", g.id, err)
 	}
 	g.proposed()
 	return nil

@@ -158,12 +158,12 @@ func TestTransferRefusesWhoIsBehind(t *testing.T) {
 	}
 	w.propose(1, strings.Repeat("x", half))
 	w.run(100 * time.Millisecond)
-	refused("one that lacks much", "lacks 10 MiB")
+	refused("one that lacks much", "missing 10 MiB")
 	g.View().Compact(g.LastIndex() - 1)
-	refused("one that lacks what the log has no more", "needs a copy")
+	refused("one that lacks what the log has no more", "needs a replica snapshot")
 	w.isolate(behind, true)
 	w.run(time.Second)
-	refused("one that is away", "does not answer")
+	refused("one that is away", "is not responding")
 	w.isolate(behind, false)
 	w.nodes[(old.id+1)%3].paused = true
 	w.run(300 * time.Millisecond)

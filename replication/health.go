@@ -247,9 +247,9 @@ func (g *Group) whyYield() string {
 	case h.diskBlocked:
 		return "the disk is full"
 	case g.quorumAdvantage() == workingDisk:
-		return "a write to the disk is stalled, and the disks of other nodes are not"
+		return "a disk write is stalled on this node but not on other nodes"
 	default:
-		return fmt.Sprintf("a sync takes %s, much longer than on other nodes", h.disk.Median.Round(10*time.Millisecond))
+		return fmt.Sprintf("a disk sync takes %s, much longer than on other nodes", h.disk.Median.Round(10*time.Millisecond))
 	}
 }
 

@@ -55,7 +55,7 @@ func (g *Group) attachPayloads(entries []*raftpb.Entry) {
 			e.Data, g.log.large.payloads = g.log.large.payloads[0], g.log.large.payloads[1:]
 		}
 	}
-	invariant.Check(len(g.log.large.payloads) == 0, "what partition %d has proposed is in the log with its data", g.id)
+	invariant.Check(len(g.log.large.payloads) == 0, "every large proposal of partition %d has its data attached to a log entry", g.id)
 	g.log.large.payloads = nil
 }
 

@@ -90,7 +90,7 @@ func (g *Group) noteLeaderChange(was, now raftStatus) {
 	}
 	// Only a transfer skips the pre-vote phase.
 	if now.role == Candidate && !now.pre && was.role == Follower {
-		g.elect.after = fmt.Sprintf("node %d handed over", g.nodeOf(was.leader))
+		g.elect.after = fmt.Sprintf("node %d transferred leadership", g.nodeOf(was.leader))
 	}
 	if now.leader != 0 {
 		g.elect.after = ""
@@ -113,5 +113,5 @@ func (g *Group) whyLost(was, now raftStatus) string {
 	case now.term != was.term:
 		return "another node campaigned"
 	}
-	return "most replicas did not answer"
+	return "a majority of replicas did not respond"
 }

@@ -35,17 +35,17 @@ func TestLeaderChangesSayWhy(t *testing.T) {
 	to := w.nodes[old.id%3]
 	old.set.Group(1).Transfer(kv.ReplicaID(to.id))
 	run(2 * time.Second)
-	if got := strings.Join(said[old.id], "\n"); got != "lost 1 (partition 1): handed over to node "+string('0'+rune(to.id)) {
+	if got := strings.Join(said[old.id], "\n"); got != "lost 1 (partition 1): transferred leadership to node "+string('0'+rune(to.id)) {
 		t.Errorf("who hands over says %q", got)
 	}
-	if got := strings.Join(said[to.id], "\n"); got != "won 1 (partition 1): node "+string('0'+rune(old.id))+" handed over" {
+	if got := strings.Join(said[to.id], "\n"); got != "won 1 (partition 1): node "+string('0'+rune(old.id))+" transferred leadership" {
 		t.Errorf("who takes over says %q", got)
 	}
 	clear(said)
 	to.paused = true
 	run(3 * time.Second)
 	for _, m := range w.nodes {
-		if got := said[m.id]; m != to && (len(got) != 1 || !strings.Contains(got[0], "was not heard for 600ms")) {
+		if got := said[m.id]; m != to && (len(got) != 1 || !strings.Contains(got[0], "sent no heartbeat for 600ms")) {
 			t.Errorf("node %d says, after another one has stopped, %q", m.id, got)
 		}
 	}

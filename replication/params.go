@@ -45,9 +45,9 @@ func (p Params) Margin() time.Duration {
 func (p Params) Validate() error {
 	switch {
 	case p.HeartbeatInterval <= 0 || p.SupportDuration < 4*p.HeartbeatInterval:
-		return kv.Errorf(kv.Invalid, "support duration %s is below four heartbeat intervals of %s: raise it", p.SupportDuration, p.HeartbeatInterval)
+		return kv.Errorf(kv.Invalid, "support duration %s is shorter than four heartbeat intervals of %s; increase it", p.SupportDuration, p.HeartbeatInterval)
 	case p.RaftTick <= 0 || time.Duration(p.ElectionTicks)*p.RaftTick < p.SupportDuration:
-		return kv.Errorf(kv.Invalid, "an election timeout of %d ticks of %s is shorter than the support duration %s: raise it", p.ElectionTicks, p.RaftTick, p.SupportDuration)
+		return kv.Errorf(kv.Invalid, "election timeout of %d ticks of %s is shorter than the support duration %s; increase it", p.ElectionTicks, p.RaftTick, p.SupportDuration)
 	}
 	return nil
 }

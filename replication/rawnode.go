@@ -22,7 +22,7 @@ type rawNode struct {
 	raw   *raft.RawNode
 }
 
-var errStopped = kv.Errorf(kv.Unavailable, "the replica has stopped: ask another one")
+var errStopped = kv.Errorf(kv.Unavailable, "the replica has stopped; retry on another replica")
 
 // open starts Raft. An inconsistency between the log and the configuration is reported as
 // corruption.
@@ -44,7 +44,7 @@ func (c *rawNode) panicError(p any) error {
 	if damage := c.group.log.damage; damage != nil {
 		return damage
 	}
-	return kv.Errorf(kv.Corruption, "partition %d: what raft knows and what the log holds contradict each other: %v", c.group.id, p)
+	return kv.Errorf(kv.Corruption, "partition %d: Raft's state is inconsistent with the log: %v", c.group.id, p)
 }
 
 // finish runs after each call into Raft. It stops the group if Raft panicked, or if a log read

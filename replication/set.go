@@ -139,7 +139,7 @@ func (s *Set) Silent(n kv.NodeID, p kv.PartitionID) bool {
 
 func (s *Set) insert(g *Group) {
 	i, found := slices.BinarySearchFunc(s.groups, g.id, func(a *Group, id kv.PartitionID) int { return cmp.Compare(a.id, id) })
-	invariant.Check(!found, "a node has one replica of partition %d", g.id)
+	invariant.Check(!found, "a node has at most one replica of partition %d", g.id)
 	s.groups = slices.Insert(s.groups, i, g)
 	s.byID[g.id] = g
 }

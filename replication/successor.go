@@ -18,16 +18,16 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
 	}
 	if to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) || node == 0 {
-		return kv.Errorf(kv.Invalid, "partition %d has no voter on node %d that could lead it", g.id, node)
+		return kv.Errorf(kv.Invalid, "partition %d has no voter on node %d that can become its leader", g.id, node)
 	}
 	if !g.set.Supported(node, g.id) {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now, since it does not answer: start it, or name another node", node, g.id)
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now because it is not responding; start it or choose another node", node, g.id)
 	}
 	if g.restarted(to) {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it has only just started: try again in a second", node, g.id)
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it has only just started; try again in a second", node, g.id)
 	}
 	if h := g.healthOf(to).report; h.Blocked || g.set.stalled(&h.Disk, &g.set.health.disk) {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now, since its disk is full or stalled: repair it, or name another node", node, g.id)
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now because its disk is full or stalled; repair it or choose another node", node, g.id)
 	}
 	var f FollowerLog
 	g.FollowerLogs(func(x FollowerLog) {
@@ -35,14 +35,14 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 			f = x
 		}
 	})
-	const remedy = "wait until it has caught up (kvcli partitions shows how far it is), or name another node"
+	const remedy = "wait until it has caught up (kvcli partitions shows its progress) or choose another node"
 	v := g.log.view
 	lacks := v.BytesAfter(f.Match)
 	switch {
 	case f.Copying || f.Match+1 < v.FirstIndex():
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it needs a copy of it first: %s", node, g.id, remedy)
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it needs a replica snapshot first; %s", node, g.id, remedy)
 	case lacks > int64(g.set.flow.InflightBytesMax): // more than one flow control window
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet, since it lacks %d MiB of its log: %s", node, g.id, lacks>>20, remedy)
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is missing %d MiB of the log; %s", node, g.id, lacks>>20, remedy)
 	}
 	return nil
 }
