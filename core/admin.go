@@ -49,7 +49,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		return
 	}
 	if m.lead == nil {
-		m.sink.Reply(id, nil, kv.Errorf(kv.NotLeader, "this node does not lead the core"))
+		m.sink.Reply(id, nil, kv.Errorf(kv.NotLeader, "this node is not the core's leader"))
 		return
 	}
 	if err := m.lead.admin.admit(id); err != nil {
@@ -86,16 +86,16 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Events != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Events: m.Events(req.Events)}, nil)
 	default:
-		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "this request is not for the core: send it to the node or to the partition's leader"))
+		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the core does not handle this request; send it to the node or to the partition's leader"))
 	}
 }
 
 func (ar *adminRequests) admit(id RequestID) *kv.Error {
 	if len(ar.waiting) >= AdminWaitingMax {
-		return kv.Errorf(kv.Unavailable, "%d admin requests wait already, which is the limit: try again", AdminWaitingMax)
+		return kv.Errorf(kv.Unavailable, "the limit of %d pending admin requests is reached; try again", AdminWaitingMax)
 	}
 	if ar.waiting[id] != nil {
-		return kv.Errorf(kv.Internal, "admin request %d waits already", id)
+		return kv.Errorf(kv.Internal, "admin request %d is already pending", id)
 	}
 	return nil
 }
@@ -125,16 +125,16 @@ func (ar *adminRequests) cancel(id RequestID) {
 	why := "it is proposed, but not committed yet"
 	switch {
 	case w.operator != nil:
-		why = "the change is ordered, but not done yet"
+		why = "the change has started, but is not complete yet"
 	case w.splitAt != nil:
 		ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s", w.label, w.delay))
 		return
 	case w.holds:
-		why = "the core has not shown yet that it can write to its log"
+		why = "the core's leader has not yet confirmed that it can write to its log"
 	case w.number == 0:
 		why = fmt.Sprintf("it is committed, but %d of its partitions have no leader yet", len(w.leaders))
 	}
-	ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s, and goes on", w.label, why))
+	ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: %s; the operation continues in the background", w.label, why))
 }
 
 // reply sends the response to a pending request, and removes all references to the request.
@@ -188,7 +188,7 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	nodes, live := ar.members.candidates()
 	voters := min(ar.state.dataVoters(), len(nodes))
 	if live < voters/2+1 {
-		return nil, kv.Errorf(kv.Unavailable, "%d of %d nodes are live: the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
+		return nil, kv.Errorf(kv.Unavailable, "only %d of %d nodes are live, so the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
 	}
 	c := &createKeyspace{Name: r.Name, Scheme: r.Scheme, SplitAt: r.SplitAt, Placement: placement.Place(nodes, count, voters), Retention: r.Retention}
 	if err := c.check(); err != nil {
@@ -198,7 +198,7 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	case c.Scheme == kv.SchemeRevisioned:
 		return c, ar.versions.require("revisioned keyspaces", kv.VersionRevisioned)
 	case kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own():
-		return c, ar.versions.require("keys that expire", kv.VersionRevisioned)
+		return c, ar.versions.require("keys with a TTL", kv.VersionRevisioned)
 	}
 	return c, nil
 }
@@ -268,7 +268,7 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 		return
 	case known.ID == 0 && occupant.ID != 0:
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Unavailable,
-			"node %d at the address %s is live: if this is that node with a new disk, try again in %v; if not, give it an address of its own",
+			"node %d at address %s is live; if this is the same node with a new disk, try again in %v, otherwise use a different address",
 			occupant.ID, r.Address, ar.env.opts.SuspectAfter))
 		return
 	}
@@ -279,9 +279,9 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 func checkJoin(r *kv.JoinCluster) *kv.Error {
 	switch {
 	case r.Address == "":
-		return kv.Errorf(kv.Invalid, "a node joins with the address at which others reach it")
+		return kv.Errorf(kv.Invalid, "a join request must include the address at which other nodes reach the node")
 	case r.Nonce == 0:
-		return kv.Errorf(kv.Invalid, "a node joins with the nonce of its store, which is never 0")
+		return kv.Errorf(kv.Invalid, "a join request must include the nonzero nonce of the node's store")
 	case len(r.Address) > kv.AddressBytesMax:
 		return kv.LimitError("the length of a node's address", kv.AddressBytesMax, int64(len(r.Address)), "use a shorter name")
 	case len(r.Locality) > kv.LocalityBytesMax:
@@ -307,22 +307,22 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 		return kv.Errorf(kv.NotFound, "partition %d does not exist", r.Partition)
 	}
 	if r.Add == r.Remove {
-		return kv.Errorf(kv.Invalid, "name a node to add, or a node to remove, or two different ones")
+		return kv.Errorf(kv.Invalid, "specify a node to add, a node to remove, or both; they must be different nodes")
 	}
 	if op := ar.partitions.edit(r.Partition).operator; op != nil {
-		return kv.Errorf(kv.Unavailable, "partition %d is being changed already (%v): try again", r.Partition, op)
+		return kv.Errorf(kv.Unavailable, "partition %d is already being changed (%v); try again", r.Partition, op)
 	}
 	if r.Add != 0 && ar.members.liveness(r.Add) != kv.NodeLive {
-		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not in the registry, or not live", r.Add)
+		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not registered or not live", r.Add)
 	}
 	if duty := ar.state.duties[r.Add]; duty != kv.DutyActive {
-		return kv.Errorf(kv.Invalid, "node %d is %v and takes no replica: make it active first, or choose another one", r.Add, duty)
+		return kv.Errorf(kv.Invalid, "node %d is %v and accepts no replicas; make it active first, or choose another node", r.Add, duty)
 	}
 	if _, has := d.ReplicaOn(r.Remove); r.Remove != 0 && !has {
 		return kv.Errorf(kv.NotFound, "partition %d has no replica on node %d", r.Partition, r.Remove)
 	}
 	if r.Add == 0 && len(d.Replicas) == 1 {
-		return kv.Errorf(kv.Invalid, "partition %d has no other replica than that on node %d: add one first", r.Partition, r.Remove)
+		return kv.Errorf(kv.Invalid, "partition %d has its only replica on node %d; add another replica first", r.Partition, r.Remove)
 	}
 	return nil
 }
@@ -331,7 +331,7 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 // meantime.
 func (ar *adminRequests) partitionDropped(p kv.PartitionID) {
 	if w := ar.awaitingLeader[p]; w != nil {
-		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: it was dropped before its partitions had leaders", w.label))
+		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped before its partitions had leaders", w.label))
 	}
 }
 

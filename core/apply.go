@@ -9,7 +9,7 @@ import (
 
 func (c *initCluster) apply(s *state) result {
 	if s.cluster != nil {
-		return result{err: kv.Errorf(kv.Exists, "the cluster is initialized already, under the id %x", s.cluster.ID)}
+		return result{err: kv.Errorf(kv.Exists, "the cluster is already initialized with ID %x", s.cluster.ID)}
 	}
 	if err := c.check(); err != nil {
 		return result{err: err}
@@ -33,14 +33,14 @@ func (c *initCluster) check() *kv.Error {
 	}
 	for i, n := range c.Founders {
 		if n.ID == 0 || i > 0 && c.Founders[i-1].ID >= n.ID {
-			return kv.Errorf(kv.Invalid, "founding nodes need ids, from 1, ascending")
+			return kv.Errorf(kv.Invalid, "founding nodes must have positive IDs in ascending order")
 		}
 	}
 	if err := c.System.Validate(); err != nil {
 		return kv.AsError(err)
 	}
 	if c.System.Partition != kv.SystemPartition {
-		return kv.Errorf(kv.Invalid, "the system partition has the id %d, not %d", kv.SystemPartition, c.System.Partition)
+		return kv.Errorf(kv.Invalid, "the system partition must have ID %d, got %d", kv.SystemPartition, c.System.Partition)
 	}
 	return c.Default.check()
 }
@@ -68,10 +68,10 @@ func (c *join) apply(s *state) result {
 	switch {
 	case same != nil && s.duties[same.ID] == kv.DutyRemoved:
 		return result{err: kv.Errorf(kv.Denied,
-			"node %d was removed from the cluster and may not come back: remove its data directory, it then joins as a new node", same.ID)}
+			"node %d was removed from the cluster and cannot rejoin; delete its data directory to join as a new node", same.ID)}
 	case same != nil && same.Replaced:
 		return result{err: kv.Errorf(kv.Denied,
-			"node %d was replaced by another at its address and may not come back: remove its data directory, it then joins as a new node", same.ID)}
+			"node %d was replaced by another node at its address and cannot rejoin; delete its data directory to join as a new node", same.ID)}
 	case same != nil:
 		changed := *same
 		changed.Address, changed.Locality, changed.Nonce = c.Address, c.Locality, c.Nonce
@@ -87,7 +87,7 @@ func (c *join) apply(s *state) result {
 // as replaced.
 func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	if s.nodes.Len() >= NodesMax {
-		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1, "this cluster takes no further node")}
+		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1, "no more nodes can join this cluster")}
 	}
 	ids := s.ids
 	id := ids.Node
@@ -106,7 +106,7 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 }
 
 func noKeyspace(name string) *kv.Error {
-	return kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", name)
+	return kv.Errorf(kv.NotFound, "keyspace %q does not exist; create it first, or list the keyspaces with kvcli keyspace list", name)
 }
 
 func notInitialized() *kv.Error {
@@ -148,13 +148,13 @@ func (c *createKeyspace) apply(s *state) result {
 // with the given number of partitions.
 func (s *state) checkCreatable(name string, partitions int) *kv.Error {
 	if _, taken := s.names[name]; taken {
-		return kv.Errorf(kv.Exists, "keyspace %q exists", name)
+		return kv.Errorf(kv.Exists, "keyspace %q already exists", name)
 	}
 	if s.keyspaces.Len() >= KeyspacesMax {
 		return kv.LimitError("the number of keyspaces", KeyspacesMax, int64(s.keyspaces.Len())+1, "drop one first")
 	}
 	if n := s.partitionCount() + partitions; n > PartitionsMax {
-		return kv.LimitError("the number of partitions of the cluster", PartitionsMax, int64(n), "create the keyspace with fewer partitions")
+		return kv.LimitError("the number of partitions in the cluster", PartitionsMax, int64(n), "create the keyspace with fewer partitions")
 	}
 	return nil
 }
@@ -169,15 +169,15 @@ func (c *createKeyspace) check() *kv.Error {
 	case n == 0:
 		return kv.Errorf(kv.Invalid, "keyspace %q needs at least one partition", c.Name)
 	case n > kv.HashPartitionsMax:
-		return kv.LimitError("the number of partitions of a keyspace", kv.HashPartitionsMax, int64(n), "create it with fewer")
+		return kv.LimitError("the number of partitions of a keyspace", kv.HashPartitionsMax, int64(n), "create the keyspace with fewer partitions")
 	case c.Scheme == kv.SchemeHash && len(c.SplitAt) != 0:
-		return kv.Errorf(kv.Invalid, "keyspace %q is of scheme hash, which has no split keys", c.Name)
+		return kv.Errorf(kv.Invalid, "keyspace %q uses the hash scheme, which does not accept split keys", c.Name)
 	case c.Scheme == kv.SchemeRange && len(c.SplitAt) != n-1:
 		return kv.Errorf(kv.Invalid, "keyspace %q has %d split keys, so it needs %d partitions, not %d", c.Name, len(c.SplitAt), len(c.SplitAt)+1, n)
 	case c.Scheme == kv.SchemeRevisioned && (n != 1 || len(c.SplitAt) != 0):
-		return kv.Errorf(kv.Invalid, "keyspace %q is of scheme revisioned, which has one partition and no split keys", c.Name)
+		return kv.Errorf(kv.Invalid, "keyspace %q uses the revisioned scheme, which allows only one partition and no split keys", c.Name)
 	case c.Scheme < kv.SchemeRange || c.Scheme > kv.SchemeRevisioned:
-		return kv.Errorf(kv.Invalid, "keyspace %q is of the unknown scheme %d", c.Name, c.Scheme)
+		return kv.Errorf(kv.Invalid, "keyspace %q has unknown scheme %d", c.Name, c.Scheme)
 	}
 	for _, nodes := range c.Placement {
 		if err := checkNodes(nodes); err != nil {
@@ -194,7 +194,7 @@ func checkNodes(nodes []kv.NodeID) *kv.Error {
 	sorted := slices.Clone(nodes)
 	slices.Sort(sorted)
 	if len(nodes) == 0 || len(nodes) > kv.ReplicasMax || sorted[0] == 0 || len(slices.Compact(sorted)) != len(nodes) {
-		return kv.Errorf(kv.Invalid, "a partition needs 1 to %d different nodes, not %v", kv.ReplicasMax, nodes)
+		return kv.Errorf(kv.Invalid, "a partition needs 1 to %d distinct nodes, got %v", kv.ReplicasMax, nodes)
 	}
 	return nil
 }
@@ -204,16 +204,16 @@ func checkSplitAt(keys [][]byte) *kv.Error {
 	for i, k := range keys {
 		switch {
 		case len(k) == 0:
-			return kv.Errorf(kv.Invalid, "split key %d is empty: the first partition begins there anyway", i)
+			return kv.Errorf(kv.Invalid, "split key %d is empty; omit it, because the first partition already starts at the empty key", i)
 		case len(k) > kv.KeyBytesMax:
-			return kv.LimitError("the length of a split key", kv.KeyBytesMax, int64(len(k)), "cut it at a shorter key")
+			return kv.LimitError("the length of a split key", kv.KeyBytesMax, int64(len(k)), "split at a shorter key")
 		case i > 0 && bytes.Compare(keys[i-1], k) >= 0:
-			return kv.Errorf(kv.Invalid, "split keys must ascend strictly: %q comes after %q", k, keys[i-1])
+			return kv.Errorf(kv.Invalid, "split keys must be in strictly ascending order, but %q follows %q", k, keys[i-1])
 		}
 		total += len(k)
 	}
 	if total > SplitAtBytesMax {
-		return kv.LimitError("the length of all split keys", SplitAtBytesMax, int64(total), "use shorter or fewer ones")
+		return kv.LimitError("the total length of the split keys", SplitAtBytesMax, int64(total), "use shorter or fewer keys")
 	}
 	return nil
 }
@@ -225,17 +225,17 @@ func checkName(name string, scheme kv.Scheme) *kv.Error {
 		return nil
 	}
 	if len(name) > kv.KeyspaceNameBytesMax {
-		return kv.LimitError("the length of a keyspace name", kv.KeyspaceNameBytesMax, int64(len(name)), "choose a shorter one")
+		return kv.LimitError("the length of a keyspace name", kv.KeyspaceNameBytesMax, int64(len(name)), "choose a shorter name")
 	}
 	for i := range len(name) {
 		c := name[i]
 		alnum := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !alnum && (i == 0 || c != '.' && c != '_' && c != '-') {
-			return kv.Errorf(kv.Invalid, "keyspace name %q: a name is made of letters, digits, '.', '_' and '-', and begins with a letter or a digit", name)
+			return kv.Errorf(kv.Invalid, "invalid keyspace name %q: use only letters, digits, '.', '_' and '-', and start with a letter or a digit", name)
 		}
 	}
 	if name == "" || name == SystemName {
-		return kv.Errorf(kv.Invalid, "a keyspace cannot be called %q: choose another name", name)
+		return kv.Errorf(kv.Invalid, "a keyspace cannot be named %q; choose another name", name)
 	}
 	return nil
 }
@@ -301,7 +301,7 @@ func (c *putDescriptor) apply(s *state) result {
 	}
 	old, ok := s.partition(d.Partition)
 	if !ok || old.Keyspace != d.Keyspace {
-		return result{err: kv.Errorf(kv.NotFound, "partition %d of keyspace %d is not known", d.Partition, d.Keyspace)}
+		return result{err: kv.Errorf(kv.NotFound, "partition %d of keyspace %d is unknown", d.Partition, d.Keyspace)}
 	}
 	if old.Generation >= d.Generation {
 		return result{}

@@ -162,7 +162,7 @@ func TestClocksWrongAtStartup(t *testing.T) {
 	w.setClocks(0, 0, 0)
 	w.restart(0)
 	w.run(jumpWait - time.Second)
-	w.want(time.Minute-3*time.Second, false, "ahead of most wall clocks, and will begin to follow")
+	w.want(time.Minute-3*time.Second, false, "ahead of most wall clocks, and will start to follow")
 	w.run(5 * time.Minute)
 	w.want(27*time.Second, false, "runs a tenth slower")
 	w.run(5 * time.Minute)

@@ -37,10 +37,10 @@ func (m *Machine) timeStatus(problems *problemList) {
 	switch left := millis(k.jumpAt.Add(jumpWait)) - millis(c.now); {
 	case k.trust == timeVerified:
 	case agreed && left > 0:
-		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and will begin to follow them in %v: if they are wrong, correct them before then",
+		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and will start to follow them in %v; if they are wrong, correct them before then",
 			aheadOrBehind(-k.jump), roughly(left)))
 	case agreed && k.jump < 0:
-		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and runs a tenth slower until they meet: keys expire late until then",
+		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and runs a tenth slower until it matches them; keys expire late until then",
 			aheadOrBehind(-k.jump)))
 	case m.state.version < kv.VersionClocks:
 	case agreed:

@@ -72,11 +72,11 @@ func encodeCommand(p proposed) []byte {
 }
 
 func decodeCommand(b []byte) (proposed, error) {
-	d := kv.NewDecoder("command of the core", b)
+	d := kv.NewDecoder("core command", b)
 	k := kind(d.Byte())
 	p := proposed{number: d.Uvarint(maxUint64), command: newCommand(k)}
 	if p.command == nil {
-		d.Newer("kind %d is not known", k)
+		d.Newer("unknown kind %d", k)
 		return proposed{}, d.Err()
 	}
 	p.command.decodeBody(d)
@@ -153,7 +153,7 @@ func PackCommands(cmds [][]byte) []byte {
 }
 
 func unpackCommands(data []byte) ([]proposed, error) {
-	d := kv.NewDecoder("entry of the core", data)
+	d := kv.NewDecoder("core log entry", data)
 	d.Format(entryFormat)
 	var all []proposed
 	for d.Err() == nil && d.More() {

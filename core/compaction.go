@@ -60,7 +60,7 @@ func (ar *adminRequests) planCompaction(r *kv.SetAutoCompaction) (*setCompaction
 	case !ok:
 		return nil, noKeyspace(r.Keyspace)
 	case k.Scheme != kv.SchemeRevisioned:
-		return nil, kv.Errorf(kv.Invalid, "keyspace %q has no revisions to compact: its retention bounds its history", k.Name)
+		return nil, kv.Errorf(kv.Invalid, "keyspace %q is not revisioned and cannot be compacted; its retention limits its history", k.Name)
 	case k.Own():
 		return nil, kv.Errorf(kv.Invalid, "keyspace %q is compacted by the clients that use it", k.Name)
 	}

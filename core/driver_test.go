@@ -269,7 +269,7 @@ func TestOperatorStandsStill(t *testing.T) {
 		t.Fatalf("answered %v too early", r.err)
 	}
 	f.run(10 * time.Second)
-	if r := f.replies[id]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "no progress") {
+	if r := f.replies[id]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "without progress") {
 		t.Errorf("answered %v", r.err)
 	}
 }
@@ -294,7 +294,7 @@ func TestOperatorCopies(t *testing.T) {
 		f.run(10 * time.Second)
 		f.m.OrderDone(leader%3+1, OrderDone{Partition: 2})
 	}
-	if r := f.replies[id]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "no progress") {
+	if r := f.replies[id]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "without progress") {
 		t.Errorf("answered %v once the copy stood still", r.err)
 	}
 }

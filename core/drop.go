@@ -139,7 +139,7 @@ func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 	case kv.DropKeyspace{DismissThrough: r.DismissThrough}:
 		ar.dismissLost(id, r.DismissThrough)
 	default:
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request may drop a keyspace, force a drop or dismiss lost writes, but only one of them"))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request must do only one of these: drop a keyspace, force a drop, or dismiss lost writes"))
 	}
 }
 
@@ -167,7 +167,7 @@ func (ar *adminRequests) forceDrop(id RequestID, name string) {
 		return true
 	})
 	if len(c.Keyspaces) == 0 {
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is waiting: it has finished, or was not begun with kvcli keyspace drop", name))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is in progress: it has already finished, or was not started with kvcli keyspace drop", name))
 		return
 	}
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("force the drop of keyspace %q", name)}), c)

@@ -46,7 +46,7 @@ func TestDropWaitsUntilAllPartitionsHaveDrained(t *testing.T) {
 	f.create("shop", 1)
 	f.elect()
 	f.run(unresolvedMax + 5*time.Second)
-	f.wantReported(`the drop of keyspace "shop" waits for 1 of its partitions`)
+	f.wantReported(`the drop of keyspace "shop" is waiting for 1 of its partitions`)
 	if s := f.reportUnresolved(kv.Unresolved{Count: 1, Keyspaces: []kv.KeyspaceID{k.ID, 99}}); s != nil {
 		t.Errorf("a sealing keyspace, or one that never existed, is gone: %+v", s)
 	}
@@ -68,7 +68,7 @@ func TestForcedDropSparesTheNewKeyspaceOfItsName(t *testing.T) {
 	force := &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: "shop"}}
 	f.must(f.admin(force))
 	f.wantError(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop", Force: "shop"}}), kv.Invalid, "only one")
-	f.wantError(f.admin(force), kv.NotFound, "is waiting")
+	f.wantError(f.admin(force), kv.NotFound, "is in progress")
 	if _, ok := f.m.Keyspace("shop"); !ok {
 		t.Error("the new keyspace is gone")
 	}
@@ -97,7 +97,7 @@ func TestLostWritesAreBoundedAndOutliveARecovery(t *testing.T) {
 		}
 	}
 	f.wantReported("no room for more")
-	f.wantError(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{DismissThrough: room + 1}}), kv.NotFound, "no lost write")
+	f.wantError(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{DismissThrough: room + 1}}), kv.NotFound, "does not exist; list the lost writes")
 	f.must(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{DismissThrough: room}}))
 	f.wantReported("")
 	if !saved(room) {

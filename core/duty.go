@@ -32,7 +32,7 @@ func (c *setDuty) decodeBody(d *kv.Decoder) {
 func decodeDuty(d *kv.Decoder) kv.Duty {
 	duty := kv.Duty(d.Uvarint(1<<8 - 1))
 	if duty > kv.DutyRemoved {
-		d.Newer("duty %d is not known", duty)
+		d.Newer("unknown duty %d", duty)
 	}
 	return duty
 }
@@ -42,9 +42,9 @@ func (c *setDuty) apply(s *state) result {
 	out := c.Duty == kv.DutyLeaving || c.Duty == kv.DutyRemoved
 	switch {
 	case !ok:
-		return result{err: kv.Errorf(kv.NotFound, "node %d is not in the cluster: kvcli nodes shows those that are", c.Node)}
+		return result{err: kv.Errorf(kv.NotFound, "node %d is not in the cluster; list the nodes with kvcli nodes", c.Node)}
 	case n.Replaced && !out:
-		return result{err: kv.Errorf(kv.Invalid, "node %d has left the cluster for ever: start it with an empty data directory, it then joins as a new node", n.ID)}
+		return result{err: kv.Errorf(kv.Invalid, "node %d has left the cluster permanently; start it with an empty data directory to join as a new node", n.ID)}
 	case n.Replaced:
 		s.putDuty(n.ID, kv.DutyRemoved)
 		return result{}
@@ -115,7 +115,7 @@ func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.Re
 			}
 		}
 		if left <= voters(d)/2 {
-			err = kv.Errorf(kv.Invalid, "without node %d, partition %d has %d of %d voters and never a quorum again: start the node; if its data is lost for good, see kvd recover",
+			err = kv.Errorf(kv.Invalid, "without node %d, partition %d would have %d of %d voters and could never regain a quorum; start the node, or see kvd recover if its data is permanently lost",
 				n, d.Partition, left, voters(d))
 		}
 		return err == nil
@@ -197,7 +197,7 @@ func (s *state) wantedVoters(d *kv.Descriptor) int {
 func (s *state) verifyDuties() error {
 	for _, id := range sortedKeys(s.duties) {
 		if n, ok := s.node(id); !ok || n.Replaced != (s.duties[id] == kv.DutyRemoved) {
-			return kv.Errorf(kv.Corruption, "node %d is %v, which does not fit its record", id, s.duties[id])
+			return kv.Errorf(kv.Corruption, "node %d is %v, which contradicts its registry entry", id, s.duties[id])
 		}
 	}
 	return nil
@@ -216,16 +216,16 @@ func (ar *adminRequests) setDuty(id RequestID, r *kv.SetDuty) {
 // which the applied state does not have.
 func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if r.Duty > kv.DutyRemoved {
-		return kv.Errorf(kv.Invalid, "there is no duty %d: a node is active, drained, leaving or removed", r.Duty)
+		return kv.Errorf(kv.Invalid, "unknown duty %d: a node can be active, drained, leaving or removed", r.Duty)
 	}
-	if err := ar.versions.require("drains and removals of nodes", kv.VersionSplits); err != nil {
+	if err := ar.versions.require("node drains and removals", kv.VersionSplits); err != nil {
 		return err
 	}
 	if n, ok := ar.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {
 		return nil
 	}
 	if ar.members.liveness(r.Node) == kv.NodeLive {
-		return kv.Errorf(kv.Unavailable, "node %d is live, so it is not lost: decommission it as it runs, or stop it and try again after %v", r.Node, ar.env.opts.SuspectAfter)
+		return kv.Errorf(kv.Unavailable, "node %d is live and cannot be declared lost; decommission it while it is running, or stop it and try again after %v", r.Node, ar.env.opts.SuspectAfter)
 	}
 	return ar.state.checkRemovable(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
 }

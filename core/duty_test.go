@@ -87,7 +87,7 @@ func TestNodesLeave(t *testing.T) {
 		removed(n)
 	}
 	f.wantError(f.admin(&kv.AdminRequest{Join: &kv.JoinCluster{Address: "n2:1", Nonce: 102}}), kv.Denied, "was removed")
-	f.wantError(f.setDuty(2, kv.DutyActive), kv.Invalid, "for ever")
+	f.wantError(f.setDuty(2, kv.DutyActive), kv.Invalid, "permanently")
 	f.must(f.setDuty(2, kv.DutyLeaving))
 	f.must(f.setDuty(5, kv.DutyLeaving))
 	f.run(20 * time.Second)
@@ -111,10 +111,10 @@ func TestLeavingIsTakenBack(t *testing.T) {
 
 func TestNodeIsDeclaredLost(t *testing.T) {
 	old := founded(t)
-	old.wantError(old.setDuty(3, kv.DutyDrained), kv.Unavailable, "need version 8")
+	old.wantError(old.setDuty(3, kv.DutyDrained), kv.Unavailable, "require cluster version 8")
 	f := newest(t, 3, Options{})
 	f.wantError(f.setDuty(9, kv.DutyRemoved), kv.NotFound, "node 9")
-	f.wantError(f.setDuty(3, 4), kv.Invalid, "no duty 4")
+	f.wantError(f.setDuty(3, 4), kv.Invalid, "unknown duty 4")
 	f.wantError(f.setDuty(3, kv.DutyRemoved), kv.Unavailable, "is live")
 	f.nodes[2].alive, f.nodes[3].alive = false, false
 	f.run(4 * time.Second)

@@ -139,9 +139,9 @@ func (el *eventLog) restore() {
 func (el *eventLog) addNodeChange(c command, res result) {
 	switch c := c.(type) {
 	case *join:
-		el.add(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d has joined at %s", res.node, c.Address)})
+		el.add(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d joined at %s", res.node, c.Address)})
 	case *retireNode:
-		el.add(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d is removed: all its replicas have moved", c.Node)})
+		el.add(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d was removed after all its replicas had moved", c.Node)})
 	case *setDuty:
 		kind, duty := "node-duty", el.state.duties[c.Node]
 		if duty == kv.DutyRemoved {

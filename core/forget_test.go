@@ -27,7 +27,7 @@ func TestReplacedNodeIsForgotten(t *testing.T) {
 		t.Errorf("node 2 is %v", n.Liveness)
 	}
 	for _, s := range status.Unhealthy {
-		if strings.Contains(s, "node 2") && strings.Contains(s, "silent") {
+		if strings.Contains(s, "node 2") && strings.Contains(s, "no response") {
 			t.Errorf("a replaced node is called unhealthy: %s", s)
 		}
 	}

@@ -23,7 +23,7 @@ func (c *setVoters) apply(s *state) result {
 	case s.cluster == nil:
 		return result{err: notInitialized()}
 	case c.Voters%2 == 0 || c.Voters > CoreVotersMax:
-		return result{err: kv.Errorf(kv.Invalid, "the core has an odd number of voters, at most %d, not %d", CoreVotersMax, c.Voters)}
+		return result{err: kv.Errorf(kv.Invalid, "the core needs an odd number of voters up to %d, got %d", CoreVotersMax, c.Voters)}
 	case c.Voters == s.cluster.Voters:
 		return result{}
 	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < kv.VersionDomains):

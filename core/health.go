@@ -77,9 +77,9 @@ const (
 func (m *Machine) historyStatus(sizes map[kv.KeyspaceID]size, problems *problemList) {
 	for _, id := range sortedKeys(sizes) {
 		k, _ := m.state.keyspace(id)
-		least, remedy := int64(historyOrdinaryBytesMin), "shorten its retention with kvcli keyspace set --retention, and look for a snapshot that stays open (held in kvcli status)"
+		least, remedy := int64(historyOrdinaryBytesMin), "shorten its retention with kvcli keyspace set --retention, and check for a long-lived snapshot (the held field of kvcli status)"
 		if k.Scheme == kv.SchemeRevisioned {
-			least, remedy = historyRevisionedBytesMin, "compact it, for example with etcdctl compact, or have it compact itself with kvcli keyspace set --auto-compact"
+			least, remedy = historyRevisionedBytesMin, "compact it, for example with etcdctl compact, or enable automatic compaction with kvcli keyspace set --auto-compact"
 		}
 		if s := sizes[id]; s.history >= least && s.history/historyFactor >= s.bytes {
 			problems.add(kv.ProblemHistory, fmt.Sprintf("keyspace %q keeps %d MiB of old versions for %d MiB of live data: %s", k.Name, s.history>>20, s.bytes>>20, remedy))
@@ -95,12 +95,12 @@ func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *pr
 	if domain == "" || voters(d)%2 == 0 || s.state.version < kv.VersionSplits {
 		return
 	}
-	remedy := "replicas move as soon as other nodes can take them"
+	remedy := "its replicas will move as soon as other nodes can take them"
 	switch {
 	case s.env.now < ps.pinnedUntil:
 		remedy = "an administrator has moved a replica; move it back with kvcli move-replica, or wait an hour"
 	case d.Partition == kv.SystemPartition && s.state.version < kv.VersionDomains:
-		remedy = fmt.Sprintf("the core can give up voters from cluster version %d on", kv.VersionDomains)
+		remedy = fmt.Sprintf("the core can reduce its voters only from cluster version %d on", kv.VersionDomains)
 	}
 	problems.add(kv.ProblemDomains, fmt.Sprintf("partition %d has a majority of its voters in %s, although the nodes allow a safer placement: %s", d.Partition, domain, remedy))
 }

@@ -126,10 +126,10 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 	o := h.oracle
 	switch {
 	case r.Timestamp == 0:
-		h.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must name the timestamp that is to stay readable"))
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must specify the timestamp to keep readable"))
 		return
 	case r.Timestamp > h.state.bound:
-		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "timestamp %v was never granted: nothing is held for it", r.Timestamp))
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "cannot hold timestamp %v: it was never granted", r.Timestamp))
 		return
 	}
 	if len(h.waiting) >= AdminWaitingMax { // the list must contain canceled requests

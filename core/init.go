@@ -37,7 +37,7 @@ func SystemDescriptor(founders []kv.NodeInfo) *kv.Descriptor {
 
 func newInitCluster(clusterID uint64, founders []kv.NodeInfo, replicas int) (*initCluster, error) {
 	if replicas < 1 || replicas%2 == 0 || replicas > kv.ReplicasMax {
-		return nil, kv.Errorf(kv.Invalid, "a partition needs an odd number of replicas, 1 to %d, not %d", kv.ReplicasMax-1, replicas)
+		return nil, kv.Errorf(kv.Invalid, "a partition needs an odd number of replicas from 1 to %d, got %d", kv.ReplicasMax-1, replicas)
 	}
 	nodes := sortedNodes(founders)
 	c := &initCluster{ClusterID: clusterID, Replicas: replicas, Founders: nodes, System: SystemDescriptor(nodes)}

@@ -82,7 +82,7 @@ func appendKeyspaceRecord(b []byte, k keyspaceRecord) []byte {
 // order. It is called at startup and after a replica snapshot is installed. The machine must not be
 // the leader. On error, the previous state is kept.
 func (m *Machine) Load(kvs func(yield func(key string, value []byte) bool)) error {
-	invariant.Check(m.lead == nil, "the state of a leading core is not replaced")
+	invariant.Check(m.lead == nil, "the core's state must not be replaced while it is the leader")
 	s := newState()
 	var failed error
 	kvs(func(key string, value []byte) bool {
@@ -144,11 +144,11 @@ func (s *state) load(key string, value []byte) error {
 func (s *state) loadRecord(key string, d *kv.Decoder) error {
 	slash := strings.IndexByte(key, '/') + 1
 	if !slices.Contains(prefixes, key[:slash]) {
-		return kv.Newer("system key %q is not known", key)
+		return kv.Newer("unknown system key %q", key)
 	}
 	id, err := strconv.ParseUint(key[slash:], 10, 64)
 	if err != nil || len(key)-slash != idDigits {
-		return kv.Errorf(kv.Corruption, "system key %q does not end in an id", key)
+		return kv.Errorf(kv.Corruption, "system key %q does not end in an ID", key)
 	}
 	found := id
 	switch key[:slash] {
@@ -180,7 +180,7 @@ func (s *state) loadRecord(key string, d *kv.Decoder) error {
 		return err
 	}
 	if found != id {
-		return kv.Errorf(kv.Corruption, "system key %q holds the record of %d", key, found)
+		return kv.Errorf(kv.Corruption, "system key %q holds the record with ID %d", key, found)
 	}
 	return nil
 }
@@ -216,28 +216,28 @@ func (s *state) verify() error {
 	var err error
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if _, ok := s.keyspace(d.Keyspace); !ok && d.Partition != kv.SystemPartition {
-			err = kv.Errorf(kv.Corruption, "the keyspace %d of partition %d has no record", d.Keyspace, d.Partition)
+			err = kv.Errorf(kv.Corruption, "keyspace %d of partition %d has no record", d.Keyspace, d.Partition)
 		} else if d.Partition >= s.ids.Partition {
-			err = kv.Errorf(kv.Corruption, "partition %d exists, but the next id is %d", d.Partition, s.ids.Partition)
+			err = kv.Errorf(kv.Corruption, "partition %d exists, but the next ID is %d", d.Partition, s.ids.Partition)
 		} else {
 			err = asCorruption(d.Validate())
 		}
 		return err == nil
 	})
 	if n, ok := s.nodes.Max(); ok && n.ID >= s.ids.Node {
-		err = kv.Errorf(kv.Corruption, "node %d exists, but the next id is %d", n.ID, s.ids.Node)
+		err = kv.Errorf(kv.Corruption, "node %d exists, but the next ID is %d", n.ID, s.ids.Node)
 	}
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.ID >= s.ids.Keyspace.For(k.Scheme) {
-			err = kv.Errorf(kv.Corruption, "keyspace %d exists, but the next id is %d", k.ID, s.ids.Keyspace)
+			err = kv.Errorf(kv.Corruption, "keyspace %d exists, but the next ID is %d", k.ID, s.ids.Keyspace)
 		} else if k.ID.Revisioned() != (k.Scheme == kv.SchemeRevisioned) {
-			err = kv.Errorf(kv.Corruption, "keyspace %d cannot have the scheme %s: its id says otherwise", k.ID, k.Scheme)
+			err = kv.Errorf(kv.Corruption, "keyspace %d has scheme %s, which does not match its ID", k.ID, k.Scheme)
 		}
 		return err == nil
 	})
 	for _, id := range sortedKeys(s.replaced) {
 		if n, ok := s.node(id); !ok || !n.Replaced {
-			err = kv.Errorf(kv.Corruption, "node %d was replaced at some time, but has no record that says so", id)
+			err = kv.Errorf(kv.Corruption, "node %d has a replacement time, but is not registered as replaced", id)
 		}
 	}
 	if s.cluster == nil && s.revision != 0 {

@@ -92,7 +92,7 @@ func (c *dismissLost) apply(s *state) result {
 // check also keeps the command out of clusters at earlier versions.
 func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 	if through > ar.state.drops.lastLost {
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no lost write has the number %d: kvcli keyspace lost-writes lists them", through))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "lost write %d does not exist; list the lost writes with kvcli keyspace lost-writes", through))
 		return
 	}
 	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("dismiss the lost writes through %d", through)})

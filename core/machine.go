@@ -32,7 +32,7 @@ func New(opts Options, sink Sink) *Machine {
 // be applied in log order. Apply is deterministic and atomic. An error, of kind Corruption, means
 // that this node cannot continue to serve the system partition.
 func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, error) {
-	invariant.Check(index > m.applied, "entries are applied in order: %d after %d", index, m.applied)
+	invariant.Check(index > m.applied, "entries must be applied in order: got %d after %d", index, m.applied)
 	commands, err := unpackCommands(data)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 // Lead starts a leadership. The node must lead the system partition in the given term, and must
 // have applied an entry of that term.
 func (m *Machine) Lead(term kv.Term) {
-	invariant.Check(m.lead == nil, "leadership of term %d begins, but that of the term before has not ended", term)
+	invariant.Check(m.lead == nil, "leadership of term %d started before the previous leadership ended", term)
 	m.lead = m.newLeadership(term)
 	m.startClock()
 	m.startLeadership()
@@ -101,7 +101,7 @@ func (m *Machine) Unlead() {
 	l := m.lead
 	m.lead = nil
 	for _, id := range sortedKeys(l.admin.waiting) {
-		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed meanwhile; look whether it is done", l.admin.waiting[id].label))
+		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed before the request completed; check whether it took effect", l.admin.waiting[id].label))
 	}
 }
 

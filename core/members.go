@@ -119,10 +119,10 @@ func (m *members) logLivenessChanges() {
 		case n.Replaced:
 		case ns.logged == 0 && liveness == kv.NodeSuspected:
 			ns.logged = liveness
-			m.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: it is stopped, frozen or cut off", n.ID, m.env.opts.SuspectAfter)})
+			m.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: it is stopped, frozen or unreachable", n.ID, m.env.opts.SuspectAfter)})
 		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
 			ns.logged = liveness
-			m.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has been silent for %v: its replicas are to be replaced", n.ID, m.env.opts.DeadAfter)})
+			m.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: its replicas will be replaced", n.ID, m.env.opts.DeadAfter)})
 		case ns.logged != 0 && liveness == kv.NodeLive && ns.known():
 			m.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
 			ns.logged = 0

@@ -52,7 +52,7 @@ type sentOrder struct {
 	term kv.Term // the recipient's reported term as the partition's leader
 }
 
-const reasonAdministrator = "an administrator asked for it"
+const reasonAdministrator = "requested by an administrator"
 
 // kind returns the operator's name in listings and events.
 func (o *operator) kind() string {
@@ -78,9 +78,9 @@ func (o *operator) optional() bool {
 func (o *operator) String() string {
 	switch {
 	case o.split != nil:
-		return "it is split: " + o.reason
+		return "the partition is split: " + o.reason
 	case o.moveTo != 0:
-		return fmt.Sprintf("its leader moves to node %d: %s", o.moveTo, o.reason)
+		return fmt.Sprintf("the leader moves to node %d: %s", o.moveTo, o.reason)
 	case o.add != 0 && o.remove != 0:
 		return fmt.Sprintf("a replica moves from node %d to node %d: %s", o.remove, o.add, o.reason)
 	case o.add != 0:
@@ -152,14 +152,14 @@ func (ops *operators) drive(o *operator) {
 	}
 	switch {
 	case o.moveTo != 0 && ops.members.liveness(o.moveTo) != kv.NodeLive:
-		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, does not answer", o.moveTo, o.partition))
+		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, is not responding", o.moveTo, o.partition))
 	case ops.env.now-o.progressAt >= ops.timeout(o):
-		ops.fail(o, "it made no progress for too long")
+		ops.fail(o, "timed out without progress")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term:
 		// Do not retry, because each attempt blocks writes for an election timeout.
-		ops.fail(o, fmt.Sprintf("node %d did not take over", o.moveTo))
+		ops.fail(o, fmt.Sprintf("node %d did not take over leadership", o.moveTo))
 	case o.add != 0 && ops.members.liveness(o.add) == kv.NodeDead:
-		ops.fail(o, fmt.Sprintf("node %d, where the new replica should go, is dead", o.add))
+		ops.fail(o, fmt.Sprintf("node %d, the target for the new replica, is dead", o.add))
 	case o.split != nil && !ops.splits.prepare(o, d):
 	case ps.leader != 0 && (o.sent.to != ps.leader || ops.env.now-o.sent.at >= operatorRetry):
 		o.sent = sentOrder{ps.leader, ops.env.now, ps.term}
@@ -217,7 +217,7 @@ func (ops *operators) orderFailed(o *operator, why string) {
 func (ops *operators) fail(o *operator, why string) {
 	now, ps := ops.env.now, ops.partitions.edit(o.partition)
 	f := &ps.failure
-	f.why, f.at, f.quiet = fmt.Sprintf("%v; given up: %s", o, why), now, o.optional()
+	f.why, f.at, f.quiet = fmt.Sprintf("%v; abandoned: %s", o, why), now, o.optional()
 	if o.moveTo != 0 {
 		ps.place.refuse(o.moveTo, now, ops.env.opts.OperatorPause)
 	} else {
@@ -229,7 +229,7 @@ func (ops *operators) fail(o *operator, why string) {
 		f.count, f.optional = f.count+1, o.optional()
 	}
 	ops.events.add(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
-	ops.end(o, kv.Errorf(kv.Unavailable, "partition %d: the change was given up: %s", o.partition, why))
+	ops.end(o, kv.Errorf(kv.Unavailable, "partition %d: the change was abandoned: %s", o.partition, why))
 }
 
 // complete ends an operator that has succeeded.

@@ -106,7 +106,7 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 
 // extended raises the limit to a bound that was applied in this term.
 func (o *oracle) extended(bound kv.Timestamp) {
-	invariant.Check(bound >= o.limit, "the oracle's bound never goes back: %v after %v", bound, o.limit)
+	invariant.Check(bound >= o.limit, "the oracle's bound must not decrease: got %v after %v", bound, o.limit)
 	o.limit = bound
 	if o.timed == 0 || o.timed > bound {
 		return

@@ -53,7 +53,7 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	ar.proposeFor(ar.await(&pendingRequest{id: id, label: "the change of a user, a quota or a compaction", policy: true}), c)
+	ar.proposeFor(ar.await(&pendingRequest{id: id, label: "change a user, a quota or a compaction setting", policy: true}), c)
 }
 
 // response builds a policy response. It includes the policy only if its serial is higher than

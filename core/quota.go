@@ -37,7 +37,7 @@ func (c *setQuota) apply(s *state) result {
 func (c *setQuota) describe(s *state) string {
 	k, _ := s.keyspace(c.Keyspace)
 	if c.BytesMax == 0 {
-		return fmt.Sprintf("keyspace %q has no quota any more", k.Name)
+		return fmt.Sprintf("keyspace %q no longer has a quota", k.Name)
 	}
 	return fmt.Sprintf("keyspace %q has a quota of %s", k.Name, kv.FormatBytes(c.BytesMax))
 }
@@ -60,7 +60,7 @@ func (s *state) planQuota(r *kv.SetQuota) (*setQuota, *kv.Error) {
 		return nil, noKeyspace(r.Keyspace)
 	}
 	if r.BytesMax < 0 {
-		return nil, kv.Errorf(kv.Invalid, "a quota of %d bytes: it is positive, or 0 for none", r.BytesMax)
+		return nil, kv.Errorf(kv.Invalid, "a quota must be positive, or 0 for no limit; got %d bytes", r.BytesMax)
 	}
 	return &setQuota{Keyspace: k.ID, BytesMax: r.BytesMax}, nil
 }
@@ -109,7 +109,7 @@ func (pol *policies) expiryBytes() map[kv.KeyspaceID]int64 {
 func (pol *policies) quotaStatus(problems *problemList) {
 	for _, q := range pol.quotas() {
 		if k, _ := pol.state.keyspace(q.Keyspace); q.Full() {
-			problems.add(kv.ProblemQuotas, fmt.Sprintf("keyspace %q has reached its quota of %s, and takes only deletions: kvcli keyspace set --quota raises it", k.Name, kv.FormatBytes(q.BytesMax)))
+			problems.add(kv.ProblemQuotas, fmt.Sprintf("keyspace %q has reached its quota of %s and accepts only deletions; raise the quota with kvcli keyspace set --quota", k.Name, kv.FormatBytes(q.BytesMax)))
 		}
 	}
 }

@@ -77,13 +77,13 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 	var err *kv.Error
 	switch {
 	case !ok:
-		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist: kvcli keyspace list shows those that do", r.Keyspace)
+		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list", r.Keyspace)
 	case k.Scheme == kv.SchemeRevisioned:
-		err = kv.Errorf(kv.Invalid, "keyspace %q is of scheme revisioned, which has one partition: only those of scheme range or hash are split", k.Name)
+		err = kv.Errorf(kv.Invalid, "keyspace %q is revisioned and always has one partition; only range and hash keyspaces can be split", k.Name)
 	case k.Own():
-		err = kv.Errorf(kv.Invalid, "keyspace %q is kvd's own, and keeps the partitions that it was made with", k.Name)
+		err = kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd and cannot be split", k.Name)
 	case len(r.Key) == 0:
-		err = kv.Errorf(kv.Invalid, "the split key is empty: name the first key of the new partition")
+		err = kv.Errorf(kv.Invalid, "the split key is empty; specify the first key of the new partition")
 	default:
 		err = cmp.Or(checkSplitAt([][]byte{r.Key}), sp.versions.require("splits", kv.VersionSplits))
 	}
@@ -127,17 +127,17 @@ func (sp *splits) driveRequest(w *pendingRequest) {
 	switch running := sp.partitions.peek(d.Partition).operator; {
 	case w.operator != nil:
 	case bytes.Equal(d.Span.Start, w.splitAt):
-		w.delay = "it is split, but one of the halves has no leader yet"
+		w.delay = "the split is complete, but one half has no leader yet"
 		if lower, upper := sp.partitions.info(before), sp.partitions.info(d); lower.Leader != 0 && upper.Leader != 0 {
 			t := &kv.Topology{ClusterID: sp.state.clusterID(), Nodes: sp.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
 			sp.admin.reply(w, &kv.AdminResponse{Topology: t}, nil)
 		}
 	case !k.established(sp.state.version):
-		w.delay = "nothing was done, since not all first replicas of the keyspace exist yet: try again when all its nodes are live"
+		w.delay = "the split has not started, because some initial replicas of the keyspace do not exist yet; try again when all its nodes are live"
 	case running != nil || hasLearner(d):
-		w.delay = "nothing was done, since the partition is being changed: try again when kvcli operators shows that to have ended"
+		w.delay = "the split has not started, because the partition is being changed; try again when kvcli operators no longer lists the change"
 	default:
-		w.delay = "it was ordered: look whether it is done"
+		w.delay = "the split has started; check whether it has completed"
 		w.operator = &operator{partition: d.Partition, split: &splitStep{at: w.splitAt}, reason: reasonAdministrator, waiter: w}
 		sp.operators.start(w.operator)
 	}
@@ -205,7 +205,7 @@ func (sp *splits) applied(p, born kv.PartitionID) {
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
 	// The new half has the same leader, so it inherits the placement inputs.
 	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers}
-	reason := "it was ordered earlier"
+	reason := "the split was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
 		sp.operators.end(o, nil)

@@ -70,7 +70,7 @@ func (s *state) partitionCount() int { return s.partitions.Len() + len(s.splits.
 
 func (s *state) checkSplitLimit(p kv.PartitionID) *kv.Error {
 	if n := s.partitionCount(); n >= PartitionsMax && s.splits.next[p] == 0 {
-		return kv.LimitError("the number of partitions of the cluster", PartitionsMax, int64(n)+1, "drop a keyspace first")
+		return kv.LimitError("the number of partitions in the cluster", PartitionsMax, int64(n)+1, "drop a keyspace first")
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (s *state) checkSpan(old, d *kv.Descriptor) *kv.Error {
 	if sameSpan(old, d) || s.splits.next[d.Partition] != 0 && bytes.Equal(old.Span.Start, d.Span.Start) && old.Span.Contains(d.Span.End) {
 		return nil
 	}
-	return kv.Errorf(kv.Invalid, "partition %d has other keys in generation %d than in %d, but no such split was ordered", d.Partition, d.Generation, old.Generation)
+	return kv.Errorf(kv.Invalid, "the span of partition %d differs between generations %d and %d, but no such split was ordered", d.Partition, d.Generation, old.Generation)
 }
 
 // putUpperHalf writes the record of the partition that a split has created, and returns its ID. A
@@ -133,18 +133,18 @@ func (c *partitionBorn) apply(s *state) result {
 
 func (s *state) verifySplits() error {
 	if len(s.splits.next) != len(s.splits.reserved) {
-		return kv.Errorf(kv.Corruption, "two splits have reserved the same partition id")
+		return kv.Errorf(kv.Corruption, "two splits have reserved the same partition ID")
 	}
 	for _, p := range sortedKeys(s.splits.next) {
 		id := s.splits.next[p]
 		_, known := s.partition(p)
 		if _, taken := s.partition(id); !known || taken || id == 0 || id >= s.ids.Partition {
-			return kv.Errorf(kv.Corruption, "a split of partition %d is to make partition %d, which does not fit their records", p, id)
+			return kv.Errorf(kv.Corruption, "partition %d has reserved ID %d for a split, which contradicts the partition records", p, id)
 		}
 	}
 	for _, p := range sortedKeys(s.splits.newborn) {
 		if _, ok := s.partition(p); !ok {
-			return kv.Errorf(kv.Corruption, "partition %d is newborn, but has no record", p)
+			return kv.Errorf(kv.Corruption, "partition %d is marked as created by a split, but has no record", p)
 		}
 	}
 	return nil

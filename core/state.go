@@ -133,7 +133,7 @@ func (s *state) phase(d *kv.Descriptor) phase {
 		return phaseReady
 	}
 	k, ok := s.keyspace(d.Keyspace)
-	invariant.Check(ok, "partition %d belongs to a keyspace, but %d has no record", d.Partition, d.Keyspace)
+	invariant.Check(ok, "partition %d belongs to keyspace %d, which has no record", d.Partition, d.Keyspace)
 	return k.Phase
 }
 
@@ -226,7 +226,7 @@ func (s *state) deletePartition(d *kv.Descriptor) {
 
 func (s *state) putIDs(ids idsRecord) {
 	invariant.Check(ids.Node >= s.ids.Node && ids.Keyspace >= s.ids.Keyspace && ids.Partition >= s.ids.Partition,
-		"ids are never given twice: %v after %v", ids, s.ids)
+		"IDs must never be reused: got %v after %v", ids, s.ids)
 	s.ids = ids
 	s.put(keyIDs, appendIDs(nil, ids))
 }

@@ -122,15 +122,15 @@ func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 	switch {
 	case n.Replaced:
 	case r.Liveness != kv.NodeLive:
-		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is %v: silent for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is %v: no response for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
 	case ns.full():
 		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is full: free some space there", n.ID, n.Address))
 	case placement.NearlyFull(r.Disk):
-		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is nearly full, %d MiB are free: free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is nearly full (%d MiB free): free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
 	case ns.slow():
-		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is slow or stalled: check the device and what else uses it", n.ID, n.Address))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is slow or stalled: check the device and other processes that use it", n.ID, n.Address))
 	case ns.draining():
-		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is draining; partitions that it leads still: %d", n.ID, n.Address, len(ns.leads)))
+		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is draining; partitions that it still leads: %d", n.ID, n.Address, len(ns.leads)))
 	}
 }
 
@@ -154,7 +154,7 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 		problems.add(kv.ProblemUnavailable, fmt.Sprintf("partition %d has no leader", d.Partition))
 	case sound < s.wanted(d):
 		counts.UnderReplicated++
-		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d sound voters, %d are wanted", d.Partition, sound, s.wanted(d)))
+		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d healthy voters, but needs %d", d.Partition, sound, s.wanted(d)))
 	}
 	s.domainStatus(d, ps, problems)
 	for _, r := range ps.damaged {
@@ -180,7 +180,7 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 	case now < ps.failure.until && ps.failure.why != "":
 		x.Reason = ps.failure.why
 	case x.Reason == "" && d.Generation == 1:
-		x.Reason = "it was placed there at its creation, by failure domains and the number of replicas"
+		x.Reason = "initial placement, based on failure domains and replica counts"
 	}
 	return x
 }

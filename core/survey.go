@@ -93,11 +93,11 @@ func (s *survey) leaderBlocker(d *kv.Descriptor, ps *partitionState) string {
 	mayLead := func(r kv.Replica) bool { return s.sound(ps, r) && !s.nodes[r.Node].Draining && !s.nodes[r.Node].Full }
 	switch {
 	case !slices.ContainsFunc(d.Replicas, mayLead):
-		return "no other replica can lead it: that needs a node that is live, active and has room on its disk"
+		return "no other replica can lead it: the new leader's node must be live, active and have free disk space"
 	case ps.operator != nil && ps.operator.moveTo == 0:
-		return "its leader moves when the running operator has ended"
+		return "its leader will move when the running operator has finished"
 	case ps.operator == nil && len(ps.place.refusedBy(s.env.now)) > 0:
-		return "another node did not take over; it is tried again (kvcli events says why)"
+		return "another node failed to take over leadership; the move will be retried (see kvcli events for the cause)"
 	}
 	return "its leader is moving"
 }
@@ -109,22 +109,22 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 	case s.state.phase(d) == phaseDropping:
 		return "its keyspace is being dropped"
 	case !s.live(ps.leader):
-		return "it has no leader: start its other nodes; if they are lost for good, see kvd recover"
+		return "it has no leader: start its other nodes, or see kvd recover if they are permanently lost"
 	case ps.operator != nil && ps.operator.remove == n:
 		return "its replica is moving"
 	case len(d.Replicas) <= s.wanted(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
 		return "no other node can take it: start one"
 	case s.env.now < ps.failure.until:
-		return "a step has failed; it is tried again (kvcli events says why)"
+		return "a step failed and will be retried (see kvcli events for the cause)"
 	case lost:
 	case !s.live(n):
-		return "this node is silent: start it, or declare it lost"
+		return "this node is not responding: start it, or declare it lost"
 	case slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleVoter && !s.sound(ps, r) }):
-		return "one of its replicas is silent or damaged, and must be back or replaced first"
+		return "one of its replicas is unreachable or damaged, and must recover or be replaced first"
 	case s.repairing:
-		return "repairs come first"
+		return "it is waiting for repairs, which have priority"
 	}
-	return "it waits for its turn"
+	return "its move is queued"
 }
 
 // blockersOf returns the value of NodeReport.Left for a node. addBlockers must have been called for
@@ -140,9 +140,9 @@ func (s *survey) blockersOf(n kv.NodeID) (all []string) {
 	switch duty := s.state.duties[n]; {
 	case all != nil:
 	case duty == kv.DutyLeaving:
-		return []string{"it deletes the replicas that have moved, and is removed then"}
+		return []string{"the node is deleting the replicas that have moved, and will then be removed"}
 	case duty == kv.DutyDrained && s.live(n) && !s.members.node(n).known():
-		return []string{"the core has a new leader, which has not heard yet what the node leads"}
+		return []string{"the core has a new leader, which has not heard yet which partitions the node leads"}
 	}
 	return all
 }

@@ -93,10 +93,10 @@ func (dr *drops) expireReports() {
 // long.
 func (dr *drops) transactionStatus(problems *problemList) {
 	if r := &dr.state.drops; len(r.lost) > 0 {
-		text := fmt.Sprintf("transactions may be applied in part, because their outcome was lost with a dropped keyspace: "+
+		text := fmt.Sprintf("transactions may be partially applied, because their outcome was lost with a dropped keyspace: "+
 			"check their saved writes (%d) with kvcli keyspace lost-writes, then dismiss them", len(r.lost))
 		if r.full() {
-			text += "; there is no room for more, so further ones stay locked until then"
+			text += "; there is no room for more, so further lost writes stay locked until then"
 		}
 		problems.add(kv.ProblemUnresolved, text)
 	}
@@ -122,6 +122,6 @@ func (dr *drops) sealingStatus(k keyspaceRecord, problems *problemList) {
 	if dr.members.liveness(dr.partitions.peek(left[0]).leader) != kv.NodeLive {
 		why = "has no leader"
 	}
-	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q waits for %d of its partitions, of which partition %d %s: "+
-		"start the nodes that are down, or give up the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name))
+	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q is waiting for %d of its partitions, and partition %d %s: "+
+		"start the nodes that are down, or discard the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name))
 }

@@ -30,7 +30,7 @@ func (c *changeUser) appendBody(b []byte) []byte {
 
 func (c *changeUser) decodeBody(d *kv.Decoder) {
 	if c.Action = kv.UserAction(d.Byte()); c.Action > kv.UserRevokeToken {
-		d.Newer("action %d is not known", c.Action)
+		d.Newer("unknown action %d", c.Action)
 	}
 	c.Name, c.Grant, c.Token, c.TokenID = d.String(kv.UserNameBytesMax), decodeGrant(d), decodeToken(d), d.String(tokenIDBytes)
 }
@@ -41,11 +41,11 @@ func (c *changeUser) apply(s *state) result {
 	case s.cluster == nil:
 		return result{err: notInitialized()}
 	case c.Action == kv.UserAdd && exists:
-		return result{err: kv.Errorf(kv.Exists, "user %q exists", c.Name)}
+		return result{err: kv.Errorf(kv.Exists, "user %q already exists", c.Name)}
 	case c.Action == kv.UserAdd && len(s.users) >= kv.UsersMax:
 		return result{err: kv.LimitError("the number of users", kv.UsersMax, int64(len(s.users))+1, "drop one first")}
 	case c.Action != kv.UserAdd && !exists:
-		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist: add it first; kvcli user list shows those that do", c.Name)}
+		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist; add it first, or list the users with kvcli user list", c.Name)}
 	}
 	var err *kv.Error
 	switch c.Action {
@@ -94,7 +94,7 @@ func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
 		all += len(other.Grants)
 	}
 	if all > kv.GrantsMax {
-		return kv.LimitError("the number of grants of all users", kv.GrantsMax, int64(all), "grant shorter prefixes, which cover several")
+		return kv.LimitError("the total number of grants", kv.GrantsMax, int64(all), "replace several grants with one for a shorter prefix")
 	}
 	u.Grants = append(slices.Clip(u.Grants), g)
 	s.putUser(u)
@@ -105,7 +105,7 @@ func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
 // who mistypes it does not believe that it was revoked.
 func (s *state) revoke(u kv.User, g kv.Grant) *kv.Error {
 	if !slices.ContainsFunc(u.Grants, sameGrant(g)) {
-		return kv.Errorf(kv.NotFound, "user %q has no grant %s: name it as kvcli user list shows it", u.Name, s.describeGrant(g))
+		return kv.Errorf(kv.NotFound, "user %q has no grant %s; specify the grant exactly as kvcli user list shows it", u.Name, s.describeGrant(g))
 	}
 	u.Grants = without(u.Grants, sameGrant(g))
 	s.putUser(u)
@@ -126,7 +126,7 @@ func (s *state) dropGrants(k kv.KeyspaceID) {
 func (s *state) addToken(u kv.User, t kv.TokenHash) *kv.Error {
 	for _, other := range s.users {
 		if slices.Contains(other.Tokens, t) {
-			return kv.Errorf(kv.Exists, "a user has this token already: make a new one")
+			return kv.Errorf(kv.Exists, "this token already belongs to a user; generate a new token")
 		}
 	}
 	if len(u.Tokens) >= kv.TokensMax {
@@ -140,7 +140,7 @@ func (s *state) addToken(u kv.User, t kv.TokenHash) *kv.Error {
 func (s *state) revokeToken(u kv.User, id string) *kv.Error {
 	meant := func(t kv.TokenHash) bool { return id == "" || t.ID() == id }
 	if !slices.ContainsFunc(u.Tokens, meant) {
-		return kv.Errorf(kv.NotFound, "user %q has no such token: kvcli user list shows the ids of tokens", u.Name)
+		return kv.Errorf(kv.NotFound, "user %q has no such token; list the token IDs with kvcli user list", u.Name)
 	}
 	u.Tokens = without(u.Tokens, meant)
 	s.putUser(u)
@@ -194,7 +194,7 @@ func appendGrant(b []byte, g kv.Grant) []byte {
 func decodeGrant(d *kv.Decoder) kv.Grant {
 	g := kv.Grant{Verb: kv.Verb(d.Byte()), Keyspace: kv.KeyspaceID(d.Uvarint(1<<32 - 1)), Prefix: d.Bytes(kv.GrantPrefixBytesMax)}
 	if g.Verb > kv.VerbAdmin {
-		d.Newer("verb %d is not known", g.Verb)
+		d.Newer("unknown verb %d", g.Verb)
 	}
 	return g
 }
@@ -213,14 +213,14 @@ func (s *state) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	switch {
 	case err != nil:
 	case r.Action < kv.UserAdd || r.Action > kv.UserRevokeToken:
-		err = kv.Errorf(kv.Invalid, "there is no action %d for users", r.Action)
+		err = kv.Errorf(kv.Invalid, "unknown user action %d", r.Action)
 	case r.Name == kv.UserAdmin && (r.Action == kv.UserDrop || r.Action == kv.UserGrant || r.Action == kv.UserRevoke):
-		err = kv.Errorf(kv.Invalid, "user %q is built in and may do everything: only its tokens can be changed", r.Name)
+		err = kv.Errorf(kv.Invalid, "user %q is built in and has all permissions; only its tokens can be changed", r.Name)
 	case r.Action == kv.UserAddToken && r.Token == kv.TokenHash{}:
-		err = kv.Errorf(kv.Invalid, "a token is added by its SHA-256, which has %d bytes", len(r.Token))
+		err = kv.Errorf(kv.Invalid, "adding a token requires its SHA-256 hash of %d bytes", len(r.Token))
 	case r.TokenID != "" && len(r.TokenID) != tokenIDBytes:
 		// The value may be the secret token itself, so the error does not quote it.
-		err = kv.Errorf(kv.Invalid, "the id of a token has %d characters: kvcli user list shows the ids", tokenIDBytes)
+		err = kv.Errorf(kv.Invalid, "a token ID must have %d characters; list the token IDs with kvcli user list", tokenIDBytes)
 	case r.Action == kv.UserGrant || r.Action == kv.UserRevoke:
 		c.Grant, err = s.planGrant(r)
 	}
@@ -232,15 +232,15 @@ func (s *state) planGrant(r *kv.UserChange) (kv.Grant, *kv.Error) {
 	var err *kv.Error
 	switch {
 	case r.Verb < kv.VerbRead || r.Verb > kv.VerbAdmin:
-		err = kv.Errorf(kv.Invalid, "there is no verb %d: a grant is read, write or admin", r.Verb)
+		err = kv.Errorf(kv.Invalid, "unknown verb %d: a grant must be read, write or admin", r.Verb)
 	case r.Verb == kv.VerbAdmin && (r.Keyspace != "" || len(r.Prefix) > 0):
-		err = kv.Errorf(kv.Invalid, "admin is a grant on the whole cluster: leave out keyspace and prefix, or grant write")
+		err = kv.Errorf(kv.Invalid, "an admin grant applies to the whole cluster; omit the keyspace and prefix, or grant write instead")
 	case r.Keyspace == kv.KeyspaceExpiry:
-		err = kv.Errorf(kv.Invalid, "keyspace %q needs no grants: whoever may write a key may let it expire", r.Keyspace)
+		err = kv.Errorf(kv.Invalid, "keyspace %q needs no grants: any user who can write a key can also set its TTL", r.Keyspace)
 	case r.Verb != kv.VerbAdmin && !exists:
 		err = noKeyspace(r.Keyspace)
 	case len(r.Prefix) > kv.GrantPrefixBytesMax:
-		err = kv.LimitError("the length of a grant's prefix", kv.GrantPrefixBytesMax, int64(len(r.Prefix)), "use a shorter one")
+		err = kv.LimitError("the length of a grant's prefix", kv.GrantPrefixBytesMax, int64(len(r.Prefix)), "use a shorter prefix")
 	}
 	return kv.Grant{Verb: r.Verb, Keyspace: k.ID, Prefix: r.Prefix}, err
 }
@@ -263,7 +263,7 @@ func (c *changeUser) describe(s *state) string {
 		kv.UserDrop:        "is dropped",
 		kv.UserGrant:       "is granted " + s.describeGrant(c.Grant),
 		kv.UserRevoke:      "loses the grant " + s.describeGrant(c.Grant),
-		kv.UserAddToken:    "gets the token with the id " + c.Token.ID(),
+		kv.UserAddToken:    "gets the token with ID " + c.Token.ID(),
 		kv.UserRevokeToken: "loses tokens: " + cmp.Or(c.TokenID, "all"),
 	}[c.Action])
 }

@@ -37,14 +37,14 @@ func TestWrongChangesOfUsersChangeNothing(t *testing.T) {
 		kind   kv.Kind
 		text   string
 	}{
-		{kv.UserChange{Action: kv.UserAdd, Name: "app"}, kv.Exists, `"app" exists`},
-		{kv.UserChange{Action: kv.UserAdd, Name: "admin"}, kv.Exists, `"admin" exists`},
+		{kv.UserChange{Action: kv.UserAdd, Name: "app"}, kv.Exists, `"app" already exists`},
+		{kv.UserChange{Action: kv.UserAdd, Name: "admin"}, kv.Exists, `"admin" already exists`},
 		{kv.UserChange{Action: kv.UserAdd, Name: "a\nb"}, kv.Invalid, "printable"},
 		{kv.UserChange{Action: kv.UserAdd, Name: strings.Repeat("n", 65)}, kv.Limit, "64"},
-		{kv.UserChange{Action: 7, Name: "app"}, kv.Invalid, "no action 7"},
+		{kv.UserChange{Action: 7, Name: "app"}, kv.Invalid, "unknown user action 7"},
 		{kv.UserChange{Action: kv.UserDrop, Name: "admin"}, kv.Invalid, "built in"},
 		{kv.UserChange{Action: kv.UserDrop, Name: "nobody"}, kv.NotFound, `"nobody"`},
-		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: 4, Keyspace: "shop"}, kv.Invalid, "no verb 4"},
+		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: 4, Keyspace: "shop"}, kv.Invalid, "unknown verb 4"},
 		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbRead, Keyspace: "shp"}, kv.NotFound, `"shp"`},
 		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbAdmin, Keyspace: "shop"}, kv.Invalid, "whole cluster"},
 		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbRead, Keyspace: "shop", Prefix: make([]byte, 1025)}, kv.Limit, "1024"},

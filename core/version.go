@@ -47,7 +47,7 @@ func (c *raiseVersion) decodeBody(d *kv.Decoder) { c.Version = decodeVersion(d) 
 func decodeVersion(d *kv.Decoder) kv.Version {
 	v := kv.Version(d.Uvarint(1<<32 - 1))
 	if v > kv.VersionNewest {
-		d.Newer("the cluster is at version %d, this program speaks versions up to %d", v, kv.VersionNewest)
+		d.Newer("the cluster is at version %d, but this release supports only versions up to %d", v, kv.VersionNewest)
 	}
 	return v
 }
@@ -179,10 +179,10 @@ func (vs *versions) upgradeStatus() string {
 		return ""
 	}
 	if len(behind) == 0 {
-		return fmt.Sprintf("version %d follows in some seconds: no node can go back to an older kvd then", kv.VersionNewest)
+		return fmt.Sprintf("the upgrade to version %d completes in a few seconds; after that, no node can roll back to an older release", kv.VersionNewest)
 	}
 	slices.Sort(behind)
-	return fmt.Sprintf("version %d follows once these nodes run a kvd that speaks it, too: %s; until then the others can go back", kv.VersionNewest,
+	return fmt.Sprintf("the upgrade to version %d is waiting for these nodes to run a release that supports it: %s; until then, the other nodes can roll back", kv.VersionNewest,
 		strings.Trim(fmt.Sprint(behind), "[]"))
 }
 
@@ -195,7 +195,7 @@ func (vs *versions) require(what string, since kv.Version) *kv.Error {
 	}
 	why := vs.upgradeStatus()
 	if why == "" {
-		why = "all nodes must run a kvd that speaks it first"
+		why = "upgrade all nodes to a release that supports it"
 	}
-	return kv.Errorf(kv.Unavailable, "%s need version %d of the cluster, which is at version %d: %s", what, since, vs.state.version, why)
+	return kv.Errorf(kv.Unavailable, "%s require cluster version %d, but the cluster is at version %d: %s", what, since, vs.state.version, why)
 }

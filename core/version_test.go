@@ -53,7 +53,7 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	u.programs[1], u.programs[2] = kv.VersionNewest, kv.VersionNewest
 	u.live(30 * time.Second)
 	u.want(0, kv.VersionOldest, "with one old program")
-	if s := u.m.lead.versions.upgradeStatus(); !strings.Contains(s, "too: 3;") {
+	if s := u.m.lead.versions.upgradeStatus(); !strings.Contains(s, "supports it: 3;") {
 		t.Errorf("the operator is told %q", s)
 	}
 	u.programs[3] = kv.VersionNewest
@@ -87,7 +87,7 @@ func TestRevisionedKeyspaces(t *testing.T) {
 		q.Scheme = kv.SchemeRevisioned
 		return ask(&kv.AdminRequest{CreateKeyspace: &q})
 	}
-	if err := create(kv.CreateKeyspace{Name: "early"}); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "need version 8") {
+	if err := create(kv.CreateKeyspace{Name: "early"}); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "require cluster version 8") {
 		t.Errorf("before the nodes speak the version: %v", err)
 	}
 	for n := range u.nodes {
@@ -127,7 +127,7 @@ func TestOwnKeyspaces(t *testing.T) {
 		u.live(time.Second)
 		return u.replies[id].err
 	}
-	if err := create(kv.KeyspaceExpiry, kv.SchemeRange); err == nil || err.Kind != kv.Unavailable || !strings.Contains(err.Message, "keys that expire need version 8") {
+	if err := create(kv.KeyspaceExpiry, kv.SchemeRange); err == nil || err.Kind != kv.Unavailable || !strings.Contains(err.Message, "keys with a TTL require cluster version 8") {
 		t.Errorf("before the nodes speak the version: %v", err)
 	}
 	for n := range u.nodes {

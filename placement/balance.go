@@ -62,7 +62,7 @@ func (p *planner) balanceReplicas() {
 			targets = slices.DeleteFunc(targets, func(n *Node) bool { return n == to })
 			continue
 		}
-		p.moveReplica(part, from, to, fmt.Sprintf("node %d holds %d replicas with %s, node %d holds %d with %s",
+		p.moveReplica(part, from, to, fmt.Sprintf("node %d holds %d replicas with %s, while node %d holds %d with %s",
 			from.Node, from.Replicas, bytesString(from.Bytes), to.Node, to.Replicas, bytesString(to.Bytes)))
 	}
 }

@@ -76,10 +76,10 @@ func (p *planner) gather() {
 			return
 		}
 		from := part.leader
-		to, why := p.nearWriters(part, from), "its clients wait for fewer round trips between regions then"
+		to, why := p.nearWriters(part, from), "its clients then need fewer round trips between regions"
 		if to == nil && !from.farFromOracle() {
 			if to = p.closestToOracle(part, from); to != nil {
-				why = fmt.Sprintf("it draws %d timestamps a second, which take %v on node %d and %v on node %d",
+				why = fmt.Sprintf("it requests %d timestamps per second, which take %v on node %d and %v on node %d",
 					part.Load.Draws, from.Load.Draw.Round(10*time.Microsecond), from.Node, to.Load.Draw.Round(10*time.Microsecond), to.Node)
 			}
 		}
@@ -117,7 +117,7 @@ func (p *planner) relieve() {
 				return cmp.Compare(a.Load.CPU, b.Load.CPU)
 			})
 			if to != nil {
-				p.moveLeader(part, to, ForLoad, fmt.Sprintf("node %d is in use to %d%%, node %d to %d%%", from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10))
+				p.moveLeader(part, to, ForLoad, fmt.Sprintf("node %d is at %d%% CPU, and node %d at %d%%", from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10))
 			}
 		}
 	}

@@ -17,7 +17,7 @@ func (p *planner) drain() {
 			continue
 		}
 		if to := cmp.Or(part.successor(part.mayLead), part.successor(part.canLead)); to != nil {
-			p.moveLeader(part, to, ForDrain, fmt.Sprintf("node %d, which leads it, is draining", from.Node))
+			p.moveLeader(part, to, ForDrain, fmt.Sprintf("its leader is on node %d, which is draining", from.Node))
 		}
 	}
 }
@@ -33,7 +33,7 @@ func (p *planner) balanceLeaders() {
 	for len(sources) > 0 && p.used.leaderMoves < p.view.LeaderMovesMax {
 		from := slices.MaxFunc(sources, func(a, b *Node) int { return cmp.Compare(a.Leaders, b.Leaders) })
 		if part, to := p.bestMoveFrom(from); part != nil {
-			p.moveLeader(part, to, ForBalance, fmt.Sprintf("node %d leads %d partitions, node %d %d", from.Node, from.Leaders, to.Node, to.Leaders))
+			p.moveLeader(part, to, ForBalance, fmt.Sprintf("node %d leads %d partitions, while node %d leads %d", from.Node, from.Leaders, to.Node, to.Leaders))
 		} else {
 			sources = slices.DeleteFunc(sources, func(n *Node) bool { return n == from })
 		}

@@ -99,7 +99,7 @@ func (p *planner) spread() (found bool) {
 			continue
 		}
 		if found = true; !p.saturated(to, ForBalance) {
-			p.moveReplica(part, from, to, fmt.Sprintf("node %d shares a failure domain with more of its other replicas than node %d", from.Node, to.Node))
+			p.moveReplica(part, from, to, fmt.Sprintf("node %d shares a failure domain with more of the other replicas than node %d does", from.Node, to.Node))
 		}
 	}
 	return found

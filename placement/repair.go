@@ -86,11 +86,11 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 			return remove(r.Node, ForSurplus, p.whyLost(part, r)), true
 		case n.Liveness != kv.NodeLive:
 		case present < part.Want:
-			return p.add(part, r.Node, fmt.Sprintf("replica %d is a learner still, and %d of %d voters are there", r.ID, present, part.Want)), true
+			return p.add(part, r.Node, fmt.Sprintf("replica %d is still a learner, and only %d of %d voters are present", r.ID, present, part.Want)), true
 		case part.leaving() != nil && part.liveVoters == part.members() && part.changeable() && n.eligible() && !n.Full:
 			return evacuation(part.leaving(), r.Node), true
 		default:
-			return remove(r.Node, ForSurplus, fmt.Sprintf("replica %d is a learner that is not needed any more", r.ID)), true
+			return remove(r.Node, ForSurplus, fmt.Sprintf("replica %d is a learner that is no longer needed", r.ID)), true
 		}
 	}
 	return Operator{}, false
@@ -116,7 +116,7 @@ func (p *planner) makeRoom(part *partition) (Operator, bool) {
 	}
 	for _, r := range p.lostVoters(part) {
 		if n := p.node(r.Node); n != nil && n.eligible() {
-			return remove(r.Node, ForRepair, p.whyLost(part, r)+", and no other node is free: its place is taken by a new one"), true
+			return remove(r.Node, ForRepair, p.whyLost(part, r)+", and no other node is available, so it is re-created on the same node"), true
 		}
 	}
 	return Operator{}, false
@@ -135,18 +135,18 @@ func (p *planner) shrinkStep(part *partition) (Operator, bool) {
 			cmp.Compare(p.weight(a), p.weight(b)),
 		)
 	})
-	return remove(worst.Node, ForSurplus, fmt.Sprintf("it has %d voters, %d are wanted", part.members(), part.Want)), worst != part.leader && !part.Paused
+	return remove(worst.Node, ForSurplus, fmt.Sprintf("it has %d voters, but needs only %d", part.members(), part.Want)), worst != part.leader && !part.Paused
 }
 
 func (p *planner) whyLost(part *partition, r kv.Replica) string {
 	n := p.node(r.Node)
 	switch {
 	case n == nil:
-		return fmt.Sprintf("replica %d is on node %d, which is not in the registry", r.ID, r.Node)
+		return fmt.Sprintf("replica %d is on node %d, which is not registered", r.ID, r.Node)
 	case n.Replaced && n.Leaving:
 		return fmt.Sprintf("replica %d is on node %d, which was declared lost", r.ID, r.Node)
 	case n.Replaced:
-		return fmt.Sprintf("replica %d is on node %d, which came back wiped", r.ID, r.Node)
+		return fmt.Sprintf("replica %d is on node %d, which restarted with an empty data directory", r.ID, r.Node)
 	case slices.Contains(part.Damaged, r.ID):
 		return fmt.Sprintf("replica %d on node %d is damaged", r.ID, r.Node)
 	}

@@ -51,7 +51,7 @@ func (p *planner) splitByLoad() {
 		for _, to := range part.voters {
 			if part.mayLead(to) && to.Load.CPU < cpuRoom {
 				p.emit(part, Operator{Kind: Split, Cause: ForLoad, Node: from.Node, Reason: fmt.Sprintf(
-					"it gets %d requests a second; node %d is in use to %d%%, node %d to %d%%", part.Load.Requests, from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10)})
+					"it serves %d requests per second; node %d is at %d%% CPU, and node %d at %d%%", part.Load.Requests, from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10)})
 				break
 			}
 		}

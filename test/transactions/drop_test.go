@@ -237,7 +237,7 @@ func TestDropWaitsAndCanBeForced(t *testing.T) {
 	killed := strand(t, c, w, "doomed")
 	c.MustCLI(t, "keyspace", "drop", "doomed", "--yes")
 	awaitReport(t, c, "has had unresolved transactions for")
-	awaitReport(t, c, `the drop of keyspace "doomed" waits`)
+	awaitReport(t, c, `the drop of keyspace "doomed" is waiting`)
 
 	c.MustCLI(t, "keyspace", "force-drop", "doomed", "--yes")
 	lost := w.verify(t, c, db)

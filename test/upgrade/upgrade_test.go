@@ -68,7 +68,7 @@ func upgradeOneByOne(t *testing.T, r release) {
 	}
 	c.Eventually(t, "status names the node that holds the version back", func() error {
 		s, err := c.Status(t)
-		if want := fmt.Sprintf("too: %d;", c.Nodes[2].ID); err == nil && !strings.Contains(s.Upgrade, want) {
+		if want := fmt.Sprintf("supports it: %d;", c.Nodes[2].ID); err == nil && !strings.Contains(s.Upgrade, want) {
 			lead(t, c, c.Nodes[0], "(system)") // a release knows of no later version
 			err = fmt.Errorf("it says %q", s.Upgrade)
 		}
