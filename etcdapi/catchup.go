@@ -170,7 +170,7 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 		}
 		rest, size = next, size+sizeOfEvents(piece)
 		if size > math.MaxInt32 {
-			return tooLarge(w, size, "a gRPC message has at most 2 GiB")
+			return tooLarge(w, size, "a gRPC message is limited to 2 GiB")
 		}
 		if fits && c.cover(size) != nil {
 			fits, events = false, nil

@@ -78,7 +78,7 @@ func checkTxn(r *pb.TxnRequest, opsMax int) error {
 // checkDepth rejects a transaction that is nested too deeply for kvd. etcd has no such limit.
 func checkDepth(r *pb.TxnRequest) error {
 	if d := depth(r); d > kv.TransactionDepthMax {
-		return status(kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(d), "nest them less"))
+		return status(kv.LimitError("transaction nesting depth", kv.TransactionDepthMax, int64(d), "nest transactions less deeply"))
 	}
 	return nil
 }

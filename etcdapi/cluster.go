@@ -90,10 +90,10 @@ func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest
 
 // refused returns the error for an operation that kvd does not offer through etcd's API.
 func refused(what, instead string) error {
-	return grpcstatus.Errorf(codes.Unimplemented, "etcdserver: kvd does not %s by etcd's API: %s", what, instead)
+	return grpcstatus.Errorf(codes.Unimplemented, "etcdserver: kvd does not %s through etcd's API: %s", what, instead)
 }
 
-const membershipAdvice = "a node comes by kvd start --join, and goes by its end"
+const membershipAdvice = "add a node with kvd start --join, and remove one with kvcli decommission"
 
 // MemberAdd implements pb.ClusterServer.
 func (s *clusterService) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
@@ -112,5 +112,5 @@ func (s *clusterService) MemberUpdate(context.Context, *pb.MemberUpdateRequest) 
 
 // MemberPromote implements pb.ClusterServer.
 func (s *clusterService) MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	return nil, refused("promote members", "kvd promotes learners by itself")
+	return nil, refused("promote members", "kvd promotes learners automatically")
 }

@@ -101,7 +101,7 @@ func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *k
 		return nil, nil, err
 	}
 	if len(a.Revised.Results) != 1 {
-		return nil, nil, status(kv.Errorf(kv.Internal, "%d results of one operation", len(a.Revised.Results)))
+		return nil, nil, status(kv.Errorf(kv.Internal, "the store returned %d results for a single operation", len(a.Revised.Results)))
 	}
 	return a, &a.Revised.Results[0], nil
 }

@@ -43,7 +43,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 // disarming it has no effect.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
-		return nil, refused("raise alarms", "NOSPACE follows the keyspace's quota and disks")
+		return nil, refused("raise alarms", "NOSPACE is raised automatically when the keyspace's quota or the disks are full")
 	}
 	a, _, err := s.server.state(ctx)
 	if err != nil {
@@ -118,7 +118,7 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderReq
 	}
 	switch {
 	case s.server.options.MoveLeader == nil:
-		return nil, refused("move leaders", "there is nobody to ask")
+		return nil, refused("move leaders", "leader transfer is not configured for this server")
 	case state.Leader != s.server.options.Member:
 		return nil, rpctypes.ErrGRPCNotLeader
 	}

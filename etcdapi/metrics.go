@@ -28,8 +28,8 @@ type method struct {
 func newCalls() *calls {
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
 	return &calls{
-		started: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total", Help: "Calls and streams that clients have begun."}, labels),
-		handled: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total", Help: "Calls and streams that have ended, by the code of their end."}, append(labels, "grpc_code")),
+		started: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total", Help: "Number of calls and streams started by clients."}, labels),
+		handled: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total", Help: "Number of calls and streams completed, by status code."}, append(labels, "grpc_code")),
 		methods: map[string]*method{},
 	}
 }
@@ -90,11 +90,11 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge := func(name, help string, value float64) { emit(prometheus.GaugeValue, name, help, value) }
 	total := func(name, help string, value float64) { emit(prometheus.CounterValue, name, help, value) }
-	total("server_leader_changes_seen_total", "Terms of leaders, up to the newest that this node has seen.", float64(c.server.newest.term.Load()))
+	total("server_leader_changes_seen_total", "Highest Raft term of the keyspace that this node has seen.", float64(c.server.newest.term.Load()))
 	streams, watchers, slow := c.server.hub.counts()
-	gauge("debugging_mvcc_watch_stream_total", "Open streams of watches.", float64(streams))
+	gauge("debugging_mvcc_watch_stream_total", "Number of open watch streams.", float64(streams))
 	gauge("debugging_mvcc_watcher_total", "Watchers.", float64(watchers))
-	gauge("debugging_mvcc_slow_watcher_total", "Watchers that are behind.", float64(slow))
+	gauge("debugging_mvcc_slow_watcher_total", "Number of watchers that are catching up.", float64(slow))
 	const timeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -106,11 +106,11 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge("server_has_leader", "1 if the keyspace has a leader.", float64(number(s.Leader != 0)))
 	gauge("server_is_leader", "1 if this node leads the keyspace.", float64(number(s.Leader == c.server.options.Member)))
-	total("server_proposals_committed_total", "Index of the newest entry of the log that the leader has applied.", float64(s.Index))
-	total("server_proposals_applied_total", "The same.", float64(s.Index))
-	gauge("mvcc_db_total_size_in_bytes", "Bytes of all versions, an estimate.", float64(s.Bytes))
-	gauge("mvcc_db_total_size_in_use_in_bytes", "Bytes of the newest versions, an estimate.", float64(s.Live))
-	gauge("debugging_mvcc_keys_total", "Keys, an estimate.", float64(s.Keys))
-	gauge("debugging_mvcc_current_revision", "The newest revision.", float64(a.Revised.Revision))
-	gauge("debugging_mvcc_compact_revision", "Up to where the keyspace is compacted.", float64(a.Revised.Compacted))
+	total("server_proposals_committed_total", "Index of the newest log entry that the leader has applied.", float64(s.Index))
+	total("server_proposals_applied_total", "Index of the newest log entry that the leader has applied.", float64(s.Index))
+	gauge("mvcc_db_total_size_in_bytes", "Estimated size of the live keys and values, in bytes.", float64(s.Bytes))
+	gauge("mvcc_db_total_size_in_use_in_bytes", "Estimated size of the live keys and values, in bytes.", float64(s.Live))
+	gauge("debugging_mvcc_keys_total", "Estimated number of keys.", float64(s.Keys))
+	gauge("debugging_mvcc_current_revision", "Current revision of the keyspace.", float64(a.Revised.Revision))
+	gauge("debugging_mvcc_compact_revision", "Revision up to which the keyspace is compacted.", float64(a.Revised.Compacted))
 }

@@ -39,7 +39,7 @@ func TestTxnDepth(t *testing.T) {
 	c, r := serveKV(t, newModel()), &pb.TxnRequest{}
 	for depth := 1; depth <= kv.TransactionDepthMax+1; depth++ {
 		_, err := c.Txn(t.Context(), r)
-		refused := grpcstatus.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "within each other")
+		refused := grpcstatus.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "nesting depth")
 		if depth <= kv.TransactionDepthMax && err != nil || depth > kv.TransactionDepthMax && !refused {
 			t.Errorf("depth %d: %v", depth, err)
 		}

@@ -101,10 +101,10 @@ func (s space) compare(q *kv.Compare, c *pb.Compare) error {
 	case pb.Compare_LEASE:
 		q.Number = c.GetLease()
 	default:
-		return grpcstatus.Errorf(codes.InvalidArgument, "etcdserver: unknown target %d of a comparison", c.Target)
+		return grpcstatus.Errorf(codes.InvalidArgument, "etcdserver: unknown comparison target %d", c.Target)
 	}
 	if pb.Compare_CompareResult_name[int32(c.Result)] == "" {
-		return grpcstatus.Errorf(codes.InvalidArgument, "etcdserver: unknown result %d of a comparison", c.Result)
+		return grpcstatus.Errorf(codes.InvalidArgument, "etcdserver: unknown comparison result %d", c.Result)
 	}
 	return nil
 }

@@ -187,7 +187,7 @@ func (s *Server) observeResponse(a *kv.Response, err *kv.Error) (*kv.Response, e
 	return a, nil
 }
 
-var errIncompleteResponse = kv.Errorf(kv.Internal, "an answer without its part for revisioned keyspaces")
+var errIncompleteResponse = kv.Errorf(kv.Internal, "the response from the revisioned keyspace is incomplete")
 
 // fill sets a response header from the store's response.
 func (s *Server) fill(h *pb.ResponseHeader, a *kv.Response) {

@@ -42,7 +42,7 @@ func (s *Server) Problems() []kv.Problem {
 	if p.since.IsZero() || stalled < kv.FeedStalledAfter {
 		return nil
 	}
-	cause := "a request for changes does not return"
+	cause := "a request for changes has not returned"
 	if p.cause != nil {
 		cause = p.cause.Message
 	}

@@ -27,7 +27,7 @@ func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 		case <-w.woken:
 			return nil
 		case <-ctx.Done():
-			return status(kv.Errorf(kv.Canceled, "the call has ended"))
+			return status(kv.Errorf(kv.Canceled, "the call was canceled"))
 		}
 	}
 }

@@ -11,16 +11,16 @@ import (
 func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 	switch {
 	case q.ID != kv.WriteID{} && (q.ID.Seq == 0 || !q.TakesID()):
-		return kv.Errorf(kv.Invalid, "only a write can have an ID, and its sequence number must not be 0")
+		return kv.Errorf(kv.Invalid, "only a write can have a write ID, and its sequence number must not be 0")
 	case q.Receipt != nil:
 		if w := q.Receipt.Write; q.Receipt.ID.Seq == 0 || w == nil || !w.TakesID() || w.UsesID() {
-			return kv.Errorf(kv.Invalid, "a query for a receipt must have the ID of a write, and that write")
+			return kv.Errorf(kv.Invalid, "a receipt query must contain a write ID and the original write")
 		}
 		return check(q.Receipt.Write, keyspace)
 	case q.Range != nil:
 		return checkKeys(q.Range.Keys, keyspace)
 	case q.Changes != nil && q.Changes.Before != 0 && (q.Changes.Bounded || q.Changes.Piece):
-		return kv.Errorf(kv.Invalid, "changes before a timestamp come in whole revisions: ask for neither a bound nor a piece")
+		return kv.Errorf(kv.Invalid, "a request for changes before a timestamp returns whole revisions; it cannot set Bounded or Piece")
 	case q.Changes != nil:
 		return checkKeys(q.Changes.Keys, keyspace)
 	case q.Transaction != nil:
@@ -28,7 +28,7 @@ func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 	case q.Import != nil:
 		return checkImport(q.Import, keyspace)
 	case q.Jump != nil && q.Jump.To > revisionMax:
-		return kv.Errorf(kv.Invalid, "a jump to revision %d: the highest is %d", q.Jump.To, revisionMax)
+		return kv.Errorf(kv.Invalid, "cannot jump to revision %d: the maximum is %d", q.Jump.To, revisionMax)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func checkOperation(o *kv.Operation, keyspace kv.Span) *kv.Error {
 	case o.Transaction != nil:
 		return checkTransaction(o.Transaction, keyspace)
 	}
-	return kv.Errorf(kv.Invalid, "an operation of a transaction must do something")
+	return kv.Errorf(kv.Invalid, "a transaction operation is empty; set a range, put, delete or nested transaction")
 }
 
 func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
@@ -69,7 +69,7 @@ func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
 			return err
 		}
 		if at := q.Changes[i].ModRevision; q.Newest != 0 && at > q.Newest {
-			return kv.Errorf(kv.Invalid, "a change at revision %d is to be imported, and the newest revision is to be %d", at, q.Newest)
+			return kv.Errorf(kv.Invalid, "the import contains a change at revision %d, above its newest revision %d", at, q.Newest)
 		}
 	}
 	for i := range q.Leases {
@@ -80,13 +80,13 @@ func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
 		}
 	}
 	if q.Newest != 0 && q.Compacted > q.Newest {
-		return kv.Errorf(kv.Invalid, "a history is to be imported that is compacted to revision %d, and ends at %d", q.Compacted, q.Newest)
+		return kv.Errorf(kv.Invalid, "the imported history is compacted to revision %d, above its newest revision %d", q.Compacted, q.Newest)
 	}
 	if len(q.Gaps) > kv.RevisionGapsMax {
 		return tooManyGaps(len(q.Gaps))
 	}
 	if _, inside := q.Gaps.Around(q.Compacted); inside || !q.Gaps.Valid(min(q.Newest, revisionMax)) {
-		return kv.Errorf(kv.Invalid, "the gaps of an imported history must be in order, end by revision %d, and not contain its compaction", q.Newest)
+		return kv.Errorf(kv.Invalid, "the revision gaps of an imported history must be in order, end at or before revision %d, and not contain the compacted revision", q.Newest)
 	}
 	return nil
 }
@@ -106,11 +106,11 @@ func checkWrite(k kv.Key, value []byte, keyspace kv.Span) *kv.Error {
 	case len(k) > kv.KeyspacePrefixBytes+kv.KeyBytesMax:
 		return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(k)-kv.KeyspacePrefixBytes), "use a shorter key")
 	case len(value) > kv.ValueBytesMax:
-		return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(value)), "store the value in parts")
+		return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(value)), "split the value across several keys")
 	}
 	return nil
 }
 
 func outside(k kv.Key) *kv.Error {
-	return kv.Errorf(kv.Invalid, "the key %x lies outside of the keyspace that is asked: ask the partition that has it", []byte(k[:min(len(k), 64)]))
+	return kv.Errorf(kv.Invalid, "key %x is outside the requested keyspace; send the request to the partition that holds the key", []byte(k[:min(len(k), 64)]))
 }

@@ -124,7 +124,7 @@ func appliedCompaction(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
 	case err != nil || !ok:
 		return 0, err
 	case len(v) != 8:
-		return 0, kv.Errorf(kv.Corruption, "the compacted revision of keyspace %d has %d bytes, not 8: replace this replica", k, len(v))
+		return 0, kv.Errorf(kv.Corruption, "the stored compacted revision of keyspace %d is %d bytes long instead of 8; replace this replica", k, len(v))
 	}
 	return kv.Revision(binary.BigEndian.Uint64(v)), nil
 }

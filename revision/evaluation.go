@@ -159,7 +159,7 @@ func (e *evaluation) operation(o *kv.Operation) (kv.Result, error) {
 	case o.Delete != nil:
 		return e.delete(o.Delete)
 	}
-	return kv.Result{}, kv.Errorf(kv.Invalid, "an operation of a transaction without a part")
+	return kv.Result{}, kv.Errorf(kv.Invalid, "a transaction operation is empty; set a range, put, delete or nested transaction")
 }
 
 func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
@@ -212,7 +212,7 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 	case err != nil:
 		return r, err
 	case before == nil && (q.KeepValue || q.KeepLease):
-		return r, kv.Errorf(kv.NotFound, "the key %q is absent, so it has no value or lease to keep", []byte(q.Key[kv.KeyspacePrefixBytes:]))
+		return r, kv.Errorf(kv.NotFound, "key %q does not exist, so the put cannot keep its value or lease", []byte(q.Key[kv.KeyspacePrefixBytes:]))
 	case before == nil:
 		err = e.checkErased(q.Key)
 	default:
@@ -273,14 +273,14 @@ func (e *evaluation) write(c *change) error {
 		e.bytes = e.direct.out.add(c)
 	}
 	if e.bytes > entryBytesMax {
-		return kv.LimitError("bytes that one transaction writes", entryBytesMax, int64(e.bytes), "write or delete in several transactions")
+		return kv.LimitError("bytes written by one transaction", entryBytesMax, int64(e.bytes), "split the writes or deletions into several transactions")
 	}
 	// The entry counts double, because it is copied twice as often as a response.
 	return e.direct.engine().Keep(e.returned + 2*e.bytes)
 }
 
 func writtenTwice(k kv.Key) *kv.Error {
-	return kv.Errorf(kv.Invalid, "the key %q is written twice in one transaction", []byte(k[kv.KeyspacePrefixBytes:]))
+	return kv.Errorf(kv.Invalid, "key %q is written twice in one transaction", []byte(k[kv.KeyspacePrefixBytes:]))
 }
 
 // change calls write, and makes the change visible to the transaction's later operations.

@@ -34,13 +34,13 @@ func (l *leader) jump(id RequestID, to kv.Revision) {
 }
 
 func tooManyGaps(n int) *kv.Error {
-	return kv.LimitError("gaps in the revisions of a keyspace", kv.RevisionGapsMax, int64(n), "compact the keyspace")
+	return kv.LimitError("revision gaps in one keyspace", kv.RevisionGapsMax, int64(n), "compact the keyspace")
 }
 
 // skipped returns the error for a revision inside a gap. Clients handle it like a compaction, and
 // read the keys again.
 func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
-	e := kv.Errorf(kv.TooOld, "revision %d was skipped by a restore, which went from revision %d to %d: read the keys again", at, g.After, g.To)
+	e := kv.Errorf(kv.TooOld, "revision %d was skipped by a restore, which jumped from revision %d to %d; read the keys again", at, g.After, g.To)
 	e.Oldest = kv.Timestamp(g.To)
 	return e
 }
@@ -83,7 +83,7 @@ func appliedReadable(r *mvcc.Reader, k kv.KeyspaceID, newest kv.Revision) (shown
 	v, _, err := r.Row(rowKey(k, rowGaps))
 	value := codec.NewReader(v)
 	if shown.gaps = readGaps(&value); err == nil && value.Failed() {
-		err = kv.Errorf(kv.Corruption, "the gaps in the revisions of keyspace %d are damaged: replace this replica", k)
+		err = kv.Errorf(kv.Corruption, "the stored revision gaps of keyspace %d are damaged; replace this replica", k)
 	}
 	return shown, err
 }

@@ -117,7 +117,7 @@ func (g *gather) lacksValue(i int, x *kv.KeyValue) bool {
 }
 
 // errNotGathered aborts an evaluation that needs a skipped lookup. It never reaches a client.
-var errNotGathered = kv.Errorf(kv.Internal, "a transaction needs rows that were not read: report this")
+var errNotGathered = kv.Errorf(kv.Internal, "a transaction needs rows that were not read; report this as a bug")
 
 func (g *gather) skipped(i int) bool { return g.lookups[g.first(i)].skipped }
 

@@ -155,7 +155,7 @@ func (r readable) check(at kv.Revision) *kv.Error {
 }
 
 func compacted(at, oldest kv.Revision) *kv.Error {
-	e := kv.Errorf(kv.TooOld, "revision %d is compacted: the oldest that can be read is %d", at, oldest)
+	e := kv.Errorf(kv.TooOld, "revision %d is compacted: the oldest readable revision is %d", at, oldest)
 	e.Oldest = kv.Timestamp(oldest)
 	return e
 }

@@ -23,7 +23,7 @@ func (s *imports) validate(q *kv.Revised) *kv.Error {
 	if !s.inProgress || q.Import != nil && !s.ends || q.State != nil {
 		return nil
 	}
-	e := kv.Errorf(kv.Unavailable, "the keyspace is being imported: wait for the end; if the import has failed, drop the keyspace and import it again")
+	e := kv.Errorf(kv.Unavailable, "the keyspace is being imported; wait until the import finishes, or if it has failed, drop the keyspace and import it again")
 	e.Partition = s.leader.partition.id
 	return e
 }
@@ -31,7 +31,7 @@ func (s *imports) validate(q *kv.Revised) *kv.Error {
 func (s *imports) admit(id RequestID, q *kv.Import) {
 	l := s.leader
 	if !s.inProgress && (l.history.proposed != firstRevision || l.leases.len() > 0 || l.history.compacting != 0) {
-		l.replyUnderLease(id, nil, kv.Errorf(kv.Exists, "the keyspace is at revision %d: only one in which nothing was ever written can take the history of another store", l.history.proposed))
+		l.replyUnderLease(id, nil, kv.Errorf(kv.Exists, "the keyspace is at revision %d; a history can be imported only into a keyspace that was never written to", l.history.proposed))
 		return
 	}
 	if err := s.checkSameImport(q); err != nil {
@@ -39,7 +39,7 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 		return
 	}
 	if l.sequencer.queue.Len() > 0 { // queued transactions arrived first and may write
-		e := kv.Errorf(kv.Unavailable, "transactions are under way in the keyspace: only one in which nothing was ever written can take the history of another store")
+		e := kv.Errorf(kv.Unavailable, "the keyspace has transactions in progress; a history can be imported only into a keyspace that was never written to")
 		e.Partition = l.partition.id
 		l.partition.sink.Reply(id, nil, e)
 		return
@@ -64,9 +64,9 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 func (s *imports) checkSameImport(q *kv.Import) *kv.Error {
 	switch {
 	case s.inProgress && s.id != q.ID:
-		return kv.Errorf(kv.Exists, "another import into the keyspace is under way: wait for its end, or drop the keyspace and import it again")
+		return kv.Errorf(kv.Exists, "another import into the keyspace is in progress; wait until it finishes, or drop the keyspace and import it again")
 	case !s.inProgress && !q.First:
-		return kv.Errorf(kv.Exists, "the keyspace was made anew since the import began: import it again")
+		return kv.Errorf(kv.Exists, "the keyspace was recreated after the import began; start the import again")
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	case q.State != nil:
 		l.admitState(id, q.State)
 	default:
-		l.partition.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request to a revisioned keyspace without a part"))
+		l.partition.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the request to a revisioned keyspace is empty"))
 	}
 }
 
@@ -148,13 +148,13 @@ func (l *leader) response(a *kv.RevisedAnswer) *kv.Response {
 }
 
 func (l *leader) overloaded(what string, limit int) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s are at their limit of %d: try again later", l.partition.id, what, limit)
+	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later", l.partition.id, what, limit)
 	e.Partition = l.partition.id
 	return e
 }
 
 func (l *leader) waitedTooLong() *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "the request waited %v in partition %d, the limit: try again later", l.partition.opts.WaitMax, l.partition.id)
+	e := kv.Errorf(kv.Unavailable, "the request reached the wait limit of %v in partition %d; try again later", l.partition.opts.WaitMax, l.partition.id)
 	e.Partition = l.partition.id
 	return e
 }

@@ -43,7 +43,7 @@ func (s *leases) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, q *
 		})
 		s.reply(id, list, nil)
 	default:
-		s.reply(id, nil, kv.Errorf(kv.Invalid, "a request about leases without a part"))
+		s.reply(id, nil, kv.Errorf(kv.Invalid, "the lease request is empty"))
 	}
 }
 
@@ -144,10 +144,10 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 	x := &lease{id: q.ID, ttl: grantedTTL(q)}
 	switch {
 	case q.TTL > leaseTTLMax:
-		s.reply(id, nil, kv.LimitError("the TTL of a lease in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter one"))
+		s.reply(id, nil, kv.LimitError("lease TTL in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter TTL"))
 		return
 	case x.id != 0 && s.has(x.id):
-		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %d exists: choose another id, or none", x.id))
+		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %d already exists; choose another ID, or omit the ID", x.id))
 		return
 	}
 	for x.id == 0 || s.has(x.id) {
@@ -168,7 +168,7 @@ func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 		return
 	}
 	if q, most := &s.leader.sequencer, s.leader.partition.opts.CommitBytesMax; q.admitted > 0 && q.admitted+x.size > most {
-		s.leader.partition.sink.Reply(id, nil, s.leader.overloaded("bytes of transactions that are not applied", most))
+		s.leader.partition.sink.Reply(id, nil, s.leader.overloaded("bytes of unapplied transactions", most))
 		return
 	}
 	w := s.wait(id, true)

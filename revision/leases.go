@@ -122,11 +122,11 @@ func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.
 		return nil
 	}
 	if !x.imported && !scope.Owns(id) {
-		return kv.Errorf(kv.Denied, "the user may not use lease %d: another user's lease, or one with a chosen id, needs a grant without a prefix", id)
+		return kv.Errorf(kv.Denied, "the user may not use lease %d: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", id)
 	}
 	for k := range x.keys {
 		if !scope.Covers(id, []byte(k[kv.KeyspacePrefixBytes:])) {
-			return kv.Errorf(kv.Denied, "the user may not write every key that is attached to lease %d: this request needs write access to all of them", id)
+			return kv.Errorf(kv.Denied, "the user may not write every key that is attached to lease %d, and this request requires write access to all of them", id)
 		}
 	}
 	return nil
@@ -140,7 +140,7 @@ func (s *leases) validateAttach(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key)
 	}
 	if x := s.get(id); x != nil && x.size >= leaseBytesMax {
 		if _, attached := x.keys[string(key)]; !attached {
-			return kv.LimitError("bytes of the keys of one lease", leaseBytesMax, int64(x.size+attachedBytes(len(key))), "grant another lease for further keys")
+			return kv.LimitError("bytes of keys attached to one lease", leaseBytesMax, int64(x.size+attachedBytes(len(key))), "attach further keys to another lease")
 		}
 	}
 	return nil
@@ -208,7 +208,7 @@ func (s *leases) changed(rows []command.Row, c *change) []command.Row {
 }
 
 func noLease(id kv.LeaseID) *kv.Error {
-	return kv.Errorf(kv.NoLease, "lease %d has ended, or there never was one: grant another one", id)
+	return kv.Errorf(kv.NoLease, "lease %d has ended or never existed; grant a new lease", id)
 }
 
 // expiryHeap orders leases by the time of their next expiry check.

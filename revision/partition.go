@@ -94,9 +94,9 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 	case l == nil:
 		p.sink.Reply(id, nil, p.notLeader(0, 0))
 	case req.Revised == nil:
-		p.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is that of a revisioned keyspace: use etcd's API, or a keyspace of another scheme", p.id))
+		p.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "partition %d belongs to a revisioned keyspace; use etcd's API, or a keyspace with another scheme", p.id))
 	case l.requests.Len() >= p.opts.RequestsMax:
-		p.sink.Reply(id, nil, l.overloaded("requests without answer", p.opts.RequestsMax))
+		p.sink.Reply(id, nil, l.overloaded("requests in flight", p.opts.RequestsMax))
 	case l.restoring, l.sequencer.large.holdsBack(req.Revised):
 		l.park(id, req.Revised)
 	default:
@@ -226,7 +226,7 @@ func (p *Partition) Load() lead.Load {
 }
 
 func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
-	e := kv.Errorf(kv.NotLeader, "this node does not lead partition %d: ask its leader", p.id)
+	e := kv.Errorf(kv.NotLeader, "this node does not lead partition %d; send the request to its leader", p.id)
 	e.Partition, e.Leader, e.Term = p.id, leader, term
 	return e
 }

@@ -95,7 +95,7 @@ func oldestStored(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
 }
 
 func replicaRemoved(p kv.PartitionID) *kv.Error {
-	return kv.Errorf(kv.Unavailable, "partition %d has left this node: ask another one", p)
+	return kv.Errorf(kv.Unavailable, "this node no longer has a replica of partition %d; send the request to another node", p)
 }
 
 func (x *rangeLook) read(r *mvcc.Reader) (kv.Result, error) {

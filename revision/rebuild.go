@@ -49,7 +49,7 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	}
 	stored := readable{oldest: kv.Revision(gc), newest: x.revision - 1}
 	if stored.newest < stored.oldest {
-		return view.Failed(outcomeUnknown("the state before it was compacted"))
+		return view.Failed(outcomeUnknown("the state before the write was compacted"))
 	}
 	e := evaluation{direct: &direct{reader: r, at: stored.newest}, readable: stored, revision: x.revision}
 	done, err := e.transaction(x.t)

@@ -180,7 +180,7 @@ func (s *receipts) discard(n kv.NodeID, w *writer) {
 }
 
 func (l *leader) otherTerm(id kv.WriteID) *kv.Error {
-	e := kv.Errorf(kv.StaleTerm, "the write names term %d, and this node leads partition %d in term %d", id.Term, l.partition.id, l.term)
+	e := kv.Errorf(kv.StaleTerm, "the write is for term %d, but this node leads partition %d in term %d", id.Term, l.partition.id, l.term)
 	e.Partition, e.Term = l.partition.id, l.term
 	return e
 }
@@ -190,5 +190,5 @@ func notExecuted(id kv.WriteID) *kv.Error {
 }
 
 func outcomeUnknown(why string) *kv.Error {
-	return kv.Errorf(kv.Expired, "the outcome of the write is no longer known, because %s: read the keys to find out", why)
+	return kv.Errorf(kv.Expired, "the outcome of the write is no longer known because %s; read the keys to determine it", why)
 }

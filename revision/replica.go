@@ -62,7 +62,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if _, importing, err := r.Row(rowKey(x.keyspace, rowImport)); err != nil {
 		return view.Failed(err)
 	} else if importing && x.q.State == nil {
-		return view.Failed(kv.Errorf(kv.Unavailable, "keyspace %d is being imported: try again when the import has ended", x.keyspace))
+		return view.Failed(kv.Errorf(kv.Unavailable, "keyspace %d is being imported; try again after the import has finished", x.keyspace))
 	}
 	switch q := x.q; {
 	case q.Transaction != nil:
@@ -114,7 +114,7 @@ func (x *replicaLook) rows(r *mvcc.Reader, kind byte, visit func(id uint64, valu
 	return r.Rows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(k kv.Key, v []byte) error {
 		id, value := codec.NewReader(k[len(prefix):]), codec.NewReader(v)
 		if visit(id.Uint64(), &value); id.Failed() || value.Failed() {
-			return kv.Errorf(kv.Corruption, "the row %x of a revisioned keyspace is damaged: replace this replica", []byte(k))
+			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica", []byte(k))
 		}
 		return nil
 	})

@@ -251,7 +251,7 @@ func (x *transaction) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *k
 }
 
 func (l *leader) unknown() *kv.Error {
-	e := kv.Errorf(kv.Ambiguous, "the leader of partition %d was deposed, or waited too long, while a transaction was on its way to the log: read what became of it", l.partition.id)
+	e := kv.Errorf(kv.Ambiguous, "the outcome is unknown: the leader of partition %d lost its leadership or timed out while the transaction was being replicated; read the keys to determine the outcome", l.partition.id)
 	e.Partition = l.partition.id
 	return e
 }

@@ -52,7 +52,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	keys := map[kv.LeaseID]map[string]struct{}{}
 	err := r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
 		if len(k) == kv.KeyspacePrefixBytes {
-			return kv.Errorf(kv.Corruption, "a row of keyspace %d has no kind: replace this replica", x.keyspace)
+			return kv.Errorf(kv.Corruption, "a row of keyspace %d has no kind; replace this replica", x.keyspace)
 		}
 		id := codec.NewReader(k[kv.KeyspacePrefixBytes+1:])
 		value := codec.NewReader(v)
@@ -88,10 +88,10 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			w.discarded = value.Uint64()
 			w.closed = w.discarded
 		default:
-			return kv.Newer("the row %x of a revisioned keyspace has an unknown kind", []byte(k))
+			return kv.Newer("row %x of a revisioned keyspace has an unknown kind", []byte(k))
 		}
 		if id.Failed() || value.Failed() {
-			return kv.Errorf(kv.Corruption, "the row %x of a revisioned keyspace is damaged: replace this replica", []byte(k))
+			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica", []byte(k))
 		}
 		return nil
 	})

@@ -27,7 +27,7 @@ func decodeKeyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, erro
 	c := codec.NewReader(stored)
 	since, version, lease := c.Uvarint(), c.Uvarint(), c.Uvarint()
 	if c.Failed() || since >= uint64(at) || int64(version) <= 0 {
-		return kv.KeyValue{}, kv.Errorf(kv.Corruption, "the value of the key %x at revision %d has no head: replace this replica", []byte(k), at)
+		return kv.KeyValue{}, kv.Errorf(kv.Corruption, "the stored value of key %x at revision %d has an invalid header; replace this replica", []byte(k), at)
 	}
 	return kv.KeyValue{
 		Key: k, Value: c.Rest(), ModRevision: kv.Revision(at), CreateRevision: kv.Revision(uint64(at) - since),

@@ -13,15 +13,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const certLong = `cert makes the certificates of a cluster. One folder is one identity: give it to kvd start or to
-kvcli with --certs. No key is ever overwritten. --renew makes a new certificate for the key that a
-folder has, and running nodes and clients take it up by themselves.`
+const certLong = `Create the certificates of a cluster. Each directory holds one identity: pass it to kvd start or
+kvcli with --certs. An existing key is never overwritten. --renew issues a new certificate for the
+key in a directory, and running nodes and clients load it automatically.`
 
 func newCert() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "cert",
 		Example: "  kvd cert ca --out ca\n  kvd cert node --ca ca --out n1 n1.example 10.0.0.1\n  kvd cert client --ca ca --out admin admin",
-		Short:   "Make and renew certificates",
+		Short:   "Create and renew certificates",
 		Long:    certLong,
 		Args:    noArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -34,7 +34,7 @@ func newCertCA() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "ca --out DIR",
 		Example: "  kvd cert ca --out ca",
-		Short:   "Make the CA of a cluster; whoever has its ca.key may do everything",
+		Short:   "Create the CA of a cluster; its ca.key gives full access to the cluster",
 		Args:    noArgs,
 	}
 	return issueCommand(c, certs.CALifetimeDefault, func(r certs.Request, _ []string) (*x509.Certificate, error) { return certs.MakeCA(r) })
@@ -44,7 +44,7 @@ func newCertNode() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "node --ca DIR --out DIR [HOST|IP]...",
 		Example: "  kvd cert node --ca ca --out n1 n1.example 10.0.0.1\n  kvd cert node --ca ca --out n1 --renew",
-		Short:   "Make the certificate of a node; browsers, curl and etcd's clients check its names, and localhost is always one",
+		Short:   "Create a node certificate for localhost and the given names, which browsers, curl and etcd clients verify",
 	}
 	return signedIssueCommand(c, (*certs.Authority).MakeNode)
 }
@@ -53,11 +53,11 @@ func newCertClient() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "client --ca DIR --out DIR USER",
 		Example: "  kvd cert client --ca ca --out alice alice\n  kvd cert client --ca ca --out alice --renew --lifetime 90d",
-		Short:   "Make the certificate of a user; admin may do everything, others what kvcli user grants them",
+		Short:   "Create a user certificate; the user admin has full access, and other users need grants from kvcli user",
 	}
 	return signedIssueCommand(c, func(a *certs.Authority, r certs.Request, args ...string) (*x509.Certificate, error) {
 		if len(args) > 1 || len(args) == 0 && !r.Renew {
-			return nil, kv.Errorf(kv.Invalid, "give the name of one user, as in: kvd cert client --ca ca --out alice alice")
+			return nil, kv.Errorf(kv.Invalid, "give exactly one user name, for example: kvd cert client --ca ca --out alice alice")
 		}
 		return a.MakeClient(r, strings.Join(args, ""))
 	})
@@ -66,10 +66,10 @@ func newCertClient() *cobra.Command {
 // signedIssueCommand is like issueCommand, and adds the --ca flag for a certificate that a CA
 // signs.
 func signedIssueCommand(c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error)) *cobra.Command {
-	dir := c.Flags().String("ca", "", "`DIR` that kvd cert ca has made")
+	dir := c.Flags().String("ca", "", "`directory` of the signing CA, as created by kvd cert ca")
 	return issueCommand(c, certs.LifetimeDefault, func(r certs.Request, args []string) (*x509.Certificate, error) {
 		if *dir == "" {
-			return nil, kv.Errorf(kv.Invalid, "no CA: give its folder with --ca; kvd cert ca --out DIR makes one")
+			return nil, kv.Errorf(kv.Invalid, "no CA directory: give one with --ca, or create one with kvd cert ca --out DIR")
 		}
 		a, err := certs.OpenAuthority(*dir)
 		if err != nil {
@@ -85,12 +85,12 @@ const day = 24 * time.Hour
 // is the default lifetime.
 func issueCommand(c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error)) *cobra.Command {
 	var r certs.Request
-	c.Flags().StringVar(&r.Dir, "out", "", "`DIR` for the files; it is made if it is not there")
-	c.Flags().BoolVar(&r.Renew, "renew", false, "replace the certificate in --out, and keep its key")
-	lifetime := c.Flags().String("lifetime", fmt.Sprintf("%dd", usual/day), "`DURATION` for which it is valid, like 90d or 12h")
+	c.Flags().StringVar(&r.Dir, "out", "", "`directory` to write the certificate and key to; created if it does not exist")
+	c.Flags().BoolVar(&r.Renew, "renew", false, "replace the certificate in the --out directory, and keep its key")
+	lifetime := c.Flags().String("lifetime", fmt.Sprintf("%dd", usual/day), "`duration` for which the certificate is valid, such as 90d or 12h")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if r.Dir == "" {
-			return kv.Errorf(kv.Invalid, "no folder for the files: give one with --out")
+			return kv.Errorf(kv.Invalid, "no output directory: give one with --out")
 		}
 		if r.Lifetime, err = parseLifetime(*lifetime); err != nil {
 			return err
@@ -113,7 +113,7 @@ func parseLifetime(text string) (time.Duration, error) {
 		d = time.Duration(n) * day
 	}
 	if err != nil || d < time.Second {
-		return 0, invalidValue("lifetime", text, "it is a duration from 1s to 65535d, like 90d or 12h")
+		return 0, invalidValue("lifetime", text, "must be a duration from 1s to 65535d, like 90d or 12h")
 	}
 	return d, nil
 }

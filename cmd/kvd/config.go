@@ -39,40 +39,36 @@ var serviceLink = regexp.MustCompile(`^KVD_(\w+_)?(` +
 
 // addSettings defines --config and a flag for every setting.
 func addSettings(f *pflag.FlagSet) {
-	f.String(configFlag, "", "TOML `FILE` with settings, or KVD_CONFIG; an entry has the name of its flag")
+	f.Var(&flagValue{placeholder: "FILE"}, configFlag, "TOML file to read settings from; its keys are the flag names")
 	for _, s := range settings {
 		if s.isBool {
 			f.Bool(s.key, s.def == "true", s.help)
 			continue
 		}
-		help := s.help
-		if s.example != "" {
-			help = "`" + s.example + "`: " + s.help
-		}
-		if s.isList {
-			f.Var(new(flagList), s.key, help)
-			continue
-		}
-		f.String(s.key, s.def, help)
+		f.Var(&flagValue{text: s.def, placeholder: s.example, repeatable: s.isList}, s.key, s.help)
 	}
 }
 
-// flagList is the value of a repeatable flag. It joins the values with commas.
-type flagList string
+// flagValue holds the unparsed value of a setting's flag.
+type flagValue struct {
+	text        string
+	placeholder string
+	repeatable  bool // values accumulate, separated by commas
+}
 
-func (l *flagList) String() string { return string(*l) }
+func (v *flagValue) String() string { return v.text }
 
-// Set implements pflag.Value by appending v.
-func (l *flagList) Set(v string) error {
-	if *l != "" {
-		*l += ","
+// Set implements pflag.Value.
+func (v *flagValue) Set(text string) error {
+	if v.repeatable && v.text != "" {
+		text = v.text + "," + text
 	}
-	*l += flagList(v)
+	v.text = text
 	return nil
 }
 
-// Type implements pflag.Value.
-func (*flagList) Type() string { return "string" }
+// Type implements pflag.Value. The help prints it after the flag's name.
+func (v *flagValue) Type() string { return v.placeholder }
 
 // layers holds the settings merged from all sources. Later sources override earlier ones.
 type layers struct {
@@ -144,7 +140,9 @@ func (l *layers) load(values map[string]any, source string) error {
 type mapProvider map[string]any
 
 // ReadBytes implements koanf.Provider. It is never called, because a map needs no parser.
-func (m mapProvider) ReadBytes() ([]byte, error) { return nil, errors.New("a map has no bytes") }
+func (m mapProvider) ReadBytes() ([]byte, error) {
+	return nil, errors.New("mapProvider does not support ReadBytes")
+}
 
 // Read returns the map.
 func (m mapProvider) Read() (map[string]any, error) { return m, nil }
@@ -156,7 +154,9 @@ type fileProvider string
 func (p fileProvider) ReadBytes() ([]byte, error) { return os.ReadFile(string(p)) }
 
 // Read implements koanf.Provider. It is never called, because a file needs a parser.
-func (p fileProvider) Read() (map[string]any, error) { return nil, errors.New("a file is parsed") }
+func (p fileProvider) Read() (map[string]any, error) {
+	return nil, errors.New("fileProvider does not support Read")
+}
 
 func fromFile(path string) (map[string]any, error) {
 	k := koanf.New(".")
@@ -189,13 +189,13 @@ func asText(v any) (string, error) {
 		for _, x := range v {
 			s, ok := x.(string)
 			if !ok {
-				return "", fmt.Errorf("the list holds %v, which is no text", x)
+				return "", fmt.Errorf("the list holds %v, which is not a string", x)
 			}
 			parts = append(parts, s)
 		}
 		return strings.Join(parts, ","), nil
 	}
-	return "", fmt.Errorf("%v is no text, number, bool or list", v)
+	return "", fmt.Errorf("%v is not a string, whole number, bool or list", v)
 }
 
 // fromEnvironment returns the settings in the KVD_* variables, and the path in KVD_CONFIG.
@@ -221,7 +221,7 @@ func fromEnvironment(environ []string) (values map[string]any, file string, err 
 }
 
 func unknown(key, where string) error {
-	return kv.Errorf(kv.Invalid, "there is no setting %s, found in %s: kvd config print lists all", key, where)
+	return kv.Errorf(kv.Invalid, "there is no setting %s, found in %s: kvd config print lists all settings", key, where)
 }
 
 // build converts the merged settings into a validated config.
@@ -240,7 +240,7 @@ func (l *layers) build() (*config, error) {
 		return nil, err
 	}
 	if l.clientCerts != "" && c.host.Network.Certs == nil {
-		c.certsWarning = fmt.Sprintf("KVD_CERTS is left to kvcli, and this node has no TLS: %s holds no certificate of a node", l.clientCerts)
+		c.certsWarning = fmt.Sprintf("ignoring KVD_CERTS because %s contains no node certificate; this node runs without TLS", l.clientCerts)
 	}
 	if err := c.host.Validate(); err != nil {
 		if c.certsWarning != "" {
@@ -267,7 +267,7 @@ func newConfigPrint() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "print",
 		Example: "  kvd config print --config kvd.toml",
-		Short:   "Print every setting with its value and where that came from",
+		Short:   "Print every setting with its value and source",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := loadLayers(c.Flags(), os.Environ())
@@ -278,7 +278,8 @@ func newConfigPrint() *cobra.Command {
 		},
 	}
 	addSettings(c.Flags())
-	c.Flags().StringVarP(&format, "output", "o", "table", "`FORMAT`: table or json")
+	c.SetUsageFunc(printGroupedUsage)
+	c.Flags().StringVarP(&format, "output", "o", "table", "output `format`: table or json")
 	return c
 }
 
@@ -312,7 +313,7 @@ func newConfigCheck() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "check",
 		Example: "  kvd config check --config kvd.toml",
-		Short:   "Say whether kvd start would accept the settings",
+		Short:   "Check whether kvd start would accept the settings",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := loadLayers(c.Flags(), os.Environ())
@@ -331,5 +332,6 @@ func newConfigCheck() *cobra.Command {
 		},
 	}
 	addSettings(c.Flags())
+	c.SetUsageFunc(printGroupedUsage)
 	return c
 }

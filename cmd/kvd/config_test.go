@@ -121,7 +121,7 @@ func TestBadSettingsAreNamed(t *testing.T) {
 		"positive number":          {environ: []string{"KVD_REQUESTS_MAX=-1"}},
 		"text or json":             {args: []string{"--log-format", "xml"}},
 		"trace, debug, info":       {args: []string{"--log-level", "loud"}},
-		"it is true or false":      {file: "insecure = \"perhaps\"\n"},
+		"must be true or false":    {file: "insecure = \"perhaps\"\n"},
 		"give one with --data":     {},
 		"a number from 1 to 64":    {file: "loops = 0\n"},
 		"lease or quorum":          {args: []string{"--data", "d", "--read-mode", "x"}},

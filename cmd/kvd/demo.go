@@ -20,10 +20,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const demoLong = `demo starts a cluster of real processes in a temporary directory, imports the source tree of
-the Go toolchain into it (every file is one key), kills the node that leads most partitions with
-SIGKILL in the middle of that, restarts it, and then reads every key back and compares every
-byte. It stays up for you to play with until Ctrl-C, unless --once is given.`
+const demoLong = `Start a cluster of real processes in a temporary directory, and import the Go toolchain's source
+tree into it, one key per file. During the import, the demo kills the node that leads the most
+partitions with SIGKILL, and restarts it. It then reads every key back and compares every byte.
+Unless --once is given, the cluster keeps running until you press Ctrl-C.`
 
 // demoOptions are the flags of kvd demo.
 type demoOptions struct {
@@ -37,21 +37,21 @@ func newDemo() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "demo",
 		Example: "  kvd demo --once",
-		Short:   "Show a cluster that loses a node in the middle of its work",
+		Short:   "Run a local cluster and kill a node during an import",
 		Long:    demoLong,
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.nodes < 3 || o.nodes > 9 {
-				return kv.Errorf(kv.Invalid, "--nodes %d: a demo that survives the loss of one node takes 3 to 9", o.nodes)
+				return kv.Errorf(kv.Invalid, "--nodes %d: must be 3 to 9, so that the cluster survives the loss of one node", o.nodes)
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), append(stopSignals(), syscall.SIGPIPE)...) // catch the signals, so that the nodes are stopped
 			defer stop()
 			return runDemo(ctx, o, c.OutOrStdout())
 		},
 	}
-	c.Flags().IntVar(&o.nodes, "nodes", 3, "`N`: nodes of the cluster")
-	c.Flags().BoolVar(&o.once, "once", false, "stop when everything was shown")
-	c.Flags().StringVar(&o.source, "from-dir", "", "`DIR`: import this tree instead of Go's own sources")
+	c.Flags().IntVar(&o.nodes, "nodes", 3, "`number` of nodes in the cluster, from 3 to 9")
+	c.Flags().BoolVar(&o.once, "once", false, "exit when the demo has finished, instead of leaving the cluster running")
+	c.Flags().StringVar(&o.source, "from-dir", "", "`directory` to import instead of the Go toolchain's sources")
 	c.SetContext(context.Background())
 	return c
 }
@@ -136,7 +136,7 @@ func (d *demo) keyspaces(ctx context.Context) error {
 	if _, err := d.kvcli(ctx, "keyspace", "create", "names", "--scheme", "range", "--split-at", "g,n,t"); err != nil {
 		return err
 	}
-	d.report("made keyspace files (8 hash partitions) and keyspace names (4 ranges), each partition on 3 nodes")
+	d.report("created keyspace files (8 hash partitions) and keyspace names (4 ranges), each partition on 3 nodes")
 	return nil
 }
 
@@ -171,7 +171,7 @@ The cluster stays up until Ctrl-C. In another terminal:
   %[2]s bench run --workload ycsb-a --workers 16 --duration 10s
 
 Watch it in the console: http://%[5]s/
-Or kill a node, and look what happens: kill -9 %[3]d
+Or kill a node and see what happens: kill -9 %[3]d
 Logs and data: %[4]s
 `, d.cluster.targets(), d.tools.kvcli, d.cluster.nodes[0].process.PID(), d.dir, d.cluster.nodes[1].Admin)
 }
@@ -188,7 +188,7 @@ func findTools() (demoTools, error) {
 	}
 	inPath, err := exec.LookPath("kvcli")
 	if err != nil {
-		return demoTools{}, kv.Errorf(kv.NotFound, "there is no kvcli beside %s nor in PATH: build both with make build", self)
+		return demoTools{}, kv.Errorf(kv.NotFound, "kvcli was not found next to %s or in PATH; build both with make build", self)
 	}
 	return demoTools{kvd: self, kvcli: inPath}, nil
 }
@@ -197,7 +197,7 @@ func findTools() (demoTools, error) {
 func goSources(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
-		return "", kv.Errorf(kv.NotFound, "go env GOROOT: %v: install Go, or name a tree with --from-dir", err)
+		return "", kv.Errorf(kv.NotFound, "go env GOROOT: %v; install Go, or give a directory to import with --from-dir", err)
 	}
 	return filepath.Join(strings.TrimSpace(string(out)), "src"), nil
 }
@@ -211,10 +211,10 @@ func countFiles(dir string) (n int, err error) {
 		return err
 	})
 	if err == nil && n == 0 {
-		err = errors.New("it holds no file")
+		err = errors.New("it contains no files")
 	}
 	if err != nil {
-		return 0, kv.Errorf(kv.Invalid, "the tree %s: %v", dir, err)
+		return 0, kv.Errorf(kv.Invalid, "cannot import directory %s: %v", dir, err)
 	}
 	return n, nil
 }

@@ -33,7 +33,7 @@ func (d *demo) importWithFailure(ctx context.Context) error {
 	if d.files, err = countFiles(d.source); err != nil {
 		return err
 	}
-	d.report("importing %d files of %s", d.files, d.source)
+	d.report("importing %d files from %s", d.files, d.source)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -49,10 +49,10 @@ func (d *demo) importWithFailure(ctx context.Context) error {
 	if err := <-done; err != nil {
 		return err
 	}
-	d.report("imported %d files, %.1f MB, in %.1f s; %d skipped, %d writes had to be tried again", sum.Imported, float64(sum.Bytes)/1e6, sum.Seconds, sum.Skipped, sum.Retries)
+	d.report("imported %d files, %.1f MB, in %.1f s; %d skipped, %d writes retried", sum.Imported, float64(sum.Bytes)/1e6, sum.Seconds, sum.Skipped, sum.Retries)
 	d.report("the longest time without a successful write was %.0f ms", sum.GapMS)
 	if sum.Imported+sum.Skipped < d.files {
-		return kv.Errorf(kv.Internal, "%d files were imported or skipped, the tree has %d", sum.Imported+sum.Skipped, d.files)
+		return kv.Errorf(kv.Internal, "%d files were imported or skipped, but the directory contains %d", sum.Imported+sum.Skipped, d.files)
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 			if err != nil {
 				return nil // the caller reports it
 			}
-			d.report("the import was over before a node could be killed")
+			d.report("the import finished before a node could be killed")
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -90,7 +90,7 @@ func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 	}
 	n := d.cluster.node(victim)
 	if n == nil {
-		return kv.Errorf(kv.Internal, "the cluster names node %d, which was not started", victim)
+		return kv.Errorf(kv.Internal, "the cluster reports node %d, which the demo did not start", victim)
 	}
 	d.report("kill -9 %d: node %d leads most partitions", n.process.PID(), n.Node)
 	n.process.Kill()
@@ -113,7 +113,7 @@ func (d *demo) ask(ctx context.Context, answer any, args ...string) error {
 		return err
 	}
 	if err := json.Unmarshal(out, answer); err != nil {
-		return kv.Errorf(kv.Internal, "kvcli %s printed what cannot be read: %v", strings.Join(args, " "), err)
+		return kv.Errorf(kv.Internal, "cannot parse the output of kvcli %s: %v", strings.Join(args, " "), err)
 	}
 	return nil
 }
@@ -163,6 +163,6 @@ func (d *demo) check(ctx context.Context) error {
 	if _, err := d.kvcli(ctx, "check"); err != nil {
 		return err
 	}
-	d.report("kvcli check: all replicas of all partitions hold the same")
+	d.report("kvcli check: the replicas of every partition are identical")
 	return nil
 }

@@ -12,8 +12,9 @@ import (
 // builds without it, internal/etcdport and etcdapi.
 func init() {
 	settings = append(settings,
-		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "port for clients of etcd: they find a revisioned keyspace there, \"etcd\" if none is named, which is made if there is none. May be given several times", addEtcdPort),
-		duration("etcd-progress-interval", "10m", "how often a watcher of etcd's that wants it is told how far it is though nothing has changed", setEtcdProgress))
+		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's gRPC API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),
+		duration("etcd-progress-interval", "10m", "interval between progress notifications to idle etcd watchers that request them", setEtcdProgress))
+	flagGroups = append(flagGroups, flagGroup{"etcd API", []string{"etcd-listen", "etcd-progress-interval"}})
 }
 
 // etcdKeyspaceDefault is served if --etcd-listen names no keyspace.
@@ -58,7 +59,7 @@ func (l *etcdListener) check(c *config) error {
 		}
 	}
 	if o.Keyspace == "" || len(o.Keyspace) > kv.KeyspaceNameBytesMax {
-		return kv.Errorf(kv.Invalid, "--etcd-listen %s=%s: the name of a keyspace has 1 to %d bytes", o.Addresses[0], o.Keyspace, kv.KeyspaceNameBytesMax)
+		return kv.Errorf(kv.Invalid, "--etcd-listen %s=%s: a keyspace name must be 1 to %d bytes long", o.Addresses[0], o.Keyspace, kv.KeyspaceNameBytesMax)
 	}
 	return nil
 }

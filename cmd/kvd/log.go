@@ -12,10 +12,10 @@ import (
 
 func checkLog(c *config) error {
 	if c.logFormat != "text" && c.logFormat != "json" {
-		return kv.Errorf(kv.Invalid, "log-format %q: it is text or json", c.logFormat)
+		return kv.Errorf(kv.Invalid, "log-format %q: must be text or json", c.logFormat)
 	}
 	if hclog.LevelFromString(c.logLevel) == hclog.NoLevel {
-		return kv.Errorf(kv.Invalid, "log-level %q: it is trace, debug, info, warn or error", c.logLevel)
+		return kv.Errorf(kv.Invalid, "log-level %q: must be trace, debug, info, warn or error", c.logLevel)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func run(args []string) int {
 }
 
 // errReported marks an error that the command has already printed.
-var errReported = errors.New("said already")
+var errReported = errors.New("error already reported")
 
 func newRoot() *cobra.Command {
 	root := &cobra.Command{

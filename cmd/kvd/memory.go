@@ -119,7 +119,7 @@ func tuneMemory(c *config, log hclog.Logger) {
 	need := ownBytes(c) + engineBytes(c)
 	if c.memoryLimit < need {
 		s := &c.host.Storage
-		log.Warn("memory-limit is less than the node takes once its caches are full: raise it, or lower the others", memoryLimit, kv.FormatBytes(c.memoryLimit),
+		log.Warn("memory-limit is less than the node needs with full caches; raise it, or reduce the cache sizes", memoryLimit, kv.FormatBytes(c.memoryLimit),
 			"takes", kv.FormatBytes(need), "cache-bytes", kv.FormatBytes(s.CacheBytes), "memtable-bytes", kv.FormatBytes(s.MemTableBytes), "entry-cache-bytes", kv.FormatBytes(s.EntryCacheBytes))
 	}
 	heap := max(c.memoryLimit, need) - programBytes

@@ -57,7 +57,7 @@ func TestMemoryLimitTooSmall(t *testing.T) {
 	defer debug.SetGCPercent(percent)
 	var said bytes.Buffer
 	tuneMemory(c, newLogger(c, &said))
-	if !strings.Contains(said.String(), "memory-limit is less than the node takes") || !strings.Contains(said.String(), "cache-bytes=300MiB") {
+	if !strings.Contains(said.String(), "memory-limit is less than the node needs") || !strings.Contains(said.String(), "cache-bytes=300MiB") {
 		t.Errorf("the log says %q", said.String())
 	}
 	want := ownBytes(c) - programBytes

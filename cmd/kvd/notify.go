@@ -109,7 +109,7 @@ func (n *notifier) send(message string) bool {
 	}
 	if err != nil {
 		n.warned.Do(func() {
-			n.log.Warn("the service manager cannot be notified: unset NOTIFY_SOCKET if there is none", "error", err)
+			n.log.Warn("cannot notify the service manager; unset NOTIFY_SOCKET if there is none", "error", err)
 		})
 	}
 	return err == nil
@@ -119,7 +119,7 @@ func (n *notifier) send(message string) bool {
 func statusOf(node health) string {
 	status := "ready"
 	if awaited := node.Awaited(); len(awaited) > 0 {
-		status = "waiting for the nodes of --join; no answer from " + strings.Join(awaited, ", ")
+		status = "waiting for the nodes in --join; no response from " + strings.Join(awaited, ", ")
 	} else if err := node.Ready(); err != nil {
 		status = errorMessage(err)
 	}

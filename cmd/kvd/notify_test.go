@@ -71,7 +71,7 @@ func TestNotifyFromStartToStop(t *testing.T) {
 		return startDaemon(t, c, filepath.Join(t.TempDir(), "log"))
 	}
 	s := launch(at[0], "NOTIFY_SOCKET="+path, "WATCHDOG_USEC=400000", "WATCHDOG_PID=")
-	if heard := m.await(t, "STATUS=waiting for the nodes of --join; no answer from "+at[1]); slices.Contains(heard, "READY=1") {
+	if heard := m.await(t, "STATUS=waiting for the nodes in --join; no response from "+at[1]); slices.Contains(heard, "READY=1") {
 		t.Errorf("ready without its cluster: %q", heard)
 	}
 	launch(at[1], "NOTIFY_SOCKET=")
@@ -90,7 +90,7 @@ func TestNotifyOfAManagerThatComesLate(t *testing.T) {
 	c.Env = append(c.Env, "NOTIFY_SOCKET="+path, "WATCHDOG_USEC=")
 	s := waitReady(t, c)
 	listenAsManager(t, path).await(t, "READY=1", "STATUS=ready")
-	if code := s.stop(t); code != exitOK || strings.Count(s.said(), "cannot be notified") != 1 {
+	if code := s.stop(t); code != exitOK || strings.Count(s.said(), "cannot notify the service manager") != 1 {
 		t.Errorf("stopped with %d: %s", code, s.said())
 	}
 }

@@ -259,9 +259,9 @@ func TestWrongCommandLines(t *testing.T) {
 		"no data directory":         {"start"},
 		"takes no argument":         {"start", "now"},
 		"say --insecure":            {"start", "--data", t.TempDir(), "--listen", "0.0.0.0:0"},
-		"it is table or json":       {"version", "-o", "xml"},
+		"must be table or json":     {"version", "-o", "xml"},
 		`unknown command "strat"`:   {"strat"},
-		"takes 3 to 9":              {"demo", "--nodes", "2"},
+		"must be 3 to 9":            {"demo", "--nodes", "2"},
 		"no such file or directory": {"config", "check", "--config", "/no/such"},
 	} {
 		code, stdout, stderr := outcome(t, args...)

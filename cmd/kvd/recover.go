@@ -17,14 +17,14 @@ import (
 	"github.com/kvd-db/kvd/recovery"
 )
 
-const recoverHelp = `Bring back what is left when a majority of some partition's replicas is lost for good.
+const recoverHelp = `Recover the remaining data after a majority of some partition's replicas is permanently lost.
 
-ACKNOWLEDGED WRITES MAY BE LOST, and every node that is not given can never return.
-If the missing nodes can be started again, do that instead.
+ACKNOWLEDGED WRITES MAY BE LOST, and nodes that are not part of the recovery can never rejoin.
+If the missing nodes can be restarted, do that instead.
 
-Stop all surviving nodes, and copy their data directories. If all directories are on
-this machine, give each with --data. If not, use describe, plan and apply.
-Without --confirm nothing is changed.`
+First stop all surviving nodes and make a copy of their data directories. If all directories
+are on this machine, pass each with --data. Otherwise use the describe, plan and apply commands.
+Nothing is changed without --confirm.`
 
 // recoverCommand holds the flags of kvd recover and its subcommands.
 type recoverCommand struct {
@@ -39,35 +39,35 @@ type recoverCommand struct {
 func newRecover() *cobra.Command {
 	r := &recoverCommand{}
 	all := &cobra.Command{
-		Use: "recover --data DIR", Short: "Bring back what is left after the loss of a majority", Long: recoverHelp, Args: noArgs, RunE: r.withSurvivors(r.all),
+		Use: "recover --data DIR", Short: "Recover the remaining data after the loss of a majority", Long: recoverHelp, Args: noArgs, RunE: r.withSurvivors(r.all),
 		Example: "  kvd recover --data /var/lib/kvd\n  kvd recover --data /var/lib/kvd --confirm CLUSTER",
 	}
 	describe := &cobra.Command{
-		Use: "describe --data DIR --out FILE", Short: "Step 1, at each survivor: write down what it holds", Args: noArgs, RunE: r.withSurvivors(r.describe),
+		Use: "describe --data DIR --out FILE", Short: "Step 1, on each surviving node: write a description of its data", Args: noArgs, RunE: r.withSurvivors(r.describe),
 		Example: "  kvd recover describe --data /var/lib/kvd --out a.store",
 	}
 	plan := &cobra.Command{
-		Use: "plan DESCRIPTION... --out FILE", Short: "Step 2, once: make a plan from the descriptions of all survivors", RunE: r.plan,
+		Use: "plan DESCRIPTION... --out FILE", Short: "Step 2, once: create a plan from the descriptions of all surviving nodes", RunE: r.plan,
 		Example: "  kvd recover plan a.store b.store --out recovery.plan",
 	}
 	apply := &cobra.Command{
-		Use: "apply PLAN --data DIR", Short: "Step 3, at each survivor: carry the plan out", RunE: r.withSurvivors(r.apply),
+		Use: "apply PLAN --data DIR", Short: "Step 3, on each surviving node: apply the plan", RunE: r.withSurvivors(r.apply),
 		Example: "  kvd recover apply recovery.plan --data /var/lib/kvd --confirm CLUSTER",
 	}
 	for _, c := range []*cobra.Command{all, describe, apply} {
-		c.Flags().StringArrayVar(&r.data, "data", nil, "data `directory` of a stopped survivor")
+		c.Flags().StringArrayVar(&r.data, "data", nil, "data `directory` of a surviving node, which must be stopped")
 	}
 	for _, c := range []*cobra.Command{describe, plan} {
-		c.Flags().StringVar(&r.out, "out", "", "`file` to write; it must not exist")
+		c.Flags().StringVar(&r.out, "out", "", "output `file`, which must not exist yet")
 	}
 	for _, c := range []*cobra.Command{all, plan} {
-		c.Flags().DurationVar(&r.clockMargin, "clock-margin", recovery.ClockMarginDefault, "how far timestamps jump ahead; more if a lost node's clock was fast")
+		c.Flags().DurationVar(&r.clockMargin, "clock-margin", recovery.ClockMarginDefault, "how far the cluster's timestamps jump ahead; increase it if a lost node's clock was fast")
 	}
 	for _, c := range []*cobra.Command{all, apply} {
-		c.Flags().StringVar(&r.confirm, "confirm", "", "`id` of the cluster: accept the loss, and change the data")
-		c.Flags().StringVar(&r.certs, "certs", "", "`directory` with a survivor's certificates (or KVD_CERTS), to ask whether the lost nodes still answer")
+		c.Flags().StringVar(&r.confirm, "confirm", "", "cluster `id`; giving it accepts the data loss and allows the data directories to be changed")
+		c.Flags().StringVar(&r.certs, "certs", "", "certificate `directory` of a surviving node, used to check that the lost nodes no longer respond (default $KVD_CERTS)")
 	}
-	apply.Flags().BoolVar(&r.restarted, "restarted", false, "accept a node that has run since it was described, if it still holds the same")
+	apply.Flags().BoolVar(&r.restarted, "restarted", false, "accept a node that has run since it was described, provided that its data is unchanged")
 	all.AddCommand(describe, plan, apply)
 	return all
 }
@@ -171,7 +171,7 @@ func (r *recoverCommand) plan(c *cobra.Command, files []string) error {
 func (r *recoverCommand) makePlan(c *cobra.Command, stores []*recovery.Description) (*recovery.Plan, error) {
 	const marginMax = 24 * time.Hour
 	if r.clockMargin < recovery.ClockMarginDefault || r.clockMargin > marginMax {
-		return nil, kv.Errorf(kv.Invalid, "--clock-margin is %v: give %v to %v", r.clockMargin, recovery.ClockMarginDefault, marginMax)
+		return nil, kv.Errorf(kv.Invalid, "--clock-margin is %v: must be from %v to %v", r.clockMargin, recovery.ClockMarginDefault, marginMax)
 	}
 	plan, err := recovery.Make(stores, r.clockMargin)
 	if err != nil || plan.Needed() {
@@ -217,7 +217,7 @@ func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, surviv
 	}
 	id, out := fmt.Sprintf("%016x", plan.Cluster), c.OutOrStdout()
 	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) { // kvcli status prints the ID in decimal
-		return kv.Errorf(kv.Denied, "--confirm names %q, and this is cluster %s: nothing was changed; see that these are the right directories", r.confirm, id)
+		return kv.Errorf(kv.Denied, "--confirm is %q, but this is cluster %s: nothing was changed; check that these are the right directories", r.confirm, id)
 	}
 	printPlan(out, plan)
 	if r.confirm == "" {
@@ -234,14 +234,14 @@ func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, surviv
 		}
 		fmt.Fprintf(out, "Node %d is recovered.\n", s.Store().Node)
 	}
-	fmt.Fprintf(out, "The cluster's id is now %016x. Once every survivor is recovered, start them, and new nodes with empty directories.\n", plan.Core.Cluster)
+	fmt.Fprintf(out, "The cluster's id is now %016x. Once every survivor is recovered, start the survivors, and add new nodes with empty directories.\n", plan.Core.Cluster)
 	return nil
 }
 
 func readRecoveryFile[T any](path string, decode func([]byte) (*T, error)) (*T, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "%v: give a file that kvd recover has written", err)
+		return nil, kv.Errorf(kv.Invalid, "%v: give a file written by kvd recover", err)
 	}
 	v, err := decode(b)
 	if err != nil {

@@ -41,7 +41,7 @@ func printPlan(w io.Writer, plan *recovery.Plan) {
 		}
 	}
 	_ = table.Flush()
-	fmt.Fprintf(w, "\nPartitions: %d may lack writes, %d empty, %d whole with one replica, %d whole and left alone.\n\n",
+	fmt.Fprintf(w, "\nPartitions: %d may lack writes, %d empty, %d intact but reduced to one replica, %d intact and unchanged.\n\n",
 		count[recovery.Salvage], count[recovery.Empty], count[recovery.Regroup], count[recovery.Keep])
 	printWarnings(w, plan, keyspaces)
 	fmt.Fprintln(w)
@@ -61,29 +61,29 @@ func mayBeMissing(p *recovery.Partition) string {
 
 func printWarnings(w io.Writer, plan *recovery.Plan, keyspaces map[kv.KeyspaceID]kv.Keyspace) {
 	warn := func(format string, args ...any) { fmt.Fprintf(w, "! "+format+"\n", args...) }
-	warn("Transactions over several partitions may be half there, also in partitions that are whole.")
+	warn("Transactions that span several partitions may be only partly present, even in intact partitions.")
 	if a := plan.Partitions[0].Action; a == recovery.Empty {
 		warn("No replica of the core is left: the names and settings of all keyspaces are lost. Export what you need into a new cluster, or restore a backup there.")
 	} else if a == recovery.Salvage {
-		warn("Keyspaces that were created, changed or dropped after the system partition's newest write may be as they were before.")
+		warn("Keyspaces that were created, changed or dropped after the system partition's newest write may revert to their earlier state.")
 	}
 	for _, id := range plan.Unnamed {
 		if k := keyspaces[id]; id.Revisioned() {
-			warn("A revisioned keyspace whose name is lost comes back as %s.", k.Name)
+			warn("A revisioned keyspace whose name is lost is recovered as %s.", k.Name)
 		} else {
-			warn("A keyspace whose name is lost comes back as %s, of scheme range. If it was of scheme hash, each key has 2 bytes in front.", k.Name)
+			warn("A keyspace whose name is lost is recovered as %s, with the range scheme. If it had the hash scheme, each key has a 2-byte prefix.", k.Name)
 		}
 	}
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
 		if p.Revision != 0 {
-			warn("Keyspace %s jumps to revision %d and is compacted there: watchers must read it anew.", keyspaces[p.Descriptor.Keyspace].Name, p.Revision)
+			warn("Keyspace %s jumps to revision %d and is compacted there: watchers must read it again.", keyspaces[p.Descriptor.Keyspace].Name, p.Revision)
 			if _, byClock := plan.JumpTarget(p); !byClock {
-				warn("Its revisions are ahead of the clock: a later recovery or restore of older data can use them again.")
+				warn("Its revisions are ahead of the clock, so a later recovery or restore of older data may reuse them.")
 			}
 		}
 		if p.Damage != "" && p.Action != recovery.Keep {
-			warn("Partition %d goes on from a damaged replica: %s.", p.Descriptor.Partition, strconv.Quote(p.Damage))
+			warn("Partition %d is recovered from a damaged replica: %s.", p.Descriptor.Partition, strconv.Quote(p.Damage))
 		}
 	}
 }

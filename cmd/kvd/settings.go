@@ -41,40 +41,40 @@ type setting struct {
 
 // settings lists all settings, in the order in which they are applied.
 var settings = []setting{
-	text("data", "", "DIR", "the node's directory", func(c *config) *string { return &c.host.Data }),
-	text("listen", kv.AddressDefault, "HOST:PORT", "the one port for clients and other nodes; port 0 is any free one", func(c *config) *string { return &c.host.Listen }),
-	text("advertise", "", "HOST:PORT", "address under which others reach this node, if it is not that of listen", func(c *config) *string { return &c.host.Network.Advertise }),
-	text("admin-listen", "127.0.0.1:0", "HOST:PORT", "HTTP port for the console, /livez, /readyz, /metrics and, on loopback, /debug/pprof; \"none\" for no such port", func(c *config) *string { return &c.host.Network.AdminListen }),
-	{key: "join", example: "A,B,C", help: "addresses of the nodes of the cluster, this one among them; the same list on all nodes and at every start", apply: applyJoin},
-	text("locality", "", "region=x,zone=y", "where this node is: replicas of a partition are spread over localities", func(c *config) *string { return &c.host.Locality }),
-	{key: "read-mode", def: string(host.ReadLease), example: "MODE", help: "lease, or quorum: every read asks a quorum, and no clock matters", apply: applyReadMode},
-	{key: "commit", def: string(host.CommitAuto), example: "MODE", help: "how transactions over several partitions commit whose anchor is led here: two-phase; parallel, in one consensus round instead of two; or auto, in parallel if this node leads all of the partitions; may differ between nodes", apply: applyCommit},
-	{key: "loops", def: strconv.Itoa(host.LoopsDefault), example: "N", help: "event loops, which share the partitions out among them: 1 to 64, no more than the machine has CPUs to spare; may differ between nodes and between starts", apply: applyLoops},
-	{key: "leaders", def: "gather", example: "MODE", help: "gather: partitions that are written to are led where timestamps come quickly, while CPUs are to spare there; or spread: each node leads as many. That of the core's leader counts", apply: applyLeaders},
-	{key: "certs", example: "DIR", help: "the node's certificates, as kvd cert node makes them: connections are encrypted, and users are checked", apply: applyCerts},
-	flag("insecure", "take plain connections, which may do everything: beyond the loopback interface, or beside encrypted ones while a cluster moves to certificates", func(c *config) *bool { return &c.host.Network.Insecure }),
-	text("log-format", "text", "FORMAT", "text or json", func(c *config) *string { return &c.logFormat }),
-	text("log-level", "info", "LEVEL", "trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
-	flag("dev", "gRPC reflection, for tools that explore", func(c *config) *bool { return &c.dev }),
-	number("requests-max", host.RequestsMaxDefault, "requests without an answer that the node takes on", func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
-	size("request-bytes-max", host.RequestBytesMaxDefault, "bytes of the writes among them", func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
-	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split, 64KiB or more; off: partitions split only by hand. That of the core's leader counts", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),
-	sizeOrOff("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate at which replicas are copied to other nodes; off: no limit", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),
-	size("cache-bytes", 256<<20, "cache of the engine: a quarter for newest versions, an eighth for short scans, the rest for blocks", func(c *config, n int64) { c.host.Storage.CacheBytes = n }),
-	size("memtable-bytes", 64<<20, "what the engine keeps in memory before it writes a table", func(c *config, n int64) { c.host.Storage.MemTableBytes = n }),
-	size("entry-cache-bytes", host.EntryCacheBytesDefault, "cache of the newest log entries", func(c *config, n int64) { c.host.Storage.EntryCacheBytes = n }),
-	size("log-keep-bytes", host.LogKeepBytesDefault, "log that may stand before the engine is flushed for it", func(c *config, n int64) { c.host.Storage.LogKeepBytes = n }),
-	size("log-segment-bytes", 64<<20, "size of a segment of the log", func(c *config, n int64) { c.host.Storage.LogSegmentBytes = n }),
-	size("reserve-bytes", host.ReserveBytesDefault, "file that is given up when the disk is full", func(c *config, n int64) { c.host.Storage.ReserveBytes = n }),
-	sizeOrOff("headroom-bytes", 0, "free space on the disk below which writes that add data are refused; 0: by the sizes of the disk, log segments and memtables; off: none", func(c *config, n int64) { c.host.Storage.HeadroomBytes = n }),
-	duration("support-duration", "", "how long nodes promise each other support: a constant of the cluster, set at its first start", func(c *config, d time.Duration) { c.host.Timing.Support = d }),
-	duration("drain-timeout", "10s", "how long a stop waits for leaderships to move away, and then again for calls in flight", func(c *config, d time.Duration) { c.host.Timing.Drain = d }),
-	duration("slow-request", "100ms", "from how long on a request is logged, and kept for kvcli slow", func(c *config, d time.Duration) { c.host.Timing.SlowRequest = d }),
-	duration("dead-after", "5m", "how long a node may be silent before its replicas are replaced", func(c *config, d time.Duration) { c.host.Timing.Core.DeadAfter = d }),
-	duration("retention", "1h", "how long old versions of keyspaces are kept that do not say how long: 10m or more", func(c *config, d time.Duration) { c.host.Retention = d }),
-	duration("hold-max", "24h", "how long an open snapshot keeps what it reads from being collected; that of the core's leader counts", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),
-	number("gc-percent", gcPercentDefault, "how much the heap, without the blocks and memtables of the engine, may grow between two collections, as GOGC", func(c *config, n int64) { c.gcPercent = int(min(n, math.MaxInt32)) }),
-	size(memoryLimit, 0, "soft limit of all memory that the process takes, its caches included; of the system's page cache it says nothing. The memory budget for requests, and caches that are not set, follow it. If it is not given, the limit of the cgroup applies. 0 = none", func(c *config, n int64) { c.memoryLimit = n }),
+	text("data", "", "DIR", "data directory of the node (required)", func(c *config) *string { return &c.host.Data }),
+	text("listen", kv.AddressDefault, "HOST:PORT", "address on which to serve clients and other nodes; port 0 picks a free port", func(c *config) *string { return &c.host.Listen }),
+	text("advertise", "", "HOST:PORT", "address at which clients and other nodes reach this node, if it differs from --listen", func(c *config) *string { return &c.host.Network.Advertise }),
+	text("admin-listen", "127.0.0.1:0", "HOST:PORT", "HTTP address for the web console, /livez, /readyz, /metrics and, on loopback, /debug/pprof; \"none\" disables it", func(c *config) *string { return &c.host.Network.AdminListen }),
+	{key: "join", example: "A,B,C", help: "addresses of the cluster's nodes, including this one; use the same list on every node and at every start", apply: applyJoin},
+	text("locality", "", "region=x,zone=y", "location of this node; the replicas of a partition are spread across locations", func(c *config) *string { return &c.host.Locality }),
+	{key: "read-mode", def: string(host.ReadLease), example: "MODE", help: "how a leader confirms its leadership for a read: lease relies on clock rates, quorum contacts a majority and relies on no clock", apply: applyReadMode},
+	{key: "commit", def: string(host.CommitAuto), example: "MODE", help: "protocol for cross-partition transactions that this node coordinates: two-phase (two consensus rounds), parallel (one round), or auto (parallel if this node leads all partitions involved); may differ between nodes", apply: applyCommit},
+	{key: "loops", def: strconv.Itoa(host.LoopsDefault), example: "N", help: "number of event loops among which the partitions are divided, from 1 to 64; use no more than the machine has spare CPUs; may differ between nodes and between starts", apply: applyLoops},
+	{key: "leaders", def: "gather", example: "MODE", help: "leader placement: gather moves the leaders of partitions with writes to the node that gets timestamps fastest, while it has spare CPU; spread gives each node equally many. The value on the core's leader applies", apply: applyLeaders},
+	{key: "certs", example: "DIR", help: "directory with the node's certificates, as created by kvd cert node; enables TLS and user authorization", apply: applyCerts},
+	flag("insecure", "accept unencrypted connections, which have full access, on non-loopback addresses, or alongside TLS while a cluster migrates to certificates", func(c *config) *bool { return &c.host.Network.Insecure }),
+	text("log-format", "text", "FORMAT", "format of log messages: text or json", func(c *config) *string { return &c.logFormat }),
+	text("log-level", "info", "LEVEL", "minimum level of log messages: trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
+	flag("dev", "enable gRPC reflection, for tools that explore the API", func(c *config) *bool { return &c.dev }),
+	number("requests-max", host.RequestsMaxDefault, "maximum number of in-flight requests on this node", func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
+	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of in-flight writes on this node", func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
+	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split automatically, at least 64KiB; \"off\" allows only manual splits. The value on the core's leader applies", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),
+	sizeOrOff("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate limit for sending replica snapshots to other nodes; \"off\" removes the limit", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),
+	size("cache-bytes", 256<<20, "size of the storage engine's cache: a quarter for the newest versions of keys, an eighth for short scans, and the rest for blocks", func(c *config, n int64) { c.host.Storage.CacheBytes = n }),
+	size("memtable-bytes", 64<<20, "size of a memtable, in which the storage engine buffers writes before it flushes them to disk", func(c *config, n int64) { c.host.Storage.MemTableBytes = n }),
+	size("entry-cache-bytes", host.EntryCacheBytesDefault, "size of the in-memory cache of recent write-ahead log entries", func(c *config, n int64) { c.host.Storage.EntryCacheBytes = n }),
+	size("log-keep-bytes", host.LogKeepBytesDefault, "size of the write-ahead log that triggers a flush of the storage engine, so that the log can be truncated", func(c *config, n int64) { c.host.Storage.LogKeepBytes = n }),
+	size("log-segment-bytes", 64<<20, "size of one segment file of the write-ahead log", func(c *config, n int64) { c.host.Storage.LogSegmentBytes = n }),
+	size("reserve-bytes", host.ReserveBytesDefault, "size of a reserve file that is deleted to free space when the disk is full", func(c *config, n int64) { c.host.Storage.ReserveBytes = n }),
+	sizeOrOff("headroom-bytes", 0, "free disk space below which writes that add data are rejected; 0, the default, derives it from the sizes of the disk, log segments and memtables; \"off\" disables the check", func(c *config, n int64) { c.host.Storage.HeadroomBytes = n }),
+	duration("support-duration", "", "how long a node promises another not to elect new leaders, which bounds leader leases and delays failover; fixed for the whole cluster at its first start", func(c *config, d time.Duration) { c.host.Timing.Support = d }),
+	duration("drain-timeout", "10s", "how long a shutdown waits for leadership transfers, and then again for in-flight calls", func(c *config, d time.Duration) { c.host.Timing.Drain = d }),
+	duration("slow-request", "100ms", "latency above which a request is logged and recorded for kvcli slow", func(c *config, d time.Duration) { c.host.Timing.SlowRequest = d }),
+	duration("dead-after", "5m", "how long a node may be unresponsive before its replicas are rebuilt on other nodes", func(c *config, d time.Duration) { c.host.Timing.Core.DeadAfter = d }),
+	duration("retention", "1h", "how long old versions are kept in keyspaces that set no retention of their own; at least 10m", func(c *config, d time.Duration) { c.host.Retention = d }),
+	duration("hold-max", "24h", "longest time for which an open snapshot protects its versions from garbage collection. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),
+	number("gc-percent", gcPercentDefault, "percentage by which the heap may grow between garbage collections, like GOGC, but excluding the storage engine's blocks and memtables", func(c *config, n int64) { c.gcPercent = int(min(n, math.MaxInt32)) }),
+	size(memoryLimit, 0, "soft limit on the memory of the process, including its caches but not the OS page cache; also determines the memory budget for requests and the cache sizes that are not set. The default is the cgroup's limit; 0 means no limit", func(c *config, n int64) { c.memoryLimit = n }),
 }
 
 func settingOf(key string) *setting {
@@ -111,7 +111,7 @@ func flag(key, help string, field func(*config) *bool) setting {
 	return setting{key: key, def: "false", help: help, isBool: true, apply: func(c *config, v string) error {
 		b, err := strconv.ParseBool(v)
 		if err != nil {
-			return invalidValue(key, v, "it is true or false")
+			return invalidValue(key, v, "must be true or false")
 		}
 		*field(c) = b
 		return nil
@@ -122,7 +122,7 @@ func number(key string, def int64, help string, set func(*config, int64)) settin
 	return setting{key: key, def: strconv.FormatInt(def, 10), example: "N", help: help, apply: func(c *config, v string) error {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if err != nil || n < 0 {
-			return invalidValue(key, v, "it is a positive number")
+			return invalidValue(key, v, "must be 0 or a positive number")
 		}
 		set(c, n)
 		return nil
@@ -133,7 +133,7 @@ func size(key string, def int64, help string, set func(*config, int64)) setting 
 	return setting{key: key, def: kv.FormatBytes(def), example: "BYTES", help: help, apply: func(c *config, v string) error {
 		n, err := kv.ParseBytes(v)
 		if err != nil {
-			return invalidValue(key, v, "it is a number of bytes, or one with KiB, MiB, GiB, like 64MiB")
+			return invalidValue(key, v, "must be a number of bytes, optionally with KiB, MiB or GiB, like 64MiB")
 		}
 		set(c, n)
 		return nil
@@ -162,7 +162,7 @@ func duration(key, def, help string, set func(*config, time.Duration)) setting {
 		}
 		d, err := time.ParseDuration(v)
 		if err != nil || d <= 0 {
-			return invalidValue(key, v, "it is a duration, like 600ms or 5m")
+			return invalidValue(key, v, "must be a positive duration, like 600ms or 5m")
 		}
 		set(c, d)
 		return nil
@@ -204,7 +204,7 @@ func applyCommit(c *config, v string) error {
 
 func applyLeaders(c *config, v string) error {
 	if v != "gather" && v != "spread" {
-		return invalidValue("leaders", v, "it is gather or spread")
+		return invalidValue("leaders", v, "must be gather or spread")
 	}
 	c.host.Timing.Core.Spread = v == "spread"
 	return nil
@@ -213,7 +213,7 @@ func applyLeaders(c *config, v string) error {
 func applyLoops(c *config, v string) error {
 	n, err := strconv.Atoi(v)
 	if err != nil || n < 1 || n > kv.LoopsMax {
-		return invalidValue("loops", v, fmt.Sprintf("it is a number from 1 to %d", kv.LoopsMax))
+		return invalidValue("loops", v, fmt.Sprintf("must be a number from 1 to %d", kv.LoopsMax))
 	}
 	c.host.Loops = n
 	return nil

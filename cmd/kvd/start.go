@@ -25,18 +25,22 @@ import (
 	"github.com/kvd-db/kvd/server"
 )
 
-const startLong = `start runs one node until it is told to stop by SIGTERM, SIGINT or the end of its terminal (SIGHUP,
-which under nohup means nothing): then it hands over what it leads, lets the calls in flight finish,
-and stops. A second SIGTERM or SIGINT stops it at once. SIGQUIT ends it with a dump of its
-goroutines. With --certs SIGHUP does not stop it: it reads its certificates again, as it does every
-two seconds anyway.
+const startLong = `Run one node until it is stopped by a signal.
 
-At the first start of a whole list (--join A,B,C on all of them) the nodes form a cluster, once
-all have answered and all are empty. A node that finds a cluster joins it. The same list can be
-given at every start. Without --join the node is a cluster of its own.
+Without --join, the node forms a cluster of its own. To form a larger cluster, start every node
+with the same list, --join A,B,C. The cluster forms once all listed nodes have responded and all
+are empty. A node that finds an existing cluster joins it. You can give the same list at every
+start.
 
-Settings come from flags, over KVD_* variables (KVD_ADMIN_LISTEN for --admin-listen), over the
-file of --config, over the defaults.`
+Flags override KVD_* environment variables (KVD_ADMIN_LISTEN for --admin-listen, KVD_CONFIG for
+--config), which override the --config file, which overrides the defaults.
+
+Signals:
+  SIGTERM, SIGINT   Transfer leaderships, finish the calls in flight, and exit. A second signal
+                    exits immediately.
+  SIGHUP            Without --certs, the same as SIGTERM, but ignored under nohup. With --certs,
+                    reload the certificates, which also happens every two seconds.
+  SIGQUIT           Exit with a dump of all goroutines.`
 
 func newStart() *cobra.Command {
 	c := &cobra.Command{
@@ -64,6 +68,7 @@ func newStart() *cobra.Command {
 		},
 	}
 	addSettings(c.Flags())
+	c.SetUsageFunc(printGroupedUsage)
 	return c
 }
 
@@ -257,7 +262,7 @@ func (p *process) finishCalls() {
 	p.host.FinishCalls(ctx)
 	ports.Wait()
 	if ctx.Err() != nil {
-		p.log.Warn("some calls did not finish in time and are cut off", "waited", p.drainTimeout)
+		p.log.Warn("drain timed out; aborting the remaining calls", "waited", p.drainTimeout)
 	}
 }
 
@@ -293,7 +298,7 @@ func (p *process) stopAtSignal(first os.Signal) {
 			}
 			asked = true
 		}
-		p.out.report("stopped at once by a second signal")
+		p.out.report("stopped immediately by a second signal")
 		p.exit(exitInterrupted)
 	}()
 }

@@ -61,7 +61,7 @@ func currentVersion() versionInfo {
 func buildInfo() prometheus.Collector {
 	v := currentVersion()
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "kvd_build_info", Help: "Always 1: the labels say which program runs.",
+		Name: "kvd_build_info", Help: "Always 1. The labels identify the running build.",
 		ConstLabels: prometheus.Labels{"version": v.Version, "commit": v.Commit, "go": v.Go, "protocol": strconv.Itoa(v.Protocol)},
 	}, func() float64 { return 1 })
 }
@@ -79,7 +79,7 @@ func newVersion() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "version",
 		Example: "  kvd version -o json",
-		Short:   "Print the version of the program, of its storage format and of its protocol",
+		Short:   "Print the versions of the program, its storage format and its protocol",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			v := currentVersion()
@@ -94,10 +94,10 @@ func newVersion() *cobra.Command {
 			return unknownFormat(format)
 		},
 	}
-	c.Flags().StringVarP(&format, "output", "o", "table", "`FORMAT`: table or json")
+	c.Flags().StringVarP(&format, "output", "o", "table", "output `format`: table or json")
 	return c
 }
 
 func unknownFormat(format string) error {
-	return kv.Errorf(kv.Invalid, "output format %q: it is table or json", format)
+	return kv.Errorf(kv.Invalid, "output format %q: must be table or json", format)
 }

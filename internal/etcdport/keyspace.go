@@ -21,13 +21,13 @@ func (p *Port) findOrCreate(ctx context.Context, n Node, log hclog.Logger) (*kv.
 			}
 		}
 		if err == nil && a.Topology.Keyspaces[0].Scheme != kv.SchemeRevisioned {
-			err = kv.Errorf(kv.Invalid, "it has the scheme %s: etcd's clients need a revisioned keyspace, name another", a.Topology.Keyspaces[0].Scheme)
+			err = kv.Errorf(kv.Invalid, "the keyspace has the scheme %s, but etcd clients need a revisioned keyspace; name another keyspace in --etcd-listen", a.Topology.Keyspaces[0].Scheme)
 		}
 		if err == nil {
 			return a.Topology, nil
 		}
 		if failures%10 == 1 {
-			log.Warn("clients of etcd wait for their keyspace", "why", err.Message)
+			log.Warn("keyspace of the etcd port is unavailable; retrying", "why", err.Message, "error", err.Message)
 		}
 		if !r.Wait(ctx, r.Jitter(failures)) {
 			return nil, err

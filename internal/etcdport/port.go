@@ -61,7 +61,7 @@ func Listen(o Options) (*Port, error) {
 		l, err := net.Listen("tcp", a)
 		if err != nil {
 			p.Close()
-			return nil, kv.Errorf(kv.Unavailable, "cannot listen on %s: %v: stop what uses it, or give another --etcd-listen", a, err)
+			return nil, kv.Errorf(kv.Unavailable, "cannot listen on %s: %v: stop the process that uses the address, or change --etcd-listen", a, err)
 		}
 		p.sockets = append(p.sockets, l)
 	}
@@ -137,7 +137,7 @@ func (p *Port) serve(ctx context.Context, n Node) {
 		if !dropped {
 			return
 		}
-		log.Warn("the keyspace of etcd's clients was dropped: they get another one of its name")
+		log.Warn("keyspace of the etcd port was dropped; switching to a new keyspace with the same name")
 		if ports = p.listenAgain(ctx, r, log); ports == nil {
 			return
 		}
@@ -202,7 +202,7 @@ func (p *Port) listenAgain(ctx context.Context, r *router.Router, log hclog.Logg
 			ports = append(ports, l)
 			continue
 		}
-		log.Warn("clients of etcd wait for their port", "why", err)
+		log.Warn("cannot reopen the etcd port; retrying", "why", err, "error", err)
 		if failures++; !r.Wait(ctx, r.Jitter(failures)) {
 			closeAll(ports)
 			return nil

@@ -174,7 +174,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 	kvdRecover(t, c, 7, "nothing was changed", "--data", left.Data, "--confirm", "yes")
 	kvdRecover(t, c, 0, "Nothing to recover", append(confirmed, "--data", lost[0].Data)...)
 	report := kvdRecover(t, c, 2, "again with --confirm", "--data", left.Data)
-	if t.Log(report); !regexp.MustCompile(`(?s)pairs +\["h", "p"\) +\d +20\S+Z +writes from.*revision \d.*half there`).MatchString(report) {
+	if t.Log(report); !regexp.MustCompile(`(?s)pairs +\["h", "p"\) +\d +20\S+Z +writes from.*revision \d.*only partly present`).MatchString(report) {
 		t.Error("the report lacks something")
 	}
 	if !maps.Equal(sums, fileSums(t, left.Data)) {
@@ -227,7 +227,7 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	for _, n := range left {
 		kvdRecover(t, c, 0, "describes", "describe", "--data", n.Data, "--out", n.Data+".store")
 	}
-	t.Log(kvdRecover(t, c, 0, "half there", "plan", left[0].Data+".store", left[1].Data+".store", "--out", file))
+	t.Log(kvdRecover(t, c, 0, "only partly present", "plan", left[0].Data+".store", left[1].Data+".store", "--out", file))
 	kvdRecover(t, c, 2, "exists", "plan", left[0].Data+".store", "--out", file)
 	kvdRecover(t, c, 2, "is no plan", "apply", left[0].Data+".store", "--data", left[0].Data)
 	apply := func(n *Node, more ...string) []string {
@@ -311,7 +311,7 @@ func TestRecoverWithoutCore(t *testing.T) {
 		t.Errorf("no partition is called empty:\n%s", report)
 	}
 	left.Restart(t)
-	if n, err := c.Client(t).In("recovered-2").Count(t.Context(), client.All()); err != nil || n == 0 || !strings.Contains(report, fmt.Sprint(n, " whole and left alone")) {
+	if n, err := c.Client(t).In("recovered-2").Count(t.Context(), client.All()); err != nil || n == 0 || !strings.Contains(report, fmt.Sprint(n, " intact and unchanged")) {
 		t.Errorf("%d keys, %v, after\n%s", n, err, report)
 	}
 }

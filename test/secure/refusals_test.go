@@ -102,8 +102,8 @@ func TestSettings(t *testing.T) {
 		{[]string{"KVD_CERTS=" + node}, "--dev", 0, "^ok\n$"},
 		{ofCLI, "--certs=" + node, 0, "^ok\n$"},
 		{ofCLI, "--config=" + filepath.Join(c.Dir, "kvd.toml"), 0, "^ok\n$"},
-		{ofCLI, "--listen=127.0.0.1:0", 0, "KVD_CERTS is left to kvcli"},
-		{ofCLI, "--dev", 2, "no certificate of a node"},
+		{ofCLI, "--listen=127.0.0.1:0", 0, "ignoring KVD_CERTS"},
+		{ofCLI, "--dev", 2, "contains no node certificate"},
 	} {
 		wantExit(t, cluster.Run(t, s.env, c.Binaries.KVD, "config", "check", "--data", c.Dir, "--listen", ":7411", s.flag), s.code, s.words)
 	}

@@ -163,7 +163,7 @@ func TestRollingRestartFailsNoCall(t *testing.T) {
 // stop stops a node with SIGTERM, and fails if it had to cut calls off.
 func (s *store) stop(n *cluster.Node) {
 	s.t.Helper()
-	if code := n.Stop(s.t); code != 0 || strings.Contains(n.Log(), "cut off") {
+	if code := n.Stop(s.t); code != 0 || strings.Contains(n.Log(), "aborting the remaining calls") {
 		s.t.Fatalf("node %d ended with %d:\n%s", n.Index, code, n.LogTail())
 	}
 }
