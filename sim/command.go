@@ -48,9 +48,9 @@ func Command() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "sim",
 		Example: "  kvd sim --seed 1 --seeds 20 --duration 60s",
-		Short:   "Run a whole cluster in one process on virtual time, from a seed",
-		Long: "Run a whole cluster in one process on virtual time: the shipped node code, with a pretend network, pretend disks and pretend clocks.\n" +
-			"A seed run twice prints the same digest. What is found can be looked at again with the same seed and --trace.\n\nScenarios: " + strings.Join(Names(), ", ") + ".",
+		Short:   "Simulate a whole cluster deterministically in one process",
+		Long: "Run a whole cluster in one process on virtual time. The nodes run the production code with a simulated network, disks and clocks.\n" +
+			"The same seed always prints the same digest. To investigate a failure, run its seed again with --trace.\n\nScenarios: " + strings.Join(Names(), ", ") + ".",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -59,15 +59,15 @@ func Command() *cobra.Command {
 		PersistentPreRun: func(*cobra.Command, []string) { spendMemory() },
 	}
 	p := c.Flags()
-	p.Uint64Var(&f.seed, "seed", 1, "the first seed")
-	p.Uint64Var(&f.seeds, "seeds", 1, "how many seeds, one after the other")
-	p.DurationVar(&f.duration, "duration", 0, "simulated time with faults (default: the scenario's)")
-	p.IntVar(&f.nodes, "nodes", 0, "nodes of the cluster (default: the scenario's, mostly 3)")
-	p.IntVar(&f.loops, "loops", 0, "event loops of a process at most; each start draws its own number (default: the scenario's, mostly 1)")
-	p.StringVar(&f.scenario, "scenario", "general", "what goes wrong")
-	p.StringVar(&f.workload, "workload", "", "only this workload (default: the scenario's mix)")
-	p.StringVar(&f.mutant, "mutant", "", "plant this bug (needs the binary with planted bugs, bin/kvd-mutants)")
-	p.StringVar(&f.trace, "trace", "", "write every event to this file")
+	p.Uint64Var(&f.seed, "seed", 1, "seed of the first run")
+	p.Uint64Var(&f.seeds, "seeds", 1, "number of consecutive seeds to run")
+	p.DurationVar(&f.duration, "duration", 0, "simulated time during which faults are injected (default: set by the scenario)")
+	p.IntVar(&f.nodes, "nodes", 0, "number of nodes in the cluster (default: set by the scenario, usually 3)")
+	p.IntVar(&f.loops, "loops", 0, "maximum number of event loops per node; each start of a node picks a random number up to it (default: set by the scenario, usually 1)")
+	p.StringVar(&f.scenario, "scenario", "general", "scenario to run, which determines the injected faults")
+	p.StringVar(&f.workload, "workload", "", "name of a single workload to run (default: the scenario's mix)")
+	p.StringVar(&f.mutant, "mutant", "", "name of a planted bug to enable (requires bin/kvd-mutants)")
+	p.StringVar(&f.trace, "trace", "", "file to which every simulated event is written")
 	c.AddCommand(mutantsCommand())
 	return c
 }
@@ -78,8 +78,8 @@ func mutantsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:           "mutants [NAME...]",
 		Example:       "  kvd-mutants sim mutants --list",
-		Short:         "Plant each known bug in turn and see that it is found",
-		Long:          "Plant each known bug in turn and see that it is found: a line each. It needs the binary with planted bugs, bin/kvd-mutants, which `make mutants` builds.",
+		Short:         "Plant each known bug in turn and check that the simulator detects it",
+		Long:          "Plant each known bug in turn and check that the simulator detects it, printing one line per bug. This requires bin/kvd-mutants, which `make mutants` builds.",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, names []string) error {
@@ -96,8 +96,8 @@ func mutantsCommand() *cobra.Command {
 			return err
 		},
 	}
-	c.Flags().Uint64Var(&seed, "seed", 1, "the first seed for each")
-	c.Flags().BoolVar(&list, "list", false, "only print the names: one bug is planted in a whole process, so several processes can share the work")
+	c.Flags().Uint64Var(&seed, "seed", 1, "first seed to try for each planted bug")
+	c.Flags().BoolVar(&list, "list", false, "only print the names of the planted bugs, so that several processes can divide them up (a process runs one bug at a time)")
 	return c
 }
 
