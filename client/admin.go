@@ -68,7 +68,7 @@ func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.E
 	}
 	a, bad := s.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if bad == nil && a.Status != nil && a.Status.Version < kv.VersionRevisioned {
-		return kv.Errorf(kv.Unavailable, "revisioned keyspaces, and with them leases, groups and locks, need version %d of the cluster: all nodes must run a kvd that speaks it first", kv.VersionRevisioned)
+		return kv.Errorf(kv.Unavailable, "revisioned keyspaces, leases, groups and locks need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
 	}
 	return err
 }

@@ -105,7 +105,7 @@ type AmbiguousError struct {
 
 // Error implements the error interface.
 func (e *AmbiguousError) Error() string {
-	return fmt.Sprintf("kv: commit %s may or may not have happened, ask for its outcome: %v", e.ID, e.Cause)
+	return fmt.Sprintf("kv: commit %s may or may not have happened; query its outcome: %v", e.ID, e.Cause)
 }
 
 // Is reports whether target is ErrAmbiguous, or context.DeadlineExceeded if the deadline ended the

@@ -23,9 +23,9 @@ type lifetime struct {
 func (l *lifetime) check() *kv.Error {
 	switch {
 	case l.ttl <= 0:
-		return kv.Errorf(kv.Invalid, "a time to live of %v: it must be above 0; without WithTTL a key stays", l.ttl)
+		return kv.Errorf(kv.Invalid, "TTL must be positive, got %v; omit WithTTL for a key that does not expire", l.ttl)
 	case l.ttl > kv.TTLMax:
-		return kv.Errorf(kv.Invalid, "a time to live of %v: the most is %v; without WithTTL a key stays", l.ttl, kv.TTLMax)
+		return kv.Errorf(kv.Invalid, "TTL %v exceeds the maximum of %v; omit WithTTL for a key that does not expire", l.ttl, kv.TTLMax)
 	}
 	l.ttl = (l.ttl + time.Millisecond - 1).Truncate(time.Millisecond)
 	return nil
@@ -146,7 +146,7 @@ func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 		switch {
 		case err == nil || err.Kind == kv.Exists && s.router.Wait(ctx, s.router.Jitter(failures)):
 		case err.Kind == kv.Invalid: // the core's leader runs an older release
-			return ks, kv.Errorf(kv.Unavailable, "keys can expire once all nodes of the cluster run a kvd that speaks version %d", kv.VersionRevisioned)
+			return ks, kv.Errorf(kv.Unavailable, "expiring keys need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
 		default:
 			return ks, err
 		}

@@ -18,7 +18,7 @@ type FencedError struct {
 
 // Error implements the error interface.
 func (e *FencedError) Error() string {
-	return fmt.Sprintf("%s: token %d at the fence %q, which has seen %d: somebody else has taken over", ErrFenced, e.Token, e.Key, e.Newest)
+	return fmt.Sprintf("%s: token %d is outdated at fence %q, which has seen token %d: another owner has taken over", ErrFenced, e.Token, e.Key, e.Newest)
 }
 
 // Is reports whether target is ErrFenced.
@@ -45,7 +45,7 @@ func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 		return err
 	default:
 		if newest, err = strconv.ParseUint(string(p.Value), 10, 64); err != nil {
-			return typed(kv.Errorf(kv.Invalid, "the key %q is no fence: it holds %.20q, and no token", key, p.Value))
+			return typed(kv.Errorf(kv.Invalid, "key %q is not a fence: its value %.20q is not a fencing token", key, p.Value))
 		}
 	}
 	if token < newest {

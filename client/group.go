@@ -41,7 +41,7 @@ func (g *Group) members() string { return "groups/" + url.PathEscape(g.name) + "
 
 func (g *Group) check() *kv.Error {
 	if g.name == "" {
-		return kv.Errorf(kv.Invalid, "a group must have a name")
+		return kv.Errorf(kv.Invalid, "group name must not be empty")
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Members
 	defer cancel()
 	err := g.check()
 	if err == nil && m.Name == "" {
-		err = kv.Errorf(kv.Invalid, "a member must have a name")
+		err = kv.Errorf(kv.Invalid, "member name must not be empty")
 	}
 	if err != nil {
 		return nil, typed(err)

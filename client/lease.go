@@ -55,7 +55,7 @@ func leaseAttemptTimeout(ttl time.Duration) time.Duration { return max(ttl/5, le
 
 func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Error) {
 	if ttl <= 0 {
-		return nil, kv.Errorf(kv.Invalid, "a lease of %v: it must last for a while", ttl)
+		return nil, kv.Errorf(kv.Invalid, "lease TTL must be positive, got %v", ttl)
 	}
 	var sent time.Time
 	a, err := s.revise(ctx, leaseAttemptTimeout(ttl), func(kv.Keyspace) *kv.Revised {
@@ -71,7 +71,7 @@ func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Erro
 // keep starts renewing the lease in a grant or renewal response.
 func (s *shared) keep(a *kv.RevisedAnswer, sent time.Time) (*Lease, *kv.Error) {
 	if len(a.Leases) != 1 {
-		return nil, kv.Errorf(kv.Internal, "%d leases in the answer about one", len(a.Leases))
+		return nil, kv.Errorf(kv.Internal, "expected one lease in the response, got %d", len(a.Leases))
 	}
 	state := a.Leases[0]
 	if state.TTL == 0 {
@@ -103,7 +103,7 @@ func (l *Lease) part() (context.Context, context.CancelFunc) {
 }
 
 func noLease(id LeaseID) *kv.Error {
-	return kv.Errorf(kv.NoLease, "lease %d has ended, or never was", id)
+	return kv.Errorf(kv.NoLease, "lease %d has expired, was revoked, or never existed", id)
 }
 
 // KeepAlive starts renewing an existing lease, which any client may have granted. If this client

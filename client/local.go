@@ -45,7 +45,7 @@ func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	case denied >= 0 && (x.Topology == nil || q.Slow && len(x.Nodes) == 0):
 		return nil, typed(answers[denied].denied)
 	case x.Topology == nil:
-		return nil, typed(kv.Errorf(kv.Unavailable, "no node that has a map of the cluster answers"))
+		return nil, typed(kv.Errorf(kv.Unavailable, "no node with a map of the cluster responded"))
 	}
 	return x.Local, nil
 }

@@ -46,7 +46,9 @@ func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
 		return nil, kv.AsError(err)
 	}
 	log := cmp.Or(s.log, slog.Default())
-	return folder.ClientDialer(func(err error) { log.Warn("the old certificates stay in use", "err", err) }), nil
+	return folder.ClientDialer(func(err error) {
+		log.Warn("cannot reload certificates; keeping the old ones", "err", err, "error", err)
+	}), nil
 }
 
 // WithLogger sets the client's logger. The default is slog.Default().
@@ -131,7 +133,7 @@ func WithTTL(d time.Duration) WriteOption {
 func WithLease(l *Lease) WriteOption {
 	return func(s *writeSettings) {
 		if s.life.lease = l; l == nil {
-			s.bad = kv.Errorf(kv.Invalid, "WithLease without a lease: GrantLease makes one")
+			s.bad = kv.Errorf(kv.Invalid, "WithLease was given a nil lease: create one with GrantLease")
 		}
 	}
 }
@@ -151,7 +153,7 @@ func Strong() FixedBound { return FixedBound{} }
 // up to the timestamp may serve the read.
 func At(t Timestamp) FixedBound {
 	if t == 0 {
-		return FixedBound{err: kv.Errorf(kv.Invalid, "at timestamp 0 there is nothing: Strong reads the newest state")}
+		return FixedBound{err: kv.Errorf(kv.Invalid, "cannot read at timestamp 0: use Strong to read the newest state")}
 	}
 	return FixedBound{at: t}
 }
@@ -173,7 +175,7 @@ type Bound struct {
 // has observed.
 func AtMostStale(d time.Duration) Bound {
 	if d < 0 {
-		return Bound{err: kv.Errorf(kv.Invalid, "at most %v stale: it must not be negative", d)}
+		return Bound{err: kv.Errorf(kv.Invalid, "AtMostStale must not be negative, got %v", d)}
 	}
 	return Bound{stale: d}
 }

@@ -89,12 +89,12 @@ func (x *outage) problem() string {
 	if len(silent) == 0 {
 		return "the cluster's core has no leader: its nodes are electing one, or cannot reach each other"
 	}
-	return fmt.Sprintf("the cluster's core has no leader, and nobody reaches %s: start what does not run, or mend the network", nodesNamed(silent))
+	return fmt.Sprintf("the cluster's core has no leader, and %s cannot be reached: start the stopped nodes or repair the network", nodesNamed(silent))
 }
 
 // err returns the error that accompanies a stale result.
 func (x *outage) err() error {
-	age, stale := x.Topology.Age, "this answer is stale"
+	age, stale := x.Topology.Age, "this result is stale"
 	if age != 0 {
 		stale += fmt.Sprintf(" (last confirmed %v ago)", age.Round(100*time.Millisecond))
 	}
@@ -166,7 +166,7 @@ func (x *outage) describePeers(a *kv.NodeStatus) string {
 			down = append(down, fmt.Sprint(p.Node))
 		}
 	}
-	said := fmt.Sprintf("node %d at %s answers", a.Info.ID, a.Info.Address)
+	said := fmt.Sprintf("node %d at %s responds", a.Info.ID, a.Info.Address)
 	if len(a.Peers) > 0 {
 		said += ", and reaches " + nodesNamed(up)
 	}

@@ -55,7 +55,7 @@ func TestOutageStatus(t *testing.T) {
 	s := x.status()
 	if !s.Stale || s.Age != time.Minute || s.Version != 9 || s.CoreLeader != 0 || s.ClusterID != 77 || len(x.Nodes) != 2 ||
 		s.Partitions != (kv.PartitionCounts{Total: 1, Unknown: 1}) ||
-		!slices.Contains(s.Unhealthy, "node 1 at db answers, and reaches nodes 2, 4, but not node 3") {
+		!slices.Contains(s.Unhealthy, "node 1 at db responds, and reaches nodes 2, 4, but not node 3") {
 		t.Errorf("status: %+v", s)
 	}
 	if n := s.Nodes[1]; n.Liveness != kv.NodeLive || n.LastHeard != 0 {
@@ -66,7 +66,7 @@ func TestOutageStatus(t *testing.T) {
 	}
 	err := x.err()
 	if !errors.Is(err, ErrUnavailable) || kv.KindOf(err) != kv.Unavailable ||
-		!strings.Contains(err.Error(), "nobody reaches node 3: start what does not run") || !strings.Contains(err.Error(), "1m0s ago") {
+		!strings.Contains(err.Error(), "node 3 cannot be reached: start the stopped nodes") || !strings.Contains(err.Error(), "1m0s ago") {
 		t.Errorf("error: %v", err)
 	}
 }

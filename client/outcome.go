@@ -155,7 +155,7 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 	}
 	ref, ok := c.unsettled.find(id)
 	if !ok {
-		return Unknown, typed(kv.Errorf(kv.Invalid, "this client remembers no commit %s: ask OutcomeOf with the Token of its AmbiguousError", id))
+		return Unknown, typed(kv.Errorf(kv.Invalid, "this client has no record of commit %s: call OutcomeOf with the Token of its AmbiguousError", id))
 	}
 	return c.outcomeOf(ctx, ref)
 }

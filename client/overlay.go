@@ -44,11 +44,11 @@ func addTo(key, base []byte, found bool, delta int64) ([]byte, *kv.Error) {
 	if found {
 		var bad error
 		if n, bad = strconv.ParseInt(string(base), 10, 64); bad != nil {
-			return nil, kv.Errorf(kv.Invalid, "key %q: the value is no decimal integer of 64 bits: nothing can be added to it", key)
+			return nil, kv.Errorf(kv.Invalid, "key %q: cannot add to a value that is not a 64-bit decimal integer", key)
 		}
 	}
 	if overflows(n, delta) {
-		return nil, kv.Errorf(kv.Invalid, "key %q: %d + %d is beyond 64 bits", key, n, delta)
+		return nil, kv.Errorf(kv.Invalid, "key %q: %d + %d overflows 64 bits", key, n, delta)
 	}
 	return strconv.AppendInt(nil, n+delta, 10), nil
 }
@@ -90,7 +90,7 @@ func (o *overlay) set(b *buffered) {
 func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, life lifetime) *kv.Error {
 	old, written := o.find(key)
 	if expect.Kind != kv.ExpectNothing && (written || o.isCleared(key)) {
-		return kv.Errorf(kv.Invalid, "key %q: a condition on a key that the transaction has already written: read it in the transaction instead", key)
+		return kv.Errorf(kv.Invalid, "key %q: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", key)
 	}
 	if written {
 		expect = old.expect
@@ -104,7 +104,7 @@ func (o *overlay) add(key []byte, delta int64) *kv.Error {
 	old, written := o.find(key)
 	if written && old.kind == kv.WriteAdd {
 		if overflows(old.delta, delta) {
-			return kv.Errorf(kv.Invalid, "key %q: the additions to it are beyond 64 bits", key)
+			return kv.Errorf(kv.Invalid, "key %q: the sum of the additions overflows 64 bits", key)
 		}
 		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: old.delta + delta})
 		return nil

@@ -70,7 +70,7 @@ func (a *attempt) checkOwners(ctx context.Context) *kv.Error {
 	for _, t := range a.owners {
 		if err := t.check(ctx); err != nil {
 			if err.Kind == kv.Ambiguous { // the check has no effect, and the commit was not sent
-				return kv.Errorf(kv.Unavailable, "it is not known whether %q is still held, so nothing was committed: %s", t.key, err.Message)
+				return kv.Errorf(kv.Unavailable, "cannot verify that %q is still held, so nothing was committed: %s", t.key, err.Message)
 			}
 			return err
 		}

@@ -117,7 +117,7 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	case b.stale == 0:
 		return b.at, nil
 	case b.stale < 0:
-		return 0, kv.Errorf(kv.Invalid, "stale by %v: it must not be negative", b.stale)
+		return 0, kv.Errorf(kv.Invalid, "StaleBy must not be negative, got %v", b.stale)
 	}
 	if heard, _ := c.router.Observed(); heard == 0 {
 		v := newView(c, nil, 0)
@@ -127,7 +127,7 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	}
 	t, _ := c.before(b.stale)
 	if t == 0 {
-		return 0, kv.Errorf(kv.TooOld, "stale by %v: that is before all timestamps", b.stale)
+		return 0, kv.Errorf(kv.TooOld, "StaleBy %v is before the earliest possible timestamp", b.stale)
 	}
 	return t, nil
 }
@@ -259,7 +259,7 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 		o.scan(&s)
 	}
 	if s.limit < 0 {
-		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "limit %d: it must not be negative", s.limit)
+		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "scan limit must not be negative, got %d", s.limit)
 	}
 	from, err := c.from(ctx, s.bound)
 	if err != nil {

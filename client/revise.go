@@ -76,7 +76,7 @@ func (s *shared) reviseOnce(ctx context.Context, attempt time.Duration, ks kv.Ke
 		return nil, err
 	}
 	if a.Revised == nil {
-		return nil, kv.Errorf(kv.Internal, "a revisioned keyspace gave an answer without a revision")
+		return nil, kv.Errorf(kv.Internal, "the response from a revisioned keyspace has no revision")
 	}
 	return a.Revised, nil
 }
@@ -111,7 +111,7 @@ func (s *shared) create(ctx context.Context, key string, value []byte, lease Lea
 		s.compact(a.Revision)
 		return a.Revision, nil, nil
 	case len(a.Results) != 1 || len(a.Results[0].Rows) != 1:
-		return 0, nil, kv.Errorf(kv.Internal, "the key %q exists, but the answer does not have it", key)
+		return 0, nil, kv.Errorf(kv.Internal, "key %q exists but is missing from the response", key)
 	}
 	row := &a.Results[0].Rows[0]
 	if row.Lease == lease {

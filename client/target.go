@@ -34,7 +34,7 @@ func parseTarget(s string) (target, *kv.Error) {
 			return t, err
 		}
 	} else if strings.Contains(s, "://") {
-		return t, kv.Errorf(kv.Invalid, "target %q: the scheme is kvd://", s)
+		return t, kv.Errorf(kv.Invalid, "target %q: the URL scheme must be kvd://", s)
 	}
 	for h := range strings.SplitSeq(hosts, ",") {
 		h = strings.TrimSpace(h)
@@ -52,7 +52,7 @@ func (t *target) path(p string) *kv.Error {
 	}
 	name, err := url.PathUnescape(p)
 	if err != nil || strings.Contains(p, "/") {
-		return kv.Errorf(kv.Invalid, "target: %q is not the name of a keyspace", p)
+		return kv.Errorf(kv.Invalid, "target: %q is not a valid keyspace name", p)
 	}
 	t.keyspace = name
 	return nil
@@ -61,11 +61,11 @@ func (t *target) path(p string) *kv.Error {
 func (t *target) options(query string) *kv.Error {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return kv.Errorf(kv.Invalid, "target: options %q: %v", query, err)
+		return kv.Errorf(kv.Invalid, "target: invalid options %q: %v", query, err)
 	}
 	for name := range values {
 		if name != "tls" {
-			return kv.Errorf(kv.Invalid, "target: option %q is not known; tls is", name)
+			return kv.Errorf(kv.Invalid, "target: unknown option %q; the only option is tls", name)
 		}
 	}
 	switch v := values.Get("tls"); v {
@@ -73,7 +73,7 @@ func (t *target) options(query string) *kv.Error {
 	case "system":
 		t.tls = &tls.Config{MinVersion: tls.VersionTLS13}
 	default:
-		return kv.Errorf(kv.Invalid, "target: tls=%s: it is off or system (the system's certificates)", v)
+		return kv.Errorf(kv.Invalid, "target: invalid value tls=%s: use off, or system for the system's root certificates", v)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 // of CheckTime. To read anyway, use At(kv.MakeTimestamp(t.UnixMilli(), 0)).
 func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() <= 0 {
-		return FixedBound{err: kv.Errorf(kv.Invalid, "%v is before all timestamps: Strong reads the newest state", t)}
+		return FixedBound{err: kv.Errorf(kv.Invalid, "%v is before the earliest possible timestamp: use Strong to read the newest state", t)}
 	}
 	return FixedBound{at: kv.MakeTimestamp(t.UnixMilli(), 0), byTime: true}
 }

@@ -24,7 +24,7 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 		return nil
 	}
 	if c.Certs == nil {
-		return kv.Errorf(kv.Invalid, "a token is never sent over a plain connection: name the folder with the cluster's ca.crt, by --certs or client.WithCerts")
+		return kv.Errorf(kv.Invalid, "a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts")
 	}
 	c.FirstBatch, c.PerCall = wire.AppendToken(wire.AppendHead(nil, 0), t.user, t.token), t
 	return wire.CheckToken(t.user, t.token)

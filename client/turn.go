@@ -34,7 +34,7 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 	t := &turn{shared: l.shared, prefix: prefix, key: prefix + name, lease: l}
 	created, found, err := t.shared.create(ctx, t.key, value, l.id)
 	if err == nil && found != nil {
-		err = kv.Errorf(kv.Internal, "key %q is there under lease %d", t.key, found.Lease)
+		err = kv.Errorf(kv.Internal, "key %q already exists with lease %d", t.key, found.Lease)
 	}
 	if err == nil {
 		t.created = created
@@ -84,9 +84,9 @@ func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.Revise
 	switch {
 	case err != nil:
 	case !a.Succeeded:
-		err = kv.Errorf(kv.NoLease, "the key %q has gone: somebody has deleted it, or ended its lease", t.key)
+		err = kv.Errorf(kv.NoLease, "key %q no longer exists: it was deleted, or its lease ended", t.key)
 	case len(a.Results) != 1:
-		err = kv.Errorf(kv.Internal, "%d results for one range", len(a.Results))
+		err = kv.Errorf(kv.Internal, "expected one result for the range, got %d", len(a.Results))
 	}
 	return space, a, err
 }

@@ -16,7 +16,7 @@ import (
 // error, because Update commits when its function returns.
 func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	if t.run.managed {
-		return Commit{}, typed(kv.Errorf(kv.Invalid, "Update commits when its function returns nil: only a transaction of Begin is committed by Commit"))
+		return Commit{}, typed(kv.Errorf(kv.Invalid, "Commit cannot be used inside Update, which commits when its function returns nil; it is for transactions from Begin"))
 	}
 	if !t.close() {
 		return Commit{}, ErrTxDone
@@ -34,7 +34,7 @@ func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 // an error from the function instead.
 func (t *Tx) Rollback(ctx context.Context) error {
 	if t.run.managed {
-		return typed(kv.Errorf(kv.Invalid, "return an error from the function of Update to roll back"))
+		return typed(kv.Errorf(kv.Invalid, "Rollback cannot be used inside Update: return an error from the function to roll back"))
 	}
 	if !t.close() {
 		return ErrTxDone
@@ -217,7 +217,7 @@ func (a *attempt) settle(ctx context.Context, lost *kv.Error, of commitRef) (Tim
 		case Committed:
 			return at, nil
 		case Aborted:
-			return 0, kv.Errorf(kv.Aborted, "the answer to commit %s was lost, and it turned out to be aborted", of.id)
+			return 0, kv.Errorf(kv.Aborted, "the response to commit %s was lost, and the commit turned out to be aborted", of.id)
 		}
 	}
 	a.client.unsettled.add(of)

@@ -39,7 +39,7 @@ func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx
 			return r.end(ctx, tx.attempt, done, err)
 		}
 		if gone := r.pause(ctx, tx, err); gone != nil {
-			return r.end(ctx, tx.attempt, done, fmt.Errorf("%w: attempt %d of the transaction failed before: %w", gone, r.attempts, err))
+			return r.end(ctx, tx.attempt, done, fmt.Errorf("%w: attempt %d of the transaction had failed with: %w", gone, r.attempts, err))
 		}
 		id = c.router.NewID()
 	}

@@ -239,7 +239,7 @@ func (v *view) getOne(ctx context.Context, full kv.Key, from router.From) (found
 		return seen{}, 0, err
 	}
 	if a.Timestamp == 0 {
-		return seen{}, 0, kv.Errorf(kv.Internal, "a read was answered without its timestamp")
+		return seen{}, 0, kv.Errorf(kv.Internal, "the response to a read has no timestamp")
 	}
 	if len(a.Rows) > 0 {
 		row := &a.Rows[0]
@@ -311,9 +311,9 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 func queryOf(ks kv.Keyspace, r Range, s *scanSettings) (router.ScanQuery, *kv.Error) {
 	switch {
 	case s.limit < 0:
-		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "limit %d: it must not be negative", s.limit)
+		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "scan limit must not be negative, got %d", s.limit)
 	case s.bound != anyBound{}:
-		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "a scan of a transaction or snapshot has its timestamp: it takes no bound")
+		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "WithBound cannot be used for a scan in a transaction or snapshot, which has its own timestamp")
 	}
 	return router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End, Reverse: s.reverse, KeysOnly: s.keysOnly, Limit: s.limit}, nil
 }

@@ -195,7 +195,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 func (w *watch) resumed() (Timestamp, *kv.Error) {
 	o := &w.settings
 	if (len(o.resume) > 0 || o.after != 0) && o.initial || len(o.resume) > 0 && o.after != 0 {
-		return 0, kv.Errorf(kv.Invalid, "a watch begins either with what is there, or after a timestamp, or where another one was: choose one")
+		return 0, kv.Errorf(kv.Invalid, "a watch can start with an initial scan, after a timestamp, or from a resume token: choose one")
 	}
 	if len(o.resume) == 0 {
 		return o.after, nil
@@ -204,10 +204,10 @@ func (w *watch) resumed() (Timestamp, *kv.Error) {
 	var keyspace kv.KeyspaceID
 	var after Timestamp
 	if n, err := fmt.Sscanf(string(o.resume), resumeFormat, &cluster, &keyspace, &after); err != nil || n != 3 || after == 0 {
-		return 0, kv.Errorf(kv.Invalid, "%q is no place to resume a watch from: take the Resume of an event", o.resume)
+		return 0, kv.Errorf(kv.Invalid, "%q is not a valid resume token: use the Resume field of an event", o.resume)
 	}
 	if cluster != w.client.router.Cluster() || keyspace != w.keyspace.ID {
-		return 0, kv.Errorf(kv.Invalid, "%q is a place in another keyspace than %q is now, or in another cluster: begin a new watch", o.resume, w.client.keyspace)
+		return 0, kv.Errorf(kv.Invalid, "resume token %q does not belong to the current keyspace %q of this cluster: start a new watch", o.resume, w.client.keyspace)
 	}
 	return after, nil
 }

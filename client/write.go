@@ -35,7 +35,7 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...Write
 		return 0, done, err
 	}
 	if len(sums) != 1 {
-		return 0, done, typed(kv.Errorf(kv.Internal, "an addition was committed at %s without its sum", done.Timestamp))
+		return 0, done, typed(kv.Errorf(kv.Internal, "the addition was committed at %s, but the response has no sum", done.Timestamp))
 	}
 	return sums[0], done, nil
 }
@@ -61,7 +61,7 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 			return Commit{}, nil, typed(s.bad)
 		case s.life == lifetime{}:
 		case w.Kind != kv.WritePut:
-			return Commit{}, nil, typed(kv.Errorf(kv.Invalid, "only a Put can have a time to live or a lease: to add to a key that expires, read and put it in an Update"))
+			return Commit{}, nil, typed(kv.Errorf(kv.Invalid, "only a Put can have a TTL or a lease: to add to an expiring key, read and put it in an Update"))
 		default:
 			done, err := c.putExpiring(ctx, key, s, w.Value)
 			return done, nil, err

@@ -198,7 +198,7 @@ func (c *Cluster) Kill(i int) {
 	c.tb.Helper()
 	n := c.node(i)
 	if n.host == nil {
-		c.tb.Fatalf("kvtest: node %d does not run", i)
+		c.tb.Fatalf("kvtest: node %d is not running", i)
 	}
 	c.check(n.stop(), "node %d", i)
 }
@@ -208,7 +208,7 @@ func (c *Cluster) Restart(i int) {
 	c.tb.Helper()
 	n := c.node(i)
 	if n.host != nil {
-		c.tb.Fatalf("kvtest: node %d runs", i)
+		c.tb.Fatalf("kvtest: node %d is already running", i)
 	}
 	c.check(n.open(c.addresses(), c), "node %d", i)
 	c.check(c.start(n), "node %d", i)
@@ -250,7 +250,7 @@ func (c *Cluster) MoveLeader(keyspace string, key []byte, to int) {
 	c.tb.Helper()
 	n := c.node(to)
 	if n.host == nil {
-		c.tb.Fatalf("kvtest: node %d does not run", to)
+		c.tb.Fatalf("kvtest: node %d is not running", to)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
@@ -284,7 +284,7 @@ func (c *Cluster) FailNextCommit(when When) { c.faults.next.Store(int32(when)) }
 func (c *Cluster) Advance(d time.Duration) {
 	c.tb.Helper()
 	if d < 0 {
-		c.tb.Fatalf("kvtest: the clocks cannot go back, by %v", d)
+		c.tb.Fatalf("kvtest: Advance cannot move the clocks back, got %v", d)
 	}
 	c.ahead.Add(int64(d))
 }

@@ -120,5 +120,5 @@ func (f *lostAnswer) Answer(a *kv.Response, err *kv.Error) {
 		f.Caller.Answer(nil, err)
 		return
 	}
-	f.Caller.Answer(nil, kv.Errorf(kv.Ambiguous, "FailNextCommit: the answer to a commit at %s was lost", a.Timestamp))
+	f.Caller.Answer(nil, kv.Errorf(kv.Ambiguous, "FailNextCommit: the response to a commit at %s was lost", a.Timestamp))
 }

@@ -21,7 +21,7 @@ func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Er
 		return k, nil
 	}
 	if name == "" {
-		return kv.Keyspace{}, kv.Errorf(kv.Invalid, "a keyspace must have a name")
+		return kv.Keyspace{}, kv.Errorf(kv.Invalid, "keyspace name must not be empty")
 	}
 	err := r.Refresh(ctx, name)
 	r.mu.Lock()
@@ -33,7 +33,7 @@ func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Er
 	case err != nil:
 		return kv.Keyspace{}, err
 	}
-	return kv.Keyspace{}, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows those that do", name)
+	return kv.Keyspace{}, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows the existing keyspaces", name)
 }
 
 // OrdinaryKeyspace is like Keyspace, but rejects revisioned keyspaces, which do not support reads,
@@ -41,7 +41,7 @@ func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Er
 func (r *Router) OrdinaryKeyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Error) {
 	k, err := r.Keyspace(ctx, name)
 	if err == nil && k.Scheme == kv.SchemeRevisioned {
-		err = kv.Errorf(kv.Invalid, "keyspace %q is revisioned: it is read and written by etcd's clients, at a node that was started with --etcd-listen ADDRESS=%s", name, name)
+		err = kv.Errorf(kv.Invalid, "keyspace %q is revisioned: access it with an etcd client, through a node started with --etcd-listen ADDRESS=%s", name, name)
 	}
 	return k, err
 }
@@ -137,11 +137,11 @@ func contextError(ctx context.Context, last *kv.Error) *kv.Error {
 	case ctx.Err() == nil:
 		return errClosed()
 	case last != nil && last.Kind == kv.Timeout:
-		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no node could answer before the deadline: most of the nodes that hold the cluster's core are down, or electing its leader"}
+		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader"}
 	case last != nil:
-		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no answer before the deadline; the newest error was: " + last.Error()}
+		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no response before the deadline; last error: " + last.Error()}
 	}
-	return kv.Errorf(kv.Timeout, "no answer before the deadline")
+	return kv.Errorf(kv.Timeout, "no response before the deadline")
 }
 
 // Admin sends an admin request to the cluster, or to the node at address if that is not empty, and
@@ -186,11 +186,11 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			return nil, err
 		}
 		if maybeDone && !q.Idempotent() {
-			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "it may or may not have been done, look before you try again: " + err.Message}
+			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the request may or may not have been executed; check before retrying: " + err.Message}
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
 			if maybeDone && q.Split != nil {
-				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split is not done yet, and may go on: kvcli operators says what it waits for; asking for it again does no harm"}
+				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}
 			return nil, contextError(ctx, err)
 		}
@@ -216,7 +216,7 @@ func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures 
 	location, ok := r.session.Map.Partition(p)
 	if !ok {
 		r.mu.Unlock()
-		return "", kv.Errorf(kv.NotFound, "partition %d does not exist: kvcli partitions shows those that do", p)
+		return "", kv.Errorf(kv.NotFound, "partition %d does not exist: kvcli partitions lists the existing partitions", p)
 	}
 	node := location.Leader
 	if replicas := location.Descriptor.Replicas; node == 0 {
@@ -226,7 +226,7 @@ func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures 
 	return r.address(node), err
 }
 
-func errNoAddresses() *kv.Error { return kv.Errorf(kv.Invalid, "no address of any node is known") }
+func errNoAddresses() *kv.Error { return kv.Errorf(kv.Invalid, "no node address is known") }
 
 // causedByEarlierAttempt reports whether an error of kind k is the result of an earlier attempt of
 // the same request, which succeeded but whose response was lost.
@@ -285,7 +285,7 @@ func (r *Router) Locate(ctx context.Context, key kv.Key) (p session.Location, er
 	if p, ok := r.find(key); ok {
 		return p, nil
 	}
-	return session.Location{}, kv.Errorf(kv.NotFound, "no partition is known that holds the key")
+	return session.Location{}, kv.Errorf(kv.NotFound, "no known partition contains the key")
 }
 
 func (r *Router) find(key kv.Key) (session.Location, bool) {

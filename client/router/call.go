@@ -291,7 +291,7 @@ func (c *ClientCall) cause(ctx context.Context) *kv.Error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return kv.Errorf(kv.Canceled, "the context was canceled")
 	}
-	return kv.Errorf(kv.Timeout, "no answer before the deadline")
+	return kv.Errorf(kv.Timeout, "no response before the deadline")
 }
 
 func (c *ClientCall) wait(ctx context.Context, d time.Duration) session.Action {

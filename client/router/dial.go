@@ -13,7 +13,7 @@ import (
 )
 
 // errGRPCOnly means that the TLS endpoint at an address does not support pipe connections.
-var errGRPCOnly = errors.New("only gRPC is spoken there")
+var errGRPCOnly = errors.New("the endpoint supports only gRPC")
 
 // The dial timeout starts at dialTimeoutMin and doubles after each dial that times out. A
 // CPU-starved node needs seconds for a handshake, and starting over would only add to its load.

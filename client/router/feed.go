@@ -229,13 +229,13 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 	case f.ctx.Err() != nil:
 		return contextError(f.ctx, nil)
 	case a.err.Kind == kv.NotFound:
-		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: nothing will change in it any more", f.query.Keyspace.Name)
+		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: there will be no more changes", f.query.Keyspace.Name)
 	case a.err.Kind == kv.Invalid:
-		return kv.Errorf(kv.Invalid, "a node refuses to tell what changes: those before version 8 cannot, and kvcli status shows the version (%s)", a.err.Message)
+		return kv.Errorf(kv.Invalid, "a node rejected the watch: watches need version 8 or later, and kvcli status shows the version (%s)", a.err.Message)
 	case !isTransient(a.err):
 		return a.err
 	}
-	f.router.log.Info("a feed waits", "key", a.place.Span.Start, "err", a.err)
+	f.router.log.Info("change feed is waiting for a partition", "key", a.place.Span.Start, "err", a.err, "error", a.err)
 	if f.query.OnWait != nil {
 		f.query.OnWait(a.err)
 	}

@@ -143,7 +143,7 @@ func (r *Router) renewHold(at kv.Timestamp) {
 	ctx, cancel := context.WithTimeout(r.stop, holdRenewTimeout)
 	defer cancel()
 	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &kv.Hold{Timestamp: at}})
-	r.ReportRetry("keeping open snapshots from garbage collection", err)
+	r.ReportRetry("protecting open snapshots from garbage collection", err)
 	x := &r.holds
 	x.mu.Lock()
 	defer x.mu.Unlock()

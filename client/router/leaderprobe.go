@@ -68,7 +68,7 @@ func (l *link) probeLeaders() {
 func (l *link) failAttempts(p kv.PartitionID) {
 	for _, c := range l.pending {
 		if c.at.partition == p {
-			l.lose(c, kv.Errorf(kv.Unavailable, "%s is silent, and leads partition %d no more", l.address, p))
+			l.lose(c, kv.Errorf(kv.Unavailable, "%s is unresponsive and no longer leads partition %d", l.address, p))
 		}
 	}
 }
@@ -189,4 +189,4 @@ func (c *ClientCall) awaitLateRefusal(ctx context.Context) (delivery, bool) {
 	return delivery{}, false
 }
 
-var errNoResponse = kv.Errorf(kv.Unavailable, "the node gave no answer")
+var errNoResponse = kv.Errorf(kv.Unavailable, "the node did not respond")

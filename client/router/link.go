@@ -204,9 +204,9 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 	case l.ended:
 		return errClosed()
 	case len(l.pending) >= OpsInFlightMax:
-		return kv.Errorf(kv.Unavailable, "%d requests to %s are under way: wait for some of them", OpsInFlightMax, l.address)
+		return kv.Errorf(kv.Unavailable, "%d requests to %s are in flight, which is the limit: wait for some to finish", OpsInFlightMax, l.address)
 	case l.queue.bytes > QueueBytesMax:
-		return kv.Errorf(kv.Unavailable, "%d bytes wait to be sent to %s: it takes them in too slowly", l.queue.bytes, l.address)
+		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s: the node is receiving too slowly", l.queue.bytes, l.address)
 	}
 	b := l.queue.tail(observed)
 	before := len(b.frames)
@@ -271,7 +271,7 @@ const Drained = "drained"
 
 // closedByNode returns the error for a stream that the node closed with an error frame.
 func (l *link) closedByNode(said *kv.Error) *kv.Error {
-	why := kv.Errorf(kv.Unavailable, "%s ended the connection: %s", l.address, said.Message)
+	why := kv.Errorf(kv.Unavailable, "%s closed the connection: %s", l.address, said.Message)
 	if said.What == Drained {
 		why.What = Drained
 	}
@@ -345,7 +345,7 @@ func (l *link) checkTimeouts() {
 	}
 	for _, c := range l.pending {
 		if now.After(c.at.until) {
-			l.lose(c, kv.Errorf(kv.Unavailable, "%s has not answered in time", l.address))
+			l.lose(c, kv.Errorf(kv.Unavailable, "%s did not respond in time", l.address))
 		}
 	}
 	if silent >= probeAfter {

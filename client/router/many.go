@@ -190,7 +190,7 @@ func (m *multiRead) finish(ctx context.Context, c *ClientCall, group []int, at k
 }
 
 func wrongCount(answers, keys int) *kv.Error {
-	return kv.Errorf(kv.Internal, "%d answers for %d keys", answers, keys)
+	return kv.Errorf(kv.Internal, "the response has %d results for %d keys", answers, keys)
 }
 
 func (m *multiRead) takeRows(a *kv.Response, group []int) *kv.Error {
@@ -200,7 +200,7 @@ func (m *multiRead) takeRows(a *kv.Response, group []int) *kv.Error {
 			continue
 		}
 		if len(rows) == 0 || !bytes.Equal(rows[0].Key, m.keys[group[i]]) {
-			return kv.Errorf(kv.Internal, "the rows of an answer do not fit the keys that it found")
+			return kv.Errorf(kv.Internal, "the rows of a response do not match the keys it reports as found")
 		}
 		m.found[group[i]] = Found{Row: cloneRow(rows[0]), Ok: true}
 		rows = rows[1:]

@@ -85,7 +85,7 @@ func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.To
 		}
 		last = cmp.Or(mismatched.last, err, last)
 	}
-	return nil, kv.Errorf(kv.Unavailable, "no node tells where the keys are: %s", last.Error())
+	return nil, kv.Errorf(kv.Unavailable, "cannot get the partition map from any node: %s", last.Error())
 }
 
 // endsRound reports whether every node would return the same error.

@@ -53,7 +53,7 @@ func (r *Router) others(parts []kv.Part, timing *kv.Timing, refused *kv.Error) [
 		case refused.Partition == p.Partition:
 			x.Err = refused
 		case timing != nil && !x.Answered():
-			x.Err = kv.Errorf(kv.Canceled, "the commit ended before an answer was there")
+			x.Err = kv.Errorf(kv.Canceled, "the commit ended before this participant responded")
 		}
 		all[i] = x
 	}

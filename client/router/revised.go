@@ -22,7 +22,7 @@ import (
 // afterwards.
 func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv.Response, *kv.Error) {
 	if k.Scheme != kv.SchemeRevisioned {
-		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: revisions are for revisioned keyspaces", k.Name, k.Scheme)
+		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: this request requires a revisioned keyspace", k.Name, k.Scheme)
 	}
 	c := r.NewCall()
 	defer c.Release()

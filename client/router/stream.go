@@ -49,7 +49,7 @@ func (l *link) serve() {
 	stream, err := l.dial(ctx, cut)
 	if err != nil {
 		why := notConnected(l.address, err)
-		l.router.log.Debug("no stream", "node", l.address, "err", why)
+		l.router.log.Debug("cannot connect to node", "node", l.address, "err", why, "error", why)
 		l.fail(why)
 		return
 	}
@@ -68,7 +68,7 @@ func (l *link) serve() {
 	heartbeat.Stop()
 	<-sender
 	if l.router.stop.Err() == nil {
-		l.router.log.Info("a stream ended; what was under way is sent again", "node", l.address, "err", why)
+		l.router.log.Info("a stream ended; retrying the requests that were in flight", "node", l.address, "err", why, "error", why)
 	}
 	l.fail(why)
 }
@@ -151,7 +151,7 @@ func (l *link) receive(stream stream) *kv.Error {
 	for {
 		m, err := stream.Recv()
 		if err != nil {
-			return kv.Errorf(kv.Unavailable, "the connection to %s ended: %s", l.address, status.Convert(err).Message())
+			return kv.Errorf(kv.Unavailable, "the connection to %s was closed: %s", l.address, status.Convert(err).Message())
 		}
 		b, bad := wire.OpenBatch(m)
 		if bad != nil {

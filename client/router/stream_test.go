@@ -63,7 +63,7 @@ func TestFarewell(t *testing.T) {
 	if len(taken) != 1 || taken[0].call != c || len(l.pending) != 0 {
 		t.Errorf("%d answers were taken, %d are waited for", len(taken), len(l.pending))
 	}
-	if why == nil || why.Kind != kv.Unavailable || why.Message != "there ended the connection: the node is closing" {
+	if why == nil || why.Kind != kv.Unavailable || why.Message != "there closed the connection: the node is closing" {
 		t.Errorf("%v", why)
 	}
 }

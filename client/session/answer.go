@@ -13,7 +13,7 @@ func (c *Retrier) Answered(a *kv.Response) Action {
 		c.s.Map.LearnLeader(c.req.Partition, c.node, a.Term)
 	}
 	if c.op.Request.Outcome != nil && a.Outcome == kv.OutcomeUnknown {
-		return c.backoff(kv.Errorf(kv.Unavailable, "the outcome of %s cannot be had now", c.op.Request.Outcome.ID))
+		return c.backoff(kv.Errorf(kv.Unavailable, "the outcome of %s is not available yet", c.op.Request.Outcome.ID))
 	}
 	c.state = stateDone
 	c.freeSlot()
@@ -233,13 +233,13 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.readOnly() || !c.attempt.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
-			why = &kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, Message: why.Message + "; the newest answer was: " + last.Message}
+			why = &kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, Message: why.Message + "; last error: " + last.Message}
 		case kv.DiskFull:
 			full := *last
 			full.Late, why = true, &full
 		default:
 			late := *why
-			late.Message, why = why.Message+"; the newest answer was: "+last.Message, &late
+			late.Message, why = why.Message+"; last error: "+last.Message, &late
 		}
 	}
 	return c.end(why)
@@ -261,9 +261,9 @@ func (c *Retrier) end(e *kv.Error) Action {
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
 	if q := c.req.Commit; q != nil {
-		ambiguous.ID, ambiguous.Message = q.ID, "the commit may or may not have happened; its last news: "+e.Error()
+		ambiguous.ID, ambiguous.Message = q.ID, "the commit may or may not have happened; last error: "+e.Error()
 	} else {
-		ambiguous.Message = "it may or may not have been done, look before you try again: " + e.Error()
+		ambiguous.Message = "the request may or may not have been executed; check before retrying: " + e.Error()
 	}
 	return c.fail(ambiguous)
 }

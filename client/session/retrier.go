@@ -200,12 +200,12 @@ func (c *Retrier) route() Action {
 	if !c.fits(location) {
 		return c.end(&kv.Error{
 			Kind: kv.WrongPartition, Descriptors: []*kv.Descriptor{location.Descriptor},
-			Message: "the keys are not in one partition: part them",
+			Message: "keys span several partitions; split the request",
 		})
 	}
 	node, ok := c.chooseNode(location)
 	if !ok {
-		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d has no voter that is known", location.Descriptor.Partition))
+		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d has no known voter", location.Descriptor.Partition))
 	}
 	if c.op.Split && !c.attempt.split {
 		if missing := c.splitCommit(location); missing != nil {
@@ -213,7 +213,7 @@ func (c *Retrier) route() Action {
 		}
 	}
 	if !c.takeSlot(location.Descriptor.Keyspace) {
-		return c.backoff(kv.Errorf(kv.Unavailable, "this node has %d writes to the keyspace in flight, the limit: try again", c.s.Writer.slots))
+		return c.backoff(kv.Errorf(kv.Unavailable, "this node has %d writes to the keyspace in flight, which is the limit: try again", c.s.Writer.slots))
 	}
 	c.node = node
 	c.addressTo(location)
@@ -225,9 +225,9 @@ func (c *Retrier) route() Action {
 // noPartition handles a key for which the map has no partition.
 func (c *Retrier) noPartition(key kv.Key) Action {
 	if c.state == stateRefreshing && c.s.Map.dropped(key) {
-		return c.end(kv.Errorf(kv.NotFound, "keyspace %d is not known: it has been dropped", key.Keyspace()))
+		return c.end(kv.Errorf(kv.NotFound, "keyspace %d has been dropped", key.Keyspace()))
 	}
-	return c.refreshOrBackoff(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no partition is known that holds the key"})
+	return c.refreshOrBackoff(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no known partition contains the key"})
 }
 
 // refreshOrBackoff refreshes the map, or backs off if a refresh has just failed to help.

@@ -21,7 +21,7 @@ func Unpack(key []byte) (Tuple, error) {
 	for len(d.rest) > 0 {
 		at := len(key) - len(d.rest)
 		if t = append(t, d.element(0)); d.problem != "" {
-			return nil, kv.Errorf(kv.Invalid, "%.64q is no tuple: the element at offset %d %s", key, at, d.problem)
+			return nil, kv.Errorf(kv.Invalid, "%.64q is not a valid tuple: the element at offset %d %s", key, at, d.problem)
 		}
 	}
 	return t, nil
@@ -36,7 +36,7 @@ type decoder struct {
 
 func (d *decoder) fail(problem string) { d.rest, d.problem = nil, cmp.Or(d.problem, problem) }
 
-const cutOff = "is cut off"
+const cutOff = "is truncated"
 
 // take consumes the next n bytes and returns a copy.
 func (d *decoder) take(n int) []byte {

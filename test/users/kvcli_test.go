@@ -74,7 +74,7 @@ func everyDeniedCommandFails(s *scene) {
 	} {
 		args := strings.Fields("--keyspace shop " + strings.ReplaceAll(line, "$dir", dir))
 		r := cluster.Run(s, []string{"KVD_TARGET=" + c.Target(), "KVD_CERTS=" + c.Certs("nemo")}, c.Binaries.KVCLI, args...)
-		if r.Code != 7 || strings.Contains(r.Stderr, "not answer") {
+		if r.Code != 7 || strings.Contains(r.Stderr, "not answer") || strings.Contains(r.Stderr, "not respond") {
 			s.Errorf("%s, want 7, and no node blamed", r)
 		}
 	}
