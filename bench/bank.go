@@ -61,7 +61,7 @@ func (b *bank) begin(ctx context.Context) error {
 	}
 	b.since = at
 	if problems := b.judge(found); b.run.options.SkipLoad && len(problems) > 0 {
-		return kv.Errorf(kv.Invalid, "the accounts that are there are not those of this run (%s): let it load them", strings.Join(problems, ", "))
+		return kv.Errorf(kv.Invalid, "the existing accounts do not match this run (%s): omit --skip-load to load them", strings.Join(problems, ", "))
 	}
 	b.audited("the first audit", at, found)
 	return nil
@@ -111,11 +111,11 @@ func (b *bank) judge(found []Record) (problems []string) {
 // balanceOf reads an account.
 func balanceOf(account []byte, r Record) (int64, error) {
 	if r.Version == 0 {
-		return 0, kv.Errorf(kv.Corruption, "%s is not there", account)
+		return 0, kv.Errorf(kv.Corruption, "%s is missing", account)
 	}
 	n, err := strconv.ParseInt(string(r.Value), 10, 64)
 	if err != nil {
-		return 0, kv.Errorf(kv.Corruption, "%s holds %q, which is no amount", account, r.Value)
+		return 0, kv.Errorf(kv.Corruption, "%s holds %q, which is not an amount", account, r.Value)
 	}
 	if n < 0 {
 		return n, kv.Errorf(kv.Corruption, "%s is overdrawn: it holds %d", account, n)

@@ -38,7 +38,7 @@ func Claim(ctx context.Context, t Target, options Options) error {
 }
 
 func errForeign(key []byte, why string) error {
-	const remedy = "run it in a keyspace of its own (kvcli keyspace create bench, then --keyspace bench), or delete that data"
+	const remedy = "run it in a dedicated keyspace (kvcli keyspace create bench, then --keyspace bench), or delete that data"
 	return kv.Errorf(kv.Exists, "the workload would use the existing key %q, %s: %s", key, why, remedy)
 }
 
@@ -72,7 +72,7 @@ func claimRecords(ctx context.Context, t Target, o Options, mix ycsb.Mix) error 
 		for _, r := range page {
 			// A scan would also report a foreign key between the records as a wrong value.
 			if _, err := CheckValue(r.Key, r.Value); err != nil && (isRecordKey(r.Key) || s[ycsb.Scan] > 0) {
-				return errForeign(r.Key, "whose value no benchmark has written")
+				return errForeign(r.Key, "whose value was not written by a benchmark")
 			}
 			largest = max(largest, len(r.Key)+len(r.Value))
 		}
@@ -118,7 +118,7 @@ func claimAccounts(ctx context.Context, t Target, o Options) error {
 			size, foreign = bankAmong(found, n)
 		}
 		if foreign >= 0 {
-			return errForeign(keys[foreign], "and the accounts from there on do not add up as those of a benchmark do")
+			return errForeign(keys[foreign], "and the balances from that key on do not add up to a benchmark's total")
 		}
 		for _, key := range keys[:max(n, size)] {
 			tx.Put(key, initial)

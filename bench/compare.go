@@ -92,7 +92,7 @@ func differences(a, b *Result) []string {
 	var ds []string
 	diff := func(name string, x, y any) {
 		if x != y {
-			ds = append(ds, fmt.Sprintf("%s: %v against %v", name, x, y))
+			ds = append(ds, fmt.Sprintf("%s: %v vs. %v", name, x, y))
 		}
 	}
 	s, t := a.Settings, b.Settings

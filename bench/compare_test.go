@@ -50,7 +50,7 @@ func TestCompare(t *testing.T) {
 		t.Errorf("differences %q, notes %q; want the workers, and INVALID with its warning", c.Differences, c.Notes)
 	}
 	var text bytes.Buffer
-	if err := c.WriteText(&text); err != nil || !strings.Contains(text.String(), "not alike: workers: 64 against 32") {
+	if err := c.WriteText(&text); err != nil || !strings.Contains(text.String(), "not alike: workers: 64 vs. 32") {
 		t.Errorf("%v\n%s", err, &text)
 	}
 }

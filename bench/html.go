@@ -47,10 +47,10 @@ func (res *Result) view() view {
 	fact("measured", "%.1f s after %.1f s of warm-up", res.Total.ElapsedS, s.WarmupS)
 	fact("longest gap without a success", "%.0f ms", res.Total.LongestGapMS)
 	if e := res.Total.Effort; e.Attempts > 0 {
-		fact("transactions", "%d in %d attempts, %.3f each; %d attempts were overtaken", e.Transactions, e.Attempts, e.AttemptsPerTx, e.Aborts)
+		fact("transactions", "%d in %d attempts, %.3f each; %d attempts were aborted by conflicts", e.Transactions, e.Attempts, e.AttemptsPerTx, e.Aborts)
 	}
 	if h := res.History; h != nil {
-		fact("history", "%d transactions over %d lists (%d of them not read at the end), judged in %.1f s: %d findings", h.Transactions, h.Lists, h.Unread, h.CheckS, h.Findings)
+		fact("history", "%d transactions over %d lists (%d of them not read at the end), checked in %.1f s: %d findings", h.Transactions, h.Lists, h.Unread, h.CheckS, h.Findings)
 	}
 	fact("seed", "%d", s.Seed)
 	fact("command", "%s", strings.Join(p.Command, " "))
@@ -68,7 +68,7 @@ func (res *Result) view() view {
 }
 
 func (res *Result) throughputChart() template.HTML {
-	c := chart{title: "operations a second", series: []line{{name: "op/s"}}}
+	c := chart{title: "operations per second", series: []line{{name: "op/s"}}}
 	for _, p := range res.Series {
 		c.series[0].add(p.AtS, p.OpsPerSecond)
 	}
@@ -78,7 +78,7 @@ func (res *Result) throughputChart() template.HTML {
 
 // attemptsChart shows what conflicts cost.
 func (res *Result) attemptsChart() template.HTML {
-	c := chart{title: "attempts a transaction", series: []line{{name: "attempts"}}}
+	c := chart{title: "attempts per transaction", series: []line{{name: "attempts"}}}
 	for _, p := range res.Series {
 		c.series[0].add(p.AtS, float64(p.Attempts)/float64(max(1, p.Transactions)))
 	}

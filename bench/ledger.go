@@ -115,7 +115,7 @@ func (in *inspector) value(key, value []byte) (Stamp, bool) {
 		return s, false
 	}
 	if s.Run == in.run && int(s.Writer) < len(in.begun) && s.Sequence > in.begun[s.Writer].Load() {
-		in.violations.add(violationNeverSent, "%q: write %d of worker %d, which has begun only %d", key, s.Sequence, s.Writer, in.begun[s.Writer].Load())
+		in.violations.add(violationNeverSent, "%q: found write %d of worker %d, which has started only %d writes", key, s.Sequence, s.Writer, in.begun[s.Writer].Load())
 		return s, false
 	}
 	return s, true
@@ -127,13 +127,13 @@ func (in *inspector) own(l *ledger, key []byte, s Stamp, before uint64) {
 	if in.stale || before == 0 || s.Run != l.run || s.Writer != l.writer || s.Sequence >= before {
 		return
 	}
-	in.violations.add(violationStale, "%q: worker %d reads its write %d after write %d was acknowledged", key, l.writer, s.Sequence, before)
+	in.violations.add(violationStale, "%q: worker %d read its write %d after its write %d was acknowledged", key, l.writer, s.Sequence, before)
 }
 
 // scan checks the records of a scan.
 func (in *inspector) scan(start, end []byte, limit int, found []Record) {
 	if len(found) > limit {
-		in.violations.add(violationTooLong, "%d records from %q on, %d were asked for", len(found), start, limit)
+		in.violations.add(violationTooLong, "a scan returned %d records starting at %q, but its limit was %d", len(found), start, limit)
 	}
 	previous := start
 	for i, r := range found {

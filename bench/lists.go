@@ -110,7 +110,7 @@ func (l *lists) finish(ctx context.Context) *AuditResult {
 		l.run.bad.add(f.Check, "%s", f.Story())
 	}
 	if l.full.Load() {
-		l.run.warnings = append(l.run.warnings, fmt.Sprintf("the run ended early: its history holds %d transactions, more are not kept", historyMax))
+		l.run.warnings = append(l.run.warnings, fmt.Sprintf("the run ended early: its history reached the limit of %d transactions", historyMax))
 	}
 	l.run.history = h
 	return nil
@@ -159,11 +159,11 @@ func (x *interner) parse(number uint64, r Record) ([]check.Element, error) {
 		case c == ' ' && digits > 0:
 			list, e, digits = append(list, check.Element(e)), 0, 0
 		default:
-			return nil, fmt.Errorf("%q is no list of elements", r.Value)
+			return nil, fmt.Errorf("%q is not a valid list", r.Value)
 		}
 	}
 	if digits > 0 {
-		return nil, fmt.Errorf("%q is no list of elements: it is cut off", r.Value)
+		return nil, fmt.Errorf("%q is not a valid list: it is truncated", r.Value)
 	}
 	return x.intern(number, list), nil
 }

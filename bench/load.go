@@ -50,7 +50,7 @@ func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) err
 	defer cancel()
 	key := ycsb.AppendKey(nil, uint64(records-1), order)
 	if _, err := r.target.Get(ctx, key); errors.Is(err, ErrNotFound) {
-		return kv.Errorf(kv.Invalid, "the last of %d records (%s) is not there: give the --keys and the workload with which they were loaded, or leave out --skip-load", records, key)
+		return kv.Errorf(kv.Invalid, "the last of %d records (%s) is missing: use the --keys and workload that loaded the records, or omit --skip-load", records, key)
 	}
 	return nil
 }

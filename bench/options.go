@@ -143,30 +143,30 @@ func (o Options) Validate() error {
 		unitOfText string
 	}{
 		{"keys", int64(o.Keys), 1, KeysMax, ""},
-		{"value-bytes", int64(o.ValueBytes), ValueBytesMin, kv.ValueBytesMax, " (a value carries its own description)"},
+		{"value-bytes", int64(o.ValueBytes), ValueBytesMin, kv.ValueBytesMax, " (each value includes a header for validation)"},
 		{"operations", int64(o.Operations), 0, math.MaxInt64, ""},
 		{"workers", int64(o.Workers), 1, WorkersMax, ""},
 		{"duration in ms", o.Duration.Milliseconds(), 1, (30 * 24 * time.Hour).Milliseconds(), ""},
 		{"op-timeout in ms", o.OpTimeout.Milliseconds(), 1, OpTimeoutMax.Milliseconds(), ""},
-		{"accounts", int64(o.Bank.Accounts), 2, AccountsMax, " (money is moved between two)"},
+		{"accounts", int64(o.Bank.Accounts), 2, AccountsMax, " (a transfer needs two accounts)"},
 		{"tx-keys", int64(o.Tx.Keys), 1, TxKeysMax, ""},
 	} {
 		if c.got < c.low || c.got > c.high {
-			return kv.Errorf(kv.Invalid, "%s is %d, it must lie in %d..%d%s", c.name, c.got, c.low, c.high, c.unitOfText)
+			return kv.Errorf(kv.Invalid, "%s is %d, but must be between %d and %d%s", c.name, c.got, c.low, c.high, c.unitOfText)
 		}
 	}
 	if o.Rate < 0 || o.Rate > 10_000_000 {
-		return kv.Errorf(kv.Invalid, "rate is %v operations a second, it must lie in 0..10000000", o.Rate)
+		return kv.Errorf(kv.Invalid, "rate is %v operations per second, but must be between 0 and 10000000", o.Rate)
 	}
 	return o.Tx.validate(o)
 }
 
 func (x TxOptions) validate(o Options) error {
 	if !(x.Reads >= 0 && x.Reads <= 1) {
-		return kv.Errorf(kv.Invalid, "tx-reads is %v, it is a share of the keys: it must lie in 0..1", x.Reads)
+		return kv.Errorf(kv.Invalid, "tx-reads is %v, but must be a fraction between 0 and 1", x.Reads)
 	}
 	if x.Cross != CrossAny && !(x.Cross >= 0 && x.Cross <= 1) {
-		return kv.Errorf(kv.Invalid, "tx-cross is %v, it is a share of the transactions: it must lie in 0..1, or be %d to leave it to chance", x.Cross, CrossAny)
+		return kv.Errorf(kv.Invalid, "tx-cross is %v, but must be a fraction between 0 and 1, or %d to pick keys regardless of partition", x.Cross, CrossAny)
 	}
 	if _, _, err := x.hot(o.Keys); err != nil {
 		return err
@@ -176,9 +176,9 @@ func (x TxOptions) validate(o Options) error {
 	}
 	switch n, _, _ := x.hot(o.Keys); {
 	case n > TxRecordsMax:
-		return kv.Errorf(kv.Invalid, "%d records take part, tx holds a table of them: there must not be more than %d", n, TxRecordsMax)
+		return kv.Errorf(kv.Invalid, "the tx workload would use %d records, but it keeps them in a table that is limited to %d", n, TxRecordsMax)
 	case n < x.Keys:
-		return kv.Errorf(kv.Invalid, "transactions of %d keys over %d records: there must be at least as many records", x.Keys, n)
+		return kv.Errorf(kv.Invalid, "transactions of %d keys need at least as many records, but there are only %d", x.Keys, n)
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func (x TxOptions) hot(keys int) (records int, zipf bool, err error) {
 	}
 	n, err := strconv.Atoi(x.Hot)
 	if err != nil || n < 1 {
-		return 0, false, kv.Errorf(kv.Invalid, "tx-hot is %q: it is a number of records, or %s for a zipfian choice among all", x.Hot, HotZipf)
+		return 0, false, kv.Errorf(kv.Invalid, "tx-hot is %q, but must be a number of records, or %s for a zipfian distribution over all records", x.Hot, HotZipf)
 	}
 	return min(n, keys), false, nil
 }
@@ -225,7 +225,7 @@ func (o Options) subject() string {
 	case workloadBank:
 		return fmt.Sprintf("%d accounts", o.Bank.Accounts)
 	case workloadLists:
-		return fmt.Sprintf("%d lists, 1..%d operations a transaction, %g of them reads", o.Keys, x.Keys, x.Reads)
+		return fmt.Sprintf("%d lists, 1..%d operations per transaction, %g of them reads", o.Keys, x.Keys, x.Reads)
 	}
 	s := fmt.Sprintf("%d keys, %d-byte values", o.Keys, o.ValueBytes)
 	if o.Mix != nil {
@@ -234,9 +234,9 @@ func (o Options) subject() string {
 	if o.Workload != workloadTx {
 		return s
 	}
-	s += fmt.Sprintf(", %d keys a transaction, %g of them only read", x.Keys, x.Reads)
+	s += fmt.Sprintf(", %d keys per transaction, %g of them only read", x.Keys, x.Reads)
 	if x.Cross == CrossAny {
-		s += ", partitions by chance"
+		s += ", random partitions"
 	} else {
 		s += fmt.Sprintf(", %g across partitions", x.Cross)
 	}

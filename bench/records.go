@@ -127,7 +127,7 @@ func (m *marker) written(record uint64, s Stamp, err error) {
 // missing notes a key that is not there. Only records that surely exist are asked for.
 func (m *marker) missing(key []byte) {
 	if !m.inspector.stale {
-		m.inspector.violations.add(violationMissing, "%q was written and is not found", key)
+		m.inspector.violations.add(violationMissing, "%q was written but is not found", key)
 	}
 }
 

@@ -209,7 +209,7 @@ func (r *run) result() *Result {
 		res.Warnings = append(res.Warnings, fmt.Sprintf("the counters of device %q cannot be read", o.Observe.Device))
 	}
 	if n := len(o.Observe.PIDs); n > 0 && (res.Resources == nil || r.usage.last.ServerPIDs < n) {
-		res.Warnings = append(res.Warnings, fmt.Sprintf("not all of the %d server processes could be read to the end", n))
+		res.Warnings = append(res.Warnings, fmt.Sprintf("the CPU time of some of the %d server processes could not be read at the end of the run", n))
 	}
 	return res
 }
@@ -285,7 +285,7 @@ func latencyOf(h *hdrhistogram.Histogram) Latency {
 // Histogram is the whole distribution again.
 func (l Latency) Histogram() (*hdrhistogram.Histogram, error) {
 	if _, err := base64.StdEncoding.DecodeString(l.HDR); err != nil || l.HDR == "" {
-		return nil, fmt.Errorf("the result holds no histogram")
+		return nil, fmt.Errorf("the result contains no histogram")
 	}
 	return hdrhistogram.Decode([]byte(l.HDR))
 }
@@ -321,10 +321,10 @@ func (res *Result) judge() {
 	if want := res.Settings.Rate; want > 0 {
 		if got := t.OpsPerSecond; g.NotSent > 0 || got+float64(t.Errors)/t.ElapsedS < want*achievedMin {
 			res.Verdict = VerdictSaturated
-			warn("%.0f of %g operations a second were reached, %d were never sent: the latencies show a queue, lower the rate", got, want, g.NotSent)
+			warn("reached only %.0f of %g operations per second, and %d were never sent: the latencies include queueing, so lower the rate", got, want, g.NotSent)
 		}
 		if t.Latency.Count > 0 && g.LatenessP99MS > latenessMax*t.Latency.P50MS {
-			warn("the harness woke up %.2f ms late (p99), p50 of the operations is %.2f ms: this machine is too busy for these latencies", g.LatenessP99MS, t.Latency.P50MS)
+			warn("the load generator woke up %.2f ms late (p99), and the operations' p50 is %.2f ms: this machine is too busy to measure such latencies", g.LatenessP99MS, t.Latency.P50MS)
 		}
 	}
 	if n := t.Ops + t.Errors; t.Errors > 0 && float64(t.Errors) > errorShareMax*float64(n) {
@@ -336,23 +336,23 @@ func (res *Result) judge() {
 		}
 	}
 	if res.Settings.Workload == workloadBank && !slices.ContainsFunc(res.Beside, func(o Operation) bool { return o.Ops > 0 }) {
-		warn("not one audit beside the transfers succeeded")
+		warn("no audit succeeded during the transfers")
 	}
 	if t.Ops == 0 {
-		warn("not one operation succeeded")
+		warn("no operation succeeded")
 	}
 	if d := res.drift(); d > steadyMax || d < -steadyMax {
 		warn("not steady: the second half of the run was %+.0f %% faster than the first", 100*d)
 	}
 	if r := res.Resources; r != nil && r.OthersPercent > othersMax {
-		warn("other processes took %.0f %% of the machine", r.OthersPercent)
+		warn("other processes used %.0f %% of the machine's CPU time", r.OthersPercent)
 	}
 	if g.Overflow > 0 {
-		warn("%d latencies were above %v and are counted as that", g.Overflow, latencyMax)
+		warn("%d latencies exceeded %v and were recorded as that value", g.Overflow, latencyMax)
 	}
 	if res.Violations > 0 {
 		res.Verdict = VerdictInvalid
-		warn("%d times something wrong was read: these figures mean nothing", res.Violations)
+		warn("%d reads returned wrong data: these figures are invalid", res.Violations)
 	}
 }
 

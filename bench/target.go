@@ -78,7 +78,7 @@ func transactorOf(t Target) (Transactor, error) {
 	if x, ok := as[Transactor](t); ok {
 		return x, nil
 	}
-	return nil, kv.Errorf(kv.Invalid, "%s has no transactions: choose another workload", describe(t).Name)
+	return nil, kv.Errorf(kv.Invalid, "%s does not support transactions: choose another workload", describe(t).Name)
 }
 
 // as finds an optional interface of a target, or of what it wraps.

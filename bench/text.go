@@ -81,7 +81,7 @@ func (res *Result) writeNotes(b *strings.Builder) {
 			fmt.Fprintf(b, "; device %.0f bytes/op, %.2f flushes/op", r.DeviceBytesPerOp, r.DeviceFlushesPerOp)
 		}
 		if len(res.Beside) > 0 {
-			b.WriteString("; what went on beside is in these figures")
+			b.WriteString("; these figures include the background operations")
 		}
 		b.WriteString("\n")
 	}
@@ -89,7 +89,7 @@ func (res *Result) writeNotes(b *strings.Builder) {
 		fmt.Fprintf(b, "read back %d acknowledged keys (%d could not be read)\n", a.Checked, a.Errors)
 	}
 	if h := res.History; h != nil {
-		fmt.Fprintf(b, "judged a history of %d transactions (%d committed, %d aborted, %d unknown) over %d lists (%d not read at the end) in %.1f s: %d findings\n",
+		fmt.Fprintf(b, "checked a history of %d transactions (%d committed, %d aborted, %d unknown) over %d lists (%d not read at the end) in %.1f s: %d findings\n",
 			h.Transactions, h.Committed, h.Aborted, h.Unknown, h.Lists, h.Unread, h.CheckS, h.Findings)
 	}
 	for _, v := range res.ViolationExamples {
@@ -118,10 +118,10 @@ func ReadFile(path string) (*Result, error) {
 	}
 	res := &Result{}
 	if err := json.Unmarshal(b, res); err != nil {
-		return nil, fmt.Errorf("%s is no result of a benchmark: %w", path, err)
+		return nil, fmt.Errorf("%s is not a benchmark result: %w", path, err)
 	}
 	if res.Verdict == "" || res.Settings.Workload == "" {
-		return nil, fmt.Errorf("%s is no result of a benchmark: it names no workload and no verdict", path)
+		return nil, fmt.Errorf("%s is not a benchmark result: it has no workload and no verdict", path)
 	}
 	return res, nil
 }

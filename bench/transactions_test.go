@@ -100,7 +100,7 @@ func checkReport(t *testing.T, r *Result) {
 	}
 	want := []string{r.Settings.Subject}
 	if r.Total.Attempts > 0 {
-		want = append(want, "attempts a transaction</text>", fmt.Sprintf("<td>%.2f<td>", r.Total.AttemptsPerTx))
+		want = append(want, "attempts per transaction</text>", fmt.Sprintf("<td>%.2f<td>", r.Total.AttemptsPerTx))
 	}
 	for _, o := range r.Beside {
 		want = append(want, "<td>"+o.Kind+"<td>"+strconv.FormatInt(o.Ops, 10))
@@ -253,7 +253,7 @@ func (l lostReads) GetMany(ctx context.Context, keys ...[]byte) ([]Record, error
 func TestBankNeedsItsAccounts(t *testing.T) {
 	m := NewMemory()
 	o := Options{Workload: "bank", Duration: 10 * time.Millisecond, Warmup: -1, SkipLoad: true, Bank: BankOptions{Accounts: 3}}
-	if _, err := Run(t.Context(), m, o); kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), "let it load them") {
+	if _, err := Run(t.Context(), m, o); kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), "omit --skip-load") {
 		t.Errorf("without accounts: %v", err)
 	}
 	for i := range 3 {
@@ -269,7 +269,7 @@ func TestBankNeedsItsAccounts(t *testing.T) {
 func TestTargetsWithoutTransactions(t *testing.T) {
 	for _, w := range []string{"bank", "tx", "list-append"} {
 		_, err := Run(t.Context(), struct{ Target }{NewMemory()}, Options{Workload: w})
-		if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), "no transactions") {
+		if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), "does not support transactions") {
 			t.Errorf("%s: %v", w, err)
 		}
 	}

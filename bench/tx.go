@@ -61,11 +61,11 @@ func (w *txWorkload) sort() error {
 		lists[i] = append(lists[i], n)
 	}
 	if known && x.Cross > 0 && len(lists) == 1 {
-		return kv.Errorf(kv.Invalid, "all %d records that take part lie in one partition, no transaction can cross partitions: choose a keyspace with more, or tx-cross 0", w.hot)
+		return kv.Errorf(kv.Invalid, "all %d records in use are in one partition, so no transaction can cross partitions: choose a keyspace with more partitions, or set tx-cross to 0", w.hot)
 	}
 	for _, l := range lists {
 		if needed := (x.Keys + len(lists) - 1) / len(lists); x.Cross > 0 && len(l) < needed || x.Cross >= 0 && x.Cross < 1 && len(l) < x.Keys {
-			return kv.Errorf(kv.Invalid, "a partition holds %d of the records that take part, that is too few for transactions of %d keys: use more records", len(l), x.Keys)
+			return kv.Errorf(kv.Invalid, "a partition holds only %d of the records in use, too few for transactions of %d keys: use more records", len(l), x.Keys)
 		}
 	}
 	w.byPartition = lists

@@ -66,10 +66,10 @@ func checksum(v []byte) uint32 {
 // with the value.
 func CheckValue(key, value []byte) (Stamp, error) {
 	if len(value) < ValueBytesMin {
-		return Stamp{}, fmt.Errorf("the value has %d bytes, no value of the harness is shorter than %d", len(value), ValueBytesMin)
+		return Stamp{}, fmt.Errorf("the value has %d bytes, but benchmark values have at least %d", len(value), ValueBytesMin)
 	}
 	if got, want := binary.LittleEndian.Uint32(value[checksumOffset:]), checksum(value); got != want {
-		return Stamp{}, fmt.Errorf("the value's checksum is %08x, its bytes give %08x", got, want)
+		return Stamp{}, fmt.Errorf("the value's stored checksum is %08x, but its computed checksum is %08x", got, want)
 	}
 	if binary.LittleEndian.Uint64(value) != xxhash.Sum64(key) {
 		return Stamp{}, fmt.Errorf("the value was written under another key")

@@ -82,5 +82,5 @@ func (o Options) checkWorkload() error {
 }
 
 func noSuchWorkload(name string) error {
-	return kv.Errorf(kv.Invalid, "there is no workload %q: they are %s", name, strings.Join(Workloads(), " "))
+	return kv.Errorf(kv.Invalid, "unknown workload %q: use one of %s", name, strings.Join(Workloads(), " "))
 }

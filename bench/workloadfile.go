@@ -30,7 +30,7 @@ func ReadWorkload(r io.Reader) (o Options, unused []string, err error) {
 		return o, nil, err
 	}
 	if class := p.text("workload", "CoreWorkload"); !strings.HasSuffix(class, "CoreWorkload") {
-		return o, nil, kv.Errorf(kv.Invalid, "workload=%q: only CoreWorkload can be run", class)
+		return o, nil, kv.Errorf(kv.Invalid, "workload=%q: only CoreWorkload is supported", class)
 	}
 	o = Options{
 		Workload: WorkloadCustom, Mix: p.mix(), Ordered: p.choice("insertorder", "hashed", "ordered") == "ordered",
@@ -71,7 +71,7 @@ func readProperties(r io.Reader) (*properties, error) {
 		return nil, err
 	}
 	if len(text) > workloadFileBytesMax {
-		return nil, kv.Errorf(kv.Invalid, "it has more than %d bytes, and is no workload", workloadFileBytesMax)
+		return nil, kv.Errorf(kv.Invalid, "not a workload file: it is larger than %d bytes", workloadFileBytesMax)
 	}
 	p := &properties{left: map[string]string{}}
 	for n, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
@@ -85,7 +85,7 @@ func readProperties(r io.Reader) (*properties, error) {
 		p.left[m[1]] = m[2]
 	}
 	if len(p.left) == 0 {
-		return nil, kv.Errorf(kv.Invalid, "it has no line NAME=VALUE, and is no workload")
+		return nil, kv.Errorf(kv.Invalid, "not a workload file: it has no NAME=VALUE line")
 	}
 	return p, nil
 }
@@ -97,7 +97,7 @@ func (p *properties) text(name, usual string) string {
 
 func (p *properties) check(ok bool, name, value, want string) {
 	if !ok && p.err == nil {
-		p.err = kv.Errorf(kv.Invalid, "%s=%.40q: it must be %s", name, value, want)
+		p.err = kv.Errorf(kv.Invalid, "%s=%.40q: must be %s", name, value, want)
 	}
 }
 
@@ -111,7 +111,7 @@ func (p *properties) choice(name string, words ...string) string {
 func (p *properties) number(name string, usual float64) float64 {
 	v := p.text(name, fmt.Sprint(usual))
 	x, err := strconv.ParseFloat(v, 64)
-	p.check(err == nil && x >= 0, name, v, "a number like 0.5, and not negative")
+	p.check(err == nil && x >= 0, name, v, "a non-negative number such as 0.5")
 	return x
 }
 

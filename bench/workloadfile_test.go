@@ -28,9 +28,9 @@ func TestWorkloadFile(t *testing.T) {
 		}
 	})
 	for text, want := range map[string]string{
-		"readproportion=0,5": "readproportion", "recordcount=1e3": "recordcount", "\n{}": "line 2", "": "no workload",
+		"readproportion=0,5": "readproportion", "recordcount=1e3": "recordcount", "\n{}": "line 2", "": "not a workload file",
 		"workload=x.TimeSeriesWorkload": "only CoreWorkload", "requestdistribution=normal": "uniform or", "fieldlengthdistribution=zipfian": "constant",
-		strings.Repeat("#", workloadFileBytesMax+1): "more than",
+		strings.Repeat("#", workloadFileBytesMax+1): "larger than",
 	} {
 		if _, _, err := ReadWorkload(strings.NewReader(text)); kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40q: %v, want %q", text, err, want)

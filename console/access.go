@@ -18,13 +18,13 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 	case err == nil:
 		return true
 	case err.Kind == kv.Unavailable:
-		http.Error(w, err.Message+"\nThe client certificate of the user admin works meanwhile.", http.StatusServiceUnavailable)
+		http.Error(w, err.Message+"\nIn the meantime, use the client certificate of the user admin.", http.StatusServiceUnavailable)
 	default: // 401 even for a non-admin, as browsers do not prompt again after 403
 		if token != "" { // browsers always try without credentials first
 			_ = c.node.Guard().Refused(err)
 		}
 		w.Header().Set("WWW-Authenticate", `Basic realm="kvd console", charset="UTF-8"`)
-		http.Error(w, "The console is for admins. Give an admin's name, and a token as the password: `kvcli user token admin` makes one.\n"+err.Message, http.StatusUnauthorized)
+		http.Error(w, "The console requires an admin. Enter an admin's user name, and a token as the password; `kvcli user token admin` creates one.\n"+err.Message, http.StatusUnauthorized)
 	}
 	return false
 }

@@ -133,9 +133,9 @@ func TestUsersAndQuotas(t *testing.T) {
 
 func TestHealthNeedsEveryAnswer(t *testing.T) {
 	for want, n := range map[string]*fakeNode{
-		"Healthy:":                           {others: []kv.NodeInfo{{ID: 2, Replaced: true}}},
-		"Degraded: node 2 does not answer.":  {others: []kv.NodeInfo{{ID: 2}}},
-		"Unavailable: no leader of the core": {stuck: true},
+		"Healthy:":                                      {others: []kv.NodeInfo{{ID: 2, Replaced: true}}},
+		"Degraded: node 2 does not respond.":            {others: []kv.NodeInfo{{ID: 2}}},
+		"Unavailable: the core has no reachable leader": {stuck: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			begun := time.Now()

@@ -36,9 +36,9 @@ func (s *survey) health(partitions []partitionRow) health {
 	findings, leaderless := s.findings(partitions)
 	switch {
 	case s.self.ID == 0:
-		h.Sentence = sentence("Waiting", append([]string{"this node is starting, or waits for the others of its cluster"}, findings...))
+		h.Sentence = sentence("Waiting", append([]string{"this node is starting, or is waiting for the other nodes of its cluster"}, findings...))
 	case s.status == nil:
-		h.Level, h.Sentence = levelBad, sentence("Unavailable", append([]string{"no leader of the core answers"}, findings...))
+		h.Level, h.Sentence = levelBad, sentence("Unavailable", append([]string{"the core has no reachable leader"}, findings...))
 	case leaderless > 0:
 		h.Level, h.Sentence = levelBad, sentence("Partly unavailable", findings)
 	case len(findings) > 0:
@@ -46,10 +46,10 @@ func (s *survey) health(partitions []partitionRow) health {
 	case len(h.Details) > 0:
 		h.Sentence, h.Details = sentence("Degraded", h.Details[:1]), h.Details[1:]
 	default:
-		h.Level, h.Sentence = levelGood, "Healthy: every node answers, and every partition has a leader and all its replicas."
+		h.Level, h.Sentence = levelGood, "Healthy: every node responds, and every partition has a leader and all its replicas."
 	}
 	if age := s.topology.Age; s.status == nil && age != 0 {
-		stale := fmt.Sprintf("the map and its sizes are stale: last confirmed %v ago", age.Round(time.Second))
+		stale := fmt.Sprintf("the partition map and sizes are stale: last confirmed %v ago", age.Round(time.Second))
 		h.Details = append([]string{stale}, h.Details...)
 	}
 	if s.status != nil && s.status.Upgrade != "" {
@@ -85,7 +85,7 @@ func (s *survey) findings(partitions []partitionRow) (clauses []string, leaderle
 			clauses = append(clauses, fmt.Sprint(n, " ", many))
 		}
 	}
-	add(len(unresponsive), strings.Join(unresponsive, "")+" does not answer", fmt.Sprintf("of %d nodes do not answer", len(s.members)))
+	add(len(unresponsive), strings.Join(unresponsive, "")+" does not respond", fmt.Sprintf("of %d nodes do not respond", len(s.members)))
 	add(leaderless, "1 partition has no leader", "partitions have no leader")
 	if s.status != nil {
 		add(s.status.Partitions.UnderReplicated, "1 partition lacks a replica", "partitions lack a replica")

@@ -49,7 +49,7 @@ func (c *Console) serveOverview(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	order := partitionOrders[cmp.Or(q.Get("order"), "busiest")]
 	if order == nil || len(q.Get("filter")) > filterBytesMax {
-		http.Error(w, fmt.Sprintf("order is busiest, largest or keys, and filter has at most %d bytes", filterBytesMax), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("order must be busiest, largest or keys, and filter is limited to %d bytes", filterBytesMax), http.StatusBadRequest)
 		return
 	}
 	s := c.snapshot()
@@ -68,7 +68,7 @@ func (c *Console) serveHeat(w http.ResponseWriter, r *http.Request) {
 	resolution, isSpan := heatSpans[cmp.Or(q.Get("span"), "5m")]
 	view, isKind := heatKinds[cmp.Or(q.Get("kind"), "all")]
 	if !isSpan || !isKind {
-		http.Error(w, "span is 5m or 1h, and kind is all, reads or writes", http.StatusBadRequest)
+		http.Error(w, "span must be 5m or 1h, and kind must be all, reads or writes", http.StatusBadRequest)
 		return
 	}
 	view.keyspace = q.Get("keyspace")

@@ -120,7 +120,7 @@ func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
 func (m *member) state(r kv.NodeReport) string {
 	switch {
 	case m.activity == nil && r.Liveness != kv.NodeDead:
-		return "no answer"
+		return "no response"
 	case m.activity != nil && m.activity.GetStatus().GetInfo().GetId() == 0:
 		return "starting"
 	case m.activity.GetTrouble() != "":

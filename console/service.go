@@ -131,7 +131,7 @@ func head[T any](list []T, n int) (first []T, more int) {
 // Samples implements consolepb.ConsoleServer.
 func (s *service) Samples(_ context.Context, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
 	if q.GetResolution() >= uint32(heat.Resolutions) {
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "resolution %d: it must be below %d", q.GetResolution(), heat.Resolutions))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "resolution %d: must be less than %d", q.GetResolution(), heat.Resolutions))
 	}
 	samples, now := s.node.Samples(heat.Resolution(q.GetResolution()), int(min(q.GetKeysMax(), heat.KeysMax)))
 	m := &consolepb.SamplesResponse{NowUnixNanos: now}

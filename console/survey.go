@@ -110,7 +110,7 @@ func (c *Console) queryMember(ctx context.Context, n kv.NodeInfo) member {
 	}
 	switch id := kv.NodeID(a.GetStatus().GetInfo().GetId()); {
 	case status.Code(err) == codes.DeadlineExceeded:
-		m.failure = "no answer within a second"
+		m.failure = "no response within one second"
 	case status.Code(err) == codes.Unavailable && !wire.Answered(err):
 		m.failure = "no connection"
 	case err != nil:

@@ -87,7 +87,7 @@ func (m *Mix) ParseWeights(text string) error {
 		w, err := strconv.ParseFloat(strings.TrimSuffix(number, "%"), 64)
 		k := slices.Index(kindNames[:], name)
 		if k < 0 || err != nil || w < 0 {
-			return fmt.Errorf("%q is not KIND=WEIGHT: the kinds are %s, a weight is 0 or more", part, strings.Join(kindNames[:], " "))
+			return fmt.Errorf("%q is not KIND=WEIGHT: KIND must be one of %s, and WEIGHT must be 0 or more", part, strings.Join(kindNames[:], " "))
 		}
 		weights[k] += w
 	}
@@ -132,7 +132,7 @@ func Core(letter string) (Mix, error) {
 	case "f":
 		m.Shares[Read], m.Shares[ReadModifyWrite] = 0.5, 0.5
 	default:
-		return Mix{}, fmt.Errorf("there is no core workload %q: they are a, b, c, d, e and f", letter)
+		return Mix{}, fmt.Errorf("unknown core workload %q: use a, b, c, d, e or f", letter)
 	}
 	return m, nil
 }
@@ -147,21 +147,21 @@ func (m *Mix) Validate() error {
 	sum := 0.0
 	for k, s := range m.Shares {
 		if !isShare(s) {
-			return fmt.Errorf("workload %s: the share of %s is %v, it must lie in 0..1", m.Name, Kind(k), s)
+			return fmt.Errorf("workload %s: the share of %s is %v, but must be between 0 and 1", m.Name, Kind(k), s)
 		}
 		sum += s
 	}
 	if math.Abs(sum-1) > 1e-9 {
-		return fmt.Errorf("workload %s: the shares add up to %v, they must add up to 1", m.Name, sum)
+		return fmt.Errorf("workload %s: the shares add up to %v, but must add up to 1", m.Name, sum)
 	}
 	if m.Shares[Scan] > 0 && (m.ScanMin < 1 || m.ScanMax < m.ScanMin || m.ScanMax > ScanLengthMax) {
-		return fmt.Errorf("workload %s: scans of %d..%d records, they must lie in 1..%d and not end below their start", m.Name, m.ScanMin, m.ScanMax, ScanLengthMax)
+		return fmt.Errorf("workload %s: invalid scan lengths %d..%d: both must be between 1 and %d, and the maximum must not be below the minimum", m.Name, m.ScanMin, m.ScanMax, ScanLengthMax)
 	}
 	if !isShare(m.HotRecords) || !isShare(m.HotRequests) {
-		return fmt.Errorf("workload %s: the shares of the hot spot are %v and %v, they must lie in 0..1", m.Name, m.HotRecords, m.HotRequests)
+		return fmt.Errorf("workload %s: the shares of the hot spot are %v and %v, but must be between 0 and 1", m.Name, m.HotRecords, m.HotRequests)
 	}
 	if !slices.Contains(Distributions(), string(m.Request)) {
-		return fmt.Errorf("workload %s: there is no distribution %q: they are %s", m.Name, m.Request, strings.Join(Distributions(), " "))
+		return fmt.Errorf("workload %s: unknown distribution %q: use one of %s", m.Name, m.Request, strings.Join(Distributions(), " "))
 	}
 	return nil
 }

@@ -80,14 +80,14 @@ type connection struct {
 // credentials changed.
 func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if g.target == "" {
-		return nil, usage("no cluster is named: give --target HOST:PORT,... or set KVD_TARGET")
+		return nil, usage("no cluster specified: pass --target HOST:PORT,... or set KVD_TARGET")
 	}
 	if a.connection.store == nil || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
 		if a.session != nil && a.connection.target == g.target {
-			return nil, usage("the open transaction (%s) is another user's: commit or rollback before the user changes", a.session.Name())
+			return nil, usage("the open transaction (%s) belongs to another user: commit or rollback before changing the user", a.session.Name())
 		}
 		if a.session != nil {
-			return nil, usage("the open transaction (%s) is on %s: commit or rollback before --target names another cluster", a.session.Name(), a.connection.target)
+			return nil, usage("the open transaction (%s) is on %s: commit or rollback before changing --target", a.session.Name(), a.connection.target)
 		}
 		token, err := g.login.secret()
 		if err != nil {
@@ -96,7 +96,7 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 		a.close()
 		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, User: g.login.user, Token: token, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
-			err = kv.Errorf(kv.Unavailable, "%s (--target or KVD_TARGET names another cluster)", kv.AsError(err).Message)
+			err = kv.Errorf(kv.Unavailable, "%s (use --target or KVD_TARGET to connect to another cluster)", kv.AsError(err).Message)
 		}
 		if err != nil {
 			return nil, err
@@ -163,7 +163,7 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	var e *kv.Error
 	switch known := errors.As(err, &e); {
 	case !known && !c.started:
-		return usage("%v; kvcli --help lists the commands", err)
+		return usage("%v; run kvcli --help to list the commands", err)
 	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // the caller adds the "kvcli:" prefix
 		return usage("%s; usage: %s", e.Message, ran.UseLine())
 	case known && e.Kind == kv.Invalid && !c.started:
@@ -196,7 +196,7 @@ func (c *invocation) within(ctx context.Context) (context.Context, context.Cance
 }
 
 func (c *invocation) timeoutError() error {
-	return kv.Errorf(kv.Timeout, "there was no answer for %v", c.globals.timeout)
+	return kv.Errorf(kv.Timeout, "no response within %v", c.globals.timeout)
 }
 
 // idle returns a context for a command that may run for as long as it makes progress. The context

@@ -22,7 +22,7 @@ func parseAutoCompaction(s string) (keep kv.AutoCompaction, _ error) {
 		keep.Age = d
 	}
 	if keep.Off() || keep.Check() != nil {
-		return keep, usage("--auto-compact %q: it is a duration of 1s or more, like 1h, a number of revisions, like 10000, or %s", s, noAutoCompaction)
+		return keep, usage("--auto-compact %q: must be a duration of at least 1s (such as 1h), a number of revisions (such as 10000), or %s", s, noAutoCompaction)
 	}
 	return keep, nil
 }
@@ -38,7 +38,7 @@ func autoCompactionField(keep kv.AutoCompaction) output.Field {
 func setAutoCompaction(ctx context.Context, s store.Store, keyspace string, keep kv.AutoCompaction) error {
 	c, ok := s.(store.Compactor)
 	if !ok {
-		return kv.Errorf(kv.TooNew, "this store has no automatic compaction")
+		return kv.Errorf(kv.TooNew, "this store does not support automatic compaction")
 	}
 	return c.SetAutoCompaction(ctx, keyspace, keep)
 }

@@ -53,7 +53,7 @@ func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(cont
 		if p.moving {
 			moved = time.Now()
 		} else if time.Since(moved) >= waitLimit {
-			return kv.Errorf(kv.Timeout, "nothing has moved for %v: %s; %s", waitLimit, p.text, exitNotice)
+			return kv.Errorf(kv.Timeout, "no progress for %v: %s; %s", waitLimit, p.text, exitNotice)
 		}
 		if p.text != said && time.Since(saidAt) >= time.Second {
 			c.printNotice(p.text)

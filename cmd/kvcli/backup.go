@@ -22,14 +22,14 @@ func newBackup(c *invocation) *cobra.Command {
 	var at string
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
-		Short: "Save all keyspaces, as of one moment, into a directory",
-		Long: `backup saves all keyspaces with their definitions, or the one that --keyspace names, while the cluster serves.
-DIR must be new or empty. If the backup is interrupted, the same command goes on with it.`,
+		Short: "Save a consistent snapshot of all keyspaces to a directory",
+		Long: `backup saves all keyspaces and their definitions, or only the keyspace given by --keyspace, while the
+cluster keeps serving. DIR must be new or empty. To resume an interrupted backup, run the same command again.`,
 		Args: exactly("DIR"),
 	}
-	cmd.Flags().StringVar(&at, "at", "", "the state at a version `T` within the retention: a number, or a time in RFC 3339")
-	cmd.Flags().StringVar(&what.Since, "since", "", "only what has changed since the backup in `DIR`, which a restore needs as well")
-	cmd.Flags().BoolVar(&what.WithoutExpiry, "without-expiry", false, "do not save when keys expire: once restored, they stay")
+	cmd.Flags().StringVar(&at, "at", "", "`T` back up the state at this version or RFC 3339 time, which must be within the retention period")
+	cmd.Flags().StringVar(&what.Since, "since", "", "`DIR` save only the changes since the backup in this directory; a restore then needs both backups")
+	cmd.Flags().BoolVar(&what.WithoutExpiry, "without-expiry", false, "do not save expiry times, so that restored keys never expire")
 	return b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
 		if at != "" {
 			if what.At, err = parseTimestamp(at); err != nil {
@@ -53,25 +53,26 @@ func newRestore(c *invocation) *cobra.Command {
 	var check bool
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
-		Short: "Bring a backup back into new or empty keyspaces",
-		Long: `restore checks every file of the backup and of those that it builds on, writes all keyspaces or the one that
---keyspace names, and reads them back. It refuses keyspaces that have data (exit code 4).
-If the restore is interrupted, the same command goes on with it.
+		Short: "Restore a backup into new or empty keyspaces",
+		Long: `restore checks every file of the backup and of the backups that it builds on. It then writes all keyspaces,
+or only the keyspace given by --keyspace, and reads them back to verify them. It refuses keyspaces that
+contain data (exit code 4). To resume an interrupted restore, run the same command again.
 
-Clients may have seen revisions and fencing tokens that came after the backup. So both jump far ahead, and
-a read or watch that starts at a skipped revision fails as compacted. Fencing tokens jump with any --revisions.`,
+Clients may have seen revisions and fencing tokens that are newer than the backup, so the restore advances
+both by a large amount. A read or watch that starts at a skipped revision fails as compacted. Fencing tokens
+advance regardless of --revisions.`,
 		Args: exactly("DIR"),
 	}
-	cmd.Flags().StringVar(&as, "as", "", "with --keyspace: restore that one under another `NAME`")
-	cmd.Flags().StringArrayVar(&bases, "base", nil, "where an earlier backup of the chain is, if its `DIR` has moved; may be repeated")
+	cmd.Flags().StringVar(&as, "as", "", "`NAME` restore the keyspace given by --keyspace under this new name")
+	cmd.Flags().StringArrayVar(&bases, "base", nil, "`DIR` new location of an earlier backup that this backup builds on, if it has been moved; may be repeated")
 	cmd.Flags().Var(&b.options.Revisions, "revisions", revisionsUsage)
-	cmd.Flags().BoolVar(&check, "check", false, "only check the files: it needs no cluster, and writes nothing")
+	cmd.Flags().BoolVar(&check, "check", false, "only check the backup files, without connecting to a cluster or writing anything")
 	return b.runs(cmd, func(ctx context.Context, dir string) (backup.Summary, error) {
 		switch {
 		case as != "" && b.only == "":
-			return backup.Summary{}, usage("--as gives one keyspace another name: say which, with --keyspace K")
+			return backup.Summary{}, usage("--as renames a single keyspace: select it with --keyspace K")
 		case strings.HasPrefix(as, "_"):
-			return backup.Summary{}, usage("--as %q: the name of a keyspace begins with a letter or a digit", as)
+			return backup.Summary{}, usage("--as %q: a keyspace name must begin with a letter or a digit", as)
 		}
 		for i := range bases {
 			bases[i] = c.text(bases[i])
@@ -91,8 +92,8 @@ a read or watch that starts at a skipped revision fails as compacted. Fencing to
 	})
 }
 
-const revisionsUsage = "where a revisioned keyspace continues: jump (far ahead, keeping its history), " +
-	"exact (at its last revision), or compact (far ahead, without its history)"
+const revisionsUsage = "the revision at which a revisioned keyspace continues: jump (far ahead, keeping its history), " +
+	"exact (at its last revision), or compact (far ahead, discarding its history)"
 
 // backupCommand holds the state common to backup and restore.
 type backupCommand struct {
@@ -108,8 +109,8 @@ type backupCommand struct {
 const backupWorkersMax = 256
 
 func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
-	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "ranges of keys that are worked on at once")
-	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long a request is tried again while the cluster does not answer")
+	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "number of key ranges to process concurrently")
+	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster does not respond")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		dir := b.text(args[0])
 		if err := b.begin(cmd, dir); err != nil {
@@ -139,14 +140,14 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
 	for _, name := range []string{"at", "since", "keyspace", "as"} { // probably an unset shell variable
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
-			return usage("--%s is empty: give it a value, or leave it out", name)
+			return usage("--%s is empty: give it a value or omit it", name)
 		}
 	}
 	switch {
 	case dir == "":
-		return usage("DIR is empty: name a directory")
+		return usage("DIR is empty: specify a directory")
 	case b.options.Workers < 1 || b.options.Workers > backupWorkersMax:
-		return usage("--workers %d: it is 1 to %d", b.options.Workers, backupWorkersMax)
+		return usage("--workers %d: must be between 1 and %d", b.options.Workers, backupWorkersMax)
 	case cmd.Flags().Changed("keyspace"):
 		b.only = b.globals.keyspace
 	}
@@ -202,5 +203,5 @@ func (b *backupCommand) router(ctx context.Context) (*router.Router, error) {
 	if c, ok := s.(*store.Client); ok {
 		return c.Router(), nil
 	}
-	return nil, kv.Errorf(kv.Internal, "this store has no backups")
+	return nil, kv.Errorf(kv.Internal, "this store does not support backups")
 }

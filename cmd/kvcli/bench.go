@@ -15,7 +15,7 @@ import (
 )
 
 func newBench(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "bench", Short: "Put load on the cluster, and compare results", Args: exactly(), RunE: needSubcommand}
+	cmd := &cobra.Command{Use: "bench", Short: "Run benchmarks against the cluster and compare their results", Args: exactly(), RunE: needSubcommand}
 	cmd.AddCommand(newBenchRun(c), newBenchCompare(c))
 	return cmd
 }
@@ -33,51 +33,53 @@ type benchFlags struct {
 
 func (b *benchFlags) add(f *pflag.FlagSet) {
 	o := &b.options
-	f.StringVar(&o.Workload, "workload", "put", strings.Join(bench.Workloads(), " "))
-	f.IntVar(&o.Workers, "workers", 64, "operations in flight at most")
-	f.IntVar(&o.ValueBytes, "value-bytes", 100, fmt.Sprintf("length of each value, %d or more", bench.ValueBytesMin))
-	f.IntVar(&o.Keys, "keys", 0, "records, loaded before the run (default 100000); of list-append the lists in use at a time (default 16)")
+	f.StringVar(&o.Workload, "workload", "put", "workload to run: "+strings.Join(bench.Workloads(), " "))
+	f.IntVar(&o.Workers, "workers", 64, "maximum number of operations in flight")
+	f.IntVar(&o.ValueBytes, "value-bytes", 100, fmt.Sprintf("size of each value in bytes, at least %d", bench.ValueBytesMin))
+	f.IntVar(&o.Keys, "keys", 0, "number of records to load before the run (default 100000); for list-append, number of lists in use at a time (default 16)")
 	b.mix.add(f)
-	f.IntVar(&o.Operations, "operations", 0, "end after `N` measured operations")
-	f.DurationVar(&o.Duration, "duration", 0, "of the measured part (default 30s; with a number of operations 1h at most, and no warm-up)")
-	f.DurationVar(&o.Warmup, "warmup", 0, "before it, not measured (default: a tenth of the duration, 10s at most)")
-	f.BoolVar(&b.noWarmup, "no-warmup", false, "measure from the start")
-	f.Float64Var(&o.Rate, "rate", 0, "open loop: operations a second, each timed from its planned start; 0: closed loop")
-	f.BoolVar(&o.Poisson, "poisson", false, "open loop: random arrivals with the mean of --rate")
-	f.Uint64Var(&o.Seed, "seed", 1, "of the choice of operations")
-	f.BoolVar(&o.SkipLoad, "skip-load", false, "the records are there already")
-	f.BoolVar(&o.Ordered, "ordered", false, "ycsb-*: keys in the order of the records, not hashed: scans have an end")
-	f.IntVar(&o.Bank.Accounts, "accounts", 100, "bank: accounts between which money is moved")
-	f.DurationVar(&o.Bank.StaleBy, "audit-stale", time.Second, "bank: every other audit reads the accounts as they were so long ago; negative: none does")
-	f.IntVar(&o.Tx.Keys, "tx-keys", 0, "tx: keys of a transaction (default 2); list-append: operations of one at most (default 4)")
-	f.Float64Var(&o.Tx.Reads, "tx-reads", 0, "tx: share of the keys that are only read, the others are read and written; 1: snapshots. list-append: share of operations that read (default 0.5)")
-	f.Float64Var(&o.Tx.Cross, "tx-cross", 0, "tx: share of transactions whose keys are spread over all partitions, the others stay in one; -1: by chance")
-	f.StringVar(&o.Tx.Hot, "tx-hot", "", "tx: contention: so many records take part, `N`, or zipf for a zipfian choice among all")
-	f.StringVar(&b.jsonFile, "json", "", "write the whole result to `FILE`")
-	f.StringVar(&b.htmlFile, "html", "", "write a report for people to `FILE`")
-	f.IntSliceVar(&b.pids, "server-pids", nil, "count the CPU time of these processes")
-	f.StringVar(&b.device, "device", "", "count the bytes written to this block device (`NAME`, or a directory on it)")
+	f.IntVar(&o.Operations, "operations", 0, "`N` stop after this many measured operations")
+	f.DurationVar(&o.Duration, "duration", 0, "length of the measured phase (default 30s; with --operations, at most 1h and no warm-up)")
+	f.DurationVar(&o.Warmup, "warmup", 0, "length of the unmeasured warm-up phase (default: a tenth of --duration, at most 10s)")
+	f.BoolVar(&b.noWarmup, "no-warmup", false, "skip the warm-up and measure from the start")
+	f.Float64Var(&o.Rate, "rate", 0, "run an open loop at this many operations per second, timing each from its scheduled start; 0 runs a closed loop")
+	f.BoolVar(&o.Poisson, "poisson", false, "in an open loop, use Poisson arrivals that average --rate")
+	f.Uint64Var(&o.Seed, "seed", 1, "random seed for the choice of operations")
+	f.BoolVar(&o.SkipLoad, "skip-load", false, "do not load the records, because an earlier run left them in place")
+	f.BoolVar(&o.Ordered, "ordered", false, "for ycsb-* workloads, store keys in record order instead of hashing them, so that scans have an end key")
+	f.IntVar(&o.Bank.Accounts, "accounts", 100, "for the bank workload, number of accounts")
+	f.DurationVar(&o.Bank.StaleBy, "audit-stale", time.Second, "for the bank workload, staleness of every second audit; a negative value disables stale audits")
+	f.IntVar(&o.Tx.Keys, "tx-keys", 0, "for the tx workload, keys per transaction (default 2); for list-append, maximum operations per transaction (default 4)")
+	f.Float64Var(&o.Tx.Reads, "tx-reads", 0, "for the tx workload, fraction of keys that are read but not written (1 uses snapshots); for list-append, fraction of operations that are reads (default 0.5)")
+	f.Float64Var(&o.Tx.Cross, "tx-cross", 0, "for the tx workload, fraction of transactions that spread over all partitions instead of staying in one; -1 picks keys regardless of partition")
+	f.StringVar(&o.Tx.Hot, "tx-hot", "", "`N` for the tx workload, create contention by using only this many records; zipf picks among all records with a zipfian distribution")
+	f.StringVar(&b.jsonFile, "json", "", "`FILE` write the full result as JSON to this file")
+	f.StringVar(&b.htmlFile, "html", "", "`FILE` write an HTML report to this file")
+	f.IntSliceVar(&b.pids, "server-pids", nil, "measure the CPU time of the processes with these IDs")
+	f.StringVar(&b.device, "device", "", "`NAME` measure the bytes written to this block device, given by its name or by a directory on it")
 }
 
 func newBenchRun(c *invocation) *cobra.Command {
 	var flags benchFlags
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Run a workload; a wrong value makes the run INVALID and the exit code 1",
-		Long: `Run a workload, and check all that it reads: a wrong value, a wrong sum or a history that
-cannot be makes the run INVALID and the exit code 1.
+		Short: "Run a workload and validate its reads; exit code 1 if the run is INVALID",
+		Long: `run executes a workload and validates everything that it reads. A wrong value, a wrong sum or an
+impossible history makes the run INVALID, with exit code 1.
 
-put, get, scan and ycsb-a..f work on single records; the read-modify-writes of ycsb-f are
-transactions. bank moves money between accounts, with audits of all of them beside it. tx is
-transactions over --tx-keys records. list-append reads lists and appends to them; at the end
-its whole history, of half a million transactions at most, is judged.
+Workloads:
+  put, get, scan, ycsb-a..f  operate on single records; the read-modify-writes of ycsb-f are transactions
+  bank                       transfers money between accounts while audits read all accounts
+  tx                         runs transactions over --tx-keys records
+  list-append                reads lists and appends to them, then checks the whole history
+                             (at most half a million transactions)
 
-The latency of a transaction is that of all its attempts. Attempts and aborts are counted
-apart from operations.
+The latency of a transaction includes all its attempts. Attempts and aborts are counted separately
+from operations.
 
-The keys are "user" and a number, "account" and a number, and those below "list/". They stay after
-the run, for --skip-load. If a key that the run may write holds data that no run has written, nothing
-is changed and the exit code is 4. A keyspace of its own is the best place for a benchmark.`,
+The benchmark writes keys that consist of "user" or "account" and a number, and keys under "list/".
+They remain after the run, for use with --skip-load. If one of these keys holds data that no benchmark
+wrote, the run changes nothing and exits with code 4. It is best to use a dedicated keyspace.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.benchRun(cmd, &flags)
@@ -185,7 +187,7 @@ var workloadFlags = map[string]func(workload string) bool{
 func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err error) {
 	f.Visit(func(x *pflag.Flag) {
 		if used := workloadFlags[x.Name]; used != nil && !used(workload) {
-			fmt.Fprintf(c.app.err, "--%s has no use in the workload %s\n", x.Name, workload)
+			fmt.Fprintf(c.app.err, "--%s has no effect on the workload %s\n", x.Name, workload)
 			return
 		}
 		none := x.Value.String() == "0" || x.Value.String() == "0s"
@@ -197,7 +199,7 @@ func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err 
 			return
 		}
 		if none && err == nil {
-			err = usage("--%s %s: it must be more than nothing; without it, it is the default", x.Name, x.Value)
+			err = usage("--%s %s: must be greater than zero; omit the flag to use the default", x.Name, x.Value)
 		}
 	})
 	return err
@@ -206,7 +208,7 @@ func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err 
 func newBenchCompare(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "compare A.json B.json",
-		Short: "Print the ratios of two results",
+		Short: "Compare two benchmark results and print their ratios",
 		Args:  exactly("A.json", "B.json"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			a, err := bench.ReadFile(c.text(args[0]))

@@ -19,10 +19,10 @@ import (
 type mixFlags struct{ file, shares, distribution, scanLength string }
 
 func (m *mixFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&m.file, "workload-file", "", "a workload `FILE` of YCSB in place of --workload; flags that are given win over it")
-	f.StringVar(&m.shares, "mix", "", "`WEIGHTS` of operations, like read=80,update=15,scan=5; also insert and read_modify_write")
-	f.StringVar(&m.distribution, "distribution", "", "how records are chosen: "+strings.Join(ycsb.Distributions(), " ")+" (default: as the workload does)")
-	f.StringVar(&m.scanLength, "scan-length", "", "records of a scan: `N`, or MIN-MAX (default: as the workload has it)")
+	f.StringVar(&m.file, "workload-file", "", "`FILE` run this YCSB workload file instead of --workload; explicit flags override the file")
+	f.StringVar(&m.shares, "mix", "", "`WEIGHTS` relative frequency of each operation, such as read=80,update=15,scan=5; insert and read_modify_write are also accepted")
+	f.StringVar(&m.distribution, "distribution", "", "distribution used to choose records: "+strings.Join(ycsb.Distributions(), " ")+" (default: the workload's own)")
+	f.StringVar(&m.scanLength, "scan-length", "", "`N` records per scan, as a number or a range MIN-MAX (default: the workload's own)")
 }
 
 // apply updates o according to the flags.
@@ -37,7 +37,7 @@ func (m *mixFlags) apply(c *invocation, f *pflag.FlagSet, o *bench.Options) erro
 	}
 	mix, err := o.RecordMix()
 	if err != nil {
-		return usage("--mix, --distribution and --scan-length are for put, get, scan, ycsb-a..f and workload files, not for %q", o.Workload)
+		return usage("--mix, --distribution and --scan-length apply only to put, get, scan, ycsb-a..f and workload files, not to %q", o.Workload)
 	}
 	if m.shares != "" {
 		if err := mix.ParseWeights(m.shares); err != nil {
@@ -53,7 +53,7 @@ func (m *mixFlags) apply(c *invocation, f *pflag.FlagSet, o *bench.Options) erro
 		mix.ScanMin, lowErr = strconv.Atoi(least)
 		mix.ScanMax, highErr = strconv.Atoi(most)
 		if lowErr != nil || highErr != nil || mix.Shares[ycsb.Scan] == 0 {
-			return usage("--scan-length %q: it is N or MIN-MAX, for a workload that scans", m.scanLength)
+			return usage("--scan-length %q: must be N or MIN-MAX, and the workload must include scans", m.scanLength)
 		}
 	}
 	mix.Name, mix.Request = bench.WorkloadCustom, cmp.Or(ycsb.Distribution(m.distribution), mix.Request)
@@ -63,7 +63,7 @@ func (m *mixFlags) apply(c *invocation, f *pflag.FlagSet, o *bench.Options) erro
 
 func (m *mixFlags) read(c *invocation, f *pflag.FlagSet, o *bench.Options) error {
 	if f.Changed("workload") {
-		return usage("it takes the place of --workload: give one of them")
+		return usage("cannot be combined with --workload: pass only one of them")
 	}
 	in, closer, err := c.openInput(m.file)
 	if err != nil {
@@ -75,7 +75,7 @@ func (m *mixFlags) read(c *invocation, f *pflag.FlagSet, o *bench.Options) error
 		return err
 	}
 	if len(unused) > 0 {
-		fmt.Fprintf(c.app.err, "these properties have no use here: %s\n", strings.Join(unused, " "))
+		fmt.Fprintf(c.app.err, "ignoring unsupported properties: %s\n", strings.Join(unused, " "))
 	}
 	o.Workload, o.Mix = file.Workload, file.Mix
 	setUnlessFlagged(f, &o.Keys, file.Keys, "keys")

@@ -32,10 +32,10 @@ func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string)
 		return nil, err
 	}
 	if len(t.Keyspaces) == 0 {
-		return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; kvcli keyspace list shows those that do", keyspace)
+		return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", keyspace)
 	}
 	if t.Keyspaces[0].Scheme == kv.SchemeRevisioned {
-		return nil, kv.Errorf(kv.Invalid, "keyspace %q is revisioned: measure it with a benchmark for etcd", keyspace)
+		return nil, kv.Errorf(kv.Invalid, "keyspace %q is revisioned: use an etcd benchmark to measure it", keyspace)
 	}
 	nodes := slices.DeleteFunc(slices.Clone(t.Nodes), func(n kv.NodeInfo) bool { return n.Replaced })
 	replicas := 0

@@ -23,14 +23,14 @@ func newImport(c *invocation) *cobra.Command {
 	revisions := backup.RevisionsExact
 	cmd := &cobra.Command{
 		Use:   "import (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE | --etcd-snapshot FILE)",
-		Short: "Write many keys",
-		Long: `import writes every file of a tree, object of JSON or row of a table as one key (see kvcli help formats).
-Each write is retried until it is known to have happened, and is never done twice.
-Files that are no value (above the limit, links, ...) are named on standard error and counted.
+		Short: "Import keys from files or from an etcd snapshot",
+		Long: `import writes one key for each file in a directory tree, each JSON object, or each CSV row (see kvcli help formats).
+It retries each write until the write is known to have succeeded, and never applies a write twice.
+Files that cannot be values, such as links and oversized files, are skipped, counted and listed on standard error.
 
-With --etcd-snapshot it makes the revisioned keyspace --keyspace of what etcdctl snapshot save has saved,
-from etcd or from kvd: keys with their history, revisions and leases, so that watchers go on.
-If the source took writes after the snapshot was saved, add --revisions jump.`,
+With --etcd-snapshot, import creates the revisioned keyspace given by --keyspace from a file that
+etcdctl snapshot save took from etcd or kvd. It preserves keys, history, revisions and leases, so watchers
+can resume. If the source accepted writes after the snapshot was saved, add --revisions jump.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot != "" {
@@ -48,9 +48,9 @@ If the source took writes after the snapshot was saved, add --revisions jump.`,
 		},
 	}
 	source.add(c, cmd)
-	cmd.Flags().StringVar(&snapshot, "etcd-snapshot", "", "the store of an etcd cluster from `FILE`: a saved snapshot, or a copy of member/snap/db")
+	cmd.Flags().StringVar(&snapshot, "etcd-snapshot", "", "`FILE` import an etcd store from this saved snapshot or copy of member/snap/db")
 	cmd.Flags().Var(&revisions, "revisions", "with --etcd-snapshot, "+revisionsUsage)
-	cmd.Flags().BoolVar(&verify, "verify", false, "write nothing: read every key back and compare every byte, as the command verify does")
+	cmd.Flags().BoolVar(&verify, "verify", false, "instead of writing, compare every stored value with the source, as the verify command does")
 	return cmd
 }
 
@@ -58,7 +58,7 @@ func newVerify(c *invocation) *cobra.Command {
 	var source sourceFlags
 	cmd := &cobra.Command{
 		Use:   "verify (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE)",
-		Short: "Compare every byte of what was imported; exit code 1 names the first difference",
+		Short: "Compare imported keys with their source; report the first difference with exit code 1",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.transfer(cmd, &source, "verified", runVerify)
@@ -162,7 +162,7 @@ func (m *progressMeter) show(p transfer.Progress) {
 	}
 	line := fmt.Sprintf("%s%s %d keys, %.1f MB, %.0f keys/s", eraseLine, m.verb, p.Keys, float64(p.Bytes)/1e6, float64(p.Keys)/p.Elapsed.Seconds())
 	if p.SinceLast > time.Second {
-		line += fmt.Sprintf(", nothing for %.1f s", p.SinceLast.Seconds())
+		line += fmt.Sprintf(", no progress for %.1f s", p.SinceLast.Seconds())
 	}
 	fmt.Fprint(m.w, line)
 }
@@ -179,7 +179,7 @@ func newExport(c *invocation) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
-		Short: "Print all keys and values of one moment as lines of JSON or as CSV, or write them to files",
+		Short: "Export a consistent snapshot of keys and values as JSON lines, CSV or files",
 		Args:  between(0, "[PREFIX]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, err := flags.read(c, cmd, args)
@@ -187,7 +187,7 @@ func newExport(c *invocation) *cobra.Command {
 				return err
 			}
 			if lines && table || (lines || table) && dir != "" {
-				return usage("--jsonl, --csv and --to-dir exclude each other")
+				return usage("--jsonl, --csv and --to-dir are mutually exclusive")
 			}
 			if table {
 				c.format = output.Sheet
@@ -204,10 +204,10 @@ func newExport(c *invocation) *cobra.Command {
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().BoolVar(&lines, "jsonl", false, "lines of JSON on standard output (the default)")
-	cmd.Flags().BoolVar(&table, "csv", false, "a table for spreadsheets on standard output, as -o sheet")
-	cmd.Flags().BoolVar(&withoutExpiry, "without-expiry", false, "do not say when keys expire: once imported, they stay")
-	cmd.Flags().StringVar(&dir, "to-dir", "", "files below `DIR`, each at the path that its key is")
+	cmd.Flags().BoolVar(&lines, "jsonl", false, "write JSON lines to standard output (the default)")
+	cmd.Flags().BoolVar(&table, "csv", false, "write CSV for spreadsheets to standard output, like -o sheet")
+	cmd.Flags().BoolVar(&withoutExpiry, "without-expiry", false, "omit expiry times, so that the keys never expire once imported")
+	cmd.Flags().StringVar(&dir, "to-dir", "", "`DIR` write each value to a file under this directory, using its key as the path")
 	return cmd
 }
 

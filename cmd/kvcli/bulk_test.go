@@ -36,7 +36,7 @@ func TestImportVerifyExport(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &sum); err != nil || code != 0 {
 		t.Fatalf("import: %d, %v: %s%s", code, err, out, talk)
 	}
-	if sum["imported"] != 4.0 || sum["skipped"] != 1.0 || sum["bytes"] != 11.0 || sum["longest_write_gap_ms"] == nil || !strings.Contains(talk, "skipped too-big: it has 8388609 bytes") {
+	if sum["imported"] != 4.0 || sum["skipped"] != 1.0 || sum["bytes"] != 11.0 || sum["longest_write_gap_ms"] == nil || !strings.Contains(talk, "skipped too-big: the value has 8388609 bytes") {
 		t.Errorf("import: %v, %s", sum, talk)
 	}
 	if got := a.must(t, "get", "sub/b"); !strings.Contains(got, `"value":{"b64":"AP8="}`) {
@@ -129,11 +129,11 @@ func TestBenchTransactions(t *testing.T) {
 		}
 	}
 	if _, talk, code := a.run(strings.Fields("bench run --workload get --keys 5 --tx-keys 0 --accounts 9 --duration 50ms --no-warmup")...); code != 0 ||
-		!strings.Contains(talk, "--accounts has no use in the workload get\n--tx-keys has no use") {
+		!strings.Contains(talk, "--accounts has no effect on the workload get\n--tx-keys has no effect") {
 		t.Errorf("flags without a use: exit code %d, %s", code, talk)
 	}
 	if _, talk, code := a.run(strings.Fields("bench run --workload bnak --accounts 9 --tx-keys 3")...); code != exitUsage ||
-		!strings.Contains(talk, `no workload "bnak"`) || strings.Contains(talk, "has no use") {
+		!strings.Contains(talk, `unknown workload "bnak"`) || strings.Contains(talk, "has no effect") {
 		t.Errorf("a workload that is not there: exit code %d, %s", code, talk)
 	}
 	out, talk, code := a.run("bench", "run", "--workload", "bank", "--accounts", "2", "--duration", "50ms", "--no-warmup", "--json", filepath.Join(dir, "c.json"))

@@ -35,7 +35,7 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
-		c.printNotice("warning: this read by time may miss writes: the core's leader did not confirm cluster time in time")
+		c.printNotice("warning: this read by time may miss writes: timed out waiting for the core's leader to confirm cluster time")
 	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read will report other errors
 		c.printNotice("warning: this read by time may miss writes: " + kv.AsError(err).Message)
 	}

@@ -19,11 +19,12 @@ import (
 func newCheck(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check",
-		Short: "Compare all replicas of all partitions; a difference is exit code 1",
-		Long: `check has every partition's replicas sum up all their versions at one applied index and
-compares the sums, of one keyspace if --keyspace is given. The first difference is named,
-with exit code 1. A replica that should be there and was not compared, since its node does not
-answer or it has not been made yet, is no difference, but exit code 5.`,
+		Short: "Check that the replicas of every partition are identical; exit code 1 if they differ",
+		Long: `check asks the replicas of each partition for a checksum of all their versions at the same applied
+index, and compares the checksums. With --keyspace, it checks only that keyspace.
+
+It reports the first difference with exit code 1. If an expected replica could not be compared, because
+its node does not respond or the replica has not been created yet, the exit code is 5.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, touch, cancel := c.idle(cmd.Context())
@@ -152,11 +153,11 @@ func compareDigests(a *kv.CheckAnswer, wanted int) (differs, missing error) {
 	only := fmt.Sprintf("only the replicas on %s were compared", nodesNamed(compared))
 	switch {
 	case len(unresponsive) > 0:
-		missing = kv.Errorf(kv.Unavailable, "partition %d: %s did not answer, and was not compared: %s", a.Partition, nodesNamed(unresponsive), only)
+		missing = kv.Errorf(kv.Unavailable, "partition %d: %s did not respond: %s", a.Partition, nodesNamed(unresponsive), only)
 	case len(compared) < wanted:
-		missing = kv.Errorf(kv.Unavailable, "partition %d has %s, and %d are wanted: %s", a.Partition, plural(int64(len(compared)), "replica"), wanted, only)
+		missing = kv.Errorf(kv.Unavailable, "partition %d has %s but should have %d: %s", a.Partition, plural(int64(len(compared)), "replica"), wanted, only)
 	case differs == nil && !a.Equal:
-		differs = kv.Errorf(kv.Corruption, "partition %d: its leader says that its replicas differ at index %d", a.Partition, a.Index)
+		differs = kv.Errorf(kv.Corruption, "partition %d: the leader reports that the replicas differ at index %d", a.Partition, a.Index)
 	}
 	return differs, missing
 }

@@ -20,7 +20,7 @@ func newStatus(c *invocation) *cobra.Command {
 	var strict bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "The health of the cluster",
+		Short: "Show the health of the cluster",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
@@ -35,7 +35,7 @@ func newStatus(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&strict, "strict", false, "end with exit code 1 if the cluster serves but is not healthy")
+	cmd.Flags().BoolVar(&strict, "strict", false, "exit with code 1 if the cluster is serving but not healthy")
 	return cmd
 }
 
@@ -84,7 +84,7 @@ func statusRecord(st *kv.Status) output.Record {
 	}, staleFields(st.Stale, st.Age)...)
 }
 
-const adviceRecover = "only if most replicas of a partition are lost for good: see kvd recover --help"
+const adviceRecover = "only if a majority of a partition's replicas is permanently lost: see kvd recover --help"
 
 // adviceOn returns suggested commands for the problems in a status.
 func adviceOn(st *kv.Status) (all []string) {
@@ -98,15 +98,15 @@ func adviceOn(st *kv.Status) (all []string) {
 		switch id := n.Info.ID; {
 		case n.Info.Replaced:
 		case n.Liveness != kv.NodeLive:
-			all = append(all, fmt.Sprintf("start node %d, or if it is gone for good: kvcli decommission %d --lost", id, id))
+			all = append(all, fmt.Sprintf("start node %d, or if it is permanently lost, run: kvcli decommission %d --lost", id, id))
 		case n.Duty == kv.DutyDrained:
-			all = append(all, fmt.Sprintf("node %d leads nothing until: kvcli drain %d --undo", id, id))
+			all = append(all, fmt.Sprintf("node %d is drained and leads no partitions; to reactivate it, run: kvcli drain %d --undo", id, id))
 		case n.Duty == kv.DutyLeaving:
-			all = append(all, fmt.Sprintf("node %d is leaving: kvcli decommission %d says what is left", id, id))
+			all = append(all, fmt.Sprintf("node %d is leaving: kvcli decommission %d shows the remaining work", id, id))
 		}
 	}
 	if st.Partitions.UnderReplicated+st.Partitions.Unavailable > 0 {
-		all = append(all, "kvcli partitions --unhealthy lists the troubles, kvcli operators the repairs")
+		all = append(all, "kvcli partitions --unhealthy lists the problems, and kvcli operators lists the repairs in progress")
 	}
 	if st.Partitions.Unavailable > 0 {
 		all = append(all, adviceRecover)
@@ -195,7 +195,7 @@ func (c *invocation) topology(ctx context.Context, cmd *cobra.Command, ask func(
 	}
 	t, err := ask(ctx, name)
 	if err == nil && name != "" && len(t.Keyspaces) == 0 {
-		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; kvcli keyspace list shows those that do", name)
+		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", name)
 	}
 	return t, err
 }
@@ -249,7 +249,7 @@ func bucketOf(start kv.Key) string {
 func newLocate(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "locate KEY",
-		Short:             "Tell which partition and nodes hold a key, and why",
+		Short:             "Show which partition and nodes hold a key, and why",
 		Args:              exactly("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -287,9 +287,9 @@ func (c *invocation) locate(ctx context.Context, s store.Store, key []byte) (out
 				return append(locatedRecord(t, key, k.Name, &p), detailRecord(t, p.Detail)...), nil
 			}
 		}
-		return nil, kv.Errorf(kv.Unavailable, "no partition of keyspace %q is known that holds the key", name)
+		return nil, kv.Errorf(kv.Unavailable, "no known partition of keyspace %q contains the key", name)
 	}
-	return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; kvcli keyspace list shows those that do", name)
+	return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", name)
 }
 
 func locatedRecord(t *kv.Topology, key []byte, keyspace string, p *kv.PartitionInfo) output.Record {
@@ -317,7 +317,7 @@ func newMoveLeader(c *invocation) *cobra.Command {
 	var to uint64
 	cmd := &cobra.Command{
 		Use:   "move-leader PARTITION [NODE]",
-		Short: "Hand the leadership of a partition over",
+		Short: "Transfer the leadership of a partition to another node",
 		Args:  between(1, "PARTITION", "[NODE]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := parsePartition(args[0])
@@ -326,7 +326,7 @@ func newMoveLeader(c *invocation) *cobra.Command {
 			}
 			if len(args) > 1 {
 				if to, err = strconv.ParseUint(args[1], 10, 64); err != nil || cmd.Flags().Changed("to") {
-					return usage("%q is no number of a node, or --to names one as well; kvcli nodes lists them", args[1])
+					return usage("node %q: must be a node ID, and cannot be combined with --to; kvcli nodes lists the nodes", args[1])
 				}
 			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
@@ -337,6 +337,6 @@ func newMoveLeader(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&to, "to", 0, "`NODE` that is to lead; 0: any other one")
+	cmd.Flags().Uint64Var(&to, "to", 0, "`NODE` ID of the node that becomes the leader; 0 picks any other node")
 	return cmd
 }

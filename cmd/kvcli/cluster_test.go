@@ -229,8 +229,8 @@ func TestCheck(t *testing.T) {
 		digests []kv.ReplicaDigest
 		says    string
 	}{
-		"a silent node":     {[]kv.ReplicaDigest{digest(1, 5), {Node: 2, Missing: true}, digest(3, 5)}, "partition 10: node 2 did not answer, and was not compared: only the replicas on nodes 1, 3 were compared"},
-		"a replica too few": {[]kv.ReplicaDigest{digest(1, 5), digest(3, 5)}, "partition 10 has 2 replicas, and 3 are wanted: only the replicas on nodes 1, 3 were compared"},
+		"a silent node":     {[]kv.ReplicaDigest{digest(1, 5), {Node: 2, Missing: true}, digest(3, 5)}, "partition 10: node 2 did not respond: only the replicas on nodes 1, 3 were compared"},
+		"a replica too few": {[]kv.ReplicaDigest{digest(1, 5), digest(3, 5)}, "partition 10 has 2 replicas but should have 3: only the replicas on nodes 1, 3 were compared"},
 	} {
 		a.fake.SetCheck(&kv.CheckAnswer{Partition: 10, Index: 7, Equal: true, Digests: c.digests})
 		if out, talk, code := a.run("check"); code != exitUnavailable || !strings.Contains(talk, c.says) || !strings.Contains(out, `"partition":10,"index":7,"equal":null,`) {

@@ -17,9 +17,9 @@ import (
 func newLease(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "lease", Short: "Grant, keep alive, revoke and list leases", Args: exactly(), RunE: needSubcommand,
-		Long: `A lease lasts for its time after it was last renewed. Groups and locks stand on leases, and so
-can programs of your own: see package client. They are not those of etcd's clients, which each
-revisioned keyspace has for itself.`,
+		Long: `A lease expires when its TTL has passed since it was last renewed. Groups and locks are built on leases,
+and your own programs can use them through package client. These leases are separate from the leases of
+etcd clients, which belong to a revisioned keyspace.`,
 	}
 	cmd.AddCommand(newLeaseGrant(c), newLeaseKeepAlive(c), newLeaseRevoke(c), newLeaseList(c))
 	return cmd
@@ -31,7 +31,7 @@ func leaseText(id client.LeaseID) string { return strconv.FormatUint(uint64(id),
 func parseLease(s string) (client.LeaseID, error) {
 	id, err := strconv.ParseUint(s, 16, 64)
 	if err != nil || id == 0 {
-		return 0, usage("%q is no lease: it is a number in hexadecimal, as kvcli lease grant prints it", s)
+		return 0, usage("%q is not a lease ID: use the hexadecimal number that kvcli lease grant printed", s)
 	}
 	return client.LeaseID(id), nil
 }
@@ -43,12 +43,12 @@ func leaseRecord(l store.Lease) output.Record {
 func newLeaseGrant(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "grant TTL",
-		Short: "Make a lease that lasts for a duration like 60s, unless it is kept alive",
+		Short: "Create a lease that expires after TTL (such as 60s) unless it is kept alive",
 		Args:  exactly("TTL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ttl, err := time.ParseDuration(args[0])
 			if err != nil || ttl <= 0 {
-				return usage("%q is no duration for a lease: it is one like 60s", args[0])
+				return usage("%q is not a valid lease TTL: use a positive duration such as 60s", args[0])
 			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 				l, err := s.GrantLease(ctx, ttl)
@@ -81,7 +81,7 @@ func newLeaseKeepAlive(c *invocation) *cobra.Command {
 func newLeaseRevoke(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "revoke ID",
-		Short: "End a lease, and all that is bound to it",
+		Short: "Revoke a lease and release everything attached to it",
 		Args:  exactly("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseLease(args[0])
@@ -101,7 +101,7 @@ func newLeaseRevoke(c *invocation) *cobra.Command {
 func newLeaseList(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the leases, also those of groups and locks",
+		Short: "List all leases, including the leases of groups and locks",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
@@ -121,7 +121,7 @@ func newLeaseList(c *invocation) *cobra.Command {
 	}
 }
 
-const ttlUsage = "how long it lasts after this process has last reached the cluster; 2s at least"
+const ttlUsage = "how long the lock or leadership lasts after this process last reached the cluster; at least 2s"
 
 // ttlDefault is long enough to outlast a leader election or a pause on a busy machine.
 const ttlDefault = 10 * time.Second
@@ -130,10 +130,12 @@ func newElect(c *invocation) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "elect NAME [VALUE]",
-		Short: "Lead a group until interrupted; without a value: tell who leads it",
-		Long: `elect joins the group NAME and waits until this process leads it. Then it prints the fencing
-token, and leads until it is interrupted, or does not reach the cluster for --ttl. Others see the
-value, for example an address. Without a value it only prints who leads; nobody is exit code 3.`,
+		Short: "Become the leader of a group until interrupted, or show the current leader",
+		Long: `elect joins the group NAME and waits until this process is its leader. It then prints the fencing token
+and remains the leader until it is interrupted or cannot reach the cluster for --ttl. Other processes can
+read VALUE, which might be the leader's address.
+
+Without VALUE, elect only prints the current leader. The exit code is 3 if the group has no leader.`,
 		Args: between(1, "NAME", "[VALUE]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -163,7 +165,7 @@ func (c *invocation) leader(cmd *cobra.Command, group string) error {
 			return err
 		}
 		if m == nil {
-			return kv.Errorf(kv.NotFound, "nobody leads %q", group)
+			return kv.Errorf(kv.NotFound, "group %q has no leader", group)
 		}
 		return c.one(leaderRecord(group, m.Data, m.Epoch), "value")
 	})
@@ -173,7 +175,7 @@ func newMembers(c *invocation) *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "members GROUP",
-		Short: "List the processes of a group",
+		Short: "List the member processes of a group",
 		Args:  exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if follow {
@@ -196,7 +198,7 @@ func newMembers(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on, and print all of them whenever that changes")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep running, and print the full member list whenever it changes")
 	return cmd
 }
 
@@ -283,5 +285,5 @@ func (c *invocation) releaseHeld(ctx context.Context, h store.Held) error {
 }
 
 func lostError(what string) error {
-	return kv.Errorf(kv.NoLease, "%s", fmt.Sprintf("%s was lost: the cluster could not be reached in time, or somebody has revoked it", what))
+	return kv.Errorf(kv.NoLease, "%s", fmt.Sprintf("%s was lost: it was revoked, or the cluster could not be reached in time to renew it", what))
 }

@@ -65,7 +65,7 @@ func newPut(c *invocation) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:               "put KEY VALUE",
-		Short:             "Set a key",
+		Short:             "Set the value of a key",
 		Args:              exactly("KEY", "VALUE"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -75,7 +75,7 @@ func newPut(c *invocation) *cobra.Command {
 			}
 			expires := cmd.Flags().Changed("ttl")
 			if expires && (ttl <= 0 || ttl > kv.TTLMax) {
-				return usage("--ttl %v: it must be above 0, and %v at most; without it the key stays", ttl, kv.TTLMax)
+				return usage("--ttl %v: must be greater than 0 and at most %v; omit the flag for a key that never expires", ttl, kv.TTLMax)
 			}
 			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
 				var done store.Commit
@@ -91,7 +91,7 @@ func newPut(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "have the key go by itself after a `DURATION`, like 10s or 24h, unless it is written again")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 24h, unless it is written again")
 	return cmd
 }
 
@@ -102,9 +102,9 @@ type boundFlags struct {
 }
 
 func (b *boundFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&b.at, "at", "", "read the state at a version `T`: a number, or a time in RFC 3339")
-	f.DurationVar(&b.staleBy, "stale-by", 0, "read the state so long ago")
-	f.DurationVar(&b.maxStale, "max-stale", 0, "read a state that may be so old")
+	f.StringVar(&b.at, "at", "", "`T` read the state at this version or RFC 3339 time")
+	f.DurationVar(&b.staleBy, "stale-by", 0, "read the state as of exactly this long ago")
+	f.DurationVar(&b.maxStale, "max-stale", 0, "read a state that is at most this old")
 }
 
 func (b *boundFlags) bound() (store.Bound, error) {
@@ -115,10 +115,10 @@ func (b *boundFlags) bound() (store.Bound, error) {
 		}
 	}
 	if set > 1 {
-		return store.Bound{}, usage("--at, --stale-by and --max-stale exclude each other")
+		return store.Bound{}, usage("--at, --stale-by and --max-stale are mutually exclusive")
 	}
 	if b.staleBy < 0 || b.maxStale < 0 {
-		return store.Bound{}, usage("a state in the future cannot be read: --stale-by and --max-stale count backwards")
+		return store.Bound{}, usage("cannot read a state in the future: --stale-by and --max-stale must not be negative")
 	}
 	bound := store.Bound{StaleBy: b.staleBy, MaxStale: b.maxStale}
 	if b.at != "" {
@@ -145,7 +145,7 @@ func parseTimestamp(s string) (kv.Timestamp, error) {
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil && t.UnixMilli() > 0 {
 		return kv.MakeTimestamp(t.UnixMilli(), 0), nil
 	}
-	return 0, usage("%q is no version: it is a number as kvcli prints it, or a time such as 2026-11-24T10:00:00Z", s)
+	return 0, usage("%q is not a version: use a version number that kvcli printed, or a time such as 2026-11-24T10:00:00Z", s)
 }
 
 func newCas(c *invocation) *cobra.Command {
@@ -153,14 +153,14 @@ func newCas(c *invocation) *cobra.Command {
 	var value, version string
 	cmd := &cobra.Command{
 		Use:               "cas KEY (--expect-absent | --expect-value V | --expect-version T) VALUE",
-		Short:             "Set a key if it is as expected; if not, exit code 4",
+		Short:             "Set a key only if it matches an expectation (compare-and-set); exit code 4 if it does not",
 		Args:              exactly("KEY", "VALUE"),
 		ValidArgsFunction: c.completeKey,
 	}
 	f := cmd.Flags()
-	f.BoolVar(&absent, "expect-absent", false, "the key is not there")
-	f.StringVar(&value, "expect-value", "", "the key has this value")
-	f.StringVar(&version, "expect-version", "", "the key has this version")
+	f.BoolVar(&absent, "expect-absent", false, "write only if the key does not exist")
+	f.StringVar(&value, "expect-value", "", "write only if the key currently has this value")
+	f.StringVar(&version, "expect-version", "", "write only if the key currently has this version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		want, err := c.expectation(f, value, version)
 		if err != nil {
@@ -205,15 +205,17 @@ func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Ex
 func newAdd(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "add KEY N",
-		Short: "Add to a decimal integer; an absent key counts as 0",
-		Long: `add prints the sum. In a transaction there is none before the commit, which refuses a value that is no
-integer: the key is not read, so that transactions which only add to it do not conflict.`,
+		Short: "Add N to a key that holds a decimal integer; a missing key counts as 0",
+		Long: `add adds N to the decimal integer stored in KEY and prints the sum. A missing key counts as 0.
+
+In a transaction, add does not read the key, so transactions that only add to it do not conflict. It
+therefore prints no sum, and the commit fails if the stored value is not an integer.`,
 		Args:              exactly("KEY", "N"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := strconv.ParseInt(args[1], 10, 64)
 			if err != nil {
-				return usage("%q is no integer between -2^63 and 2^63-1", args[1])
+				return usage("%q is not an integer between -2^63 and 2^63-1", args[1])
 			}
 			words, err := c.parse(args[0])
 			if err != nil {
@@ -236,10 +238,10 @@ integer: the key is not read, so that transactions which only add to it do not c
 func newOutcome(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "outcome ID",
-		Short: "Tell what became of a write or transaction whose answer was lost; exit code 6 if that is still unknown",
-		Long: `The ID is what the error of the write named. Inside of one prompt or script the
-32 digits of the transaction's id do as well. The answer is final: what was not
-committed by then never will be.`,
+		Short: "Show whether a write or transaction committed after its response was lost; exit code 6 if still unknown",
+		Long: `outcome reports whether a write or transaction committed. ID is the token in the error message of
+that write. Within the prompt or script that made the write, the 32-digit transaction ID also works.
+The result is final: a transaction that is reported as aborted can never commit.`,
 		Args: exactly("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := c.withStore(cmd, func(ctx context.Context, s store.Store) error {
@@ -250,7 +252,7 @@ committed by then never will be.`,
 				names := map[kv.Outcome]string{kv.OutcomeUnknown: "unknown", kv.OutcomeCommitted: "committed", kv.OutcomeAborted: "aborted"}
 				err = c.one(output.Record{{Name: "id", Value: args[0]}, {Name: "outcome", Value: names[o]}}, "outcome")
 				if o == kv.OutcomeUnknown {
-					err = errors.Join(err, kv.Errorf(kv.Ambiguous, "the outcome is not to be had now: ask again when the cluster is healthy"))
+					err = errors.Join(err, kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now: try again when the cluster is healthy"))
 				}
 				return err
 			})
@@ -264,7 +266,7 @@ committed by then never will be.`,
 func stillUnknown(err error) error {
 	switch kv.KindOf(err) {
 	case kv.Unavailable, kv.Timeout, kv.NotLeader, kv.WrongPartition:
-		return kv.Errorf(kv.Ambiguous, "the outcome is not to be had now, ask again when the cluster is healthy: %s", kv.AsError(err).Message)
+		return kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now; try again when the cluster is healthy: %s", kv.AsError(err).Message)
 	}
 	return err
 }
@@ -278,7 +280,7 @@ func outcome(ctx context.Context, s store.Store, name string) (kv.Outcome, error
 	}
 	o, err := s.Outcome(ctx, id)
 	if kv.KindOf(err) == kv.Invalid {
-		return o, kv.Errorf(kv.Ambiguous, "the outcome of %s is not to be had by its id alone: give what the error of the commit named for outcome", id)
+		return o, kv.Errorf(kv.Ambiguous, "the outcome of %s cannot be determined from its ID alone: pass the token from the commit's error message", id)
 	}
 	return o, err
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const delLong = `del removes the keys that are named, all in one transaction.
+const delLong = `del deletes the given keys in one transaction.
 
-With --prefix, --from, --to or --all it removes those that are in that range when it begins, and says
-how many they were. Up to 10,000 keys, or 16 MiB of keys, go in one transaction. More go in several, in their
-order: a del that is interrupted can be run again.`
+With --prefix, --from, --to or --all, it deletes the keys that are in that range when it starts, and prints
+their count. One transaction deletes up to 10,000 keys or 16 MiB of keys. A larger range is deleted in
+several transactions, in key order. If del is interrupted, run it again.`
 
 // These constants limit the keys that one transaction of a range deletion removes.
 const (
@@ -37,19 +37,19 @@ func newDel(c *invocation) *cobra.Command {
 	var flags delFlags
 	cmd := &cobra.Command{
 		Use:               "del (KEY... | --prefix PREFIX | --from KEY --to KEY | --all)",
-		Short:             "Remove keys; it is no error if they are not there",
+		Short:             "Delete keys; missing keys are not an error",
 		Long:              delLong,
 		ValidArgsFunction: c.completeKeys,
 	}
 	f := cmd.Flags()
 	flags.addEnds(f)
-	f.StringVar(&flags.prefix, "prefix", "", "all keys that begin with `PREFIX`")
-	f.BoolVar(&flags.all, "all", false, "all keys of the keyspace")
-	f.BoolVar(&flags.dryRun, "dry-run", false, "remove nothing: say how many keys would go")
+	f.StringVar(&flags.prefix, "prefix", "", "`PREFIX` delete all keys that begin with this prefix")
+	f.BoolVar(&flags.all, "all", false, "delete all keys in the keyspace")
+	f.BoolVar(&flags.dryRun, "dry-run", false, "print how many keys would be deleted, without deleting them")
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		ranged := slices.ContainsFunc([]string{"prefix", "from", "to"}, f.Changed)
 		if flags.all && ranged || (flags.all || ranged) == (len(args) > 0) {
-			return usage("it takes keys, or a range, or --all")
+			return usage("specify exactly one of: keys, a range, or --all")
 		}
 		return nil
 	}
@@ -101,7 +101,7 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 		return err
 	}
 	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all { // probably an unset shell variable
-		return usage("this range has all keys of the keyspace: if they are meant, give --all")
+		return usage("this range covers the whole keyspace: pass --all to delete every key")
 	}
 	r.KeysOnly = true
 	ctx, touch, cancel := c.idle(cmd.Context())
@@ -117,7 +117,7 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 		}
 		if err != nil {
 			if n > 0 && !flags.dryRun {
-				fmt.Fprintf(c.app.err, "%s had been removed by then\n", plural(int64(n), "key"))
+				fmt.Fprintf(c.app.err, "%s deleted before the error\n", plural(int64(n), "key"))
 			}
 			return cause(ctx, err)
 		}
@@ -136,7 +136,7 @@ func batches(pairs iter.Seq2[store.Pair, error], single bool) iter.Seq2[[][]byte
 		for p, err := range pairs {
 			full := len(keys) == delKeysMax || size+len(p.Key) > delBytesMax
 			if err == nil && full && single {
-				err = kv.Errorf(kv.Limit, "the range has more than %d keys or %d bytes of them: remove it outside of a transaction", delKeysMax, delBytesMax)
+				err = kv.Errorf(kv.Limit, "the range has more than %d keys or %d bytes of keys: delete it outside a transaction", delKeysMax, delBytesMax)
 			}
 			if err != nil {
 				yield(nil, err)

@@ -14,36 +14,37 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const drainLong = `drain has a node hand over all that it leads, as before work on its machine. It keeps its
-replicas and gets no new ones. That holds, also over restarts, until --undo.` + dutyLong
+const drainLong = `drain transfers all leaderships away from a node, for example before maintenance on its machine. The node
+keeps its replicas and receives no new ones. It stays drained, even across restarts, until you pass --undo.` + dutyLong
 
-const decommissionLong = `decommission moves all replicas of a node to others, and then removes it from the cluster
-for ever: its process ends, and its data directory can be deleted. Until then --undo calls it off.
+const decommissionLong = `decommission moves all replicas of a node to other nodes and then removes the node from the cluster
+permanently. The node's process exits, and its data directory can be deleted. Until the node is removed,
+--undo cancels the decommission.
 
---lost is for a node that is gone for good. It is removed at once, and its replicas are made anew
-from the others. That cannot be undone: the node may never come back with its data.` + dutyLong
+Use --lost for a node that is permanently lost. The node is removed immediately, and its replicas are rebuilt
+from the other replicas. This cannot be undone: the node must never come back with its data.` + dutyLong
 
 const dutyLong = `
 
-NODE is a number or an address of kvcli nodes. The command waits, and says what is left and why.
-If nothing moves for 30s, or for --timeout, it ends with exit code 124. The cluster goes on then,
-as it does after Ctrl-C; the same command waits again.`
+NODE is a node ID or address, as listed by kvcli nodes. The command waits, and reports the remaining work
+and its cause. If there is no progress for 30s (or for --timeout), it exits with code 124. The cluster
+continues the operation after a timeout or Ctrl-C; run the same command to resume waiting.`
 
 // dutyFlags holds the flags of drain and decommission.
 type dutyFlags struct{ undo, noWait, lost, yes bool }
 
 func newDrain(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "drain NODE", Short: "Have a node lead nothing, for maintenance", Long: drainLong}
+	cmd := &cobra.Command{Use: "drain NODE", Short: "Move all leaderships off a node for maintenance", Long: drainLong}
 	c.addDuty(cmd, kv.DutyDrained, &dutyFlags{})
 	return cmd
 }
 
 func newDecommission(c *invocation) *cobra.Command {
 	var f dutyFlags
-	cmd := &cobra.Command{Use: "decommission NODE", Short: "Take a node out of the cluster for ever", Long: decommissionLong}
+	cmd := &cobra.Command{Use: "decommission NODE", Short: "Remove a node from the cluster permanently", Long: decommissionLong}
 	c.addDuty(cmd, kv.DutyLeaving, &f)
-	cmd.Flags().BoolVar(&f.lost, "lost", false, "the node is gone for good: remove it at once")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --lost: do not ask")
+	cmd.Flags().BoolVar(&f.lost, "lost", false, "remove the node immediately, because it is permanently lost")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --lost, skip the confirmation prompt")
 	return cmd
 }
 
@@ -51,11 +52,11 @@ func newDecommission(c *invocation) *cobra.Command {
 func (c *invocation) addDuty(cmd *cobra.Command, duty kv.Duty, f *dutyFlags) {
 	cmd.Args, cmd.ValidArgsFunction = exactly("NODE"), firstOnly(c.completeNode)
 	cmd.Flags().BoolVar(&f.undo, "undo", false, "make the node active again")
-	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "return at once; kvcli nodes shows what is left")
+	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "return without waiting; kvcli nodes shows the remaining work")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case f.undo && f.lost:
-			return usage("--lost cannot be undone: give --lost or --undo, not both")
+			return usage("--lost cannot be undone: pass either --lost or --undo")
 		case f.undo:
 			duty = kv.DutyActive
 		case f.lost:
@@ -77,7 +78,7 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 	id := n.Info.ID
 	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving { // otherwise only resume waiting
 		if f.lost && !f.yes {
-			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address), "number", fmt.Sprint(id), "removed"); err != nil {
+			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address), "ID", fmt.Sprint(id), "removed"); err != nil {
 				return err
 			}
 		}
@@ -86,9 +87,9 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		}
 	}
 	w := &dutyWait{duty: duty, node: n, once: f.noWait || f.undo}
-	exitNotice := fmt.Sprintf("node %d stays %v until kvcli %s %d --undo", id, duty, cmd.Name(), id)
+	exitNotice := fmt.Sprintf("node %d stays %v until you run kvcli %s %d --undo", id, duty, cmd.Name(), id)
 	if duty == kv.DutyRemoved {
-		exitNotice = fmt.Sprintf("node %d is removed, and its replicas are made anew as soon as they can be", id)
+		exitNotice = fmt.Sprintf("node %d is removed, and its replicas will be rebuilt as soon as possible", id)
 	}
 	if err := c.await(cmd, exitNotice, w.poll); err != nil {
 		return err
@@ -124,7 +125,7 @@ func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 	case w.once:
 		return progress{done: true}, nil
 	case n.Duty < w.duty:
-		return progress{}, kv.Errorf(kv.Exists, "node %d is %v now: somebody else has changed that; kvcli events shows when", id, n.Duty)
+		return progress{}, kv.Errorf(kv.Exists, "node %d is now %v: another client changed its duty; kvcli events shows when", id, n.Duty)
 	case len(n.Left) == 0 && (w.duty == kv.DutyDrained || n.Duty == kv.DutyRemoved):
 		return progress{done: true}, nil
 	}
@@ -146,7 +147,7 @@ func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 func findNode(ctx context.Context, s store.Store, name string) (kv.NodeReport, error) {
 	id, err := strconv.ParseUint(name, 10, 64)
 	if err != nil && !strings.Contains(name, ":") {
-		return kv.NodeReport{}, usage("%q is neither the number nor the address of a node; kvcli nodes lists them", name)
+		return kv.NodeReport{}, usage("%q is not a node ID or address; kvcli nodes lists the nodes", name)
 	}
 	st, err := s.Status(ctx)
 	if err != nil {
@@ -161,11 +162,11 @@ func findNode(ctx context.Context, s store.Store, name string) (kv.NodeReport, e
 	if len(found) > 1 {
 		found = slices.DeleteFunc(found, func(n kv.NodeReport) bool { return n.Info.Replaced })
 		if len(found) != 1 {
-			return kv.NodeReport{}, usage("several nodes are listed at %s: give the number; kvcli nodes lists them", name)
+			return kv.NodeReport{}, usage("several nodes have the address %s: specify the node ID; kvcli nodes lists the nodes", name)
 		}
 	}
 	if len(found) == 0 {
-		return kv.NodeReport{}, kv.Errorf(kv.NotFound, "there is no node %s; kvcli nodes lists them", name)
+		return kv.NodeReport{}, kv.Errorf(kv.NotFound, "node %s does not exist; kvcli nodes lists the nodes", name)
 	}
 	return found[0], nil
 }

@@ -16,7 +16,7 @@ import (
 func newOperators(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "operators",
-		Short: "List the moves and splits under way, with their reasons",
+		Short: "List the moves and splits in progress, with their reasons",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
@@ -31,7 +31,7 @@ func newOperators(c *invocation) *cobra.Command {
 					}
 				}
 				if len(all) == 0 && c.format == output.Table {
-					c.printNotice("nothing moves or splits now; kvcli events shows what did")
+					c.printNotice("no moves or splits are in progress; kvcli events lists past ones")
 				}
 				return c.listed(l)
 			})
@@ -51,22 +51,22 @@ func operatorRecord(o kv.OperatorStatus) output.Record {
 	}
 }
 
-const eventsLong = `events lists what the cluster has decided and seen, and why: splits, moves, and nodes that come
-and go. The oldest is first. Only the newest ones are kept.
+const eventsLong = `events lists the cluster's decisions and observations with their reasons, oldest first: splits, moves,
+and nodes that join or leave. The cluster keeps only the most recent events.
 
-With -f it goes on until it is interrupted, also while nodes fail. It prints each event once.`
+With -f, it keeps printing new events until it is interrupted, even while nodes fail. It prints each event once.`
 
 func newEvents(c *invocation) *cobra.Command {
 	var q kv.EventsQuery
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "List what the cluster has decided, and why",
+		Short: "List the cluster's recent decisions and their reasons",
 		Long:  eventsLong,
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if q.Limit < 0 {
-				return usage("--limit %d: it must be 0 or more", q.Limit)
+				return usage("--limit %d: must be 0 or more", q.Limit)
 			}
 			l := c.list().Like(eventRecord(kv.Event{}))
 			if err := c.printEvents(cmd, l, &q); err != nil {
@@ -79,9 +79,9 @@ func newEvents(c *invocation) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVarP(&follow, "follow", "f", false, "go on with new events")
-	f.IntVar(&q.Limit, "limit", 0, "only the newest `N` past events, with --after the next N; 0: all")
-	f.Uint64Var(&q.After, "after", 0, "begin after the event of this `SEQ`")
+	f.BoolVarP(&follow, "follow", "f", false, "keep running and print new events")
+	f.IntVar(&q.Limit, "limit", 0, "`N` list only this many past events: the newest, or with --after the next ones; 0 lists all")
+	f.Uint64Var(&q.After, "after", 0, "`SEQ` start after the event with this sequence number")
 	return cmd
 }
 
@@ -94,7 +94,7 @@ func (c *invocation) printEvents(cmd *cobra.Command, l *output.List, q *kv.Event
 		}
 		for _, e := range all {
 			if q.After != 0 && e.Seq > q.After+1 {
-				c.printNotice(fmt.Sprintf("events %d to %d are not kept any more", q.After+1, e.Seq-1))
+				c.printNotice(fmt.Sprintf("events %d to %d are no longer retained", q.After+1, e.Seq-1))
 			}
 			if err := l.Row(eventRecord(e)); err != nil {
 				return err

@@ -128,18 +128,18 @@ func remedy(err error, e *kv.Error) string {
 	switch e.Kind {
 	case kv.Expectation:
 		if e.Actual != nil {
-			return fmt.Sprintf("it has version %d: read it and try again", uint64(e.Actual.Version))
+			return fmt.Sprintf("the current version is %d: read the key and try again", uint64(e.Actual.Version))
 		}
 		return "nothing was written"
 	case kv.Conflict, kv.Aborted:
 		if refused != nil && refused.open {
-			return "nothing was written: retry runs the transaction's commands again, rollback gives it up"
+			return "nothing was written: use retry to run the transaction's commands again, or rollback to abandon it"
 		}
 		return "nothing was written, try again"
 	case kv.Ambiguous:
 		var a *store.AmbiguousError
 		if errors.As(err, &a) && a.Token != "" {
-			return fmt.Sprintf("%s may or may not have been written; ask with: kvcli outcome %s", a.Cause.ID, a.Token)
+			return fmt.Sprintf("%s may or may not have been written; to find out, run: kvcli outcome %s", a.Cause.ID, a.Token)
 		}
 	case kv.Unavailable, kv.NotLeader, kv.WrongPartition, kv.StaleTerm:
 		return "nothing was changed, try again; kvcli status shows what is wrong with the cluster"

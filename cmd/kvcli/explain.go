@@ -12,26 +12,30 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const explainLong = `explain runs a command, prints nothing of what it finds, and shows every request that was made
-for it: which copy of it (attempt), to which partition and node, as what (reader, anchor or
-participant), when it began and how long it took, the bytes of the answer, the timestamp in it, and what became of it.
-Where the time went is what the node says:
-  lock_wait  for locks and latches that others held; a read: for writes under way
-  draw       for a timestamp
-  consensus  from the proposal until it was committed, at a participant until it was applied
-  storage    reading the engine
-What is left to elapsed is the network's and queues', and at the anchor the wait for its participants.
-A request that was refused has these as well, as far as the node told.
-Participants were asked by the leader of the anchor: elapsed is until their acknowledgement or refusal
-was there, bytes are those of the keys and values that they were sent. Of a commit in parallel (kvd start --commit
-parallel) staged is until a part was durable, from when the timestamp was there: the longest was the last.
-In a transaction, explain commit shows the commit. A command that asks nobody, as a put in a
-transaction or a get of a key that was read before, has no rows.`
+const explainLong = `explain runs a command, discards its output, and lists every request that the command sent. Each row shows
+the attempt number, the partition and node, the role (reader, anchor or participant), the start time and
+duration, the size and timestamp of the response, and the result. The anchor is the partition that decides
+a transaction's outcome; the transaction's other partitions are participants.
+
+The node reports how the time was spent, as far as it can even for a rejected request:
+  lock_wait  waiting for locks and latches held by other requests; for a read, waiting for in-flight writes
+  draw       waiting for a timestamp
+  consensus  from proposal to commit; on a participant, until the entry was applied
+  storage    reading from the storage engine
+The rest of elapsed is network and queueing time and, on the anchor, the wait for its participants.
+
+The anchor's leader sends the requests to the participants. In a participant's row, elapsed is the time
+until its acknowledgment or rejection arrived, and bytes is the size of the keys and values sent to it.
+In a parallel commit (kvd start --commit parallel), staged is the time from obtaining the timestamp until
+that part was durable; the part with the largest value finished last.
+
+In a transaction, use explain commit to see the commit. A command that sends no request, such as a put in
+a transaction or a repeated get of the same key, produces no rows.`
 
 func newExplain(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain COMMAND...",
-		Short: "Run a command and show the requests that it made",
+		Short: "Run a command and show the requests that it sent",
 		Long:  explainLong,
 		Args:  cobra.ArbitraryArgs,
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
@@ -42,7 +46,7 @@ func newExplain(c *invocation) *cobra.Command {
 			case len(args) == 0:
 				return usage("explain takes a command, as in: explain get KEY")
 			case args[0] == cmd.Name():
-				return usage("an explanation cannot be explained: leave out one explain")
+				return usage("explain cannot be nested: remove one explain")
 			}
 			return c.explain(cmd.Context(), args)
 		},

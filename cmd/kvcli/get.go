@@ -18,7 +18,7 @@ func newGet(c *invocation) *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
 		Use:               "get KEY...",
-		Short:             "Read keys, all at one moment; a missing one is exit code 3",
+		Short:             "Read keys from one consistent snapshot; exit code 3 if a key is missing",
 		Args:              atLeastOne("KEY"),
 		ValidArgsFunction: c.completeKeys,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -32,7 +32,7 @@ func newGet(c *invocation) *cobra.Command {
 			case err != nil:
 				return err
 			case cmd.Flags().Changed("out") && (len(keys) > 1 || out == ""):
-				return usage("--out takes the name of a file for the value of one key; export --to-dir writes many")
+				return usage("--out needs a file name and exactly one key; use export --to-dir to write several values")
 			case len(keys) > 1:
 				return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.getSeveral(ctx, s, keys, b) })
 			}
@@ -49,7 +49,7 @@ func newGet(c *invocation) *cobra.Command {
 		},
 	}
 	bound.add(cmd.Flags())
-	cmd.Flags().StringVar(&out, "out", "", "write exactly the value to `FILE` (-: standard output), and print nothing else")
+	cmd.Flags().StringVar(&out, "out", "", "`FILE` write only the exact bytes of the value to this file (- for standard output)")
 	return cmd
 }
 

@@ -2,9 +2,11 @@ package main
 
 import (
 	_ "embed"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // examples maps each command path to the examples in its help. A line that does not begin with
@@ -22,8 +24,8 @@ var examples = map[string][]string{
 	"begin":           {"begin", "begin ro at -5s"},
 	"commit":          {"begin", "add alice -10", "add bob 10", "commit"},
 	"rollback":        {"begin", "del alice", "rollback"},
-	"retry":           {"commit   # is refused with a conflict", "retry", "commit"},
-	"outcome":         {`kvcli outcome "$id"   # as the error of the write named it`},
+	"retry":           {"commit   # fails with a conflict", "retry", "commit"},
+	"outcome":         {`kvcli outcome "$id"   # the token from the write's error message`},
 	"txs":             {"kvcli txs --keyspace users"},
 	"locks":           {"kvcli locks account/"},
 	"explain":         {"kvcli explain put greeting hello"},
@@ -32,7 +34,7 @@ var examples = map[string][]string{
 	"lease revoke":    {`kvcli lease revoke "$id"`},
 	"lease list":      {"kvcli lease list"},
 	"lock":            {"kvcli lock nightly -- ./backup.sh"},
-	"elect":           {"kvcli elect scheduler host-a", "kvcli elect scheduler   # who leads"},
+	"elect":           {"kvcli elect scheduler host-a", "kvcli elect scheduler   # show the leader"},
 	"members":         {"kvcli members scheduler --follow"},
 	"keyspace create": {"kvcli keyspace create users --scheme hash --partitions 8", "kvcli keyspace create words --split-at h,p"},
 	"keyspace list":   {"kvcli keyspace list"},
@@ -99,12 +101,42 @@ var formatsHelp string
 // addHelp adds the help topics. It looks up examples only when help is requested, because the
 // command tree is rebuilt for each line.
 func addHelp(root *cobra.Command) {
-	root.AddCommand(&cobra.Command{Use: "formats", Short: "How keys, values, output and files are written", Long: formatsHelp})
+	root.AddCommand(&cobra.Command{Use: "formats", Short: "Notation of keys and values, output formats, and import file formats", Long: formatsHelp})
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		if all := examplesOf(cmd); len(all) > 0 {
 			cmd.Example = "  " + strings.Join(all, "\n  ")
 		}
+		cmd.LocalFlags().VisitAll(movePlaceholder)
+		cmd.InheritedFlags().VisitAll(movePlaceholder)
 		help(cmd, args)
 	})
 }
+
+// movePlaceholder prepares a flag for printing in help. A usage text may begin with a placeholder
+// in back quotes, such as `FILE`. pflag would print that word both after the flag and in the
+// description, so movePlaceholder removes it from the text and makes it the flag's type name.
+func movePlaceholder(f *pflag.Flag) {
+	rest, ok := strings.CutPrefix(f.Usage, "`")
+	if !ok {
+		return
+	}
+	v := placeholderValue{Value: f.Value}
+	v.name, f.Usage, _ = strings.Cut(rest, "` ")
+	f.Value = v
+	// pflag hides zero defaults and quotes string defaults only for its own types.
+	if f.DefValue == "0s" || f.DefValue == "[]" {
+		f.DefValue = ""
+	} else if f.DefValue != "" && v.Value.Type() == "string" {
+		f.DefValue = strconv.Quote(f.DefValue)
+	}
+}
+
+// placeholderValue is a flag value whose type name is a placeholder.
+type placeholderValue struct {
+	pflag.Value
+	name string
+}
+
+// Type implements pflag.Value.
+func (v placeholderValue) Type() string { return v.name }

@@ -16,7 +16,7 @@ import (
 )
 
 func newKeyspace(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "keyspace", Short: "Create, list, set and drop keyspaces", Args: exactly(), RunE: needSubcommand}
+	cmd := &cobra.Command{Use: "keyspace", Short: "Create, list, configure and drop keyspaces", Args: exactly(), RunE: needSubcommand}
 	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceDrop(c), newForceDrop(c), newLostWrites(c), newDismiss(c))
 	return cmd
 }
@@ -38,11 +38,11 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a keyspace",
-		Long: `create makes a keyspace, of one of three schemes:
-  range       keys in order, cut into partitions at --split-at, and further as they grow
-  hash        keys spread over --partitions
-  revisioned  one partition that speaks etcd's API: etcd's clients reach it at a node that was started with
-              --etcd-listen ADDRESS=NAME; put, get, transactions and the like are for the other schemes`,
+		Long: `create creates a keyspace with one of three schemes:
+  range       keys are ordered; partitions start at the --split-at keys and split further as they grow
+  hash        keys are spread by hash over --partitions buckets
+  revisioned  a single partition that serves etcd's API on nodes started with --etcd-listen ADDRESS=NAME;
+              kvcli's put, get, transactions and similar commands work only with the other two schemes`,
 		Args:              exactly("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -55,7 +55,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 				return err
 			}
 			if q.Scheme == kv.SchemeRevisioned && q.Retention != 0 {
-				return usage("a revisioned keyspace has no --retention: its old revisions are kept until it is compacted")
+				return usage("--retention does not apply to a revisioned keyspace, which keeps old revisions until it is compacted")
 			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 				if err := s.CreateKeyspace(ctx, q); err != nil {
@@ -66,9 +66,9 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&scheme, "scheme", "range", "range (ordered over partitions), hash (spread) or revisioned (speaks etcd's API)")
-	f.IntVar(&partitions, "partitions", 0, "hash: number of buckets, for ever; each begins as one partition")
-	f.StringArrayVar(&splitAt, "split-at", nil, "range: first `KEY,...` of each partition but the first; may be repeated")
+	f.StringVar(&scheme, "scheme", "range", "partitioning scheme: range (ordered keys), hash (keys spread by hash) or revisioned (serves etcd's API)")
+	f.IntVar(&partitions, "partitions", 0, "for the hash scheme, the permanent number of buckets; each bucket starts as one partition")
+	f.StringArrayVar(&splitAt, "split-at", nil, "`KEY,...` for the range scheme, start a new partition at each of these keys; may be repeated")
 	addRetention(f, &keep)
 	c.mustComplete(cmd, "scheme", []string{"range", "hash", "revisioned"})
 	return cmd
@@ -78,7 +78,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 const defaultRetention = "default"
 
 func addRetention(f *pflag.FlagSet, keep *string) {
-	f.StringVar(keep, "retention", defaultRetention, "how long an overwritten value can be read at least: a `DURATION` of 10m or more, or default: as the nodes are configured")
+	f.StringVar(keep, "retention", defaultRetention, "`DURATION` minimum time that overwritten values stay readable: 10m or more, or default to use the nodes' setting")
 }
 
 func parseRetention(s string) (time.Duration, error) {
@@ -87,7 +87,7 @@ func parseRetention(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		return 0, usage("--retention %q: it is a duration, like 10m or 24h, or %s", s, defaultRetention)
+		return 0, usage("--retention %q: must be a duration, such as 10m or 24h, or %s", s, defaultRetention)
 	}
 	if err := kv.CheckRetention(d); err != nil {
 		return 0, usage("--retention: %s", err.Message)
@@ -123,12 +123,12 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 	var keep, quota, compact string
 	cmd := &cobra.Command{
 		Use:               "set NAME [--retention DURATION] [--quota BYTES] [--auto-compact KEEP]",
-		Short:             "Change how long a keyspace keeps old values, or how large it may grow",
+		Short:             "Change a keyspace's retention, quota or automatic compaction",
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") && !cmd.Flags().Changed("auto-compact") {
-				return usage("say what is to be set: --retention DURATION, --quota BYTES or --auto-compact KEEP")
+				return usage("specify a setting to change: --retention DURATION, --quota BYTES or --auto-compact KEEP")
 			}
 			d, err := parseRetention(keep)
 			if err != nil {
@@ -164,8 +164,8 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 		},
 	}
 	addRetention(cmd.Flags(), &keep)
-	cmd.Flags().StringVar(&quota, "quota", noQuota, "bound on the `BYTES` of keys and values, old versions included, like 10GiB; or "+noQuota)
-	cmd.Flags().StringVar(&compact, "auto-compact", noAutoCompaction, "have a revisioned keyspace compact itself, and `KEEP` the history of a duration like 1h, or a number of revisions like 10000; or "+noAutoCompaction)
+	cmd.Flags().StringVar(&quota, "quota", noQuota, "`BYTES` maximum size of all keys and values, including old versions, such as 10GiB; for no limit, use "+noQuota)
+	cmd.Flags().StringVar(&compact, "auto-compact", noAutoCompaction, "`KEEP` compact a revisioned keyspace automatically, keeping this much history: a duration such as 1h, a number of revisions such as 10000, or "+noAutoCompaction)
 	return cmd
 }
 
@@ -177,7 +177,7 @@ func parseQuota(s string) (int64, error) {
 	}
 	n, err := kv.ParseBytes(s)
 	if err != nil || n == 0 {
-		return 0, usage("--quota %q: it is a whole number of bytes above 0, like 500MiB or 10GiB, or %s", s, noQuota)
+		return 0, usage("--quota %q: must be a positive whole number of bytes, such as 500MiB or 10GiB, or %s", s, noQuota)
 	}
 	return n, nil
 }
@@ -211,27 +211,27 @@ func (c *invocation) setScheme(q *kv.CreateKeyspace, scheme string, splitAt []st
 	switch scheme {
 	case "range":
 		if q.Partitions != 0 {
-			return usage("--partitions is for the scheme hash; a range keyspace is cut with --split-at KEY,...")
+			return usage("--partitions applies only to the hash scheme; use --split-at KEY,... to partition a range keyspace")
 		}
 		q.Scheme = kv.SchemeRange
 	case "hash":
 		if len(splitAt) > 0 {
-			return usage("--split-at is for the scheme range; a hash keyspace is cut with --partitions N")
+			return usage("--split-at applies only to the range scheme; use --partitions N to partition a hash keyspace")
 		}
 		if q.Partitions == 0 {
 			q.Partitions = hashPartitionsDefault
 		}
 		if q.Partitions < 1 || q.Partitions > kv.HashPartitionsMax {
-			return usage("--partitions %d: it must lie in 1..%d", q.Partitions, kv.HashPartitionsMax)
+			return usage("--partitions %d: must be between 1 and %d", q.Partitions, kv.HashPartitionsMax)
 		}
 		q.Scheme = kv.SchemeHash
 	case "revisioned":
 		if len(splitAt) > 0 || q.Partitions > 1 {
-			return usage("a revisioned keyspace has one partition: leave out --split-at and --partitions")
+			return usage("a revisioned keyspace has one partition: omit --split-at and --partitions")
 		}
 		q.Scheme, q.Partitions = kv.SchemeRevisioned, 1
 	default:
-		return usage("there is no scheme %q: they are range, hash and revisioned", scheme)
+		return usage("unknown scheme %q: use range, hash or revisioned", scheme)
 	}
 	for _, list := range splitAt {
 		for _, word := range literal.SplitList(list) {
@@ -295,9 +295,9 @@ func newKeyspaceDrop(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drop NAME",
 		Short: "Drop a keyspace with all its data",
-		Long: `drop removes a keyspace. Its name is free at once. Its data is deleted in the background, once the
-transactions that also involve other keyspaces have ended. If a partition without a leader holds
-that up, kvcli status says so, and force-drop ends the wait.`,
+		Long: `drop removes a keyspace. Its name can be reused immediately. Its data is deleted in the background after
+the transactions that also involve other keyspaces have finished. If a partition without a leader blocks
+the deletion, kvcli status reports it, and force-drop ends the wait.`,
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -314,7 +314,7 @@ that up, kvcli status says so, and force-drop ends the wait.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -322,15 +322,15 @@ that up, kvcli status says so, and force-drop ends the wait.`,
 // a terminal, it returns an error that asks for --yes.
 func (c *invocation) confirm(what, label, name, done string) error {
 	if !c.app.inTTY || !c.app.errTTY || c.app.mode == modeScript {
-		return usage("%s would be lost: add --yes if that is meant", what)
+		return usage("%s would be lost: add --yes to confirm", what)
 	}
-	question := fmt.Sprintf("%s will be lost; type its %s to go on: ", output.Harmless([]byte(what)), label)
+	question := fmt.Sprintf("%s will be lost; type its %s to confirm: ", output.Harmless([]byte(what)), label)
 	answer, err := c.app.ask(question)
 	if err != nil {
 		return err
 	}
 	if answer != name {
-		return usage("%q is not %q: nothing was %s", answer, name, done)
+		return usage("%q does not match %q: nothing was %s", answer, name, done)
 	}
 	return nil
 }

@@ -29,9 +29,9 @@ func newForceDrop(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "force-drop NAME",
 		Short: "Delete a dropped keyspace without waiting for its transactions",
-		Long: `force-drop ends a drop that kvcli status reports as waiting. It never affects a keyspace that exists,
-even if that has the same name. Transactions that also wrote to other keyspaces may be left applied
-in part; lost-writes lists what they could not write.`,
+		Long: `force-drop completes a drop that kvcli status reports as waiting. It never affects an existing keyspace,
+even one with the same name. Transactions that also wrote to other keyspaces may be left partially
+applied; lost-writes lists the writes that were not applied.`,
 		Args:              exactly("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -48,7 +48,7 @@ in part; lost-writes lists what they could not write.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -56,8 +56,8 @@ func newLostWrites(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "lost-writes",
 		Short: "List the writes of transactions whose outcome was lost with a dropped keyspace",
-		Long: `lost-writes lists what the cluster saved from transactions that a forced drop, or a drop by an earlier
-release, left undecided. The field write is one of:
+		Long: `lost-writes lists the writes that the cluster saved from transactions left undecided by a forced drop, or by
+a drop in an earlier release. The write field is one of:
   put, delete  this write was not applied, although other writes of the transaction may have been
   applied      the transaction was applied in all remaining keyspaces, although it may have failed;
                key is its first write
@@ -121,13 +121,13 @@ func newDismiss(c *invocation) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:               "dismiss-writes SEQ",
-		Short:             "Delete the lost writes up to and including SEQ, and end their report",
+		Short:             "Delete the saved lost writes up to and including SEQ, so that they are no longer reported",
 		Args:              exactly("SEQ"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			through, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil || through == 0 {
-				return usage("%q is no seq: kvcli keyspace lost-writes lists them", args[0])
+				return usage("%q is not a sequence number: use a seq value from kvcli keyspace lost-writes", args[0])
 			}
 			if !yes {
 				if err := c.confirm(fmt.Sprintf("the saved writes through %d", through), "seq", args[0], "dismissed"); err != nil {
@@ -142,6 +142,6 @@ func newDismiss(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }

@@ -28,7 +28,7 @@ type editor interface {
 }
 
 func addKeepGoing(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("keep-going", false, "script: go on after an error, in a transaction too; the exit code is that of the first")
+	return cmd.Flags().Bool("keep-going", false, "continue a script after an error, even inside a transaction, and exit with the code of the first error")
 }
 
 // scriptsMax is the maximum nesting depth of scripts.
@@ -37,15 +37,15 @@ const scriptsMax = 16
 func newSource(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "source FILE",
-		Short: "Run the commands of a file",
-		Long: `source runs a script, as kvcli < FILE does. In a prompt or another script it takes part in the open
-transaction, and one that it leaves open goes on. Its use and exit hold for the file alone.`,
+		Short: "Run the commands in a file",
+		Long: `source runs a script, like kvcli < FILE. When called from a prompt or another script, it joins the open
+transaction, and a transaction that it leaves open stays open. The commands use and exit affect only the file.`,
 		Args: exactly("FILE"),
 	}
 	keepGoing := addKeepGoing(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if c.app.scripts == scriptsMax {
-			return usage("%d scripts run within each other, which is the limit: does one source itself?", scriptsMax)
+			return usage("scripts are nested %d deep, which is the limit: check whether a script sources itself", scriptsMax)
 		}
 		in, closer, err := c.openInput(args[0])
 		if err != nil {
@@ -115,7 +115,7 @@ func (a *app) prompt(ctx context.Context) error {
 	defer func() {
 		a.line = nil
 		if err := ed.Close(); err != nil {
-			fmt.Fprintf(a.err, "kvcli: the history could not be kept: %v\n", err)
+			fmt.Fprintf(a.err, "kvcli: could not save the command history: %v\n", err)
 		}
 	}()
 	p := &shell.Prompt{
@@ -152,7 +152,7 @@ func (a *app) ask(question string) (string, error) {
 	fmt.Fprint(a.err, question)
 	answer, err := bufio.NewReader(a.in).ReadString('\n')
 	if answer == "" && err != nil {
-		return "", kv.Errorf(kv.Invalid, "there was no answer")
+		return "", kv.Errorf(kv.Invalid, "no confirmation was entered")
 	}
 	return strings.TrimSpace(answer), nil
 }

@@ -120,7 +120,7 @@ func TestPrompt(t *testing.T) {
 	if !strings.Contains(out, "a b\n") {
 		t.Errorf("get printed %q", out)
 	}
-	for _, want := range []string{"none: key not found\n", "closing quote", "is not free here", `"wrong" is not "default"`, " ms)\n"} {
+	for _, want := range []string{"none: key not found\n", "closing quote", "is not available here", `"wrong" does not match "default"`, " ms)\n"} {
 		if !strings.Contains(talk, want) {
 			t.Errorf("the talk lacks %q:\n%s", want, talk)
 		}

@@ -26,41 +26,41 @@ const tokenVariable = "KVD_LOCK_TOKEN"
 // killAfterDefault is the default delay between SIGTERM and SIGKILL when terminating a job.
 const killAfterDefault = 3 * time.Second
 
-const lockLong = `lock waits for the lock NAME, runs CMD, and gives the lock back. Signals are passed on, and the exit
-code is that of CMD. Without CMD the lock is held until the command is interrupted.
+const lockLong = `lock waits for the lock NAME, runs CMD, and releases the lock. It forwards signals to CMD and exits with
+CMD's exit code. Without CMD, it holds the lock until it is interrupted.
 
-The job is CMD with all processes that it starts. If a signal ends CMD, or kvcli is killed, the whole
-job is ended before the lock is free: with SIGTERM, and after --kill-after with SIGKILL. If CMD exits
-by itself, the processes that it leaves behind keep running.
+The job consists of CMD and all processes that CMD starts. If a signal terminates CMD, or kvcli is killed,
+the whole job is terminated before the lock is released: first with SIGTERM, then with SIGKILL after
+--kill-after. If CMD exits on its own, any processes that it leaves behind keep running.
 
-If the lock cannot be renewed, because the cluster is out of reach or kvcli is stopped, the job gets
+If the lock cannot be renewed, because the cluster is unreachable or kvcli is suspended, the job receives
 SIGTERM after three quarters of --ttl and SIGKILL before the lock can expire. The exit code is then 3.
 
-A revoked lock or a frozen machine can still make two jobs overlap. Guard what a late writer must not
-overwrite with the fencing token, which grows with each owner: CMD finds it in ` + tokenVariable + `.`
+A revoked lock or a frozen machine can still cause two jobs to overlap. To protect data from a former lock
+holder, check the fencing token, which increases with each holder. CMD receives it in ` + tokenVariable + `.`
 
 func newLock(c *invocation) *cobra.Command {
 	var ttl, wait, killAfter time.Duration
 	cmd := &cobra.Command{
 		Use:   "lock NAME [-- CMD ARGS...]",
-		Short: "Run a program while this process has a lock",
+		Short: "Run a program while holding a lock",
 		Long:  lockLong,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); len(args) == 1 || n == 1 && len(args) > 1 {
 				return nil
 			}
-			return usage("it takes a NAME, then -- and the program to run")
+			return usage("expected a lock NAME, optionally followed by -- and the program to run")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if killAfter < 0 {
-				return usage("--kill-after %v: it must be 0 or more", killAfter)
+				return usage("--kill-after %v: must be 0 or more", killAfter)
 			}
 			args = c.texts(args)
 			waitLimit := func(ctx context.Context) (context.Context, context.CancelFunc) {
 				if wait == 0 {
 					return context.WithCancel(ctx)
 				}
-				return context.WithTimeoutCause(ctx, wait, kv.Errorf(kv.Timeout, "the lock %q was not free for %v", args[0], wait))
+				return context.WithTimeoutCause(ctx, wait, kv.Errorf(kv.Timeout, "the lock %q did not become free within %v", args[0], wait))
 			}
 			take := func(ctx context.Context, s store.Store) (store.Held, error) { return s.Lock(ctx, args[0], ttl) }
 			what := "the lock " + args[0]
@@ -83,8 +83,8 @@ func newLock(c *invocation) *cobra.Command {
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttlDefault, ttlUsage)
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long the lock is waited for; 0 is for ever")
-	cmd.Flags().DurationVar(&killAfter, "kill-after", killAfterDefault, "time from SIGTERM to SIGKILL when the job is ended; less if the lock would expire first")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "maximum time to wait for the lock; 0 waits forever")
+	cmd.Flags().DurationVar(&killAfter, "kill-after", killAfterDefault, "delay between SIGTERM and SIGKILL when terminating the job; shortened if the lock would expire first")
 	return cmd
 }
 
@@ -96,7 +96,7 @@ type programError struct {
 }
 
 func (e *programError) Error() string {
-	return fmt.Sprintf("%s ended with exit code %d", e.name, e.code)
+	return fmt.Sprintf("%s exited with code %d", e.name, e.code)
 }
 
 // newJob returns a job that inherits kvcli's streams and environment, plus one more variable.

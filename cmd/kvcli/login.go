@@ -18,13 +18,13 @@ type login struct {
 
 func (l *login) addFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
-	f.StringVar(&l.user, "user", l.user, "`NAME` of the user whose token is given; it may be left out (or KVD_USER)")
+	f.StringVar(&l.user, "user", l.user, "`NAME` user that the token belongs to; optional (env KVD_USER)")
 	// These are function flags, because the help would print the token as a string flag's default.
-	f.Func("token", "`TOKEN` of a user, instead of a certificate; others see it in the list of processes (or KVD_TOKEN)", func(token string) error {
+	f.Func("token", "`TOKEN` authenticate with this token instead of a certificate; visible to others in the process list (env KVD_TOKEN)", func(token string) error {
 		l.token, l.file = token, ""
 		return notEmpty(token)
 	})
-	f.Func("token-file", "`FILE` with the token of a user (or KVD_TOKEN_FILE)", func(path string) error {
+	f.Func("token-file", "`FILE` authenticate with the token in this file (env KVD_TOKEN_FILE)", func(path string) error {
 		l.token, l.file = "", path
 		return notEmpty(path)
 	})
@@ -34,7 +34,7 @@ func (l *login) addFlags(root *cobra.Command) {
 // the user of its certificate.
 func notEmpty(value string) error {
 	if value == "" {
-		return errors.New("it is empty")
+		return errors.New("must not be empty")
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (l login) secret() (string, error) {
 	case l.file != "":
 		return readToken(l.file)
 	case l.user != "" && l.token == "":
-		return "", usage("--user goes with --token, --token-file or KVD_TOKEN; without a token the certificate in --certs names the user")
+		return "", usage("--user requires --token, --token-file or KVD_TOKEN; without a token, the certificate in --certs identifies the user")
 	}
 	return l.token, nil
 }
@@ -65,7 +65,7 @@ func readToken(path string) (string, error) {
 	}
 	token := strings.TrimSpace(string(text))
 	if token == "" {
-		return "", usage("--token-file is empty: put into it what kvcli user token has printed")
+		return "", usage("--token-file is empty: it must contain the output of kvcli user token")
 	}
 	return token, nil
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const moveReplicaLong = `move-replica copies a partition to the node TO, and then removes its replica on the node FROM.
-Nodes are numbers or addresses of kvcli nodes. The command waits for as long as the copy takes.
+const moveReplicaLong = `move-replica copies a partition to the node TO and then removes its replica from the node FROM.
+Specify nodes by ID or address, as listed by kvcli nodes. The command waits until the move is complete.
 
-The replica is not pinned: the cluster may move it again after an hour, to balance the nodes.`
+The replica is not pinned: after an hour, the cluster may move it again to balance the nodes.`
 
 func newMoveReplica(c *invocation) *cobra.Command {
 	var from, to string
@@ -35,27 +35,27 @@ func newMoveReplica(c *invocation) *cobra.Command {
 			if len(args) == 3 && from+to == "" {
 				from, to = args[1], args[2]
 			} else if len(args) > 1 || from == "" || to == "" {
-				return usage("name both nodes: move-replica PARTITION FROM TO, or with --from and --to")
+				return usage("specify both nodes: use move-replica PARTITION FROM TO, or --from and --to")
 			}
 			m := &replicaMove{partition: p, step: c.globals.timeout / 4}
 			if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return m.check(ctx, s, from, to) }); err != nil {
 				return err
 			}
-			if err := c.await(cmd, "the move may go on: kvcli operators shows it", m.poll); err != nil {
+			if err := c.await(cmd, "the move may still be in progress: check with kvcli operators", m.poll); err != nil {
 				return err
 			}
 			return c.one(output.Record{{Name: "partition", Value: uint64(p)}, {Name: "from", Value: uint64(m.from)}, {Name: "to", Value: uint64(m.to)}}, "partition")
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "`NODE` that has the replica, in place of FROM")
-	cmd.Flags().StringVar(&to, "to", "", "`NODE` that is to have it, in place of TO")
+	cmd.Flags().StringVar(&from, "from", "", "`NODE` node to move the replica from; alternative to the argument FROM")
+	cmd.Flags().StringVar(&to, "to", "", "`NODE` node to move the replica to; alternative to the argument TO")
 	return cmd
 }
 
 func parsePartition(s string) (kv.PartitionID, error) {
 	p, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || p == 0 {
-		return 0, usage("%q is no number of a partition; kvcli partitions lists them", s)
+		return 0, usage("%q is not a partition ID; kvcli partitions lists the partitions", s)
 	}
 	return kv.PartitionID(p), nil
 }
@@ -85,15 +85,15 @@ func (m *replicaMove) check(ctx context.Context, s store.Store, fromName, toName
 	case err != nil:
 		return err
 	case m.from == m.to:
-		return usage("FROM and TO are both node %d: name two nodes", m.to)
+		return usage("FROM and TO are both node %d: specify two different nodes", m.to)
 	case source == 0:
-		return kv.Errorf(kv.NotFound, "partition %d has no replica on node %d; kvcli partitions shows where they are", m.partition, m.from)
+		return kv.Errorf(kv.NotFound, "partition %d has no replica on node %d; kvcli partitions lists its replicas", m.partition, m.from)
 	case target == kv.RoleVoter:
-		return kv.Errorf(kv.Exists, "partition %d has a replica on node %d already: choose a node that has none", m.partition, m.to)
+		return kv.Errorf(kv.Exists, "partition %d already has a replica on node %d: choose a node without one", m.partition, m.to)
 	case to.Duty != kv.DutyActive:
-		return usage("node %d is %v, and takes no replicas: choose an active one of kvcli nodes", m.to, to.Duty)
+		return usage("node %d is %v and accepts no replicas: choose an active node from kvcli nodes", m.to, to.Duty)
 	case to.Liveness != kv.NodeLive:
-		return kv.Errorf(kv.Unavailable, "node %d is %v, and cannot take a replica", m.to, to.Liveness)
+		return kv.Errorf(kv.Unavailable, "node %d is %v and cannot accept a replica", m.to, to.Liveness)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Rol
 	}
 	i := slices.IndexFunc(t.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Partition == m.partition })
 	if i < 0 {
-		return 0, 0, kv.Errorf(kv.NotFound, "partition %d does not exist; kvcli partitions lists those that do", m.partition)
+		return 0, 0, kv.Errorf(kv.NotFound, "partition %d does not exist; kvcli partitions lists the partitions", m.partition)
 	}
 	source, _ := t.Partitions[i].Descriptor.ReplicaOn(m.from)
 	target, _ := t.Partitions[i].Descriptor.ReplicaOn(m.to)
@@ -131,7 +131,7 @@ func (m *replicaMove) poll(ctx context.Context, s store.Store) (progress, error)
 	case source == 0 && target == kv.RoleVoter:
 		return progress{done: true}, nil
 	case m.answered:
-		return progress{text: "the replica has moved: waiting for the map to show it"}, nil
+		return progress{text: "the replica has moved: waiting for the partition map to show it"}, nil
 	case target == 0 || !transient(refused):
 		return progress{}, refused
 	}

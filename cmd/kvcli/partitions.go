@@ -13,21 +13,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const partitionsLong = `partitions lists the partitions in key order, of one keyspace if --keyspace is given.
+const partitionsLong = `partitions lists the partitions in key order. With --keyspace, it lists only that keyspace's partitions.
 
-closed says for each replica how old a state must be at least that it answers reads at, as with
---stale-by; closed_age is the largest of these. It is empty where nothing is known: a node does not answer,
-or the cluster runs with --read-mode=quorum. A partition's leader answers reads of any state.
+The field closed is, for each replica, the minimum staleness (as in --stale-by) at which the replica can serve
+reads, and closed_age is the largest of these values. They are empty if unknown, because a node does not
+respond or the cluster runs with --read-mode=quorum. A partition's leader serves reads at any staleness.
 
-skew says why a split would not help: a "hot key", "sequential inserts", or "one large key";
-skew_key is that key. reason is the newest decision about the partition. A table shows these
-with --big, --hot, --unhealthy and --why; all other formats always have them.`
+The field skew explains why a split would not help: "hot key", "sequential inserts" or "one large key", and
+skew_key is the key concerned. The field reason is the latest placement decision about the partition. The
+table format shows these fields only with --big, --hot, --unhealthy or --why; other formats always include them.`
 
 func newPartitions(c *invocation) *cobra.Command {
 	var view partitionView
 	cmd := &cobra.Command{
 		Use:   "partitions",
-		Short: "List the partitions in key order, and how far behind their replicas are",
+		Short: "List the partitions in key order, with the lag of their replicas",
 		Long:  partitionsLong,
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

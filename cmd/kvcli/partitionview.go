@@ -20,19 +20,19 @@ type partitionView struct {
 }
 
 func (v *partitionView) add(f *pflag.FlagSet) {
-	f.BoolVar(&v.big, "big", false, "the largest first")
-	f.BoolVar(&v.hot, "hot", false, "those with requests, the busiest first")
-	f.BoolVar(&v.unhealthy, "unhealthy", false, "only those with a trouble")
-	f.BoolVar(&v.why, "why", false, "in a table: why each is where it is")
-	f.IntVar(&v.limit, "limit", 0, "at most `N`; 0: all (default: 20 with --big and --hot, else all)")
+	f.BoolVar(&v.big, "big", false, "sort by size, largest first")
+	f.BoolVar(&v.hot, "hot", false, "list only partitions that receive requests, busiest first")
+	f.BoolVar(&v.unhealthy, "unhealthy", false, "list only partitions that have a problem")
+	f.BoolVar(&v.why, "why", false, "add the reason for each partition's placement to the table")
+	f.IntVar(&v.limit, "limit", 0, "`N` maximum number of partitions to list; 0 lists all (default: 20 with --big or --hot, otherwise all)")
 }
 
 func (v *partitionView) check(f *pflag.FlagSet) error {
 	switch {
 	case v.big && v.hot:
-		return usage("--big and --hot are two orders: give one")
+		return usage("--big and --hot select different sort orders: pass only one")
 	case v.limit < 0:
-		return usage("--limit %d: it must be 0 or more", v.limit)
+		return usage("--limit %d: must be 0 or more", v.limit)
 	case (v.big || v.hot) && !f.Changed("limit"):
 		v.limit = topDefault
 	}
@@ -42,7 +42,7 @@ func (v *partitionView) check(f *pflag.FlagSet) error {
 // choose filters, sorts and truncates all in place.
 func (v *partitionView) choose(all []kv.PartitionInfo) ([]kv.PartitionInfo, error) {
 	if (v.hot || v.unhealthy) && slices.ContainsFunc(all, func(p kv.PartitionInfo) bool { return p.Detail == nil }) {
-		return nil, kv.Errorf(kv.TooNew, "a node runs a kvd that tells neither load nor troubles of partitions: upgrade all nodes first; kvcli status says what is wrong")
+		return nil, kv.Errorf(kv.TooNew, "a node runs an older kvd that does not report partition load or problems: upgrade all nodes first; kvcli status shows the cluster's health")
 	}
 	all = slices.DeleteFunc(all, func(p kv.PartitionInfo) bool {
 		return v.unhealthy && p.Detail.Trouble == "" || v.hot && p.Detail.Requests == 0

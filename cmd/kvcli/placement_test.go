@@ -114,9 +114,9 @@ func TestDecommissionOutlastsALongCopyAndAnElection(t *testing.T) {
 func TestDuties(t *testing.T) {
 	withChanging(t, func(t *testing.T, a *testApp, c *changing) {
 		a.says(t, "drain four", exitUsage, "kvcli nodes")
-		a.says(t, "drain 9", exitNotFound, "no node 9")
+		a.says(t, "drain 9", exitNotFound, "node 9 does not exist")
 		a.says(t, "decommission 4 --lost", exitUsage, "--yes")
-		a.says(t, "decommission 4 --lost --yes --undo", exitUsage, "not both")
+		a.says(t, "decommission 4 --lost --yes --undo", exitUsage, "either --lost or --undo")
 		if c.duty != kv.DutyActive {
 			t.Fatalf("a refused command has made the node %v", c.duty)
 		}
@@ -129,9 +129,9 @@ func TestDuties(t *testing.T) {
 			return nil
 		}
 		a.says(t, "decommission 4 --no-wait", exitOK, `"duty":"leaving"`, "no node has room")
-		a.says(t, "decommission 4", exitTimeout, "nothing has moved for 30s: node 4: no node has room", "kvcli decommission 4 --undo")
+		a.says(t, "decommission 4", exitTimeout, "no progress for 30s: node 4: no node has room", "kvcli decommission 4 --undo")
 		a.says(t, "decommission 4 --undo", exitOK, `"duty":"active"`)
-		a.says(t, "decommission 4", exitConflict, "somebody else")
+		a.says(t, "decommission 4", exitConflict, "another client")
 	})
 }
 
@@ -148,7 +148,7 @@ func TestMoveReplica(t *testing.T) {
 		a.says(t, "move-replica 10 1", exitUsage, "both nodes")
 		a.says(t, "move-replica 11 1 4", exitNotFound, "partition 11")
 		a.says(t, "move-replica 10 3 4", exitNotFound, "no replica on node 3")
-		a.says(t, "move-replica 10 1 2", exitConflict, "on node 2 already")
+		a.says(t, "move-replica 10 1 2", exitConflict, "already has a replica on node 2")
 		a.says(t, "move-replica 10 1 3", exitUnavailable, "suspected")
 		a.says(t, "move-replica 10 --from 1 --to 4", exitOK, "is moving to node 4", `{"partition":10,"from":1,"to":4}`)
 	})
@@ -173,7 +173,7 @@ func TestFollowEvents(t *testing.T) {
 		if out := a.out.String(); code != exitInterrupted || strings.Count(out, "\n") != 4 || strings.Contains(out, "\x1b") {
 			t.Errorf("exit code %d: %q", code, out)
 		}
-		if talk := a.err.String(); !strings.HasPrefix(talk, "waiting for the cluster: no leader\nevents 4 to 5 are not kept") {
+		if talk := a.err.String(); !strings.HasPrefix(talk, "waiting for the cluster: no leader\nevents 4 to 5 are no longer retained") {
 			t.Error(talk)
 		}
 	})

@@ -10,18 +10,19 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
 )
 
-const rootLong = `kvcli talks to a kvd cluster: one command, a prompt (kvcli alone on a terminal),
-or a script (kvcli < FILE: one command a line, # starts a comment, the first error ends it).
-In the last two, begin opens a transaction that goes on until commit or rollback.
+const rootLong = `kvcli is the command-line client for a kvd cluster. It runs a single command, an interactive prompt
+(kvcli without a command on a terminal), or a script (kvcli < FILE). A script has one command per line,
+# starts a comment, and the first error stops it. In a prompt or script, begin opens a transaction that
+lasts until commit or rollback.
 
 Keys and values are written as
-  word          letters, digits and punctuation, taken as they are
+  word          letters, digits and punctuation, used unchanged
   "a b\n\xff"   quoted, with \n \r \t \" \\ \xNN
   0x00ff        hexadecimal
   b64:AP8=      base64
-  @FILE         the bytes of a file
+  @FILE         the contents of a file
   -             all of standard input
-What is printed can be typed back. A script that passes on what it was given writes
+Printed keys and values can be used as input. To pass arbitrary data from a shell script, write
   kvcli put --literal -- "$key" "$value"
 
 Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict or failed expectation,
@@ -37,32 +38,32 @@ const (
 func newRoot(c *invocation) *cobra.Command {
 	root := &cobra.Command{
 		Use:               "kvcli",
-		Short:             "The command line of kvd",
+		Short:             "Command-line client for kvd",
 		Long:              rootLong,
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return c.start(cmd) },
 	}
 	f := root.PersistentFlags()
-	f.StringVar(&c.globals.target, "target", c.globals.target, "addresses of some nodes, `HOST:PORT,...` (or KVD_TARGET)")
-	f.StringVar(&c.globals.certs, "certs", c.globals.certs, "`DIR` with the cluster's ca.crt and a user's certificate, as kvd cert client makes it (or KVD_CERTS)")
+	f.StringVar(&c.globals.target, "target", c.globals.target, "`HOST:PORT,...` addresses of one or more nodes of the cluster (env KVD_TARGET)")
+	f.StringVar(&c.globals.certs, "certs", c.globals.certs, "`DIR` directory with the cluster's ca.crt and a user certificate, as created by kvd cert client (env KVD_CERTS)")
 	c.globals.login.addFlags(root)
-	f.StringVar(&c.globals.keyspace, "keyspace", c.globals.keyspace, "keyspace to work in; default is the target's, or \"default\"")
-	f.DurationVar(&c.globals.timeout, "timeout", c.globals.timeout, "how long one answer may take")
-	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT`: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, else jsonl)")
-	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "tell on standard error what the client does")
-	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "take keys and values as they are: quotes, @, -, 0x and b64: mean nothing")
+	f.StringVar(&c.globals.keyspace, "keyspace", c.globals.keyspace, "keyspace to use (default: the keyspace in --target, or \"default\")")
+	f.DurationVar(&c.globals.timeout, "timeout", c.globals.timeout, "maximum time to wait for each response")
+	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT` output format: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, otherwise jsonl)")
+	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "log the client's activity to standard error")
+	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "use keys and values unchanged, without interpreting quotes, @, -, 0x or b64:")
 	c.mustCompleteBy(root, "keyspace", c.completeKeyspace)
 	c.mustComplete(root, "output", output.Formats())
 	root.SetFlagErrorFunc(flagError)
 	root.CompletionOptions.DisableDefaultCmd = c.app.mode != modeOnce
 	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newAdd(c), newScan(c), newCount(c), newWatch(c))
-	addGroup(root, "transactions", "Transactions (begin to retry: in a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
+	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
-	addGroup(root, "coordination", "Leases, locks and groups of processes:", newLease(c), newLock(c), newElect(c), newMembers(c))
-	addGroup(root, "cluster", "The cluster:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c),
+	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c), newLock(c), newElect(c), newMembers(c))
+	addGroup(root, "cluster", "Cluster administration:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c),
 		newMoveReplica(c), newSplit(c), newDrain(c), newDecommission(c), newOperators(c), newEvents(c))
-	addGroup(root, bulkGroup, "In bulk:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newBench(c))
+	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newBench(c))
 	root.AddCommand(newSource(c), newVersion(c))
 	addHelp(root)
 	if c.app.mode == modeOnce {
@@ -101,7 +102,7 @@ func addLines(root *cobra.Command, c *invocation) {
 // start validates the global flags before any command runs.
 func (c *invocation) start(cmd *cobra.Command) error {
 	if s := c.app.session; s != nil && (cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
-		return usage("it takes no part in a transaction: commit or rollback (%s) first", s.Name())
+		return usage("this command cannot run in a transaction: commit or rollback (%s) first", s.Name())
 	}
 	format := c.globals.format
 	if format == "" {
@@ -115,7 +116,7 @@ func (c *invocation) start(cmd *cobra.Command) error {
 		return err
 	}
 	if c.globals.timeout <= 0 {
-		return usage("--timeout %v: it must be more than nothing", c.globals.timeout)
+		return usage("--timeout %v: must be greater than zero", c.globals.timeout)
 	}
 	c.started = true
 	return nil
@@ -131,9 +132,9 @@ func between(least int, names ...string) cobra.PositionalArgs {
 			return nil
 		}
 		if len(names) == 0 {
-			return usage("it takes no arguments, not %q", args)
+			return usage("expected no arguments, got %q", args)
 		}
-		return usage("it takes %s, %s given", strings.Join(names, " "), plural(int64(len(args)), "argument"))
+		return usage("expected %s, got %s", strings.Join(names, " "), plural(int64(len(args)), "argument"))
 	}
 }
 
@@ -159,7 +160,7 @@ func (c *invocation) mustCompleteBy(cmd *cobra.Command, flag string, complete co
 func newUse(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "use KEYSPACE",
-		Short:             "Work in another keyspace from here on",
+		Short:             "Switch to another keyspace for the following commands",
 		Args:              exactly("KEYSPACE"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -173,7 +174,7 @@ func newExit() *cobra.Command {
 	return &cobra.Command{
 		Use:     "exit",
 		Aliases: []string{"quit"},
-		Short:   "End the prompt or script",
+		Short:   "Exit the prompt or script",
 		Args:    exactly(),
 		RunE:    func(*cobra.Command, []string) error { return shell.ErrExit },
 	}

@@ -24,8 +24,8 @@ func (r *rangeFlags) add(cmd *cobra.Command) {
 }
 
 func (r *rangeFlags) addEnds(f *pflag.FlagSet) {
-	f.StringVar(&r.from, "from", "", "first `KEY`")
-	f.StringVar(&r.to, "to", "", "first `KEY` that is not included any more")
+	f.StringVar(&r.from, "from", "", "`KEY` start the range at this key (inclusive)")
+	f.StringVar(&r.to, "to", "", "`KEY` end the range before this key (exclusive)")
 }
 
 // read returns the intersection of the optional PREFIX argument and the range given by the flags.
@@ -56,7 +56,7 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 			return out, err
 		}
 		if len(words[0]) == 0 {
-			return out, usage("--to: nothing comes before the empty key; leave --to out for no upper bound")
+			return out, usage("--to must not be the empty key: omit --to for no upper bound")
 		}
 		if out.End == nil || bytes.Compare(words[0], out.End) < 0 {
 			out.End = words[0]
@@ -74,22 +74,22 @@ func newScan(c *invocation) *cobra.Command {
 	var reverse, keysOnly bool
 	cmd := &cobra.Command{
 		Use:               "scan [PREFIX]",
-		Short:             "List keys and values in order, all of one moment",
+		Short:             "List keys and values in order, from one consistent snapshot",
 		Args:              between(0, "[PREFIX]"),
 		ValidArgsFunction: c.completeKey,
 	}
 	flags.add(cmd)
 	f := cmd.Flags()
-	f.IntVar(&limit, "limit", 0, "at most `N` rows; 0: all")
-	f.BoolVar(&reverse, "reverse", false, "from the last key to the first")
-	f.BoolVar(&keysOnly, "keys-only", false, "without values")
+	f.IntVar(&limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all")
+	f.BoolVar(&reverse, "reverse", false, "list in descending key order")
+	f.BoolVar(&keysOnly, "keys-only", false, "omit the values")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		r, err := flags.read(c, cmd, args)
 		if err != nil {
 			return err
 		}
 		if limit < 0 {
-			return usage("--limit %d: it must be 0 or more", limit)
+			return usage("--limit %d: must be 0 or more", limit)
 		}
 		r.Limit, r.Reverse, r.KeysOnly = limit, reverse, keysOnly
 		ctx, touch, cancel := c.idle(cmd.Context())
@@ -141,7 +141,7 @@ func newCount(c *invocation) *cobra.Command {
 	var flags rangeFlags
 	cmd := &cobra.Command{
 		Use:               "count [PREFIX]",
-		Short:             "Count keys, all at one moment",
+		Short:             "Count keys in one consistent snapshot",
 		Args:              between(0, "[PREFIX]"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {

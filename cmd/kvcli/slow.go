@@ -14,11 +14,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const slowLong = `slow lists the requests that took a node longer than its --slow-request (100 ms), the newest first. Each node keeps
-its last 200 until it stops. Nodes that do not answer are named on standard error.
-The key is the request's first one, cut off if it is long. Where the time went is told as by explain, and:
-  participants  the slowest other partition of a transaction; they work at the same time as this one
-  other         the node's queues, the wait for a leader, and all the time of a request whose caller gave up`
+const slowLong = `slow lists the requests that took longer than their node's --slow-request threshold (default 100 ms), newest
+first. Each node keeps its last 200 in memory. Nodes that do not respond are listed on standard error.
+The key field is the request's first key, truncated if it is long. The time is broken down as in
+kvcli help explain, with two more fields:
+  participants  the slowest other partition of a transaction; participants work concurrently with this partition
+  other         queueing on the node, waiting for a leader, and the whole time of a request that its caller canceled`
 
 // slowAt is a slow request and the node that served it.
 type slowAt struct {
@@ -27,8 +28,8 @@ type slowAt struct {
 }
 
 func newSlow(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "slow", Short: "List the newest slow requests, and where their time went", Long: slowLong, Args: exactly()}
-	limit := cmd.Flags().Uint("limit", 0, "at most `N` rows; 0: all")
+	cmd := &cobra.Command{Use: "slow", Short: "List recent slow requests with a breakdown of their time", Long: slowLong, Args: exactly()}
+	limit := cmd.Flags().Uint("limit", 0, "`N` maximum number of rows to list; 0 lists all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 			told, err := s.Slow(ctx)
@@ -61,7 +62,7 @@ func (c *invocation) newestSlow(told *store.Local) (all []slowAt) {
 	}
 	for _, n := range told.Topology.Nodes {
 		if !answered[n.ID] && !n.Replaced {
-			fmt.Fprintf(c.app.err, "node %d at %q does not answer: its requests are missing\n", n.ID, n.Address)
+			fmt.Fprintf(c.app.err, "node %d at %q does not respond: its slow requests are not listed\n", n.ID, n.Address)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b slowAt) int { return cmp.Compare(b.UnixNanos, a.UnixNanos) })

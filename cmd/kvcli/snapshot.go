@@ -22,11 +22,11 @@ import (
 func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration) (err error) {
 	for _, other := range append([]string{"from-dir", "jsonl", "json", "csv", "encoding", "prefix", "workers", "verify", "strict"}, csvFlags...) {
 		if cmd.Flags().Changed(other) {
-			return usage("--etcd-snapshot and --%s exclude each other", other)
+			return usage("--etcd-snapshot and --%s are mutually exclusive", other)
 		}
 	}
 	if c.globals.keyspace == "" {
-		return usage("name the keyspace that is to be made: --keyspace NAME; etcd's clients find \"etcd\" at a node with --etcd-listen")
+		return usage("specify the keyspace to create with --keyspace NAME; by default, --etcd-listen serves the keyspace \"etcd\"")
 	}
 	file, err := etcdfile.Open(path)
 	if err != nil {
@@ -75,7 +75,7 @@ func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 			return err
 		}
 	case err == nil && a.Revision > 1:
-		return kv.Errorf(kv.Exists, "keyspace %q is in use, at revision %d: name another one, or drop it", name, a.Revision)
+		return kv.Errorf(kv.Exists, "keyspace %q is in use, at revision %d: choose another name, or drop the keyspace", name, a.Revision)
 	case err == nil || kv.KindOf(err) != kv.NotFound:
 		return err
 	}
@@ -103,7 +103,7 @@ func (c *invocation) reportNotImported(file *etcdfile.File) error {
 		}
 	}
 	if len(out) > 0 {
-		fmt.Fprintf(c.app.err, "left out, since it belongs to the etcd cluster: %s\n", strings.Join(out, ", "))
+		fmt.Fprintf(c.app.err, "not imported (specific to the etcd cluster): %s\n", strings.Join(out, ", "))
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func TestImportEtcdSnapshot(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &sum); err != nil || code != 0 {
 		t.Fatalf("%d, %v: %s%s", code, err, out, talk)
 	}
-	if sum["imported"] != 12.0 || sum["revision"] != 15.0 || sum["leases"] != 1.0 || sum["retries"] != 3.0 || !strings.Contains(talk, "belongs to the etcd cluster: 1 member\n") {
+	if sum["imported"] != 12.0 || sum["revision"] != 15.0 || sum["leases"] != 1.0 || sum["retries"] != 3.0 || !strings.Contains(talk, "specific to the etcd cluster): 1 member\n") {
 		t.Errorf("%s%s", out, talk)
 	}
 	pages := a.fake.Pages("etcd")
@@ -69,8 +69,8 @@ func TestImportEtcdSnapshotRefuses(t *testing.T) {
 		"--keyspace x --etcd-snapshot " + cut:                        "cut.db: the file is truncated",
 		"--keyspace x --etcd-snapshot /nonexistent":                  "no such file",
 		"--etcd-snapshot " + etcdSnapshot:                            "--keyspace NAME",
-		"--keyspace x --jsonl y --etcd-snapshot " + etcdSnapshot:     "exclude each other",
-		"--keyspace x --prefix old/ --etcd-snapshot " + etcdSnapshot: "exclude each other",
+		"--keyspace x --jsonl y --etcd-snapshot " + etcdSnapshot:     "mutually exclusive",
+		"--keyspace x --prefix old/ --etcd-snapshot " + etcdSnapshot: "mutually exclusive",
 	} {
 		if _, talk, code := a.run(strings.Fields("import " + args)...); code != exitUsage || !strings.Contains(talk, want) {
 			t.Errorf("%s: %d, %s", args, code, talk)

@@ -39,23 +39,23 @@ var separators = map[string]byte{"": 0, "comma": ',', ",": ',', "semicolon": ';'
 
 func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&s.dir, "from-dir", "", "all files below `DIR`: a key is the path below DIR, its value the file")
-	f.StringVar(&s.jsonl, "jsonl", "", "lines of JSON from `FILE` (-: standard input): {\"key\": ..., \"value\": ...}, as export writes them")
-	f.StringVar(&s.json, "json", "", "an array of such objects from `FILE`, as scan -o json prints it")
-	f.StringVar(&s.objects.Dialect, "dialect", "", "json, jsonl: plain, consul (values are base64) or etcd (keys too) (default: as the fields show)")
-	f.StringVar(&s.csv, "csv", "", "a table from `FILE`, as spreadsheets save it")
-	f.StringVar(&s.encoding, "encoding", "", "`NAME` of the encoding of a file without a byte order mark, like utf-16le, latin-1, windows-1252 (default utf-8)")
-	f.StringVar(&s.separator, "separator", "", "csv: comma, semicolon, tab or bar (default: as the first rows show)")
-	f.StringVar(&s.table.Key, "key-column", "", "csv: the `COLUMN` of the keys, by name or number from 1 (default: key, or the first of two)")
-	f.StringVar(&s.table.Value, "value-column", "", "csv: the `COLUMN` of the values (default: value, or the second of two)")
-	f.BoolVar(&s.table.Header, "header", false, "csv: the first row of the table names the columns")
-	f.BoolVar(&s.table.NoHeader, "no-header", false, "csv: the first row is data")
-	f.IntVar(&s.table.SkipLines, "skip-lines", 0, "csv: leave out the first `N` lines")
-	f.StringVar(&s.table.Cells, "cells", "", "csv: cells hold text (the default), or words as -o csv prints them")
-	f.StringVar(&s.prefix, "prefix", "", "`KEY` to put before every key")
-	f.IntVar(&s.workers, "workers", 32, "operations at a time")
-	f.DurationVar(&s.retryFor, "retry-for", time.Minute, "how long one key is tried before the command gives up")
-	f.BoolVar(&s.strict, "strict", false, "end with exit code 1 if anything was skipped")
+	f.StringVar(&s.dir, "from-dir", "", "`DIR` read all files under this directory; each file's relative path is a key and its contents are the value")
+	f.StringVar(&s.jsonl, "jsonl", "", "`FILE` read JSON lines of the form {\"key\": ..., \"value\": ...}, as written by export, from this file (- for standard input)")
+	f.StringVar(&s.json, "json", "", "`FILE` read a JSON array of key-value objects, as printed by scan -o json, from this file")
+	f.StringVar(&s.objects.Dialect, "dialect", "", "JSON dialect: plain, consul (base64 values) or etcd (base64 keys and values) (default: detected from the fields)")
+	f.StringVar(&s.csv, "csv", "", "`FILE` read a CSV table, such as one saved by a spreadsheet, from this file")
+	f.StringVar(&s.encoding, "encoding", "", "`NAME` text encoding of a file that has no byte order mark, such as utf-16le, latin-1 or windows-1252 (default utf-8)")
+	f.StringVar(&s.separator, "separator", "", "CSV separator: comma, semicolon, tab or bar (default: detected from the first rows)")
+	f.StringVar(&s.table.Key, "key-column", "", "`COLUMN` CSV column of the keys, by name or by number starting at 1 (default: the column named key, or the first of two)")
+	f.StringVar(&s.table.Value, "value-column", "", "`COLUMN` CSV column of the values, by name or by number starting at 1 (default: the column named value, or the second of two)")
+	f.BoolVar(&s.table.Header, "header", false, "treat the first CSV row as column names")
+	f.BoolVar(&s.table.NoHeader, "no-header", false, "treat the first CSV row as data")
+	f.IntVar(&s.table.SkipLines, "skip-lines", 0, "`N` number of lines to skip at the start of the CSV file")
+	f.StringVar(&s.table.Cells, "cells", "", "notation of CSV cells: text (plain text, the default) or words (kvcli's notation, as printed by -o csv)")
+	f.StringVar(&s.prefix, "prefix", "", "`KEY` prefix to prepend to every key")
+	f.IntVar(&s.workers, "workers", 32, "number of concurrent operations")
+	f.DurationVar(&s.retryFor, "retry-for", time.Minute, "how long to retry one key before the command fails")
+	f.BoolVar(&s.strict, "strict", false, "exit with code 1 if any key was skipped")
 	c.mustComplete(cmd, "encoding", charset.Common())
 	c.mustComplete(cmd, "separator", []string{"comma", "semicolon", "tab", "bar"})
 	c.mustComplete(cmd, "dialect", dialects)
@@ -71,25 +71,25 @@ func (s *sourceFlags) check(f *pflag.FlagSet) error {
 	}
 	switch at := slices.IndexFunc(csvFlags, f.Changed); {
 	case len(slices.DeleteFunc([]string{s.dir, s.jsonl, s.json, s.csv}, func(x string) bool { return x == "" })) != 1:
-		return usage("give one of --from-dir DIR, --jsonl FILE, --json FILE and --csv FILE")
+		return usage("specify exactly one of --from-dir DIR, --jsonl FILE, --json FILE and --csv FILE")
 	case s.workers < 1 || s.workers > transfer.WorkersMax:
-		return usage("--workers %d: it must lie in 1..%d", s.workers, transfer.WorkersMax)
+		return usage("--workers %d: must be between 1 and %d", s.workers, transfer.WorkersMax)
 	case at >= 0 && s.csv == "":
-		return usage("--%s is for --csv", csvFlags[at])
+		return usage("--%s requires --csv", csvFlags[at])
 	case s.encoding != "" && s.dir != "":
-		return usage("--from-dir stores the bytes of files as they are: leave out --encoding")
+		return usage("--from-dir stores file contents unchanged: omit --encoding")
 	case s.objects.Dialect != "" && s.json+s.jsonl == "":
-		return usage("--dialect is for --json and --jsonl")
+		return usage("--dialect requires --json or --jsonl")
 	case s.objects.Dialect != "" && !slices.Contains(dialects, s.objects.Dialect):
-		return usage("--dialect %q: it is plain, consul or etcd", s.objects.Dialect)
+		return usage("--dialect %q: must be plain, consul or etcd", s.objects.Dialect)
 	case !known:
-		return usage("--separator %q: it is comma, semicolon, tab or bar", s.separator)
+		return usage("--separator %q: must be comma, semicolon, tab or bar", s.separator)
 	case s.table.Header && s.table.NoHeader:
-		return usage("--header and --no-header exclude each other")
+		return usage("--header and --no-header are mutually exclusive")
 	case s.table.SkipLines < 0:
-		return usage("--skip-lines %d: it must be 0 or more", s.table.SkipLines)
+		return usage("--skip-lines %d: must be 0 or more", s.table.SkipLines)
 	case !slices.Contains([]string{"", transfer.CellsText, transfer.CellsWords}, s.table.Cells):
-		return usage("--cells %q: it is %s or %s", s.table.Cells, transfer.CellsText, transfer.CellsWords)
+		return usage("--cells %q: must be %s or %s", s.table.Cells, transfer.CellsText, transfer.CellsWords)
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	}
 	if dir := c.text(s.dir); dir != "" {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			return nil, nil, usage("--from-dir %s: it is no directory that can be read", dir)
+			return nil, nil, usage("--from-dir %s: not a readable directory", dir)
 		}
 		return transfer.Tree(dir, prefix), func() {}, nil
 	}
@@ -144,7 +144,7 @@ func (s *sourceFlags) read(in io.Reader, e charset.Encoding, prefix []byte) item
 func (c *invocation) openInput(name string) (in io.Reader, closer func(), err error) {
 	if name == "-" {
 		if c.app.mode != modeOnce {
-			return nil, nil, usage("-: standard input is not free here; name a file")
+			return nil, nil, usage("-: standard input is not available in a prompt or script; specify a file")
 		}
 		return c.app.in, func() {}, nil
 	}

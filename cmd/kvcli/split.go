@@ -11,16 +11,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const splitLong = `split cuts the partition that holds KEY in two, so that a new one begins at KEY. No data is
-copied, and clients go on. If a partition begins there already, nothing is done.
+const splitLong = `split divides the partition that contains KEY in two, so that a new partition begins at KEY. It copies no
+data and does not interrupt clients. If a partition already begins at KEY, split does nothing.
 
-Partitions split by themselves when they are large or busy. Do it by hand before a load that
-you know is coming. Partitions are never merged.`
+Partitions split automatically when they become large or busy. Split them manually to prepare for an
+expected load. Partitions are never merged.`
 
 func newSplit(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "split KEY...",
-		Short:             "Cut a partition in two at a key",
+		Short:             "Split a partition in two at a key",
 		Long:              splitLong,
 		Args:              atLeastOne("KEY"),
 		ValidArgsFunction: c.completeKey,
@@ -31,7 +31,7 @@ func newSplit(c *invocation) *cobra.Command {
 			}
 			for _, key := range keys { // validate all keys first, as a split cannot be undone
 				if len(key) == 0 || len(key) > kv.KeyBytesMax {
-					return usage("a key has 1 to %d bytes, not %d: nothing was split", kv.KeyBytesMax, len(key))
+					return usage("a key must be 1 to %d bytes long, got %d: nothing was split", kv.KeyBytesMax, len(key))
 				}
 			}
 			l := c.list()

@@ -13,21 +13,22 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 )
 
-const beginLong = `begin opens a transaction: until commit, the commands get, put, del, cas, add, scan and
-count are part of it, over any keyspaces. All reads see one state, that of the first one, and
-over it what the transaction has written. Writes are kept here and happen at the commit,
-all at one time, or not at all if anything that was read has changed: then the commit is
-exit code 4, and retry runs the commands again.
+const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, scan and count run in the
+transaction, in any keyspace. All reads see the snapshot of the first read, plus the transaction's own writes.
+Writes are buffered in kvcli and applied atomically at commit. If any data that the transaction read has
+changed, commit writes nothing and fails with exit code 4; retry then runs the commands again.
 
-begin ro reads one state and writes nothing; nothing can make it fail. It may be an older one:
-  begin ro at -5s                      so long ago
-  begin ro at 2026-11-24T10:00:00Z     then
+begin ro opens a read-only transaction on one snapshot, which never conflicts. It can read an older snapshot:
+  begin ro at -5s                      five seconds ago
+  begin ro at 2026-11-24T10:00:00Z     at a time
   begin ro at 470679552000000001       at a version
 
-The prompt shows the transaction: (tx 3f2a…), with * when there is something to commit, with !
-when the commit was refused, (ro 10:00:00.000) for one that only reads. A script that ends inside
-of one has it rolled back, with exit code 1. With --keep-going a command that fails, or that cannot be read,
-is left out, and commit commits the others. begin after a commit that was refused gives that transaction up.`
+The prompt shows the open transaction as (tx 3f2a…), with * if it has uncommitted writes and ! if its commit
+was rejected. It shows a read-only transaction as (ro 10:00:00.000).
+
+If a script ends inside a transaction, the transaction is rolled back and the exit code is 1. With --keep-going,
+a command that fails or cannot be parsed is skipped, and commit commits the others. After a rejected commit,
+begin rolls back the failed transaction.`
 
 func newBegin(c *invocation) *cobra.Command {
 	return &cobra.Command{
@@ -69,13 +70,13 @@ func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 	case len(args) == 0:
 		return false, b, nil
 	case args[0] != "ro" || len(args) == 2 || len(args) == 3 && args[1] != "at":
-		return false, b, usage("%q: it is begin, begin ro, or begin ro at TIME", strings.Join(args, " "))
+		return false, b, usage("invalid arguments %q: use begin, begin ro, or begin ro at TIME", strings.Join(args, " "))
 	case len(args) == 1:
 		return true, b, nil
 	}
 	if d, bad := time.ParseDuration(args[2]); bad == nil {
 		if d > 0 {
-			return false, b, usage("%q: a state in the future cannot be read; -%v is so long ago", args[2], d)
+			return false, b, usage("%q: cannot read a state in the future; for a time in the past, write -%v", args[2], d)
 		}
 		return true, store.Bound{StaleBy: -d}, nil
 	}
@@ -87,7 +88,7 @@ func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 // spans several lines.
 func (c *invocation) requirePromptOrScript() error {
 	if c.app.mode == modeOnce {
-		return usage("a transaction lives in a prompt or a script: start kvcli alone, or kvcli < FILE")
+		return usage("transactions need a prompt or a script: run kvcli without a command, or kvcli < FILE")
 	}
 	return nil
 }
@@ -103,7 +104,7 @@ func (c *invocation) discardFailed(ctx context.Context) error {
 		return usage("a transaction (%s) is open: commit or rollback first", s.Name())
 	}
 	c.app.session = nil
-	fmt.Fprintf(c.app.err, "the transaction (%s) had failed: it was rolled back\n", s.Name())
+	fmt.Fprintf(c.app.err, "the failed transaction (%s) was rolled back\n", s.Name())
 	return s.Rollback(ctx)
 }
 
@@ -144,7 +145,7 @@ func (c *invocation) inTransaction(run func(cmd *cobra.Command, s *session.Sessi
 		}
 		s := c.app.session
 		if s == nil {
-			return usage("no transaction is open: begin opens one")
+			return usage("no transaction is open: use begin to open one")
 		}
 		err := run(cmd, s)
 		if s.Ended() {
@@ -157,9 +158,11 @@ func (c *invocation) inTransaction(run func(cmd *cobra.Command, s *session.Sessi
 func newCommit(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "commit",
-		Short: "Do all that the transaction has written; exit code 4 if what it read has changed",
-		Long: `commit ends the open transaction. Exit code 4: something that it read has changed, and nothing
-was written; retry or rollback. Exit code 6: the answer was lost; the error names what to give to outcome.`,
+		Short: "Commit the open transaction; exit code 4 if data that it read has changed",
+		Long: `commit applies the writes of the open transaction atomically and ends the transaction.
+
+Exit code 4 means that data read by the transaction has changed and nothing was written; use retry or rollback.
+Exit code 6 means that the response was lost; the error message contains the token to pass to outcome.`,
 		Args: exactly(),
 		RunE: c.inTransaction(func(cmd *cobra.Command, s *session.Session) error {
 			ctx, cancel := c.within(cmd.Context())
@@ -204,7 +207,7 @@ func committed(s *session.Session, done store.Commit) output.Record {
 func newRollback(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rollback",
-		Short: "Forget all that the transaction has written",
+		Short: "Abort the open transaction and discard its writes",
 		Args:  exactly(),
 		RunE: c.inTransaction(func(cmd *cobra.Command, s *session.Session) error {
 			if err := s.Rollback(cmd.Context()); err != nil {
@@ -221,11 +224,11 @@ func newRollback(c *invocation) *cobra.Command {
 func newRetry(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "retry",
-		Short: "Run the transaction's commands again; exit code 4 if one gives something else",
-		Long: `retry runs all commands since begin on a new attempt, which reads a newer state, and leaves it
-open for commit. They print nothing. If one of them does not give the same keys and values as the
-first time, it stops there with exit code 4: the commands behind it may have been meant for
-what was read before. The transaction counts as failed then, and rollback ends it.`,
+		Short: "Run the transaction's commands again; exit code 4 if a result differs",
+		Long: `retry runs all commands since begin again in a new attempt, which reads a newer snapshot, and leaves the
+transaction open for commit. The commands print nothing. If a command returns different keys or values
+than the first time, retry stops with exit code 4, because later commands may depend on the earlier result.
+The transaction is then marked as failed; use rollback to end it.`,
 		Args: exactly(),
 		RunE: c.inTransaction(func(cmd *cobra.Command, s *session.Session) error {
 			ctx, touch, cancel := c.idle(cmd.Context())
@@ -253,7 +256,7 @@ func (a *app) abandon() error {
 	if failed || s.ReadOnly() {
 		return nil // the rollback loses no work
 	}
-	err := fmt.Errorf("the transaction (%s) was still open: it was rolled back", s.Name())
+	err := fmt.Errorf("the transaction (%s) was still open and was rolled back", s.Name())
 	fmt.Fprintln(a.err, "kvcli: "+err.Error())
 	return &reportedError{err}
 }

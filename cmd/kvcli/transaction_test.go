@@ -61,17 +61,17 @@ func TestConflict(t *testing.T) {
 		{"nothing read", "a", "2", "begin\nput a 1\ncommit\nget a", "V\n1\n", "", 0},
 		{"phantom", "user:2", "x", "begin\nscan user:\nput b 1\ncommit", "", "was written after it was read", exitConflict},
 		{"retry of what is the same", "a", "1", "begin\nget a\nput b 1\ncommit\nretry\ncommit\nget b", "1\nV\n1\n", "line 4", exitConflict},
-		{"retry of what has changed", "a", "2", "begin\nget a\nput b 1\ncommit\nretry\nget b\nrollback\nget b", "1\n", "line 5: get a gave 1 and gives 2 now, so the commands after it were not run", exitConflict},
-		{"other rows", "user:2", "x", "begin\nscan user:\nput b 1\ncommit\nretry\nrollback", "", "scan user: gave 0 rows and gives 1 row now", exitConflict},
-		{"other count", "user:2", "x", "begin\ncount user:\nput b 1\ncommit\nretry\nrollback", "0\n", "count user: gave 0 and gives 1 now", exitConflict},
-		{"other values", "a", "9", "begin\nscan a\nput b 1\ncommit\nretry\nrollback", "a\t1\n", "scan a gave 1 row and gives others now", exitConflict},
-		{"gone", "n", "9", "begin\nget a\nget none\nadd n 5\ncas a --expect-value 1 2\nget n\ncommit\nretry\nrollback", "1\n5\n", "get n gave 5 and gives 14 now", exitNotFound},
-		{"cas", "a", "9", "begin\ncas a --expect-value 1 2\ncommit\nretry\nrollback", "", "cas a was done and would be refused now", exitConflict},
-		{"cas that was refused", "a", "9", "begin\ncas a --expect-value 3 2\nput b 1\ncommit\nretry\nrollback", "", "cas a gave 1 and gives 9 now", exitConflict},
-		{"a failed one takes nothing", "a", "2", "begin\nget a\nput b 1\ncommit\nput b 2\nscan\ncommit", "1\n", "line 5: the transaction (tx 3f2a…) has failed: retry", exitConflict},
+		{"retry of what has changed", "a", "2", "begin\nget a\nput b 1\ncommit\nretry\nget b\nrollback\nget b", "1\n", "line 5: get a returned 1 before but returns 2 now, so the later commands were not run", exitConflict},
+		{"other rows", "user:2", "x", "begin\nscan user:\nput b 1\ncommit\nretry\nrollback", "", "scan user: returned 0 rows before but returns 1 row now", exitConflict},
+		{"other count", "user:2", "x", "begin\ncount user:\nput b 1\ncommit\nretry\nrollback", "0\n", "count user: returned 0 before but returns 1 now", exitConflict},
+		{"other values", "a", "9", "begin\nscan a\nput b 1\ncommit\nretry\nrollback", "a\t1\n", "scan a returned 1 row before but returns different data now", exitConflict},
+		{"gone", "n", "9", "begin\nget a\nget none\nadd n 5\ncas a --expect-value 1 2\nget n\ncommit\nretry\nrollback", "1\n5\n", "get n returned 5 before but returns 14 now", exitNotFound},
+		{"cas", "a", "9", "begin\ncas a --expect-value 1 2\ncommit\nretry\nrollback", "", "cas a succeeded before but would fail now", exitConflict},
+		{"cas that was refused", "a", "9", "begin\ncas a --expect-value 3 2\nput b 1\ncommit\nretry\nrollback", "", "cas a returned 1 before but returns 9 now", exitConflict},
+		{"a failed one takes nothing", "a", "2", "begin\nget a\nput b 1\ncommit\nput b 2\nscan\ncommit", "1\n", "line 5: the transaction (tx 3f2a…) has failed: use retry", exitConflict},
 		{"retry of an open one", "b", "2", "begin\nget a\nput c 1\nretry\ncommit\nget c", "1\nV\n1\n", "", 0},
 		{"begin after rollback", "a", "2", "begin\nget a\nput b 1\ncommit\nrollback\nbegin\nget a\ncommit", "1\n2\nV\n", "line 4", exitConflict},
-		{"begin gives a refused one up", "a", "2", "begin\nget a\nput b 1\ncommit\nbegin\nget a\ncommit", "1\n2\nV\n", "the transaction (tx 3f2a…) had failed: it was rolled back", exitConflict},
+		{"begin gives a refused one up", "a", "2", "begin\nget a\nput b 1\ncommit\nbegin\nget a\ncommit", "1\n2\nV\n", "the failed transaction (tx 3f2a…) was rolled back", exitConflict},
 		{"begin gives an open one not up", "b", "2", "begin\nget a\nbegin\nput c 1\ncommit\nget c", "1\nV\n1\n", "line 3: a transaction (tx 3f2a…) is open", exitUsage},
 	} {
 		a := newTestApp("")
@@ -183,7 +183,7 @@ func TestTransactionAtThePrompt(t *testing.T) {
 	interfere := once("commit", a.overwrite(t, "a", "2"))
 	a.fake.FailWith(func(op string, _ []byte) error { return interfere(op) })
 	_, talk, code := a.run()
-	if code != 0 || !strings.Contains(talk, "(tx 3f2a…) was still open: it was rolled back") || !strings.Contains(talk, "nothing was written: retry runs") {
+	if code != 0 || !strings.Contains(talk, "(tx 3f2a…) was still open and was rolled back") || !strings.Contains(talk, "nothing was written: use retry to run") {
 		t.Errorf("exit code %d, said %s", code, talk)
 	}
 	want := []string{

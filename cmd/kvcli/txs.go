@@ -18,13 +18,14 @@ import (
 func newTxs(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "txs",
-		Short: "List the transactions over several partitions that are under way",
-		Long: `txs asks the leaders of all partitions, of one keyspace if --keyspace is given, which transactions
-over several partitions they know, and as what:
-  coordinator  the transaction is decided here
-  participant  it has locks here
-  resolver     it is committed, and its participants are being told; missing names those who have not confirmed
-The age of a transaction is the time of its first attempt; of two that want the same the older one wins.`,
+		Short: "List the cross-partition transactions in progress",
+		Long: `txs lists the cross-partition transactions known to the leaders of all partitions, or of one keyspace with
+--keyspace. Each row shows the partition's role in the transaction:
+  coordinator  this partition decides the outcome
+  participant  the transaction holds locks in this partition
+  resolver     the transaction is committed and this partition is notifying the participants;
+               the field missing lists the participants that have not confirmed
+The age of a transaction is the timestamp of its first attempt. When two transactions conflict, the older one wins.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			like := transactionRecord(&kv.Topology{}, &kv.TransactionsAnswer{}, &kv.TransactionStatus{})
@@ -38,11 +39,11 @@ The age of a transaction is the time of its first attempt; of two that want the 
 func newLocks(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "locks [PREFIX]",
-		Short: "List the locks of transactions over several partitions, and who waits for them",
-		Long: `locks asks the leaders of all partitions, of one keyspace if --keyspace is given, for the locks that
-transactions over several partitions hold: on keys, and on ranges that were scanned. A writer takes
-an exclusive lock, a reader of a transaction that writes elsewhere a shared one. A range has an end,
-which is the empty key if it goes on to the end of the keyspace. The id is that of txs.`,
+		Short: "List the locks held by cross-partition transactions, and their waiters",
+		Long: `locks lists the locks that cross-partition transactions hold on keys and on scanned ranges. It queries the
+leaders of all partitions, or of one keyspace with --keyspace. A write takes an exclusive lock. A read takes
+a shared lock if its transaction writes elsewhere. A range lock has an end, which is the empty key if the
+range extends to the end of the keyspace. The id field is the transaction ID shown by txs.`,
 		Args:              between(0, "[PREFIX]"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -103,7 +104,7 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 		return err
 	}
 	e := *kv.AsError(missing)
-	e.Message = fmt.Sprintf("%s did not answer: %s", plural(int64(unresponsive), "partition"), e.Message)
+	e.Message = fmt.Sprintf("%s did not respond: %s", plural(int64(unresponsive), "partition"), e.Message)
 	return &e
 }
 
@@ -114,7 +115,7 @@ func (c *invocation) reportTruncated(a *kv.TransactionsAnswer) {
 		locks += a.Transactions[i].MoreLocks
 	}
 	if a.More > 0 || locks > 0 {
-		fmt.Fprintf(c.app.err, "partition %d has more: %s and %s are not listed\n", a.Partition, plural(int64(a.More), "transaction"), plural(int64(locks), "lock"))
+		fmt.Fprintf(c.app.err, "the list for partition %d is truncated: %s and %s are not listed\n", a.Partition, plural(int64(a.More), "transaction"), plural(int64(locks), "lock"))
 	}
 }
 

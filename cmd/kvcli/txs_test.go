@@ -42,7 +42,7 @@ func TestTxs(t *testing.T) {
 	want := `{"partition":10,"leader":1,"role":"coordinator","state":"preparing","id":"01000000000000000000000000000000","age":"470626161060216832","since_ms":3000,"locks":1,"waiters":2,"anchor":10,"keyspace":"default","anchor_key":"a","missing":["11","12"]}
 {"partition":10,"leader":1,"role":"participant","state":"locked","id":"02000000000000000000000000000000","age":"470907636036927488","since_ms":1,"locks":10,"waiters":0,"anchor":11,"keyspace":"users","anchor_key":"ada","missing":[]}
 `
-	if out != want || talk != "partition 10 has more: 4 transactions and 7 locks are not listed\n" || code != 0 {
+	if out != want || talk != "the list for partition 10 is truncated: 4 transactions and 7 locks are not listed\n" || code != 0 {
 		t.Errorf("exit code %d, said %q, printed\n%swant\n%s", code, talk, out, want)
 	}
 	if out := a.must(t, "txs", "-o", "table"); strings.Count(out, "\n") != 3 || !strings.Contains(out, "11; 12") {
@@ -91,7 +91,7 @@ func TestTxsOfAHalf(t *testing.T) {
 		return nil
 	})
 	for _, command := range []string{"txs", "locks"} {
-		if out, talk, code := a.run(command); code != exitUnavailable || strings.Count(out, "\n") < 2 || !strings.Contains(talk, "1 partition did not answer: no leader") {
+		if out, talk, code := a.run(command); code != exitUnavailable || strings.Count(out, "\n") < 2 || !strings.Contains(talk, "1 partition did not respond: no leader") {
 			t.Errorf("%s: exit code %d, printed %q, said %q", command, code, out, talk)
 		}
 	}

@@ -15,16 +15,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const userLong = `A user is whoever shows a certificate of its name (kvd cert client), or one of its tokens. It may do
-what it was granted, and nothing else. The user admin is built in, and may do everything.
+const userLong = `A client authenticates as a user with a certificate issued for that name (kvd cert client) or with one of the
+user's tokens. A user may do only what its grants allow. The built-in user admin may do everything.
 
-Changes hold at once, on open connections too. Users are checked on encrypted connections only:
-where nodes take plain ones, anybody may do everything.`
+Changes take effect immediately, even on open connections. Permissions are checked only on encrypted
+connections: if nodes accept unencrypted connections, any client can do everything through them.`
 
 func newUser(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "user", Short: "Say who may read, write and administer", Long: userLong, Args: exactly(), RunE: needSubcommand}
+	cmd := &cobra.Command{Use: "user", Short: "Manage users and their permissions", Long: userLong, Args: exactly(), RunE: needSubcommand}
 	cmd.AddCommand(
-		newUserChange(c, "add", "Add a user, who may do nothing yet", kv.UserAdd),
+		newUserChange(c, "add", "Add a user with no permissions", kv.UserAdd),
 		newUserChange(c, "drop", "Drop a user with its grants and tokens", kv.UserDrop),
 		newUserGrant(c), newUserRevoke(c), newUserToken(c), newUserList(c))
 	return cmd
@@ -45,8 +45,8 @@ func newUserChange(c *invocation, name, short string, action kv.UserAction) *cob
 func newUserGrant(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "grant NAME (read|write KEYSPACE [PREFIX] | admin)",
-		Short:             "Let a user read or write a keyspace or a prefix, or do everything",
-		Long:              "grant adds to what a user may do. write includes read, and admin includes everything.",
+		Short:             "Grant a user read or write access to a keyspace or prefix, or admin access",
+		Long:              "grant adds a permission to a user. write includes read, and admin includes everything.",
 		Args:              between(2, "NAME", "read|write|admin", "[KEYSPACE]", "[PREFIX]"),
 		ValidArgsFunction: c.completeGrant,
 		RunE:              func(cmd *cobra.Command, args []string) error { return c.changeGrant(cmd, kv.UserGrant, args) },
@@ -56,8 +56,8 @@ func newUserGrant(c *invocation) *cobra.Command {
 func newUserRevoke(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "revoke NAME (read|write KEYSPACE [PREFIX] | admin | token [ID])",
-		Short:             "Take a grant or a token away",
-		Long:              "revoke takes away one grant, named as it was given, or the token with an ID, or all tokens.\nIt prints what the user has left.",
+		Short:             "Revoke a user's grant or token",
+		Long:              "revoke removes one grant, specified exactly as it was granted, or the token with the given ID, or all\ntokens if no ID is given. It prints the user's remaining grants and tokens.",
 		Args:              between(2, "NAME", "read|write|admin|token", "[KEYSPACE|ID]", "[PREFIX]"),
 		ValidArgsFunction: c.completeGrant,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -66,7 +66,7 @@ func newUserRevoke(c *invocation) *cobra.Command {
 			}
 			id := strings.Join(c.texts(args[2:]), "")
 			if len(args) > 3 || len(args) == 3 && id == "" {
-				return usage("name one token by its ID, which kvcli user list shows, or none to revoke them all")
+				return usage("specify one token ID from kvcli user list, or omit the ID to revoke all tokens")
 			}
 			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id})
 		},
@@ -80,9 +80,9 @@ func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args 
 	change := kv.UserChange{Action: action, Name: c.text(args[0]), Verb: verbs[args[1]]}
 	switch {
 	case change.Verb == 0:
-		return usage("there is no grant %q: they are read, write and admin", args[1])
+		return usage("unknown grant %q: use read, write or admin", args[1])
 	case change.Verb == kv.VerbAdmin && len(args) > 2:
-		return usage("admin is a grant on the whole cluster: leave out the keyspace, or grant write")
+		return usage("admin applies to the whole cluster: omit the keyspace, or grant write instead")
 	case change.Verb != kv.VerbAdmin && len(args) == 2:
 		return usage("%s needs a KEYSPACE: kvcli keyspace list shows them", args[1])
 	case len(args) > 2:
@@ -93,7 +93,7 @@ func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args 
 			return err
 		}
 		if len(change.Prefix) == 0 { // probably an unset shell variable
-			return usage("the PREFIX is empty: leave it out if the whole keyspace is meant")
+			return usage("PREFIX is empty: omit it to select the whole keyspace")
 		}
 	}
 	return c.changeUser(cmd, change)
@@ -106,7 +106,7 @@ func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error 
 			return err
 		}
 		for _, n := range behind {
-			c.printNotice(fmt.Sprintf("node %d has not confirmed the change: if it runs, it goes by the old grants until it reaches the cluster", n))
+			c.printNotice(fmt.Sprintf("node %d has not confirmed the change: if it is running, it applies the old grants until it reconnects to the cluster", n))
 		}
 		if change.Action == kv.UserDrop {
 			return c.one(output.Record{{Name: "name", Value: change.Name}, {Name: "dropped", Value: true}}, "name")
@@ -131,8 +131,8 @@ func userRecord(u store.User) output.Record {
 func newUserToken(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "token NAME",
-		Short:             "Make a token for a user, and print it this once",
-		Long:              "token prints a new secret by which a program or a browser is the user. Older tokens stay valid\nuntil they are revoked. The cluster keeps only a hash. With -o json it prints the token's id too.",
+		Short:             "Create a token for a user and print it once",
+		Long:              "token creates and prints a secret that a program or browser can use to authenticate as the user. Older tokens\nstay valid until they are revoked. The cluster stores only a hash. With -o json, it also prints the token's ID.",
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeGrant),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -155,7 +155,7 @@ func newUserToken(c *invocation) *cobra.Command {
 func newUserList(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the users, their grants, and the ids of their tokens",
+		Short: "List the users with their grants and token IDs",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {

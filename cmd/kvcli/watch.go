@@ -16,13 +16,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const watchLong = `watch prints each change of the keys that begin with PREFIX: whole transactions, in the
-order of their commits. The last line of a transaction has the place to go on from
-(resume), which --from takes, also after a restart of kvcli or of the cluster.
+const watchLong = `watch prints each change to the keys that begin with PREFIX, as whole transactions in commit order. The last
+line of each transaction has a resume token in the field resume. Pass the token to --from to continue from
+that point, even after a restart of kvcli or the cluster.
 
-With -- CMD ARGS it runs a command for each transaction instead. The command gets the same
-lines as JSON on its standard input, and the place in $KVD_RESUME. If it fails, the watch
-ends, and says where to go on.`
+With -- CMD ARGS, watch runs a command for each transaction instead. The command receives the same lines
+as JSON on standard input, and the resume token in $KVD_RESUME. If the command fails, watch stops and
+prints the token to resume from.`
 
 // watchFlags holds the flags of the watch command.
 type watchFlags struct {
@@ -35,16 +35,16 @@ func newWatch(c *invocation) *cobra.Command {
 	var w watchFlags
 	cmd := &cobra.Command{
 		Use:               "watch [PREFIX] [-- CMD ARGS...]",
-		Short:             "Tell what changes, until it is interrupted",
+		Short:             "Print changes to keys until interrupted",
 		Long:              watchLong,
 		ValidArgsFunction: c.completeKey,
 	}
 	f := cmd.Flags()
-	f.StringVar(&w.from, "from", "", "go on from the place `T` of another watch, or begin after a version or a time")
-	f.BoolVar(&w.initial, "initial", false, "begin with what is there")
-	f.BoolVar(&w.prev, "prev", false, "with what was there before each change")
-	f.BoolVar(&w.resolved, "resolved", false, "say about once a second up to which version everything was told")
-	f.IntVar(&w.limit, "limit", 0, "end after `N` transactions; 0: go on")
+	f.StringVar(&w.from, "from", "", "`T` start after this resume token from an earlier watch, or after this version or time")
+	f.BoolVar(&w.initial, "initial", false, "print the existing keys before the changes")
+	f.BoolVar(&w.prev, "prev", false, "include the previous value with each change")
+	f.BoolVar(&w.resolved, "resolved", false, "about once a second, print the version up to which all changes have been reported")
+	f.IntVar(&w.limit, "limit", 0, "`N` stop after this many transactions; 0 means no limit")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if n := cmd.ArgsLenAtDash(); n >= 0 {
 			if len(args) == n {
@@ -65,7 +65,7 @@ func newWatch(c *invocation) *cobra.Command {
 		}
 		c.warnOfTime(cmd.Context(), w.from, 0)
 		o.OnWait = func(why error) {
-			fmt.Fprintf(c.app.err, "nothing comes: %s; kvcli locks shows if a transaction holds it up\n", explain(why))
+			fmt.Fprintf(c.app.err, "the watch is stalled: %s; kvcli locks shows whether a transaction is blocking it\n", explain(why))
 		}
 		var r store.Range
 		if len(args) > 0 {
@@ -91,7 +91,7 @@ func newWatch(c *invocation) *cobra.Command {
 func (w *watchFlags) options() (store.WatchOptions, error) {
 	o := store.WatchOptions{Initial: w.initial, Prev: w.prev}
 	if w.limit < 0 {
-		return o, usage("--limit %d: it must be 0 or more", w.limit)
+		return o, usage("--limit %d: must be 0 or more", w.limit)
 	}
 	if strings.HasPrefix(w.from, client.ResumePrefix) {
 		o.Resume = w.from
@@ -144,7 +144,7 @@ func (c *invocation) watch(ctx context.Context, events func(func(store.Event, er
 		}
 	}
 	if place != "" {
-		fmt.Fprintf(c.app.err, "go on with --from %s\n", place)
+		fmt.Fprintf(c.app.err, "resume with --from %s\n", place)
 	}
 	if closed := c.listed(l); err == nil {
 		err = closed

@@ -25,10 +25,10 @@ func TestWatchPrints(t *testing.T) {
 		t.Error(lines[2])
 	}
 	out, talk, code = a.run("watch", "--", "sh", "-c", `cat; test "$KVD_RESUME"`)
-	if code != 0 || strings.Count(out, "\n") != 4 || !strings.Contains(talk, "go on with --from "+second.Resume[:4]) {
+	if code != 0 || strings.Count(out, "\n") != 4 || !strings.Contains(talk, "resume with --from "+second.Resume[:4]) {
 		t.Errorf("exit code %d, %q, %q", code, talk, out)
 	}
-	if _, talk, code = a.run("watch", "--", "false"); code != exitError || !strings.Contains(talk, "go on with --from w1.0") {
+	if _, talk, code = a.run("watch", "--", "false"); code != exitError || !strings.Contains(talk, "resume with --from w1.0") {
 		t.Errorf("exit code %d, %q", code, talk)
 	}
 	for _, args := range [][]string{{"a", "b"}, {"--limit", "-1"}, {"--from", "yesterday"}, {"a", "--"}} {

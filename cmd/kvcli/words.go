@@ -44,9 +44,9 @@ func (c *invocation) parseBy(parse func(string) ([]byte, error), word string) ([
 	case kv.KindOf(err) != kv.Invalid:
 		return b, err
 	case c.app.mode == modeOnce:
-		return nil, usage("%s; if the text itself is meant, add --literal", kv.AsError(err).Message) // do not suggest quotes, which a shell would strip
+		return nil, usage("%s; to use the text unchanged, add --literal", kv.AsError(err).Message) // do not suggest quotes, which a shell would strip
 	}
-	return nil, usage("%s; if the text itself is meant, write %s", kv.AsError(err).Message, literal.Quote([]byte(word)))
+	return nil, usage("%s; to use the text unchanged, write %s", kv.AsError(err).Message, literal.Quote([]byte(word)))
 }
 
 // text returns a word, such as a file name, as a shell would pass it. Words from a prompt or script
@@ -116,7 +116,7 @@ func takesValue(cmd *cobra.Command, word string) bool {
 func flagError(cmd *cobra.Command, err error) error {
 	if errors.As(err, new(*pflag.NotExistError)) || errors.As(err, new(*pflag.InvalidSyntaxError)) {
 		if cmd.GroupID == dataGroup && !slices.Contains(runsOthers, cmd.Name()) {
-			return usage("%v; if it is a key or value, write -- before it and all flags before that", err)
+			return usage("%v; if this is a key or value, put -- before it and all flags before the --", err)
 		}
 	}
 	return usage("%v", err)

@@ -48,7 +48,7 @@ func TestExactBytes(t *testing.T) {
 	a.expect(t, "cas -1 --expect-value one -2.5", 0, "")
 	a.expect(t, "cas -1 --expect-value -2.5 -3", 0, "")
 	a.expect(t, "get -1 --out -", 0, "^-3$")
-	a.expect(t, "put k -x", exitUsage, "write -- before")
+	a.expect(t, "put k -x", exitUsage, "put -- before")
 	a.expect(t, "put k 0xz", exitUsage, "add --literal")
 	a.expect(t, "get a b --out f", exitUsage, "one key")
 }
@@ -71,7 +71,7 @@ func TestAdviceAsksTheSameCluster(t *testing.T) {
 	a := newTestApp("")
 	a.usualTarget = kv.AddressDefault
 	a.fake.FailWith(func(string, []byte) error { return storetest.Ambiguous(kv.TxID{1}) })
-	a.expect(t, "put k v", exitAmbiguous, `ask with: kvcli outcome t-\S+ --target fake:1\n`)
+	a.expect(t, "put k v", exitAmbiguous, `to find out, run: kvcli outcome t-\S+ --target fake:1\n`)
 	a.expect(t, "explain put k v --target kvd://h:1?tls=off", exitUnavailable, `; kvcli status --target 'kvd://h:1\?tls=off' shows`)
 }
 
@@ -85,7 +85,7 @@ func TestSeveralKeys(t *testing.T) {
 	a.expect(t, "del a a x --dry-run -o raw", 0, "^1\n$")
 	a.expect(t, "del --prefix b/ --dry-run", 0, `"count":2,"dry_run":true`)
 	a.expect(t, "del --prefix=", exitUsage, "--all")
-	a.expect(t, "del a --prefix b", exitUsage, "keys, or a range")
+	a.expect(t, "del a --prefix b", exitUsage, "keys, a range, or --all")
 	a.expect(t, "del --from b/2 --to d -o raw", 0, "^2\n$")
 	a.expect(t, "del a d", 0, `"key":"a".*\n.*"key":"d"`)
 	a.expect(t, "scan --keys-only -o raw", 0, "^b/1\n$")
@@ -120,8 +120,8 @@ func TestSource(t *testing.T) {
 	write(t, "outer", "begin\nsource \"in ner\"\ncommit\nget k -o raw\nput a 'b c'\n")
 	write(t, "self", "source self\n")
 	a := newTestApp("")
-	a.expect(t, "source outer", exitUsage, "\n'v'\n\"in ner\" line 1: warning: .*\nouter line 5: .*only double quotes quote\n$")
-	a.expect(t, "source self", exitUsage, "^self line 1: 16 scripts.*\n$")
+	a.expect(t, "source outer", exitUsage, "\n'v'\n\"in ner\" line 1: warning: .*\nouter line 5: .*use double quotes to quote in a script\n$")
+	a.expect(t, "source self", exitUsage, "^self line 1: scripts are nested 16 deep.*\n$")
 	a.expect(t, "source . --keep-going", exitError, "directory")
 }
 
@@ -171,12 +171,14 @@ func TestExamples(t *testing.T) {
 		}
 	}
 	a.expect(t, "lease --help", 0, "Examples:\n  kvcli lease grant")
-	a.expect(t, "help formats", 0, "Refused on purpose")
+	a.expect(t, "get --help", 0, `(?s)--out FILE +write .*--certs DIR +directory `)
+	a.expect(t, "help scan", 0, `--limit N +maximum number of rows to list; 0 lists all\n`)
+	a.expect(t, "help formats", 0, "Input that is rejected")
 	a.expect(t, "--version", 0, `^kvcli \S+\n$`)
 }
 
 func TestDefaultTarget(t *testing.T) {
 	a := newTestApp("")
 	a.defaults = defaultsOf(func(string) string { return "" })
-	a.expect(t, "get k", exitUnavailable, "no node at 127.0.0.1:7411 .--target or KVD_TARGET")
+	a.expect(t, "get k", exitUnavailable, "no node at 127.0.0.1:7411 .use --target or KVD_TARGET")
 }

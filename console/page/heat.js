@@ -18,14 +18,14 @@ export function showHeat(newMap) {
   const cells = all.flatMap((row) => row.cells).filter((rate) => rate > 0);
   // Keep a uniform load in the cool half of the scale, so that only outliers look hot.
   const scale = { total: sum(cells), top: Math.max(...cells, (6 * sum(cells)) / cells.length) };
-  const empty = el("p.empty", "No such requests in this time. ", key("kvcli bench run --workload ycsb-a"), " makes some.");
+  const empty = el("p.empty", "No matching requests in this period. To generate load, run ", key("kvcli bench run --workload ycsb-a"), ".");
   updateUnlessSelected(area, all.length ? [blocks.map((block) => drawBlock(block, scale)), timeAxis(newMap, all[0].cells.length)] : empty);
   if (area.classList.contains("held")) return;
   [map, rows] = [newMap, all];
   update(find("#heat .content"),
     rows.length > 0 && legend(scale),
     map.moreKeyspaces > 0 && note(`Not shown: ${counted(map.moreKeyspaces, "quieter keyspace")}. Choose one above.`),
-    map.missing && note(`The requests of ${map.missing.join(", ")} are missing.`));
+    map.missing && note(`No samples were received from ${map.missing.join(", ")}.`));
   showCursor();
 }
 
@@ -51,7 +51,7 @@ function timeAxis({ start, interval }, columns) {
 
 function legend(scale) {
   const steps = Array.from({ length: levels }, (_, i) => el("span", el(`i.level${i + 1}`), i % 2 === 1 && estimate(rateOf(i + 1, scale))));
-  const basis = `Estimated from ${counted(map.samples, "sampled request")}. A column is ${duration(map.interval)}.`;
+  const basis = `Estimated from ${counted(map.samples, "sampled request")}. Each column covers ${duration(map.interval)}.`;
   return el("div.legend", el("span.scale", "Requests/s", el("span.steps", steps)), el("span", basis));
 }
 
@@ -59,7 +59,7 @@ function showCursor() {
   area.querySelector(".cursor")?.classList.remove("cursor");
   const row = rows[cursor?.row];
   if (!row) {
-    update(find("#readout"), rows.length > 0 && muted("Point at a cell, or use the arrow keys, for its keys and its rate."));
+    update(find("#readout"), rows.length > 0 && muted("Point at a cell, or use the arrow keys, to see its keys and request rate."));
     return;
   }
   area.querySelectorAll(".cells")[cursor.row].children[cursor.column].classList.add("cursor");

@@ -52,9 +52,9 @@ async function ask(path) {
     // Build the URL from the origin, because fetch rejects a URL that contains credentials.
     const response = await fetch(new URL(path, location.origin + location.pathname), { signal: AbortSignal.timeout(timeoutMillis) });
     if (response.ok) return { data: await response.json() };
-    return { failure: `The node refuses: ${(await response.text()).split("\n")[0].replace(/\.$/, "")}.` };
+    return { failure: `The node rejected the request: ${(await response.text()).split("\n")[0].replace(/\.$/, "")}.` };
   } catch {
-    return { failure: `The node at ${location.host} does not answer.` };
+    return { failure: `The node at ${location.host} does not respond.` };
   }
 }
 
@@ -66,7 +66,7 @@ function showOverview(data) {
     updateUnlessSelected(find(`#${id} .content`), content(data, unfolded.has(id)));
   }
   showKeyspaceChoice(data.keyspaces.map((k) => k.name));
-  update(find("footer"), data.cluster && `Cluster ${data.cluster}, as node ${data.node} sees it. `, "Times are in this browser's time zone.");
+  update(find("footer"), data.cluster && `Cluster ${data.cluster}, as seen by node ${data.node}. `, "Times are in this browser's time zone.");
 }
 
 function showKeyspaceChoice(names) {
@@ -77,7 +77,7 @@ function showKeyspaceChoice(names) {
 }
 
 function showVerdict() {
-  const health = overview.failure ? { level: "unknown", sentence: "Unknown: this page has lost its node." } : overview.data?.health;
+  const health = overview.failure ? { level: "unknown", sentence: "Unknown: this page cannot get data from its node." } : overview.data?.health;
   if (!health) return;
   const [verdict] = health.sentence.split(":");
   find("#health").className = health.level;
@@ -94,7 +94,7 @@ function showNotice() {
   notice.hidden = !reason;
   notice.className = failure ? "bad" : "plain";
   document.body.classList.toggle("lost", Boolean(overview.failure));
-  update(notice, reason && [el("b", reason), receivedAt > 0 && ` These data are ${duration(Math.ceil(age / 1000) * 1000)} old, from ${time(receivedAt)}.`]);
+  update(notice, reason && [el("b", reason), receivedAt > 0 && ` This data is ${duration(Math.ceil(age / 1000) * 1000)} old, from ${time(receivedAt)}.`]);
 }
 
 function startOrStop() {

@@ -17,7 +17,7 @@ const fullness = (share) => meter(share, share >= nearlyFull ? "bad" : "plain");
 
 function missingNodes(overview) {
   const missing = overview.nodes.filter((n) => !tellsActivity(n)).map((n) => n.id || n.address);
-  return missing.length > 0 && note(`Nothing is known of ${missing.length > 1 ? "nodes" : "node"} ${missing.join(", ")}.`);
+  return missing.length > 0 && note(`No data from ${missing.length > 1 ? "nodes" : "node"} ${missing.join(", ")}.`);
 }
 
 export function health(overview, unfolded) {
@@ -38,7 +38,7 @@ export function health(overview, unfolded) {
       figure("Partitions", overview.partitions.total ? number(overview.partitions.total) : unknown),
       figure("Keys", stored("keys", number)),
       figure("Data", stored("bytes", bytes))),
-    (survived || fatal) && note([losses("Survives", survived), losses("Stops on", fatal)]),
+    (survived || fatal) && note([losses("Survives", survived), losses("Does not survive", fatal)]),
   ];
 }
 
@@ -107,8 +107,8 @@ export function partitions(overview, unfolded) {
       ],
     }),
     total > 0 && !overview.coreLeader && note(overview.staleAge
-      ? `This map is stale: the core's leader last confirmed it ${duration(overview.staleAge)} ago. Load is not known.`
-      : "Without a leader of the core this map may be old, and sizes and load are not known."),
+      ? `This map is stale: the core's leader last confirmed it ${duration(overview.staleAge)} ago. Load is unknown.`
+      : "The core has no leader, so this map may be out of date, and sizes and load are unknown."),
   ];
 }
 
@@ -139,13 +139,13 @@ export function slow(overview, unfolded) {
 export function transactions(overview, unfolded) {
   const { rows, more, unlisted } = overview.transactions;
   const lock = (l) => el("div", muted(l.exclusive ? "write " : "read "), l.keyspace, " ", l.range ? range(l.start, l.end) : key(l.start));
-  const state = (t) => [`${t.role}, ${t.state}`, t.missing && `, waits for partition ${t.missing.join(", ")}`];
+  const state = (t) => [`${t.role}, ${t.state}`, t.missing && `, waiting for partition ${t.missing.join(", ")}`];
   return [
     table({
       unfolded,
       rows,
       total: rows?.length + more,
-      empty: "None is under way at this moment.",
+      empty: "No cross-partition transaction is in progress.",
       columns: [
         ["Transaction", (t) => [key(t.id), el("small", state(t))], "wide"],
         ["Partition", (t) => [t.partition, muted(` on node ${t.node}`)]],
@@ -154,7 +154,7 @@ export function transactions(overview, unfolded) {
         ["Locks", (t) => [t.locks?.map(lock), t.moreLocks > 0 && muted(`and ${number(t.moreLocks)} more`)], "wide"],
       ],
     }),
-    unlisted > 0 && note(`Nothing is known of ${counted(unlisted, "partition")}.`),
+    unlisted > 0 && note(`No data from ${counted(unlisted, "partition")}.`),
     missingNodes(overview),
   ];
 }
@@ -179,13 +179,13 @@ export function users(overview, unfolded) {
     table({
       unfolded,
       rows: overview.users,
-      empty: "This node does not know the users yet.",
+      empty: "This node has not received the list of users yet.",
       columns: [
         ["User", (u) => el("b", u.name), "wide"],
         ["Grants", (u) => u.grants?.map((g) => el("div", badge("plain", g.verb), " ", scope(g))) ?? muted("none"), "wide"],
         ["Tokens", (u) => u.tokens, "number"],
       ],
     }),
-    overview.unchecked && note("This node takes connections without TLS. Whoever uses one may do everything, whatever the grants say."),
+    overview.unchecked && note("This node accepts connections without TLS. Clients on such connections have full access, regardless of grants."),
   ];
 }

@@ -99,7 +99,7 @@ func TestCheckWithoutANode(t *testing.T) {
 	c.MustCLI(t, "put", "k", "v")
 	n := c.Nodes[2]
 	n.Kill(t)
-	if err := judge(c.CLI(t, "check"), exitUnavailable, fmt.Sprintf("node %d", n.ID), "was not compared"); err != nil {
+	if err := judge(c.CLI(t, "check"), exitUnavailable, fmt.Sprintf("node %d", n.ID), "did not respond"); err != nil {
 		t.Error(err)
 	}
 	n.Restart(t)

@@ -86,7 +86,7 @@ func TestPromptOnATerminal(t *testing.T) {
 	first.press("\x1b[200~get 'a b'\rdel c\rdel c\r\x1b[201~", "get 'a b'")
 	first.press("\r", `@x "y"`, "2 left", "del c")
 	first.press("z", "z") // the editor has the keys by now
-	first.press("\x03", "ends the prompt", "kvd> ")
+	first.press("\x03", "Ctrl-D to quit", "kvd> ")
 	first.press("get c\r", `\u009b`, done)
 
 	for _, p := range []*prompt{first, second} {

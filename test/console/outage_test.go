@@ -32,8 +32,8 @@ func TestWithoutLeaderOfTheCore(t *testing.T) {
 	b := openBrowser(t)
 	c := cluster.New(t, 4)
 	b.visit(launch(t, c, c.Nodes[0]))
-	b.awaitText("#verdict", "Waiting", "3 of 4 nodes do not answer")
-	b.awaitText("#nodes", c.Nodes[3].Address+" no answer", c.Nodes[0].Address+" starting")
+	b.awaitText("#verdict", "Waiting", "3 of 4 nodes do not respond")
+	b.awaitText("#nodes", c.Nodes[3].Address+" no response", c.Nodes[0].Address+" starting")
 	b.screenshot("waiting")
 	c.Restart(t)
 	c.Nodes[0].WaitReady(t)
@@ -48,11 +48,11 @@ func TestWithoutLeaderOfTheCore(t *testing.T) {
 	// A replica stores its commit index only with later entries (storage rule 45). This one needs the log of inside[0].
 	c.MustCLI(t, "--timeout", "1m", "keyspace", "set", "default", "--retention", "20m")
 	inside[2].Kill(t)
-	b.awaitText("#verdict", "Unavailable: no leader of the core answers; 2 of 4 nodes do not answer")
+	b.awaitText("#verdict", "Unavailable: the core has no reachable leader; 2 of 4 nodes do not respond")
 	for _, n := range []*cluster.Node{outside, inside[0]} { // a new process remembers no better days
 		n.Kill(t)
 		b.visit(launch(t, c, n))
-		b.awaitText("#verdict", "Unavailable: no leader of the core answers; 2 of 4 nodes do not answer")
+		b.awaitText("#verdict", "Unavailable: the core has no reachable leader; 2 of 4 nodes do not respond")
 		b.awaitText("#partitions", "the core no leader: 1 of 3 voters up", "default middle to end", "This map is stale")
 		b.awaitText("#events", "split")
 	}
@@ -90,5 +90,5 @@ func TestBesideTheFirstRelease(t *testing.T) {
 	b.awaitText("#verdict", "Healthy")
 	b.awaitText("#nodes", "older release")
 	b.awaitText("#partitions", "default all keys node")
-	b.awaitText("#heat", "are missing")
+	b.awaitText("#heat", "No samples were received")
 }

@@ -37,11 +37,11 @@ func TestPage(t *testing.T) {
 	checkRefresh(b, c)
 
 	c.Nodes[2].Pause(t)
-	b.awaitText("#verdict", fmt.Sprintf("node %d does not answer", c.Nodes[2].ID))
-	b.awaitText("#nodes .badge.bad", "no answer")
+	b.awaitText("#verdict", fmt.Sprintf("node %d does not respond", c.Nodes[2].ID))
+	b.awaitText("#nodes .badge.bad", "no response")
 	b.screenshot("degraded")
 	c.Nodes[1].Kill(t)
-	b.awaitText("#notice", "does not answer. These data are", "old, from")
+	b.awaitText("#notice", "does not respond. This data is", "old, from")
 	b.awaitText("#verdict", "Unknown")
 	b.awaitText("#keyspaces", "people")
 }
@@ -103,7 +103,7 @@ func checkHeatMap(b *browser) {
 	b.await(`$$(".row:has(.level7, .level8) .label").map(e => e.innerText)`, hotKeyPrinted)
 	b.eval(`$("#heat select").value = "default"`)
 	b.click(`[value="1h"]`)
-	b.awaitText("#heat", "sampled", "Requests/s", "A column is 1 min", "cold/")
+	b.awaitText("#heat", "sampled", "Requests/s", "Each column covers 1 min", "cold/")
 	b.eval(`$("#heat select").focus()`)
 	b.press("Tab", 9)
 	b.press("ArrowLeft", 37)

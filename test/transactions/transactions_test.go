@@ -153,7 +153,7 @@ func unfinished(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-var asks = regexp.MustCompile(`([0-9a-f]{32}) may or may not have been written; ask with: kvcli outcome (\S+)`)
+var asks = regexp.MustCompile(`([0-9a-f]{32}) may or may not have been written; to find out, run: kvcli outcome (\S+)`)
 
 // TestUnknownOutcome: the network loses the answer to a commit, or holds the commit itself back. The
 // script exits 6 and names the commit; its outcome is to be had then, by the id and by the token, is

@@ -140,7 +140,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 		t.Error("a restore that was refused has made a keyspace")
 	}
 	for as, key := range map[string]string{"same-key": "k00007", "other-key": "a"} {
-		refused(t, w.restore(dir, "default", as, at(1, func() { w.put(as, key, "mine") })), kv.Exists, key, "somebody else")
+		refused(t, w.restore(dir, "default", as, at(1, func() { w.put(as, key, "mine") })), kv.Exists, key, "another client")
 		if got := w.content(as)[key]; got != "mine" {
 			t.Errorf("%s is %q", key, got)
 		}
@@ -197,7 +197,7 @@ func TestMomentsOfThePast(t *testing.T) {
 	must(t, w.restore(dir, "default", "then", small))
 	w.has("then", map[string]string{"a": "then"})
 	refused(t, w.try(t.TempDir(), What{At: 2 * then}, small), kv.Future)
-	refused(t, w.try(t.TempDir(), What{At: then / 2}, small), kv.TooOld, "newer moment")
+	refused(t, w.try(t.TempDir(), What{At: then / 2}, small), kv.TooOld, "later time")
 	refused(t, w.try(t.TempDir(), What{At: then - 1, Since: dir}, small), kv.Invalid, "older backup")
 
 	w.eventually("old versions are collected", func() bool {
@@ -208,7 +208,7 @@ func TestMomentsOfThePast(t *testing.T) {
 	})
 	next := t.TempDir()
 	refused(t, w.try(next, What{Since: dir}, small), kv.TooOld, "take a full backup")
-	refused(t, w.try(next, What{At: then}, small), kv.TooOld, "newer moment")
+	refused(t, w.try(next, What{At: then}, small), kv.TooOld, "later time")
 	must(t, w.try(next, What{}, small))
 }
 

@@ -48,11 +48,11 @@ func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Ch
 		c.stacks = append(c.stacks, s)
 	}
 	if only != "" && len(c.stacks) == 0 {
-		return nil, kv.Errorf(kv.NotFound, "the backup in %s has no keyspace %q: it has %q", dir, only, names)
+		return nil, kv.Errorf(kv.NotFound, "the backup in %s has no keyspace %q: it contains %q", dir, only, names)
 	}
 	for _, b := range backups {
 		if strays, _ := b.strays(); len(strays) > 0 { // the files may be readable even if listing fails
-			r.notef("no part of the backup in %s, and ignored: %s", b.dir, joinLimited(strays))
+			r.notef("ignoring files that are not part of the backup in %s: %s", b.dir, joinLimited(strays))
 		}
 	}
 	return c, c.check(ctx, r)
@@ -64,9 +64,9 @@ func openManifest(dir string) (*manifest, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return m, err
 	case exists(dir, planName):
-		return nil, kv.Errorf(kv.NotFound, "the backup in %s is not complete: run the kvcli backup that began it again", dir)
+		return nil, kv.Errorf(kv.NotFound, "the backup in %s is not complete: run the same kvcli backup command again to finish it", dir)
 	}
-	return nil, kv.Errorf(kv.NotFound, "%s is missing: name a directory that kvcli backup has written", filepath.Join(dir, manifestName))
+	return nil, kv.Errorf(kv.NotFound, "%s is missing: specify a directory written by kvcli backup", filepath.Join(dir, manifestName))
 }
 
 func stackOf(k *keyspace, backups *[]*manifest, bases []string) (s stack, err error) {
@@ -106,12 +106,12 @@ func (m *manifest) findBase(bases []string) (*manifest, error) {
 		case err != nil:
 			whyNot = append(whyNot, kv.AsError(err).Message)
 		case b.ID != m.Base.ID:
-			whyNot = append(whyNot, p+" has another backup")
+			whyNot = append(whyNot, p+" contains a different backup")
 		default:
 			return b, nil
 		}
 	}
-	return nil, kv.Errorf(kv.NotFound, "%s is an increment whose base is missing (%s): say with --base DIR where it is", m.dir, joinLimited(whyNot))
+	return nil, kv.Errorf(kv.NotFound, "%s is an incremental backup whose base is missing (%s): specify its location with --base DIR", m.dir, joinLimited(whyNot))
 }
 
 func (c *Chain) check(ctx context.Context, r *run) error {
@@ -144,7 +144,7 @@ func (c *Chain) check(ctx context.Context, r *run) error {
 		return err
 	}
 	slices.Sort(faults)
-	return kv.Errorf(kv.Corruption, "%s; nothing was written: use another copy, or restore the sound keyspaces with --keyspace", joinLimited(faults))
+	return kv.Errorf(kv.Corruption, "%s; nothing was written: use another copy, or restore the undamaged keyspaces with --keyspace", joinLimited(faults))
 }
 
 // joinLimited joins items for an error message, listing at most 20 of them.

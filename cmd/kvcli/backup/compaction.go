@@ -42,7 +42,7 @@ func (r *restorer) restoreCompaction(ctx context.Context, t *target) error {
 	}
 	set := &kv.SetAutoCompaction{Keyspace: t.Name, Keep: h.Keep}
 	if _, err := r.router.Admin(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Compaction: set}}); err != nil {
-		r.notef("keyspace %q does not get its automatic compaction (%v): %s", t.Name, h.Keep, err.Message)
+		r.notef("could not set automatic compaction of keyspace %q to %v: %s", t.Name, h.Keep, err.Message)
 	}
 	return nil
 }

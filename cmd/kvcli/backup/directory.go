@@ -24,7 +24,7 @@ func lockDirectory(dir string) (*os.File, error) {
 	// Ignore other errors, so that backups work on file systems without locks.
 	if errors.Is(syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 		_ = d.Close()
-		return nil, kv.Errorf(kv.Exists, "another backup is being written into %s: wait for its end", dir)
+		return nil, kv.Errorf(kv.Exists, "another backup is being written to %s: wait for it to finish", dir)
 	}
 	return d, nil
 }
@@ -35,7 +35,7 @@ func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if e.Name() != "lost+found" && e.Name() != planName+partial {
-			return kv.Errorf(kv.Exists, "%s is not empty, it has %q: name a new or empty directory", dir, e.Name())
+			return kv.Errorf(kv.Exists, "%s is not empty (it contains %q): specify a new or empty directory", dir, e.Name())
 		}
 	}
 	return err
@@ -85,7 +85,7 @@ func (m *manifest) checkSizes() error {
 		for i := range k.Files {
 			path := layer{k, m}.path(&k.Files[i])
 			if info, err := os.Stat(path); err != nil || info.Size() != k.Files[i].Bytes {
-				return damaged(path, "is missing, or has not the size that it had: take a full backup, without --since")
+				return damaged(path, "is missing or has changed size: take a full backup, without --since")
 			}
 		}
 	}

@@ -32,8 +32,8 @@ func (t *taker) readLifetimes(ctx context.Context, m *manifest) (lifetimes, erro
 	}
 	for row, err := range t.rows(ctx, kv.Scan{Span: index.Span(), Timestamp: m.Timestamp}) {
 		if kv.KindOf(err) == kv.TooOld {
-			err = kv.Errorf(kv.TooOld, "which keys were to expire is not retained before %v: take a newer moment, or add --without-expiry; "+
-				"kvcli keyspace set %s --retention keeps it longer", kv.AsError(err).Oldest, index.Name)
+			err = kv.Errorf(kv.TooOld, "key expiry times are not retained before %v: back up a later timestamp, or add --without-expiry; "+
+				"to retain them longer, use kvcli keyspace set %s --retention", kv.AsError(err).Oldest, index.Name)
 		}
 		if err != nil {
 			return nil, err

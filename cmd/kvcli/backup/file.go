@@ -191,7 +191,7 @@ func (l layer) records(f *file) iter.Seq2[record, error] {
 			return more
 		})
 		if err == nil && (got.CRC != f.CRC || got.Bytes != f.Bytes || got.Keys != f.Keys) {
-			err = damaged(l.path(f), "is not the file that the manifest describes")
+			err = damaged(l.path(f), "does not match the manifest")
 		}
 		if more && err != nil {
 			yield(record{}, err)
@@ -228,7 +228,7 @@ func (r *reader) all(head []byte, each func(record) bool) error {
 		return err
 	}
 	if !bytes.Equal(b, head) {
-		return damaged(r.path, "belongs to another backup, or had another name")
+		return damaged(r.path, "belongs to another backup, or was renamed")
 	}
 	for b, err = r.block(); err == nil && b[0] == blockRecords; b, err = r.block() {
 		for in := codec.NewReader(b[1:]); !in.Done(); r.file.Keys++ {
@@ -259,7 +259,7 @@ func (r *reader) block() ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(frame[:])
 	if n == 0 || n > blockBytesMax {
-		return nil, damaged(r.path, "is damaged, or not of a backup of kvd: no block begins at byte %d", r.file.Bytes)
+		return nil, damaged(r.path, "is damaged or is not a kvd backup file: no valid block begins at byte %d", r.file.Bytes)
 	}
 	b := make([]byte, n)
 	if err := r.fill(b); err != nil {

@@ -19,7 +19,7 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 		return nil, err
 	}
 	if a.State.Importing {
-		t.notef("keyspace %q is left out: its import has not ended", k.Name)
+		t.notef("skipping keyspace %q: its import has not finished", k.Name)
 		return nil, nil
 	}
 	if a, err = t.revised(ctx, k, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}); err != nil {
@@ -33,7 +33,7 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 		h.Leases[l.ID] = l.TTL
 	}
 	if !h.Exact && !k.Own() {
-		t.notef("keyspace %q has revisions, not timestamps: the backup may also have what was written there in the second after its moment", k.Name)
+		t.notef("keyspace %q uses revisions instead of timestamps: the backup may include its writes from up to a second after the backup's timestamp", k.Name)
 	}
 	return h, nil
 }
@@ -54,7 +54,7 @@ func (t *taker) copyHistory(ctx context.Context, x *task) error {
 			h.Revision, h.Exact = a.Revision, false
 		}
 		if h.Compacted > h.Revision || h.Compacted == tried {
-			return kv.Errorf(kv.TooOld, "keyspace %q is compacted to revision %d, which came after %v: take a newer moment, or another keyspace alone with --keyspace",
+			return kv.Errorf(kv.TooOld, "keyspace %q is compacted to revision %d, which is later than %v: back up a later timestamp, or select another keyspace with --keyspace",
 				x.Name, h.Compacted, x.backup.Timestamp)
 		}
 		if err := t.writeHistory(ctx, x); kv.KindOf(err) != kv.TooOld {

@@ -147,7 +147,7 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	// be recognized because its revision has not jumped.
 	jumped := a.Compacted > q.upTo || a.State.Gaps.Skip(q.upTo+1) > q.upTo+1
 	if reached < q.upTo || got.sum != want || !jumped && r.revisionsOf(t) != RevisionsExact {
-		return kv.Errorf(kv.Exists, "keyspace %q has another history than the backup: somebody else writes there; stop them, drop the keyspace, and restore again", t.Name)
+		return kv.Errorf(kv.Exists, "the history of keyspace %q differs from the backup: another client is writing to it; stop that client, drop the keyspace, and restore again", t.Name)
 	}
 	return r.record(ctx, t, stateVerified)
 }

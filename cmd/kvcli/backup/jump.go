@@ -39,7 +39,7 @@ func (r Revisions) Type() string { return "MODE" }
 func (r *Revisions) Set(name string) error {
 	i := slices.Index(revisionsNames, name)
 	if i < 0 {
-		return errors.New("it is jump, exact or compact")
+		return errors.New("must be jump, exact or compact")
 	}
 	*r = Revisions(i)
 	return nil
@@ -69,9 +69,9 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 		return err
 	case mode == RevisionsCompact:
 	case version < kv.VersionGaps:
-		c.notef("keyspace %q loses its history: only a cluster at version %d can keep it across a jump of the revision", name, kv.VersionGaps)
+		c.notef("discarding the history of keyspace %q: keeping it across a revision jump requires cluster version %d", name, kv.VersionGaps)
 	case len(last.Gaps) > kv.RevisionGapsMax:
-		c.notef("keyspace %q loses its history: its revision has jumped more than %d times", name, kv.RevisionGapsMax)
+		c.notef("discarding the history of keyspace %q: its revision has jumped more than %d times", name, kv.RevisionGapsMax)
 	default:
 		return nil
 	}
@@ -142,7 +142,7 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 		return err
 	}
 	if version < kv.VersionGaps {
-		r.notef("fencing tokens may repeat, and restored fences may refuse new lock owners: only a cluster at version %d can advance its tokens", kv.VersionGaps)
+		r.notef("fencing tokens may repeat, and restored fences may reject new lock owners: advancing the tokens requires cluster version %d", kv.VersionGaps)
 		return nil
 	}
 	leases, err := r.ensure(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})

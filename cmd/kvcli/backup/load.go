@@ -51,7 +51,7 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 			return err
 		}
 	}
-	return p.differs(stripKeyspace(kv.AsError(err).Key), "comes and goes")
+	return p.differs(stripKeyspace(kv.AsError(err).Key), "keeps appearing and disappearing")
 }
 
 func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record) error {
@@ -77,7 +77,7 @@ func (r *restorer) verify(ctx context.Context, p piece) error {
 }
 
 func (t *target) differs(key kv.Key, how string) error {
-	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: somebody else writes there; stop them, drop the keyspace, and restore again",
+	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: another client is writing to the keyspace; stop that client, drop the keyspace, and restore again",
 		literal.Format(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
 }
 
@@ -101,7 +101,7 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 		case want == nil || want.deleted:
 			err = p.differs(got.Key, "is not in the backup")
 		case got != nil && !bytes.Equal(want.Value, got.Value):
-			err = p.differs(got.Key, "has another value than in the backup")
+			err = p.differs(got.Key, "has a different value than in the backup")
 		default:
 			err = b.add(ctx, want, got != nil)
 		}

@@ -165,13 +165,13 @@ func decodeManifest(path string, b []byte) (*manifest, error) {
 	m := new(manifest)
 	switch err := json.Unmarshal(b, &e); {
 	case err != nil || e.Format <= 0:
-		return nil, damaged(path, "is damaged, or not of a backup of kvd")
+		return nil, damaged(path, "is damaged or is not a kvd backup manifest")
 	case e.Format > format:
-		return nil, kv.Errorf(kv.TooNew, "%s has the format %d, this kvcli knows %d: use a newer one", path, e.Format, format)
+		return nil, kv.Errorf(kv.TooNew, "%s has format version %d, but this kvcli supports only version %d: use a newer kvcli", path, e.Format, format)
 	case e.CRC != crc32.Checksum(e.Backup, castagnoli):
 		return nil, damaged(path, "is damaged: its checksum is wrong")
 	case json.Unmarshal(e.Backup, m) != nil || !m.valid():
-		return nil, damaged(path, "is damaged: it describes no backup")
+		return nil, damaged(path, "is damaged: it does not describe a valid backup")
 	}
 	return m, nil
 }

@@ -14,7 +14,7 @@ import (
 // resume returns the plan of an unfinished backup in dir, or nil if there is none.
 func (t *taker) resume(dir string) (*manifest, error) {
 	if exists(dir, manifestName) {
-		return nil, kv.Errorf(kv.Exists, "%s has a complete backup already: name a new directory; with --since it gets only what has changed", dir)
+		return nil, kv.Errorf(kv.Exists, "%s already contains a complete backup: specify a new directory, and add --since to save only the changes", dir)
 	}
 	m, err := readManifest(dir, planName)
 	switch {
@@ -23,12 +23,12 @@ func (t *taker) resume(dir string) (*manifest, error) {
 	case err != nil:
 		return nil, err
 	case m.Cluster != t.topology.ClusterID:
-		return nil, kv.Errorf(kv.Exists, "%s has an unfinished backup of another cluster: name a new directory", dir)
+		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup of another cluster: specify a new directory", dir)
 	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry ||
 		(t.base == nil) != (m.Base == nil) || t.base != nil && t.base.ID != m.Base.ID:
-		return nil, kv.Errorf(kv.Exists, "%s has an unfinished backup that was begun with other flags: repeat those, or name a new directory", dir)
+		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup that was started with other flags: use the same flags, or specify a new directory", dir)
 	}
-	t.notef("going on with the backup at %v", m.Timestamp)
+	t.notef("resuming the backup at %v", m.Timestamp)
 	return m, nil
 }
 
@@ -63,7 +63,7 @@ func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 		m.Keyspaces = append(m.Keyspaces, k)
 	}
 	if t.Keyspace != "" && len(m.Keyspaces) == 0 {
-		return nil, kv.Errorf(kv.NotFound, "there is no keyspace %q to back up: kvcli keyspace list shows them", t.Keyspace)
+		return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", t.Keyspace)
 	}
 	return m, nil
 }
@@ -101,11 +101,11 @@ func (t *taker) link(m *manifest) error {
 	case t.base == nil:
 		return nil
 	case t.base.Cluster != m.Cluster:
-		return kv.Errorf(kv.Invalid, "%s is a backup of another cluster: take a full one, without --since", t.Since)
+		return kv.Errorf(kv.Invalid, "%s is a backup of another cluster: take a full backup, without --since", t.Since)
 	case t.base.Timestamp > m.Timestamp:
-		return kv.Errorf(kv.Invalid, "%s is of %v, which is after %v: name an older backup", t.Since, t.base.Timestamp, m.Timestamp)
+		return kv.Errorf(kv.Invalid, "%s was taken at %v, which is after %v: specify an older backup", t.Since, t.base.Timestamp, m.Timestamp)
 	case t.base.WithoutExpiry && !m.WithoutExpiry:
-		return kv.Errorf(kv.Invalid, "%s does not say when keys expire: take a full backup, or add --without-expiry", t.Since)
+		return kv.Errorf(kv.Invalid, "%s has no key expiry times: take a full backup, or add --without-expiry", t.Since)
 	}
 	from, err := realPath(m.dir)
 	if err != nil {

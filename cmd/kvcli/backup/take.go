@@ -92,7 +92,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 func (t *taker) checkTimestamp(m *manifest) error {
 	old := t.topology.Heard.UnixMillis()-m.Timestamp.UnixMillis() > kv.RetentionMin.Milliseconds()
 	if t.At != 0 && old && m.Base == nil && m.summary().Keys == 0 {
-		return kv.Errorf(kv.TooOld, "there were no keys at %v: name a newer moment, within the retention", t.At)
+		return kv.Errorf(kv.TooOld, "there were no keys at %v: specify a later time, within the retention period", t.At)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (t *taker) work(ctx context.Context, m *manifest, tasks []*task) error {
 	for _, x := range tasks {
 		x.Files = append(x.Files, x.files...)
 		if i := slices.Index(m.Keyspaces, x.keyspace); x.dropped && i >= 0 {
-			t.notef("keyspace %q is left out: it was dropped while the backup ran", x.Name)
+			t.notef("skipping keyspace %q: it was dropped during the backup", x.Name)
 			m.Keyspaces = slices.Delete(m.Keyspaces, i, i+1)
 		}
 	}
@@ -218,12 +218,12 @@ func (t *taker) copyRange(ctx context.Context, x *task) error {
 func (x *task) explain(e *kv.Error) error {
 	switch {
 	case e.Kind == kv.TooOld && e.Oldest > x.backup.Timestamp:
-		return kv.Errorf(kv.TooOld, "keyspace %q retains nothing before %v, and the backup is to be of %v: take one of a newer moment", x.Name, e.Oldest, x.backup.Timestamp)
+		return kv.Errorf(kv.TooOld, "keyspace %q retains no data before %v, but the backup's timestamp is %v: back up a later timestamp", x.Name, e.Oldest, x.backup.Timestamp)
 	case e.Kind == kv.TooOld:
-		return kv.Errorf(kv.TooOld, "keyspace %q retains nothing before %v, and the base is of %v: take a full backup, and make the retention longer "+
+		return kv.Errorf(kv.TooOld, "keyspace %q retains no data before %v, but the base backup was taken at %v: take a full backup, and make the retention longer "+
 			"than the time between two backups (kvcli keyspace set %s --retention)", x.Name, e.Oldest, kv.Timestamp(x.After), x.Name)
 	case e.Kind == kv.Invalid && x.After != 0:
-		return kv.Errorf(kv.Invalid, "a node cannot tell what has changed (%s): upgrade all nodes, or take a full backup", e.Message)
+		return kv.Errorf(kv.Invalid, "a node does not support incremental backups (%s): upgrade all nodes, or take a full backup", e.Message)
 	}
 	return e
 }

@@ -39,7 +39,7 @@ func (r *restorer) readJournal(ctx context.Context, t *kv.Topology, name string)
 	if r.journal.Name = name; r.journal.ID == 0 {
 		return nil
 	}
-	r.notef("going on with a restore that was not complete")
+	r.notef("resuming an incomplete restore")
 	for row, err := range r.rows(ctx, kv.Scan{Span: r.journal.Span()}) {
 		if err != nil {
 			return err
@@ -84,13 +84,13 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		case why == "":
 			r.targets = append(r.targets, t)
 		case t.Own() && len(c.stacks) > 1:
-			r.notef("the cluster has leases and locks of its own: those of the backup are left out")
+			r.notef("the cluster already has leases and locks: skipping the leases and locks in the backup")
 		default:
 			obstacles = append(obstacles, fmt.Sprintf("keyspace %q %s", name, why))
 		}
 	}
 	if len(obstacles) > 0 {
-		return kv.Errorf(kv.Exists, "%s; nothing was written: drop what is in the way, or restore under another name with --keyspace K --as NAME", joinLimited(obstacles))
+		return kv.Errorf(kv.Exists, "%s; nothing was written: drop the conflicting keyspaces, or restore under another name with --keyspace K --as NAME", joinLimited(obstacles))
 	}
 	return nil
 }
@@ -135,7 +135,7 @@ func (r *restorer) prepare(ctx context.Context) error {
 		}
 		why, err := r.obstacle(ctx, t) // another client may have created it in the meantime
 		if err == nil && why != "" {
-			err = kv.Errorf(kv.Exists, "keyspace %q %s: stop whoever uses it, drop it, and restore again", t.Name, why)
+			err = kv.Errorf(kv.Exists, "keyspace %q %s: stop its clients, drop it, and restore again", t.Name, why)
 		}
 		if err != nil {
 			return err

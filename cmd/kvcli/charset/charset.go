@@ -75,7 +75,7 @@ func Named(given string) (Encoding, error) {
 		table, err = htmlindex.Get(name)
 	}
 	if err != nil {
-		return Encoding{}, kv.Errorf(kv.Invalid, "there is no encoding %q: the common ones are %s", given, strings.Join(Common(), " "))
+		return Encoding{}, kv.Errorf(kv.Invalid, "unknown encoding %q: common encodings are %s", given, strings.Join(Common(), " "))
 	}
 	return Encoding{name: name, table: table}, nil
 }

@@ -42,7 +42,7 @@ func TestEncodings(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
-		{"windows-1252", "a\r\nb\x81", "line 2: what stands at offset 1 "},
+		{"windows-1252", "a\r\nb\x81", "line 2: the character at offset 1 "},
 		{"", "k\x00,\x00v\x00", "--encoding utf-16le"},
 		{"", "\x00k\x00,\x00v", "--encoding utf-16be"},
 		{"", "PK\x03\x04", "save the sheet as CSV"},

@@ -61,11 +61,11 @@ func (c *checker) pass(text []byte) {
 
 func (c *checker) invalidTextError(text []byte, at int) error {
 	if !c.encoding.isUTF8() {
-		return kv.Errorf(kv.Invalid, "line %d: what stands at offset %d of the line is no character of %s: the file is damaged, or has another encoding",
+		return kv.Errorf(kv.Invalid, "line %d: the character at offset %d of the line is not valid %s: the file is damaged or has a different encoding",
 			c.lines+1, c.offset, c.encoding.name)
 	}
 	name := guessEncoding(text[max(0, at-c.offset):])
-	return kv.Errorf(kv.Invalid, "line %d: the byte 0x%02x at offset %d of the line is no UTF-8; the encoding is likely %s: if so, give --encoding %s",
+	return kv.Errorf(kv.Invalid, "line %d: the byte 0x%02x at offset %d of the line is not valid UTF-8; the encoding is likely %s: if so, pass --encoding %s",
 		c.lines+1, text[at], c.offset, name, strings.Fields(name)[0])
 }
 
@@ -74,9 +74,9 @@ func (c *checker) invalidTextError(text []byte, at int) error {
 func describeNonText(head []byte) string {
 	switch {
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")), bytes.HasPrefix(head, []byte("\xd0\xcf\x11\xe0")):
-		return "this is a workbook or an archive, and no text: save the sheet as CSV"
+		return "the file is a workbook or an archive, not text: save the sheet as CSV"
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
-		return "this is compressed with gzip: unpack it first"
+		return "the file is compressed with gzip: unpack it first"
 	}
 	var zeros [2]int // counts at even and odd offsets
 	for i, b := range head {
@@ -86,7 +86,7 @@ func describeNonText(head []byte) string {
 	}
 	for i, name := range []string{"utf-16be", "utf-16le"} {
 		if zeros[i] >= 2 && zeros[i] > len(head)/16 && zeros[i] >= zeros[1-i] {
-			return "many bytes are zero; the encoding is likely UTF-16 without a byte order mark: if so, give --encoding " + name
+			return "many bytes are zero; the encoding is likely UTF-16 without a byte order mark: if so, pass --encoding " + name
 		}
 	}
 	return ""

@@ -32,7 +32,7 @@ func (s *Source) Parse(word string) ([]byte, error) {
 
 func (s *Source) readStdin() ([]byte, error) {
 	if s.Stdin == nil {
-		return nil, kv.Errorf(kv.Invalid, `- stands for standard input, which is not free here: write the bytes, or @file`)
+		return nil, kv.Errorf(kv.Invalid, `- means standard input, which is not available here: write the value itself, or use @file`)
 	}
 	in := s.Stdin
 	s.Stdin = nil // make a second - fail instead of reading nothing
@@ -46,7 +46,7 @@ func (s *Source) readStdin() ([]byte, error) {
 func (s *Source) readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "@ stands for the bytes of a file: %v", err)
+		return nil, kv.Errorf(kv.Invalid, "cannot read the file named after @: %v", err)
 	}
 	defer f.Close()
 	b, err := readBounded(f, s.bytesMax())
@@ -87,13 +87,13 @@ func Parse(word string) ([]byte, error) {
 	case strings.HasPrefix(word, "0x"):
 		b, err := hex.DecodeString(word[2:])
 		if err != nil {
-			return nil, kv.Errorf(kv.Invalid, `%s: after 0x come pairs of hexadecimal digits`, word)
+			return nil, kv.Errorf(kv.Invalid, `%s: 0x must be followed by pairs of hexadecimal digits`, word)
 		}
 		return b, nil
 	case strings.HasPrefix(word, "b64:"):
 		b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(word[4:], "="))
 		if err != nil {
-			return nil, kv.Errorf(kv.Invalid, `%s: after b64: comes base64 in the standard alphabet`, word)
+			return nil, kv.Errorf(kv.Invalid, `%s: b64: must be followed by base64 in the standard alphabet`, word)
 		}
 		return b, nil
 	}
@@ -120,7 +120,7 @@ func ParsePrefix(word string) ([]byte, error) {
 }
 
 // errHalfEscape reports an escape that is cut off by the end of the word.
-var errHalfEscape = kv.Errorf(kv.Invalid, `the text ends in the middle of an escape: \n \r \t \" \\ and \xNN exist`)
+var errHalfEscape = kv.Errorf(kv.Invalid, `the text ends in the middle of an escape: the valid escapes are \n \r \t \" \\ and \xNN`)
 
 // unquote parses a word that begins with a quote. On error, it also returns the bytes parsed so
 // far.
@@ -130,7 +130,7 @@ func unquote(word string) (b []byte, closed bool, err error) {
 		switch c := word[i]; c {
 		case '"':
 			if i != len(word)-1 {
-				return b, true, kv.Errorf(kv.Invalid, `%s: there is text after the closing quote; write a quote inside of the text as \"`, word)
+				return b, true, kv.Errorf(kv.Invalid, `%s: there is text after the closing quote; write a quote inside the text as \"`, word)
 			}
 			return b, true, nil
 		case '\\':
@@ -163,7 +163,7 @@ func unescape(s string) (c byte, n int, err error) {
 	case 'x':
 		return unescapeHex(s)
 	}
-	return 0, 0, kv.Errorf(kv.Invalid, `\%c is no escape: \n \r \t \" \\ and \xNN exist`, []rune(s[1:])[0])
+	return 0, 0, kv.Errorf(kv.Invalid, `\%c is not a valid escape: use \n \r \t \" \\ or \xNN`, []rune(s[1:])[0])
 }
 
 func unescapeHex(s string) (c byte, n int, err error) {
@@ -172,7 +172,7 @@ func unescapeHex(s string) (c byte, n int, err error) {
 	}
 	var one [1]byte
 	if _, err := hex.Decode(one[:], []byte(s[2:4])); err != nil {
-		return 0, 0, kv.Errorf(kv.Invalid, `%q: after \x come two hexadecimal digits`, s[:4])
+		return 0, 0, kv.Errorf(kv.Invalid, `%q: \x must be followed by two hexadecimal digits`, s[:4])
 	}
 	return one[0], 4, nil
 }

@@ -50,7 +50,7 @@ func split(line string, typed bool) ([]Word, error) {
 		if m := singleQuoted.FindStringSubmatch(line[i:]); typed && m != nil {
 			words = append(words, Word{Text: m[0], Start: i})
 			if i += len(m[0]); m[3] == "" || i < len(line) && !isSpace(line[i]) {
-				return words, kv.Errorf(kv.Invalid, `%s: a closing quote must end the word; a text with ' in it stands in double quotes`, m[0])
+				return words, kv.Errorf(kv.Invalid, `%s: the word must end with a closing quote; use double quotes for text that contains '`, m[0])
 			}
 			continue
 		}

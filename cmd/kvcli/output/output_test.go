@@ -159,7 +159,7 @@ func TestLongValuesAreCutVisibly(t *testing.T) {
 		if err := errors.Join(l.Row(Record{{"v", Bytes(v)}}), l.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if b.Len() > 1200 || !strings.Contains(b.String(), "... (cut; -o jsonl shows all)") || strings.ContainsRune(b.String(), '\ufffd') {
+		if b.Len() > 1200 || !strings.Contains(b.String(), "... (truncated; -o jsonl shows all)") || strings.ContainsRune(b.String(), '\ufffd') {
 			t.Errorf("%d bytes are shown as %d: %.40s", len(v), b.Len(), &b)
 		}
 	}

@@ -46,7 +46,7 @@ func ParseFormat(s string) (Format, error) {
 			return Format(s), nil
 		}
 	}
-	return "", kv.Errorf(kv.Invalid, "there is no output format %q: they are %s", s, strings.Join(Formats(), " "))
+	return "", kv.Errorf(kv.Invalid, "unknown output format %q: use one of %s", s, strings.Join(Formats(), " "))
 }
 
 // tableValueMax is the maximum length in bytes of a value in a table.
@@ -108,9 +108,9 @@ func cell(value any) string {
 		cut--
 	}
 	if _, ok := value.(Bytes); ok && s[0] != '"' {
-		return `"` + s[:cut] + `"... (cut; -o jsonl shows all)`
+		return `"` + s[:cut] + `"... (truncated; -o jsonl shows all)`
 	}
-	return s[:cut] + "... (cut; -o jsonl shows all)"
+	return s[:cut] + "... (truncated; -o jsonl shows all)"
 }
 
 // List prints a stream of records that have the same fields.

@@ -40,7 +40,7 @@ func (b *Bytes) UnmarshalJSON(text []byte) error {
 		B64 *[]byte `json:"b64"`
 	}
 	if err := json.Unmarshal(text, &o); err != nil || o.B64 == nil {
-		return fmt.Errorf(`bytes are a string, or {"b64":"..."} with base64; this is %.40s`, text)
+		return fmt.Errorf(`a key or value must be a string, or {"b64":"..."} with base64; got %.40s`, text)
 	}
 	*b = *o.B64
 	return nil

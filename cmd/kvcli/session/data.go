@@ -40,7 +40,7 @@ func (d *data) room() error {
 		return err
 	}
 	if n := len(d.session.steps); n >= StepsMax {
-		return kv.LimitError("commands of one transaction", StepsMax, int64(n)+1, "commit, and begin another one")
+		return kv.LimitError("the number of commands in one transaction", StepsMax, int64(n)+1, "commit, and begin another transaction")
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func (d *data) room() error {
 // readable returns an error if a read with the bound b cannot run in the transaction.
 func (d *data) readable(b store.Bound) error {
 	if b != (store.Bound{}) {
-		return kv.Errorf(kv.Invalid, "a transaction reads one state: leave out --at, --stale-by and --max-stale; begin ro at -5s chooses an older one")
+		return kv.Errorf(kv.Invalid, "a transaction reads a single snapshot: omit --at, --stale-by and --max-stale; to read an older snapshot, use begin ro at -5s")
 	}
 	return d.room()
 }
@@ -171,7 +171,7 @@ func (d *data) write(name string, do func(tx store.Tx)) (store.Commit, error) {
 
 func (d *data) writable() error {
 	if d.session.tx == nil {
-		return kv.Errorf(kv.Denied, "the transaction (%s) is read-only: begin without ro to write", d.session.Name())
+		return kv.Errorf(kv.Denied, "the transaction (%s) is read-only: to write, use begin without ro", d.session.Name())
 	}
 	return d.room()
 }
@@ -281,7 +281,7 @@ func refusal(key []byte, p store.Pair, found bool, want kv.Expect) error {
 	e := &kv.Error{Kind: kv.Expectation, Message: "the key is absent", Key: key}
 	switch {
 	case found && p.Version == store.Buffered:
-		e.Message = "the transaction has written the key, and it is not as expected"
+		e.Message = "the key is not as expected after the transaction's own write to it"
 	case found:
 		e.Message = "the key is not as expected"
 		e.Actual = &kv.Row{Key: key, Value: slices.Clone(p.Value), Version: p.Version}

@@ -95,7 +95,7 @@ func (s *Session) usable() error {
 	case s.ended:
 		return kv.Errorf(kv.Invalid, "the transaction has ended")
 	case s.failed:
-		return kv.Errorf(kv.Aborted, "the transaction (%s) has failed: retry runs its commands again, rollback gives it up", s.Name())
+		return kv.Errorf(kv.Aborted, "the transaction (%s) has failed: use retry to run its commands again, or rollback to abandon it", s.Name())
 	}
 	return nil
 }

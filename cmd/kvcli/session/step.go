@@ -41,22 +41,22 @@ func (x *step) again(ctx context.Context, tx store.Tx) error {
 	change := ""
 	switch {
 	case kv.KindOf(err) == kv.Expectation:
-		change = "was done and would be refused now"
+		change = "succeeded before but would fail now"
 	case err != nil:
 		return err
 	case now == x.first:
 		return nil
 	default:
-		change = fmt.Sprintf("gave %s and gives %s now", x.first.text, describe(now, x.first))
+		change = fmt.Sprintf("returned %s before but returns %s now", x.first.text, describe(now, x.first))
 	}
-	return kv.Errorf(kv.Expectation, "%s %s, so the commands after it were not run: rollback, and begin anew", x.name, change)
+	return kv.Errorf(kv.Expectation, "%s %s, so the later commands were not run: rollback and begin again", x.name, change)
 }
 
 // describe returns the text of the new result, or a generic word if it would read the same as the
 // old result.
 func describe(now, before shown) string {
 	if now.text == before.text {
-		return "others"
+		return "different data"
 	}
 	return now.text
 }

@@ -58,7 +58,7 @@ func unescape(column, cell, escaped string) ([]byte, error) {
 			}
 			fallthrough
 		default:
-			return nil, fmt.Errorf("%s says %q, which does not fit the cell %.40q: take that word out if the cell is meant as it is", EscapedColumn, word, cell)
+			return nil, fmt.Errorf("%s contains %q, which does not match the cell %.40q: remove that marker to import the cell unchanged", EscapedColumn, word, cell)
 		}
 	}
 	return []byte(cell), nil

@@ -93,9 +93,9 @@ func choose(samples []sample) (sample, error) {
 	case len(s.rows) == 0:
 		return s, s.err
 	case s.split() == 0:
-		return s, refuse(s.rows[0].line, "%s is one cell, but a key and a value are two: give --separator, or leave out a title with --skip-lines", s.rows[0])
+		return s, refuse(s.rows[0].line, "the row %s has only one cell, but a key and a value need two: pass --separator, or skip a title with --skip-lines", s.rows[0])
 	case len(samples) > 1 && rank(samples[1]) == rank(s) && s.separator != '\t':
-		return s, refuse(s.rows[0].line, "commas or semicolons could separate the cells: give --separator comma or --separator semicolon")
+		return s, refuse(s.rows[0].line, "the separator could be a comma or a semicolon: pass --separator comma or --separator semicolon")
 	}
 	return s, nil
 }
@@ -106,9 +106,9 @@ func (o Options) withHeader(s sample, at int) (layout, error) {
 	l := layout{dialect: s.dialect, header: s.rows[at], width: s.rows[at].width}
 	if at > 0 {
 		if s.first() < at && s.rows[at-1].line == l.header.line-1 {
-			return l, refuse(l.header.line, "this looks like the header, but the rows above it could be data: give --skip-lines %d if they are not, else --no-header", l.header.line-1)
+			return l, refuse(l.header.line, "this looks like the header, but the rows above it could be data: pass --skip-lines %d to skip them, or --no-header if they are data", l.header.line-1)
 		}
-		l.notes = append(l.notes, fmt.Sprintf("line %d is the header: what stands above it is left out", l.header.line))
+		l.notes = append(l.notes, fmt.Sprintf("line %d is the header: skipping the lines above it", l.header.line))
 	}
 	err := o.columns(&l, l.header)
 	return l, err
@@ -124,9 +124,9 @@ func (o Options) withoutHeader(s sample) (layout, error) {
 		return l, err
 	}
 	if s.looksLikeHeader() || first.filled == 1 && len(s.rows) > 1 && s.rows[1].line > first.line+1 {
-		return l, refuse(first.line, "%s could be a header or a title: give --header or --skip-lines if it is, --no-header if it is data", first)
+		return l, refuse(first.line, "%s could be a header or a title: pass --header or --skip-lines if it is, or --no-header if it is data", first)
 	}
-	l.notes = append(l.notes, fmt.Sprintf("no row names the columns key and value, so line %d (%s) is taken as data; --header and --no-header say which it is", first.line, first))
+	l.notes = append(l.notes, fmt.Sprintf("no row names the columns key and value, so line %d (%s) is read as data; pass --header or --no-header to be explicit", first.line, first))
 	return l, nil
 }
 
@@ -141,7 +141,7 @@ func (o Options) columns(l *layout, first row) (err error) {
 	switch {
 	case l.key >= 0 && l.value >= 0:
 	case max(first.width, l.key+1, l.value+1) > 2:
-		return refuse(first.line, "there are %d columns (%s): say which two are meant, by name or number, with --key-column and --value-column", first.width, first)
+		return refuse(first.line, "there are %d columns (%s): select two by name or number with --key-column and --value-column", first.width, first)
 	case l.key == 1 || l.value == 0:
 		l.key, l.value = 1, 0
 	default:
@@ -163,9 +163,9 @@ func (l *layout) column(usual, given string, first row) (int, error) {
 	name := cmp.Or(given, usual)
 	switch at := l.header.column(name); {
 	case at < 0 && given != "":
-		return 0, refuse(first.line, "no header has the columns that --key-column and --value-column name; the first row is %s. Name both, or give their numbers", first)
+		return 0, refuse(first.line, "no header row has the columns given by --key-column and --value-column; the first row is %s. Specify both columns by name, or use their numbers", first)
 	case at >= 0 && (row{cells: l.header.cells[at+1:]}).column(name) >= 0:
-		return 0, refuse(first.line, "two columns are named %q: give --%s-column with a number", name, usual)
+		return 0, refuse(first.line, "two columns are named %q: pass a column number to --%s-column", name, usual)
 	default:
 		return at, nil
 	}

@@ -85,7 +85,7 @@ func (r *rowReader) readCell(quoted bool) (filled, more bool, err error) {
 	}
 	n := len(r.cell)
 	if more, err = r.bare(); err == nil && len(bytes.TrimSpace(r.cell[n:])) > 0 {
-		err = refuse(r.began, `%.20q follows a closing quote: a quote within a quoted cell is written twice, as ""`, r.cell[n:])
+		err = refuse(r.began, `%.20q follows a closing quote: write a quote within a quoted cell twice, as ""`, r.cell[n:])
 	}
 	r.cell = r.cell[:n]
 	return n > 0, more, err
@@ -154,7 +154,7 @@ func (r *rowReader) endLine(b byte) bool {
 
 func (r *rowReader) readByte() (byte, error) {
 	if r.bytes++; r.bytes > RowBytesMax {
-		return 0, refuse(r.began, "the row is longer than %d bytes: is a quote not closed?", RowBytesMax)
+		return 0, refuse(r.began, "the row is longer than %d bytes: check for an unclosed quote", RowBytesMax)
 	}
 	return r.in.ReadByte()
 }

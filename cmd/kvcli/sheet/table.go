@@ -45,7 +45,7 @@ func Open(in *bufio.Reader, o Options) (*Table, error) {
 		return nil, err
 	}
 	if t.rows.dialect = t.dialect; t.spaced {
-		t.notes = append(t.notes, "a space follows the separators: it is no part of the cells")
+		t.notes = append(t.notes, "a space follows each separator: it is not treated as part of the cells")
 	}
 	return t, nil
 }
@@ -67,9 +67,9 @@ func (t *Table) Next() (p Pair, err error) {
 	p.Line = r.line
 	switch {
 	case r.width > t.width:
-		return p, refuse(r.line, "the row has %d cells (%s), the table %d: a cell with %q in it must stand in quotes", r.width, r, t.width, t.separator)
+		return p, refuse(r.line, "the row has %d cells (%s), but the table has %d columns: a cell that contains %q must be quoted", r.width, r, t.width, t.separator)
 	case len(r.cells) <= max(t.key, t.value):
-		return p, refuse(r.line, "the row (%s) has no column %d: a cell with a line break must stand in quotes; --skip-lines leaves out a title", r, max(t.key, t.value)+1)
+		return p, refuse(r.line, "the row (%s) has no column %d: a cell with a line break must be quoted; use --skip-lines to skip a title", r, max(t.key, t.value)+1)
 	}
 	p.Header = slices.EqualFunc(r.cells, t.header.cells, func(a, b string) bool { return strings.TrimPrefix(a, "\ufeff") == b })
 	if p.Key, err = t.data(t.key); err == nil {

@@ -45,7 +45,7 @@ func (p *Prompt) Run(ctx context.Context) error {
 		line, err := p.Terminal.ReadLine(p.Text())
 		switch {
 		case errors.Is(err, ErrInterrupted):
-			fmt.Fprintln(p.Talk, "(exit, or Ctrl-D, ends the prompt)")
+			fmt.Fprintln(p.Talk, "(type exit or press Ctrl-D to quit)")
 			continue
 		case err == io.EOF:
 			fmt.Fprintln(p.Talk)

@@ -83,7 +83,7 @@ func (s *Script) printLine(line int, sentence string) {
 const warningsMax = 10
 
 func (s *Script) warn(line int, last bool) {
-	sentence := "warning: the single quotes were kept as part of the data; in a script only double quotes quote"
+	sentence := "warning: the single quotes were kept as part of the data; use double quotes to quote in a script"
 	if last {
 		sentence += " (further such lines are not reported)"
 	}
@@ -117,7 +117,7 @@ func (s *Script) line(ctx context.Context, line string) error {
 	}
 	err = s.Execute(ctx, texts(words))
 	if kv.KindOf(err) == kv.Invalid && slices.ContainsFunc(words, func(w literal.Word) bool { return w.Text[0] == '\'' }) {
-		return kv.Errorf(kv.Invalid, "%s; in a script only double quotes quote", kv.AsError(err).Message)
+		return kv.Errorf(kv.Invalid, "%s; use double quotes to quote in a script", kv.AsError(err).Message)
 	}
 	return err
 }

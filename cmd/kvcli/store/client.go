@@ -74,7 +74,7 @@ func translate(key []byte, err error) error {
 	e := kv.AsError(err)
 	if e.Kind == kv.Internal {
 		if errors.Is(err, client.ErrLeaseLost) {
-			return kv.Errorf(kv.NoLease, "the lease has ended: the cluster could not be reached in time, or somebody has revoked it")
+			return kv.Errorf(kv.NoLease, "the lease has ended: it was revoked, or the cluster could not be reached in time to renew it")
 		}
 		// Context errors have no Kind.
 		switch {
@@ -195,7 +195,7 @@ func (c *Client) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, 
 	case kv.ExpectValue:
 		e = client.ValueIs(want.Value)
 	default:
-		return Commit{}, kv.Errorf(kv.Invalid, "nothing is expected of the key: put writes without a condition")
+		return Commit{}, kv.Errorf(kv.Invalid, "no expectation was given for the key: use put to write unconditionally")
 	}
 	d, err := c.client.CompareAndSet(ctx, key, e, value)
 	return commitOf(d), translate(key, err)

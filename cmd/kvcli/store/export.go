@@ -84,7 +84,7 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 		case kv.NotFound: // no key has ever had an expiry
 			return nil, nil
 		case kv.TooOld:
-			return nil, kv.Errorf(kv.TooOld, "when keys expired is not known for so long: read a newer state, or add --without-expiry")
+			return nil, kv.Errorf(kv.TooOld, "key expiry times are not retained that far back: read a newer state, or add --without-expiry")
 		default:
 			return nil, err
 		}

@@ -61,7 +61,7 @@ func (e *Editor) ReadLine(prompt string) (line string, err error) {
 		line, err = e.state.Prompt(prompt)
 	} else {
 		if n := len(k.filter.waiting); n > 0 {
-			fmt.Fprintf(os.Stderr, "(pasted, %d left: Enter runs this line, Ctrl-C drops all)\n", n)
+			fmt.Fprintf(os.Stderr, "(pasted, %d left: Enter runs this line, Ctrl-C discards all)\n", n)
 		}
 		offered := k.filter.next()
 		k.listen(func() { line, err = e.state.PromptWithSuggestion(prompt, offered, -1) })

@@ -38,7 +38,7 @@ type objectSplitter struct {
 	response []byte
 }
 
-var errCutOff = errors.New("the file ends within an array or an object: it is not complete")
+var errCutOff = errors.New("the file is truncated: it ends within an array or an object")
 
 // next returns the next object and its first line number. The object is valid until the next call.
 func (s *objectSplitter) next() (object []byte, line int, err error) {
@@ -68,7 +68,7 @@ func (s *objectSplitter) seek() error {
 			s.inArray = !s.inArray
 		case strings.IndexByte(" \t\r\n", b) < 0 && (b != ',' || !s.inArray):
 			rest, _ := s.in.Peek(min(s.in.Buffered(), 20))
-			return fmt.Errorf(`%q stands where an object should, {"key": ..., "value": ...}`, append([]byte{b}, rest...))
+			return fmt.Errorf(`found %q where an object of the form {"key": ..., "value": ...} was expected`, append([]byte{b}, rest...))
 		}
 	}
 }

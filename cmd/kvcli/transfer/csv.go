@@ -58,7 +58,7 @@ func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
 func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, err error) {
 	switch {
 	case p.Header:
-		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d is the header once more", p.Line)}, nil
+		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d repeats the header", p.Line)}, nil
 	case len(p.Key) == 0:
 		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil // even if there is a prefix
 	case o.Cells == CellsWords:
@@ -66,15 +66,15 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 			p.Value, err = literal.Parse(string(p.Value))
 		}
 		if err != nil {
-			return Item{}, errors.New("a cell is no word as kvcli prints it: leave out --cells words")
+			return Item{}, errors.New("a cell is not in kvcli's word notation: omit --cells words")
 		}
 	case o.Cells == "" && slices.Equal(t.Columns(), []string{"key", "value", "version"}) && (isEncoded(p.Key) || isEncoded(p.Value)):
-		return Item{}, errors.New("this looks like what scan -o csv prints, where quotes and 0x are no part of the data: give --cells words if it is, else --cells text")
+		return Item{}, errors.New("this looks like the output of scan -o csv, in which quotes and 0x are not part of the data: pass --cells words if it is, or --cells text if not")
 	}
 	var expires time.Time
 	if cell := t.Cell(expiresField); cell != "" {
 		if expires, err = time.Parse(time.RFC3339Nano, cell); err != nil {
-			return Item{}, fmt.Errorf("%s is %.40q, and no time like 2030-01-31T12:00:00Z", expiresField, cell)
+			return Item{}, fmt.Errorf("%s is %.40q, which is not a time such as 2030-01-31T12:00:00Z", expiresField, cell)
 		}
 	}
 	return pairItem(prefix, p.Key, p.Value, expires), nil

@@ -69,8 +69,8 @@ func TestTablesThatAreRefused(t *testing.T) {
 		"key,value\na,\"1\"2\n":                   "line 2: .*closing quote",
 		"key,value\ncaf\xe9,1\n":                  "line 2: .*offset 3 .*windows-1252",
 		"key,value,version\na,0x00ff,1\n":         "line 2: .*--cells words",
-		"key,value,kvd_escaped\na,x,value:base64": "line 2: .*does not fit",
-		"key,value,kvd_expires\na,x,1/2/30":       "line 2: .*no time",
+		"key,value,kvd_escaped\na,x,value:base64": "line 2: .*does not match",
+		"key,value,kvd_expires\na,x,1/2/30":       "line 2: .*not a time",
 
 		"key,value\na,\"" + strings.Repeat("x", sheet.RowBytesMax): "line 2: the row is longer",
 		"key,value\n" + strings.Repeat(",", sheet.ColumnsMax):      "line 2: the row has more",
@@ -138,7 +138,7 @@ func TestObjects(t *testing.T) {
 			t.Errorf("%q is %q, %v", in, got, err)
 		}
 	}
-	for in, want := range map[string]string{"[" + a + ",": "not complete", "[" + b + ",\n7]": `line 5: "7]" stands`, `[{"key":"a"}]`: "both", "[" + a[:9]: "not complete"} {
+	for in, want := range map[string]string{"[" + a + ",": "is truncated", "[" + b + ",\n7]": `line 5: found "7]" where`, `[{"key":"a"}]`: "both", "[" + a[:9]: "is truncated"} {
 		if _, err := pairsOf(in); kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", in, err, want)
 		}

@@ -63,7 +63,7 @@ func (f fields) isSet(name string) bool {
 func (f fields) base64(name string) ([]byte, error) {
 	var text string
 	if f[name] != nil && json.Unmarshal(f[name], &text) != nil {
-		return nil, fmt.Errorf("%q is no string", name)
+		return nil, fmt.Errorf("%q is not a string", name)
 	}
 	b, err := base64.StdEncoding.Strict().DecodeString(text)
 	if err != nil {
@@ -86,7 +86,7 @@ type decoder struct {
 // --keys-only.
 const heldMax = 1000
 
-var errKeysOnly = errors.New("the keys from etcd have no values, as after etcdctl get --keys-only: give --dialect etcd to store empty values")
+var errKeysOnly = errors.New("the keys from etcd have no values, as in the output of etcdctl get --keys-only: pass --dialect etcd to store empty values")
 
 func (d *decoder) note(text string) {
 	if d.Note != nil && !d.noted[text] {
@@ -109,7 +109,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	}
 	if f.isEtcdResponse() && f["kvs"] == nil { // it has no keys, or they were already read
 		if f.isSet("more") {
-			d.note("etcd had more keys than this file: it was written with --limit")
+			d.note("etcd had more keys than this file contains: it was exported with --limit")
 		}
 		return nil, nil
 	}
@@ -123,7 +123,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 			return items, err
 		}
 		d.Dialect = DialectPlain // the field names match by coincidence
-		d.note(fmt.Sprintf("the fields are those of %s, but the content is not base64: it is read as it is", dialect))
+		d.note(fmt.Sprintf("the fields look like an export of %s, but the content is not base64: it is read unchanged", dialect))
 	}
 	item, err := f.plainItem(d.prefix)
 	return append(d.release(), item), err
@@ -144,7 +144,7 @@ func (d *decoder) decodeBase64(f fields, dialect string) ([]Item, error) {
 		key = []byte(text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: if this is no export of %s, give --dialect plain", err, dialect)
+		return nil, fmt.Errorf("%w: if this is not an export of %s, pass --dialect plain", err, dialect)
 	}
 	d.decoded = true
 	d.noteLosses(f, dialect)
@@ -163,12 +163,12 @@ func (d *decoder) noteLosses(f fields, dialect string) {
 	switch {
 	case d.Dialect != "":
 	case dialect == DialectEtcd:
-		d.note("this is JSON from etcd: keys and values are decoded from base64 (--dialect plain keeps them as they are)")
+		d.note("this is JSON from etcd: keys and values are decoded from base64 (--dialect plain keeps them unchanged)")
 	default:
-		d.note("this is an export of Consul: values are decoded from base64 (--dialect plain keeps them as they are)")
+		d.note("this is an export of Consul: values are decoded from base64 (--dialect plain keeps them unchanged)")
 	}
 	if f.isSet("lease") {
-		d.note("some keys had a lease in etcd, and do not expire here: --etcd-snapshot keeps leases")
+		d.note("some keys had a lease in etcd but will not expire in kvd: use --etcd-snapshot to keep leases")
 	}
 	if f.isSet("flags") {
 		d.note("some keys had flags in Consul, which are not stored")

@@ -36,7 +36,7 @@ func TestDialects(t *testing.T) {
 		{"consul as it is", DialectPlain, consulPair, "a=Ymx1ZQ== ", ""},
 		{"consul without flags", DialectConsul, `{"key":"a","value":"Ymx1ZQ=="}`, "a=blue ", ""},
 		{"other fields", "", `{"key":"a","flags":0,"value":"Ymx1ZQ==","owner":1}`, "a=Ymx1ZQ== ", ""},
-		{"only the same fields", "", `[{"key":"b","flags":0,"value":"no!"},` + consulPair + "]", "b=no! a=Ymx1ZQ== ", "read as it is"},
+		{"only the same fields", "", `[{"key":"b","flags":0,"value":"no!"},` + consulPair + "]", "b=no! a=Ymx1ZQ== ", "read unchanged"},
 		{"damaged", "", "[" + consulPair + `,{"key":"b","flags":0,"value":"no!"}]`, "a=blue error: ", "Consul"},
 		{"etcd", "", etcdHeader + `,"kvs":[` + etcdEmpty + "," + etcdPair + `],"count":2}`, "b= a=blue ", "lease"},
 		{"etcd twice", "", strings.Repeat(etcdHeader+`,"kvs":[`+etcdPair+"]}\n", 2), "a=blue a=blue ", "from etcd"},

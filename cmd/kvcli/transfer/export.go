@@ -62,19 +62,19 @@ func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, er
 	s, err := export(pairs, func(p store.Lasting) error {
 		name := string(p.Key)
 		if !isPlainPath(name) {
-			return kv.Errorf(kv.Invalid, "key %s is no path below a directory: export it with --jsonl", literal.Format(p.Key))
+			return kv.Errorf(kv.Invalid, "key %s is not a valid relative path: export it with --jsonl", literal.Format(p.Key))
 		}
 		file := filepath.Join(root, filepath.FromSlash(name))
 		err := os.MkdirAll(filepath.Dir(file), 0o777)
 		if err == nil {
 			err = os.WriteFile(file, p.Value, 0o666)
 		}
-		const remedy = "the export is not complete. Any keys fit into one file: export with --jsonl or --csv instead of --to-dir"
+		const remedy = "the export is not complete. To export arbitrary keys, use --jsonl or --csv instead of --to-dir"
 		switch {
 		case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-			return fmt.Errorf("key %s needs a path to be a file and a directory at once (%w): %s", literal.Format(p.Key), err, remedy)
+			return fmt.Errorf("key %s needs a path to be both a file and a directory (%w): %s", literal.Format(p.Key), err, remedy)
 		case errors.Is(err, syscall.ENAMETOOLONG), errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.EILSEQ):
-			return fmt.Errorf("key %s is no name that a file can have here (%w): %s", literal.Format(p.Key), errors.Unwrap(err), remedy)
+			return fmt.Errorf("key %s is not a valid file name on this file system (%w): %s", literal.Format(p.Key), errors.Unwrap(err), remedy)
 		}
 		return err
 	})

@@ -95,7 +95,7 @@ func (r *refusals) check(c *kv.Change) {
 	why := ""
 	switch {
 	case len(c.Key) > kv.KeyBytesMax:
-		why = fmt.Sprintf("has %d bytes, the limit of a key is %d", len(c.Key), kv.KeyBytesMax)
+		why = fmt.Sprintf("has %d bytes, but keys are limited to %d", len(c.Key), kv.KeyBytesMax)
 	case len(c.Value) > kv.ValueBytesMax:
 		why = fmt.Sprintf("has a value of %d bytes, the limit is %d", len(c.Value), kv.ValueBytesMax)
 	}
@@ -121,7 +121,7 @@ func (r *refusals) error() error {
 	if more := r.count - len(r.names); more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
-	return kv.Errorf(kv.Limit, "nothing was written, since kvd cannot take some keys: %s. Delete them in etcd, compact it, and save another snapshot", text)
+	return kv.Errorf(kv.Limit, "nothing was written, because some keys exceed kvd's limits: %s. Delete them in etcd, compact it, and save another snapshot", text)
 }
 
 // A page is sent when it reaches either limit. A revision is split across pages only if it does not

@@ -67,11 +67,11 @@ func fileItem(root, path string, d fs.DirEntry, prefix []byte) (Item, error) {
 	it.Read = func() ([]byte, error) { return readFile(path) }
 	switch {
 	case !d.Type().IsRegular():
-		it.Skip = "it is no regular file"
+		it.Skip = "not a regular file"
 	case len(it.Key) > kv.KeyBytesMax:
-		it.Skip = fmt.Sprintf("its key has %d bytes, the limit is %d", len(it.Key), kv.KeyBytesMax)
+		it.Skip = fmt.Sprintf("the key has %d bytes, the limit is %d", len(it.Key), kv.KeyBytesMax)
 	case info.Size() > kv.ValueBytesMax:
-		it.Skip = fmt.Sprintf("it has %d bytes, the limit of a value is %d", info.Size(), kv.ValueBytesMax)
+		it.Skip = fmt.Sprintf("the value has %d bytes, the limit is %d", info.Size(), kv.ValueBytesMax)
 	}
 	return it, nil
 }
@@ -117,7 +117,7 @@ func (f fields) plainItem(prefix []byte) (_ Item, err error) {
 }
 
 func errNoPair(cause error) error {
-	return fmt.Errorf(`%w; a line is {"key": ..., "value": ...}; kvcli help formats has the other forms`, cause)
+	return fmt.Errorf(`%w; each line must be {"key": ..., "value": ...}; see kvcli help formats for other forms`, cause)
 }
 
 // Lines calls JSONOptions.Lines with the default options.
@@ -188,15 +188,15 @@ func pairItem(prefix, key, value []byte, expires time.Time) Item {
 	it.Read = func() ([]byte, error) { return value, nil }
 	switch {
 	case len(it.Key) == 0:
-		it.Skip = "its key is empty"
+		it.Skip = "the key is empty"
 	case len(it.Key) > kv.KeyBytesMax:
-		it.Skip = fmt.Sprintf("its key has %d bytes, the limit is %d", len(it.Key), kv.KeyBytesMax)
+		it.Skip = fmt.Sprintf("the key has %d bytes, the limit is %d", len(it.Key), kv.KeyBytesMax)
 	case it.Bytes > kv.ValueBytesMax:
-		it.Skip = fmt.Sprintf("it has %d bytes, the limit of a value is %d", it.Bytes, kv.ValueBytesMax)
+		it.Skip = fmt.Sprintf("the value has %d bytes, the limit is %d", it.Bytes, kv.ValueBytesMax)
 	case !expires.IsZero() && !time.Now().Before(expires):
-		it.Skip = "it has expired"
+		it.Skip = "the key has expired"
 	}
 	return it
 }
 
-var errLongLine = fmt.Errorf("it is longer than %d bytes", LineBytesMax)
+var errLongLine = fmt.Errorf("the line or object is longer than %d bytes", LineBytesMax)

@@ -12,7 +12,7 @@ import (
 // replace with another character.
 func checkText(line []byte) error {
 	if at := loneSurrogate(line); at >= 0 {
-		return fmt.Errorf(`the escape %s at offset %d of the line is half of a pair, and no character: write bytes that are no text as {"b64": "..."}`, line[at:at+escapeBytes], at)
+		return fmt.Errorf(`the escape %s at offset %d of the line is half of a surrogate pair, not a character: write binary data as {"b64": "..."}`, line[at:at+escapeBytes], at)
 	}
 	return nil
 }

@@ -74,8 +74,8 @@ func TestNoTextIsRefused(t *testing.T) {
 		"high half":       {good + `{"key":"\ud800","value":"v"}`, `line 2: the escape \ud800 at offset 8 `},
 		"low half":        {good + `{"key":"k","value":"\\\uDC00x"}`, `line 2: the escape \uDC00 at offset 22 `},
 		"two high halves": {good + `{"key":"\ud834\ud834\udd1e","value":"v"}`, `line 2: the escape \ud834 at offset 8 `},
-		"UTF-16, half":    {inUTF16(binary.LittleEndian, good) + "\x00\xd8", "line 2: what stands at offset 0 of the line is no character of utf-16le"},
-		"UTF-16, cut":     {inUTF16(binary.BigEndian, good) + "\x00", "line 2: what stands at offset 0 of the line is no character of utf-16be"},
+		"UTF-16, half":    {inUTF16(binary.LittleEndian, good) + "\x00\xd8", "line 2: the character at offset 0 of the line is not valid utf-16le"},
+		"UTF-16, cut":     {inUTF16(binary.BigEndian, good) + "\x00", "line 2: the character at offset 0 of the line is not valid utf-16be"},
 	} {
 		got, err := pairsOf(c.in)
 		if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), c.says) || len(got) == 0 {

@@ -285,7 +285,7 @@ func TestTree(t *testing.T) {
 		}
 		got = append(got, string(it.Key)+"="+text)
 	}
-	if want := "p/a=one p/b/1= p/b/2=two p/link=it is no regular file"; strings.Join(got, " ") != want {
+	if want := "p/a=one p/b/1= p/b/2=two p/link=not a regular file"; strings.Join(got, " ") != want {
 		t.Errorf("the tree is %q, want %q", got, want)
 	}
 	for _, err := range Tree(filepath.Join(root, "none"), nil) {
@@ -314,8 +314,8 @@ func TestLines(t *testing.T) {
 	for bad, want := range map[string]string{
 		`{"key":"a"}`: "line 1",
 		"{\"key\":\"a\",\"value\":\"\"}\nrubbish": "line 2",
-		`{"key":1,"value":"x"}`:                   "bytes are a string",
-		`{"key":{"b64":"!"},"value":"x"}`:         "bytes are a string",
+		`{"key":1,"value":"x"}`:                   "must be a string",
+		`{"key":{"b64":"!"},"value":"x"}`:         "must be a string",
 	} {
 		var failed error
 		for _, err := range Lines(bufio.NewReader(strings.NewReader(bad)), nil) {
@@ -355,7 +355,7 @@ func TestLinesKeepExpiry(t *testing.T) {
 		fake := storetest.New()
 		var skipped []string
 		sum, err := Import(t.Context(), fake, Lines(bufio.NewReader(&text), nil), Options{Skipped: func(key []byte, why string) { skipped = append(skipped, string(key)+": "+why) }})
-		if err != nil || sum.Keys != 2 || strings.Join(skipped, ", ") != "soon: it has expired" {
+		if err != nil || sum.Keys != 2 || strings.Join(skipped, ", ") != "soon: the key has expired" {
 			t.Errorf("%+v, %v, skipped %q", sum, err, skipped)
 		}
 		for key, want := range map[string]time.Duration{"later": 50*time.Minute + time.Millisecond, "stays": 0} {

@@ -377,7 +377,7 @@ func (f *Fake) Add(ctx context.Context, key []byte, delta int64) (int64, store.C
 	if p, ok := v.at(store.Bound{}); ok {
 		n, err := strconv.ParseInt(string(p.Value), 10, 64)
 		if err != nil {
-			return 0, store.Commit{}, kv.Errorf(kv.Invalid, "the value is no decimal integer: add works on those only")
+			return 0, store.Commit{}, kv.Errorf(kv.Invalid, "the value is not a decimal integer, which add requires")
 		}
 		sum += n
 	}
@@ -405,5 +405,5 @@ func (f *Fake) OutcomeOf(ctx context.Context, token string) (kv.Outcome, error) 
 
 // Ambiguous returns the error for a write whose response was lost.
 func Ambiguous(id kv.TxID) error {
-	return &store.AmbiguousError{Cause: &kv.Error{Kind: kv.Ambiguous, Message: "the answer was lost", ID: id}, Token: "t-" + id.String()}
+	return &store.AmbiguousError{Cause: &kv.Error{Kind: kv.Ambiguous, Message: "the response was lost", ID: id}, Token: "t-" + id.String()}
 }

@@ -159,7 +159,7 @@ func (t fakeTx) Commit(ctx context.Context) (store.Commit, error) {
 		v, _ := tree.Get(versions{key: w.key})
 		p, found := v.at(store.Bound{})
 		if _, err := strconv.Atoi(string(p.Value)); w.adds && found && err != nil {
-			return store.Commit{}, kv.Errorf(kv.Invalid, "the value is no decimal integer: add works on those only")
+			return store.Commit{}, kv.Errorf(kv.Invalid, "the value is not a decimal integer, which add requires")
 		}
 	}
 	t.apply(&done)
@@ -207,7 +207,7 @@ func (t fakeTx) apply(done *store.Commit) {
 // Rollback implements store.Tx.
 func (t fakeTx) Rollback(context.Context) error {
 	if t.done {
-		return kv.Errorf(kv.Internal, "the attempt has ended before")
+		return kv.Errorf(kv.Internal, "the attempt has already ended")
 	}
 	t.done = true
 	return nil
