@@ -57,11 +57,11 @@ func TestNoKeyIsOverwritten(t *testing.T) {
 	}
 	before := keys()
 	wantError(t, second(certs.MakeCA(certs.Request{Dir: ca.Dir})), "--renew")
-	wantError(t, second(certs.MakeCA(certs.Request{Dir: node})), "not overwritten")
+	wantError(t, second(certs.MakeCA(certs.Request{Dir: node})), "already exists")
 	wantError(t, second(ca.MakeNode(certs.Request{Dir: node})), "--renew")
-	wantError(t, second(ca.MakeNode(certs.Request{Dir: ca.Dir})), "key of a CA")
-	wantError(t, second(ca.MakeNode(certs.Request{Dir: client, Renew: true})), "folder of a client")
-	wantError(t, second(ca.MakeClient(certs.Request{Dir: node, Renew: true}, "")), "folder of a node")
+	wantError(t, second(ca.MakeNode(certs.Request{Dir: ca.Dir})), "contains a CA key")
+	wantError(t, second(ca.MakeNode(certs.Request{Dir: client, Renew: true})), "contains a client certificate")
+	wantError(t, second(ca.MakeClient(certs.Request{Dir: node, Renew: true}, "")), "contains a node certificate")
 	wantError(t, second(ca.MakeClient(certs.Request{Dir: client, Renew: true}, "admin")), `user "app"`)
 	must(certs.MakeCA(certs.Request{Dir: ca.Dir, Renew: true}))
 	must(ca.MakeClient(certs.Request{Dir: client, Renew: true}, ""))
@@ -75,9 +75,9 @@ func TestNoKeyIsOverwritten(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	ca, r := certstest.New(t), certs.Request{Dir: t.TempDir()}
-	wantError(t, second(ca.MakeClient(r, certs.NodeName)), "no name for a user")
+	wantError(t, second(ca.MakeClient(r, certs.NodeName)), "cannot be a user name")
 	wantError(t, second(ca.MakeClient(r, "a\nb")), "printable")
-	wantError(t, second(ca.MakeNode(r, "db1:7411")), "without scheme and port")
+	wantError(t, second(ca.MakeNode(r, "db1:7411")), "without scheme or port")
 	must(ca.MakeNode(r, "DB1.example", "10.0.0.1", "*.kvd.svc"))
 	r.Renew, r.Lifetime = true, 2*certs.CALifetimeDefault
 	renewed := must(ca.MakeNode(r))
@@ -96,13 +96,13 @@ func TestFoldersThatDoNotFit(t *testing.T) {
 	expired, root := ca.Node(), read(ca.Dir, certs.CAFile)
 	must(ca.MakeNode(past(expired)))
 	for want, dir := range map[string]string{
-		"ca.crt is missing":  t.TempDir(),
-		"tls.crt is missing": ca.Client(""),
-		`the client "app"`:   ca.Client("app"),
-		"expired at":         expired,
-		"not the key":        with(ca.Node(), certs.KeyFile, read(ca.Node(), certs.KeyFile)),
-		"does not vouch":     with(other.Node(), certs.CAFile, root),
-		"cut off":            with(ca.Node(), certs.CAFile, root+root[:100]),
+		"ca.crt is missing":     t.TempDir(),
+		"tls.crt is missing":    ca.Client(""),
+		`certificate for "app"`: ca.Client("app"),
+		"expired at":            expired,
+		"does not match":        with(ca.Node(), certs.KeyFile, read(ca.Node(), certs.KeyFile)),
+		"cannot verify":         with(other.Node(), certs.CAFile, root),
+		"truncated":             with(ca.Node(), certs.CAFile, root+root[:100]),
 	} {
 		wantError(t, second(certs.OpenNode(dir)), want)
 	}

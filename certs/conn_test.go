@@ -77,9 +77,9 @@ func TestWhoIsWho(t *testing.T) {
 		ca.Client("admin"):      "{true false admin}",
 		ca.Client(""):           "{true false }",
 		further.Client("app"):   "{true false app}",
-		further.Client("admin"): "refuses our certificate",
-		further.Node():          "refuses our certificate",
-		foreign.Client("app"):   "refuses our certificate",
+		further.Client("admin"): "rejected our certificate",
+		further.Node():          "rejected our certificate",
+		foreign.Client("app"):   "rejected our certificate",
 	} {
 		wantAnswer(t, client(with(dir, certs.CAFile, read(ca.Dir, certs.CAFile))), address, want)
 	}
@@ -94,11 +94,11 @@ func TestFallsBackOnlyWhereNoTLSIsSpoken(t *testing.T) {
 	folder := must(certs.OpenNode(with(ca.Node(), certs.ClientCAFile, read(further.Dir, certs.CAFile))))
 	plain := listen(t, func(c net.Conn) { fmt.Fprintln(c, "in the clear") })
 	wantAnswer(t, folder.NodeDialer(true), plain, "in the clear")
-	wantAnswer(t, folder.NodeDialer(false), plain, "speaks no TLS")
-	wantAnswer(t, client(ca.Client("app")), plain, "speaks no TLS")
+	wantAnswer(t, folder.NodeDialer(false), plain, "does not use TLS")
+	wantAnswer(t, client(ca.Client("app")), plain, "does not use TLS")
 	expired := ca.Node()
 	must(ca.MakeNode(past(expired)))
-	for dir, want := range map[string]string{further.Node(): "not trusted", expired: "has expired", ca.Client("app"): "does not fit"} {
+	for dir, want := range map[string]string{further.Node(): "not trusted", expired: "has expired", ca.Client("app"): "cannot verify"} {
 		address := listen(t, func(c net.Conn) {
 			_ = tls.Server(c, &tls.Config{Certificates: pairOf(dir)}).Handshake()
 			_ = c.Close()
@@ -113,7 +113,7 @@ func TestReload(t *testing.T) {
 	folder, d := must(certs.OpenNode(nodeDir)), client(clientDir)
 	address := node(t, folder)
 	with(nodeDir, certs.KeyFile, "half")
-	wantError(t, second(folder.Reload()), "not the key")
+	wantError(t, second(folder.Reload()), "does not match")
 	if changed, err := folder.Reload(); changed || err != nil {
 		t.Errorf("the same files again: %v, %v", changed, err)
 	}

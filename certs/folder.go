@@ -58,7 +58,7 @@ func OpenClient(dir string) (*Folder, error) { return open(dir, false) }
 func open(dir string, node bool) (*Folder, error) {
 	abs, err := filepath.Abs(dir) // the working directory may change before the next reload
 	if dir == "" || err != nil {
-		return nil, kv.Errorf(kv.Invalid, "%q is no folder of certificates: give one that kvd cert has made", dir)
+		return nil, kv.Errorf(kv.Invalid, "%q is not a certificate directory: use one created by kvd cert", dir)
 	}
 	f := &Folder{dir: abs, node: node}
 	if _, err := f.Reload(); err != nil {
@@ -99,7 +99,7 @@ func (f *Folder) Reload() (changed bool, err error) {
 		return false, nil
 	}
 	f.lastError = e.Message
-	return false, kv.Errorf(e.Kind, "the certificates in %s cannot be used: %s", f.dir, e.Message)
+	return false, kv.Errorf(e.Kind, "cannot use the certificates in %s: %s", f.dir, e.Message)
 }
 
 // Expires returns the expiry times of a node's certificate and of the CA that issued it.
@@ -123,7 +123,7 @@ func (f *Folder) read(old *identity) (_ *identity, err error) {
 	case old != nil && old.files == in:
 		return old, nil
 	case old != nil && old.files.cert != "" && in.cert == "":
-		return nil, kv.Errorf(kv.Invalid, "%s has gone: put it back", CertFile)
+		return nil, kv.Errorf(kv.Invalid, "%s was removed: restore it", CertFile)
 	}
 	return in.parse(f.node)
 }
@@ -132,7 +132,7 @@ func (f *Folder) read(old *identity) (_ *identity, err error) {
 func readFile(dir, name string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", kv.Errorf(kv.Invalid, "%v: give a folder whose files this user may read", err)
+		return "", kv.Errorf(kv.Invalid, "%v: use a directory whose files this user can read", err)
 	}
 	return string(b), nil
 }
@@ -157,7 +157,7 @@ func (in files) parse(node bool) (_ *identity, err error) {
 		return nil, err
 	}
 	if id.own, err = tls.X509KeyPair([]byte(in.cert), []byte(in.key)); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "%s is missing or not the key of %s (%v): copy both from the same folder", KeyFile, CertFile, err)
+		return nil, kv.Errorf(kv.Invalid, "%s is missing or does not match %s (%v): copy both from the same directory", KeyFile, CertFile, err)
 	}
 	id.own.Leaf = chain[0]
 	if err := checkDates(CertFile, chain[0]); err != nil || !node {
@@ -169,15 +169,15 @@ func (in files) parse(node bool) (_ *identity, err error) {
 // checkNode rejects a certificate that other nodes would reject, and sets caExpires.
 func (id *identity) checkNode(chain []*x509.Certificate) error {
 	if !isNode(chain[0]) {
-		return kv.Errorf(kv.Invalid, "%s is the certificate of the client %q, and a node's has the DNS name %s: make one with kvd cert node", CertFile, chain[0].Subject.CommonName, NodeName)
+		return kv.Errorf(kv.Invalid, "%s is a client certificate for %q, but a node certificate must have the DNS name %s: create one with kvd cert node", CertFile, chain[0].Subject.CommonName, NodeName)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		paths, err := chain[0].Verify(x509.VerifyOptions{Roots: id.roots, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage}})
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-			return kv.Errorf(kv.Denied, "the CA of %s has expired, or is not valid yet: check this machine's clock, or change the CA", CertFile)
+			return kv.Errorf(kv.Denied, "the CA of %s has expired or is not valid yet: check this machine's clock, or replace the CA", CertFile)
 		}
 		if err != nil {
-			return kv.Errorf(kv.Invalid, "%s does not vouch for %s as both server and client (%v): make them with kvd cert node", CAFile, CertFile, err)
+			return kv.Errorf(kv.Invalid, "%s cannot verify %s for both server and client authentication (%v): create the files with kvd cert node", CAFile, CertFile, err)
 		}
 		for _, path := range paths {
 			above := path[min(1, len(path)-1):]
@@ -191,7 +191,7 @@ func (id *identity) checkNode(chain []*x509.Certificate) error {
 }
 
 func checkDates(name string, c *x509.Certificate) error {
-	remedy := "renew it with kvd cert node or kvd cert client and --renew"
+	remedy := "renew it with kvd cert node --renew or kvd cert client --renew"
 	if c.IsCA {
 		remedy = "renew it with kvd cert ca --renew"
 	}
@@ -210,7 +210,7 @@ const certificateBlock = "CERTIFICATE"
 // error, because it may be only partly written.
 func parseCertificates(name, text string) ([]*x509.Certificate, error) {
 	if text == "" {
-		return nil, kv.Errorf(kv.Invalid, "%s is missing or empty: give a folder that kvd cert node or kvd cert client has made", name)
+		return nil, kv.Errorf(kv.Invalid, "%s is missing or empty: use a directory created by kvd cert node or kvd cert client", name)
 	}
 	var all []*x509.Certificate
 	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
@@ -224,7 +224,7 @@ func parseCertificates(name, text string) ([]*x509.Certificate, error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 || len(all) != strings.Count(text, "-----BEGIN "+certificateBlock+"-----") {
-		return nil, kv.Errorf(kv.Invalid, "%s is cut off, or holds no certificates in PEM format: copy it again", name)
+		return nil, kv.Errorf(kv.Invalid, "%s is truncated or contains no PEM certificates: copy it again", name)
 	}
 	return all, nil
 }

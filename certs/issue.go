@@ -82,10 +82,10 @@ func MakeCA(r Request) (*x509.Certificate, error) {
 func OpenAuthority(dir string) (*Authority, error) {
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
 	if err == nil && !pair.Leaf.IsCA {
-		err = errors.New("its certificate may sign no others")
+		err = errors.New("its certificate is not a CA certificate")
 	}
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "%s is not the folder of a CA (%v): give the one that kvd cert ca has made", dir, err)
+		return nil, kv.Errorf(kv.Invalid, "%s is not a CA directory (%v): use the one created by kvd cert ca", dir, err)
 	}
 	if err := checkDates(filepath.Join(dir, CAFile), pair.Leaf); err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (a *Authority) MakeNode(r Request, names ...string) (*x509.Certificate, err
 	case err != nil:
 		return nil, err
 	case old != nil && !isNode(old.Leaf):
-		return nil, kv.Errorf(kv.Invalid, "%s is the folder of a client: renew it with kvd cert client", r.Dir)
+		return nil, kv.Errorf(kv.Invalid, "%s contains a client certificate: renew it with kvd cert client", r.Dir)
 	case old != nil && len(names) == 0:
 		names = HostNames(old.Leaf)
 	}
@@ -117,7 +117,7 @@ func (a *Authority) MakeNode(r Request, names ...string) (*x509.Certificate, err
 		case hostName.MatchString(lower):
 			t.DNSNames = append(t.DNSNames, lower)
 		default:
-			return nil, kv.Errorf(kv.Invalid, "%q is neither a host name nor an IP address: give each as an argument of its own, without scheme and port", name)
+			return nil, kv.Errorf(kv.Invalid, "%q is neither a host name nor an IP address: pass each name as a separate argument, without scheme or port", name)
 		}
 	}
 	return a.issue(r, t, key)
@@ -142,14 +142,14 @@ func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error
 	if old != nil {
 		was := old.Leaf.Subject.CommonName
 		if isNode(old.Leaf) {
-			return nil, kv.Errorf(kv.Invalid, "%s is the folder of a node: renew it with kvd cert node", r.Dir)
+			return nil, kv.Errorf(kv.Invalid, "%s contains a node certificate: renew it with kvd cert node", r.Dir)
 		}
 		if user = cmp.Or(user, was); user != was {
-			return nil, kv.Errorf(kv.Invalid, "%s is the folder of the user %q: give %q a folder of its own", r.Dir, was, user)
+			return nil, kv.Errorf(kv.Invalid, "%s belongs to the user %q: use a separate directory for %q", r.Dir, was, user)
 		}
 	}
 	if strings.EqualFold(user, NodeName) {
-		return nil, kv.Errorf(kv.Invalid, "%s is what nodes are called, and no name for a user: kvd cert node makes the certificate of a node", NodeName)
+		return nil, kv.Errorf(kv.Invalid, "%s is reserved for nodes and cannot be a user name: create a node certificate with kvd cert node", NodeName)
 	}
 	if err := kv.CheckUserName(user); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error
 
 func (a *Authority) issue(r Request, t *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {
 	if _, err := os.Lstat(filepath.Join(r.Dir, CAKeyFile)); err == nil {
-		return nil, kv.Errorf(kv.Invalid, "%s has the key of a CA, which must not travel with a certificate: give another --out", r.Dir)
+		return nil, kv.Errorf(kv.Invalid, "%s contains a CA key, which must not be distributed with a certificate: use a different --out", r.Dir)
 	}
 	t.KeyUsage, t.BasicConstraintsValid = x509.KeyUsageDigitalSignature, true
 	t.NotBefore, t.NotAfter = time.Now().Add(-backdate), time.Now().Add(cmp.Or(r.Lifetime, LifetimeDefault))
@@ -199,7 +199,7 @@ func (a *Authority) addTrust(r Request) error {
 func sign(template, parent *x509.Certificate, key crypto.Signer, parentKey crypto.PrivateKey) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), parentKey)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "the certificate cannot be made: %v", err)
+		return nil, kv.Errorf(kv.Invalid, "cannot create the certificate: %v", err)
 	}
 	return x509.ParseCertificate(der)
 }
@@ -217,13 +217,13 @@ func (r Request) key(certFile, keyFile string) (crypto.Signer, *tls.Certificate,
 	if r.Renew {
 		old, err := tls.LoadX509KeyPair(certFile, keyFile)
 		if err != nil {
-			return nil, nil, kv.Errorf(kv.Invalid, "%s has nothing to renew (%v): give another --out, or leave out --renew", r.Dir, err)
+			return nil, nil, kv.Errorf(kv.Invalid, "%s has no certificate to renew (%v): use a different --out, or omit --renew", r.Dir, err)
 		}
 		return old.PrivateKey.(crypto.Signer), &old, nil
 	}
 	for _, path := range []string{keyFile, certFile} {
 		if _, err := os.Lstat(path); err == nil {
-			return nil, nil, kv.Errorf(kv.Exists, "%s exists and is not overwritten: give another --out, or --renew for a new certificate with the same key", path)
+			return nil, nil, kv.Errorf(kv.Exists, "%s already exists: use a different --out, or pass --renew to issue a new certificate for the same key", path)
 		}
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -267,5 +267,5 @@ func writeError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return kv.Errorf(kv.Invalid, "%v: give an --out that this user may write to", err)
+	return kv.Errorf(kv.Invalid, "%v: use an --out directory that this user can write to", err)
 }

@@ -32,7 +32,7 @@ func speaksNoTLS(err error) bool {
 // other errors unchanged.
 func explain(address string, err error) error {
 	if speaksNoTLS(err) {
-		return mismatch("%s speaks no TLS: start that node with --certs, or connect without --certs and KVD_CERTS", address)
+		return mismatch("%s does not use TLS: start that node with --certs, or connect without --certs and KVD_CERTS", address)
 	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return explainPeerCertificate(address, e.Err)
@@ -43,9 +43,9 @@ func explain(address string, err error) error {
 	}
 	switch text := alert.Err.Error(); {
 	case strings.Contains(text, "expired"):
-		return mismatch("%s refuses our certificate as expired or not yet valid: renew it (kvd cert node or client, with --renew), or check the clocks", address)
+		return mismatch("%s rejected our certificate as expired or not yet valid: renew it (kvd cert node or client, with --renew), or check the clocks", address)
 	case strings.Contains(text, "certificate"):
-		return mismatch("%s refuses our certificate (%s): make one with kvd cert and a CA that is in that node's %s", address, text, CAFile)
+		return mismatch("%s rejected our certificate (%s): create one with kvd cert, using a CA in that node's %s", address, text, CAFile)
 	}
 	return err
 }
@@ -58,5 +58,5 @@ func explainPeerCertificate(address string, err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return mismatch("the certificate of %s is from a CA that is not trusted here: use the %s of that cluster, or check the address", address, CAFile)
 	}
-	return mismatch("the certificate of %s does not fit (%q): check the address, or make one with kvd cert node", address, err.Error())
+	return mismatch("cannot verify the certificate of %s (%q): check the address, or create a certificate with kvd cert node", address, err.Error())
 }

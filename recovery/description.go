@@ -73,12 +73,12 @@ func hash(b []byte) uint64 {
 
 func (d *Description) validate() error {
 	if d.Cluster == 0 || d.Node.ID == 0 {
-		return kv.Errorf(kv.Invalid, "it names no cluster or no node")
+		return kv.Errorf(kv.Invalid, "the cluster ID or node ID is missing")
 	}
 	for i := range d.Replicas {
 		x := &d.Replicas[i].Descriptor
 		if i > 0 && d.Replicas[i-1].Descriptor.Partition >= x.Partition {
-			return kv.Errorf(kv.Invalid, "its replicas are not in the order of their partitions")
+			return kv.Errorf(kv.Invalid, "the replicas are not sorted by partition")
 		}
 		if err := x.Validate(); err != nil {
 			return err

@@ -40,7 +40,7 @@ func DecodePlan(b []byte) (*Plan, error) {
 
 func encode(kind string, v any) []byte {
 	body, err := json.Marshal(v)
-	invariant.Check(err == nil, "a %s has an encoding: %v", kind, err)
+	invariant.Check(err == nil, "cannot encode a %s: %v", kind, err)
 	return withHead(kind, append(body, '\n'))
 }
 
@@ -55,18 +55,18 @@ func decode(kind string, b []byte, v interface{ validate() error }) error {
 	var sum uint64
 	switch _, err := fmt.Sscanf(string(head)+"\n", fileHead, &is, &format, &sum); {
 	case err != nil || is != kind:
-		return kv.Errorf(kv.Invalid, "is no %s of kvd recover: see kvd recover --help", kind)
+		return kv.Errorf(kv.Invalid, "is not a %s file of kvd recover: see kvd recover --help", kind)
 	case format != fileFormat:
-		return kv.Errorf(kv.Denied, "has the format %d, and this kvd knows format %d: use the same kvd for all steps", format, fileFormat)
+		return kv.Errorf(kv.Denied, "has format %d, but this kvd supports format %d: use the same kvd binary for all steps", format, fileFormat)
 	case sum != hash(body):
-		return kv.Errorf(kv.Corruption, "was cut short or changed: copy it again")
+		return kv.Errorf(kv.Corruption, "is truncated or was modified: copy it again")
 	}
 	err := json.Unmarshal(body, v)
 	if err == nil {
 		err = v.validate()
 	}
 	if err != nil {
-		return kv.Errorf(kv.Corruption, "is no sound %s (%q): make it again", kind, err.Error())
+		return kv.Errorf(kv.Corruption, "is not a valid %s (%q): create it again", kind, err.Error())
 	}
 	return nil
 }

@@ -72,21 +72,21 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	// communicate.
 	p.plan.Core.Cluster = hash(p.plan.Encode()) | 1
 	if err := p.plan.validate(); err != nil {
-		return nil, kv.Errorf(kv.Corruption, "these descriptions make no sound plan: %s: describe the stores again", kv.AsError(err).Message)
+		return nil, kv.Errorf(kv.Corruption, "these descriptions do not yield a valid plan: %s: describe the stores again", kv.AsError(err).Message)
 	}
 	return &p.plan, nil
 }
 
 func checkStores(stores []*Description) error {
 	if len(stores) == 0 {
-		return kv.Errorf(kv.Invalid, "there is no survivor: found a new cluster, and restore a backup")
+		return kv.Errorf(kv.Invalid, "no surviving node was given: create a new cluster and restore a backup")
 	}
 	for i, s := range stores[1:] {
 		switch before := stores[i]; {
 		case s.Cluster != before.Cluster:
-			return kv.Errorf(kv.Denied, "node %d is of cluster %016x, node %d of cluster %016x: give the survivors of one cluster", before.Node.ID, before.Cluster, s.Node.ID, s.Cluster)
+			return kv.Errorf(kv.Denied, "node %d belongs to cluster %016x, but node %d belongs to cluster %016x: pass only the survivors of one cluster", before.Node.ID, before.Cluster, s.Node.ID, s.Cluster)
 		case s.Node.ID == before.Node.ID:
-			return kv.Errorf(kv.Invalid, "node %d is given twice: give each survivor once", s.Node.ID)
+			return kv.Errorf(kv.Invalid, "node %d is listed twice: pass each survivor once", s.Node.ID)
 		}
 	}
 	return nil

@@ -168,7 +168,7 @@ func TestStoresThatDoNotFit(t *testing.T) {
 	w := newWorld(0)
 	mixed := w.describe(1, 2)
 	mixed[1].Cluster++
-	for want, stores := range map[string][]*Description{"no survivor": nil, "twice": w.describe(1, 2, 1), "of one cluster": mixed} {
+	for want, stores := range map[string][]*Description{"no surviving node": nil, "twice": w.describe(1, 2, 1), "of one cluster": mixed} {
 		if _, err := Make(stores, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}

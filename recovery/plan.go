@@ -93,7 +93,7 @@ func (p *Plan) Survivor(n kv.NodeID) (Survivor, bool) {
 // exactly once.
 func (p *Plan) validate() error {
 	if p.Cluster == 0 || p.Core.Cluster == 0 || p.Core.Cluster == p.Cluster || p.ClockMargin < 0 {
-		return kv.Errorf(kv.Invalid, "it lacks the old cluster id, a new one, or the clock margin")
+		return kv.Errorf(kv.Invalid, "the old cluster ID, the new cluster ID or the clock margin is invalid")
 	}
 	if _, err := p.Records(0).Keys(); err != nil {
 		return err
@@ -102,17 +102,17 @@ func (p *Plan) validate() error {
 	for _, k := range withSystem(p.Core.Keyspaces) {
 		for left := k.Span(); !bytes.Equal(left.Start, left.End); rest = rest[1:] {
 			if len(rest) == 0 || rest[0].Descriptor.Keyspace != k.ID || !bytes.Equal(rest[0].Descriptor.Span.Start, left.Start) {
-				return kv.Errorf(kv.Invalid, "its partitions do not cover keyspace %d exactly once", k.ID)
+				return kv.Errorf(kv.Invalid, "the partitions do not cover keyspace %d exactly once", k.ID)
 			}
 			d := &rest[0].Descriptor
 			if seen[d.Partition] || !p.feasible(&rest[0]) {
-				return kv.Errorf(kv.Invalid, "what it says of partition %d cannot be done", d.Partition)
+				return kv.Errorf(kv.Invalid, "the action for partition %d cannot be applied", d.Partition)
 			}
 			seen[d.Partition], left.Start = true, d.Span.End
 		}
 	}
 	if len(rest) > 0 {
-		return kv.Errorf(kv.Invalid, "partition %d lies outside of all keyspaces", rest[0].Descriptor.Partition)
+		return kv.Errorf(kv.Invalid, "partition %d is outside all keyspaces", rest[0].Descriptor.Partition)
 	}
 	return nil
 }

@@ -229,7 +229,7 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	}
 	t.Log(kvdRecover(t, c, 0, "only partly present", "plan", left[0].Data+".store", left[1].Data+".store", "--out", file))
 	kvdRecover(t, c, 2, "exists", "plan", left[0].Data+".store", "--out", file)
-	kvdRecover(t, c, 2, "is no plan", "apply", left[0].Data+".store", "--data", left[0].Data)
+	kvdRecover(t, c, 2, "is not a plan file", "apply", left[0].Data+".store", "--data", left[0].Data)
 	apply := func(n *Node, more ...string) []string {
 		return append([]string{"apply", file, "--data", n.Data, "--confirm", before.ClusterID}, more...)
 	}

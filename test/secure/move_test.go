@@ -122,7 +122,7 @@ func TestBesideTheFirstRelease(t *testing.T) {
 		awaitMetric(t, c, n, `kvd_connections\{kind="link",port="listen",tls="yes"\} 1`)
 	}
 	wantExit(t, cluster.Run(t, nil, released.KVCLI, "--target", c.Target(), "put", "k", "v"), 0, "version")
-	wantExit(t, c.CLI(t, "--certs", admin, "--target", old.Address, "get", "k"), 7, "speaks no TLS")
+	wantExit(t, c.CLI(t, "--certs", admin, "--target", old.Address, "get", "k"), 7, "does not use TLS")
 	for range 8 { // the node that is asked first is drawn
 		c.MustCLI(t, "--certs", admin, "keyspace", "list")
 	}
@@ -150,7 +150,7 @@ func TestChangeOfCA(t *testing.T) {
 	})
 	everywhere(func(_, dir string) { write(dir, "ca.crt", newCA) })
 	write(stale, "ca.crt", newCA)
-	wantExit(t, c.CLI(t, "--certs", stale, "get", "k"), 7, "refuses our certificate")
+	wantExit(t, c.CLI(t, "--certs", stale, "get", "k"), 7, "rejected our certificate")
 	for _, n := range c.Nodes { // all connections are made anew
 		restart(t, c, n)
 	}

@@ -51,13 +51,13 @@ func TestMistakesOfClients(t *testing.T) {
 	for dir, words := range map[string]string{
 		"":                    "encrypted connections only: give --certs",
 		other.Client("admin"): "not trusted here: use the ca.crt",
-		foreign:               "refuses our certificate.*kvd cert",
+		foreign:               "rejected our certificate.*kvd cert",
 		expired:               "expired at.*--renew",
 	} {
 		wantExit(t, c.CLI(t, "--timeout", "1h", "--certs", dir, "get", "k"), 7, words)
 	}
 	wantExit(t, c.CLI(t, "--certs", t.TempDir(), "get", "k"), 2, "ca.crt is missing")
-	wantExit(t, cluster.Start(t, 1).CLI(t, "--timeout", "1h", "--certs", c.ClientCerts, "get", "k"), 7, "speaks no TLS: start that node with --certs")
+	wantExit(t, cluster.Start(t, 1).CLI(t, "--timeout", "1h", "--certs", c.ClientCerts, "get", "k"), 7, "does not use TLS: start that node with --certs")
 
 	for range 50 {
 		want(t, say(t, nil, n, wire.PipeMagic), "encrypted connections only")
@@ -98,7 +98,7 @@ func TestSettings(t *testing.T) {
 	}{
 		{nil, "--certs=", 2, "--certs.*--insecure"},
 		{nil, "--insecure", 0, "ok"},
-		{nil, "--certs=" + c.ClientCerts, 2, `the client "admin".*kvd cert node`},
+		{nil, "--certs=" + c.ClientCerts, 2, `client certificate for "admin".*kvd cert node`},
 		{[]string{"KVD_CERTS=" + node}, "--dev", 0, "^ok\n$"},
 		{ofCLI, "--certs=" + node, 0, "^ok\n$"},
 		{ofCLI, "--config=" + filepath.Join(c.Dir, "kvd.toml"), 0, "^ok\n$"},
