@@ -45,7 +45,7 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 		switch {
 		case in == nil || in.GetNonce() == s.Nonce || in.GetClusterId() == 0:
 		case in.GetClusterId() != s.Cluster:
-			return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, the node at %s to cluster %016x: correct --join, or give the right --data (an empty one comes as a new node)",
+			return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, but the node at %s belongs to cluster %016x; correct --join or --data (an empty directory joins as a new node)",
 				h.dir.Path(), s.Node, s.Cluster, in.GetAddress(), in.GetClusterId())
 		case !slices.ContainsFunc(peers, func(p kv.NodeInfo) bool { return p.ID == id }):
 			peers = append(peers, kv.NodeInfo{ID: id, Address: in.GetAddress(), Locality: in.GetLocality(), Nonce: in.GetNonce()})
@@ -88,7 +88,7 @@ func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 			s.Address = cmp.Or(addressIn(newest, s.Node), s.Address)
 		})
 		if err != nil {
-			h.options.Log.Error("writing the registry down", "error", err)
+			h.options.Log.Error("failed to save the node registry", "error", err)
 		}
 	})
 }
@@ -125,11 +125,11 @@ func (h *Host) registerAddress(ctx context.Context, r *running) {
 		if _, err := h.askCore(ctx, r, &kv.AdminRequest{Join: join}); err != nil {
 			if text := err.Error(); text != said && !slices.Contains(retryElsewhere, kv.KindOf(err)) {
 				said = text
-				h.options.Log.Warn("this node's new address is not taken into the registry", "address", h.address, "error", text)
+				h.options.Log.Warn("failed to register this node's new address", "address", h.address, "error", text)
 			}
 			continue
 		}
-		h.options.Log.Info("this node's new address is in the registry", "address", h.address, "before", before)
+		h.options.Log.Info("registered this node's new address", "address", h.address, "before", before)
 		next, pause = time.Now().Add(pause), min(2*pause, registerBackoffMax)
 	}
 }

@@ -90,7 +90,7 @@ func (a *applier) apply(work []*node.Apply, pause func()) bool {
 		return false
 	}
 	if a.waits.Swap(false) {
-		a.logger.Info("the engine takes writes again")
+		a.logger.Info("storage engine accepts writes again")
 		a.full(false)
 	}
 	a.metrics.ran(len(work), time.Since(begun))
@@ -109,7 +109,7 @@ func isTransient(err error) bool {
 // whether to retry. It returns false once the applier is closed.
 func (a *applier) wait(err error) bool {
 	if !a.waits.Swap(true) {
-		a.logger.Error("the engine takes no writes now: this node gives its leaderships away and refuses writes until it does", "error", err)
+		a.logger.Error("storage engine rejects writes; transferring leaderships and refusing writes until it recovers", "error", err)
 		a.full(true)
 	}
 	select {
@@ -187,7 +187,7 @@ func (a *applier) flusher() {
 		case <-a.wanted:
 			asked = true
 			if err := a.engine.Flush(); err != nil && !isTransient(err) { // healthLogger logs transient errors
-				a.logger.Error("flushing the engine", "error", err)
+				a.logger.Error("failed to flush the storage engine", "error", err)
 			}
 		case <-tick.C:
 			a.measureDisk()
@@ -241,12 +241,12 @@ const recoveredAfter = 5 * time.Second
 func (s *healthLog) note(now time.Time, err error) {
 	switch kind := kv.KindOf(err); {
 	case err == nil && s.kind != 0 && now.Sub(s.seen) >= recoveredAfter:
-		s.logger.Info("the engine is well again", "was", s.kind)
+		s.logger.Info("storage engine healthy again", "was", s.kind)
 		s.kind = 0
 	case err != nil:
 		if s.seen = now; kind != s.kind {
 			s.kind = kind
-			s.logger.Error("the engine is not well", "error", err)
+			s.logger.Error("storage engine unhealthy", "error", err)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (h *Host) watchDenials() {
 	h.guard.OnDenied = func(err *kv.Error) {
 		count.Inc()
 		if n := h.net.refusals.due(refusalCause{reason: "denied"}, time.Now()); n > 0 {
-			h.options.Log.Named("audit").Warn("requests are denied", "denied", n, "newest", err.What)
+			h.options.Log.Named("audit").Warn("requests denied", "denied", n, "newest", err.What)
 		}
 	}
 }

@@ -96,11 +96,11 @@ func (b *bootstrapper) step(ctx context.Context) error {
 	}
 	for _, a := range answers {
 		if a.GetSupportNanos() != int64(s.Support) {
-			return kv.Errorf(kv.Denied, "the node at %s has a support duration of %s, this one has %s: it is a constant of the cluster, configure the same on all nodes",
+			return kv.Errorf(kv.Denied, "the node at %s has a support duration of %s, but this node has %s; configure the same value on all nodes",
 				a.GetAddress(), time.Duration(a.GetSupportNanos()), s.Support)
 		}
 		if p := a.GetProtocol(); p < kv.VersionOldest || p > PeerProtocol {
-			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster of version %d, and this kvd speaks versions %d to %d: start the same kvd here as there", a.GetAddress(), p, kv.VersionOldest, PeerProtocol)
+			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster at version %d, but this kvd supports versions %d to %d; run the same kvd version as that node", a.GetAddress(), p, kv.VersionOldest, PeerProtocol)
 		}
 	}
 	if s.Forming() {
@@ -108,13 +108,13 @@ func (b *bootstrapper) step(ctx context.Context) error {
 	}
 	if m := member(answers); m != nil {
 		if m.GetState() == peerpb.StoreState_STORE_UNSPECIFIED {
-			b.logProgress("a cluster that this node helps to found is being formed: waiting to be told")
+			b.logProgress("this node is a founder of a cluster that is being formed; waiting for the list of founders")
 			return nil
 		}
 		return b.joinThrough(ctx, m)
 	}
 	if len(missing) > 0 {
-		b.logProgress("waiting for all nodes of --join to answer; missing: " + strings.Join(missing, ", "))
+		b.logProgress("waiting for all nodes in --join to respond; missing: " + strings.Join(missing, ", "))
 		return nil
 	}
 	return b.foundCluster(answers)
@@ -217,15 +217,15 @@ func (b *bootstrapper) foundCluster(answers []*introduction) error {
 	s := b.dir.Current()
 	switch {
 	case !slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetNonce() == s.Nonce }):
-		b.logProgress("the nodes of --join are empty, and this one is not among them: waiting until they are a cluster")
+		b.logProgress("the nodes in --join are empty and this node is not among them; waiting for them to form a cluster")
 		return nil
 	case answers[0].GetNonce() != s.Nonce:
-		b.logProgress("all nodes have answered: waiting for the one at " + answers[0].GetAddress() + " to found the cluster")
+		b.logProgress("all nodes have responded; waiting for the node at " + answers[0].GetAddress() + " to found the cluster")
 		return nil
 	}
 	for i := 1; i < len(answers); i++ {
 		if answers[i].GetAddress() == answers[i-1].GetAddress() {
-			return kv.Errorf(kv.Invalid, "two nodes call themselves %s: give each a --listen (or --advertise) address under which the others reach it", answers[i].GetAddress())
+			return kv.Errorf(kv.Invalid, "two nodes advertise the address %s; give each its own reachable --listen or --advertise address", answers[i].GetAddress())
 		}
 	}
 	cluster, version := datadir.RandomID(), kv.Version(PeerProtocol)
@@ -257,7 +257,7 @@ func (b *bootstrapper) notifyFounders(ctx context.Context, s *Store) error {
 			continue
 		}
 		if err := b.sendFounders(ctx, s, n.Address); err != nil {
-			b.logProgress(fmt.Sprintf("founding the cluster: the node at %s does not agree yet: %v", n.Address, err))
+			b.logProgress(fmt.Sprintf("founding the cluster: the node at %s has not accepted yet: %v", n.Address, err))
 			return nil
 		}
 	}
@@ -295,11 +295,11 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 	address := member.GetAddress()
 	a, err := b.register(ctx, address)
 	if err != nil {
-		b.logProgress(fmt.Sprintf("joining the cluster through %s: %v", address, err))
+		b.logProgress(fmt.Sprintf("failed to join the cluster through %s: %v", address, err))
 		return nil
 	}
 	if a.Node == 0 || a.ClusterID == 0 {
-		return kv.Errorf(kv.Internal, "the node at %s took this node in without giving it a number: report this", address)
+		return kv.Errorf(kv.Internal, "the node at %s accepted this node without assigning it an ID; please report this bug", address)
 	}
 	return b.dir.Update(func(s *Store) {
 		s.Cluster, s.Node, s.Peers = a.ClusterID, a.Node, a.Nodes
@@ -313,14 +313,14 @@ func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAn
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	if b.admin == nil {
-		return nil, kv.Errorf(kv.Unavailable, "this node was made without a way to send admin requests to the cluster")
+		return nil, kv.Errorf(kv.Unavailable, "this node cannot join a cluster because Options.Admin is not set")
 	}
 	a, err := b.admin(ctx, through, &kv.AdminRequest{Join: &kv.JoinCluster{Address: b.address, Locality: b.locality, Nonce: b.dir.Current().Nonce}})
 	if err != nil {
 		return nil, err
 	}
 	if a.Join == nil {
-		return nil, kv.Errorf(kv.Internal, "the node at %s answers a question that was not asked", through)
+		return nil, kv.Errorf(kv.Internal, "the node at %s sent an unexpected response to a join request", through)
 	}
 	return a.Join, nil
 }
@@ -345,6 +345,6 @@ func (b *bootstrapper) warnOfMismatch(address string, err error) {
 	defer b.mu.Unlock()
 	if time.Since(b.warned) >= bootstrapLogEvery {
 		b.warned = time.Now()
-		b.log.Warn("a node of --join cannot be asked", "address", address, "why", err.Error())
+		b.log.Warn("cannot query a node in --join", "address", address, "why", err.Error(), "error", err.Error())
 	}
 }

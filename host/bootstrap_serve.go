@@ -47,7 +47,7 @@ func (b *bootstrapper) serveHello(ctx context.Context, req *peerpb.HelloRequest)
 	if in.GetState() == peerpb.StoreState_STORE_UNSPECIFIED {
 		s := b.dir.Current()
 		if err := b.sendFounders(ctx, s, req.GetFrom().GetAddress()); err != nil {
-			b.log.Debug("telling a founder", "address", req.GetFrom().GetAddress(), "error", err)
+			b.log.Debug("failed to notify a founder", "address", req.GetFrom().GetAddress(), "error", err)
 		}
 	}
 	return reply
@@ -77,11 +77,11 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 		switch {
 		case s.IsMember() && s.Cluster == req.GetClusterId(): // repeated request
 		case s.Cluster != 0 && s.Cluster != req.GetClusterId():
-			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x, or founds it: start all nodes with the same --join, and empty directories", b.address, s.Cluster)
+			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x or is founding it; start all nodes with the same --join and empty data directories", b.address, s.Cluster)
 		case !slices.ContainsFunc(founders, func(n kv.NodeInfo) bool { return n.Nonce == s.Nonce }):
-			refused = kv.Errorf(kv.Denied, "the node at %s was emptied since the cluster began to form: empty all of them", b.address)
+			refused = kv.Errorf(kv.Denied, "the data directory of the node at %s was wiped after the cluster began to form; wipe the data directories of all nodes", b.address)
 		case req.GetVersion() > PeerProtocol:
-			refused = kv.Errorf(kv.Denied, "the cluster is founded at version %d, and the kvd at %s speaks versions up to %d: start the newer kvd there", req.GetVersion(), b.address, PeerProtocol)
+			refused = kv.Errorf(kv.Denied, "the cluster is being founded at version %d, but the kvd at %s supports versions up to %d; upgrade kvd on that node", req.GetVersion(), b.address, PeerProtocol)
 		case agreed != nil:
 			refused = agreed
 		default:
@@ -108,14 +108,14 @@ func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 		})
 		if i < 0 {
 			if !answered {
-				return kv.Errorf(kv.Unavailable, "the node at %s has not heard from %s yet", b.address, address)
+				return kv.Errorf(kv.Unavailable, "the node at %s has not received a response from %s yet", b.address, address)
 			}
-			return kv.Errorf(kv.Denied, "the node at %s was told to --join %s, which is not among the founders: start all nodes with the same --join", b.address, address)
+			return kv.Errorf(kv.Denied, "the node at %s lists %s in --join, which is not among the founders; start all nodes with the same --join", b.address, address)
 		}
 		matched[founders[i].Nonce] = true
 	}
 	if len(matched) != len(founders) {
-		return kv.Errorf(kv.Denied, "the node at %s was told to --join %d nodes, the founders are %d: start all nodes with the same --join", b.address, len(matched), len(founders))
+		return kv.Errorf(kv.Denied, "the node at %s lists %d nodes in --join, but there are %d founders; start all nodes with the same --join", b.address, len(matched), len(founders))
 	}
 	return nil
 }

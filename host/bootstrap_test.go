@@ -232,7 +232,7 @@ func TestFormRefusals(t *testing.T) {
 		t.Errorf("told again it said %q", got)
 	}
 	empty := v.start(t.TempDir(), "e:1", list...)
-	if got := empty.serveForm(&peerpb.FormRequest{ClusterId: 1, Founders: []*peerpb.Founder{{NodeId: 1, Address: "e:1", Nonce: 1}}}).GetRefused(); !strings.Contains(got, "was emptied") {
+	if got := empty.serveForm(&peerpb.FormRequest{ClusterId: 1, Founders: []*peerpb.Founder{{NodeId: 1, Address: "e:1", Nonce: 1}}}).GetRefused(); !strings.Contains(got, "was wiped") {
 		t.Errorf("a wiped founder said %q", got)
 	}
 }

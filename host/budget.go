@@ -15,8 +15,8 @@ func (h *Host) Port() admission.Port {
 var (
 	budgetBytes   = prometheus.NewDesc("kvd_memory_budget_bytes", "Size of the memory budget for requests, responses and watches.", nil, nil)
 	budgetUsed    = prometheus.NewDesc("kvd_memory_used_bytes", "Bytes charged to the memory budget, by class.", []string{"class"}, nil)
-	budgetWaiting = prometheus.NewDesc("kvd_memory_waiting", "Requests that wait for memory.", nil, nil)
-	budgetRefused = prometheus.NewDesc("kvd_memory_refused_total", "Charges for which the memory budget had no room.", nil, nil)
+	budgetWaiting = prometheus.NewDesc("kvd_memory_waiting", "Requests waiting for memory.", nil, nil)
+	budgetRefused = prometheus.NewDesc("kvd_memory_refused_total", "Reservations refused because the memory budget was exhausted.", nil, nil)
 )
 
 // budgetCollector exports the state of a memory budget.

@@ -38,26 +38,26 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	sum := func(count func(*published) int64) float64 { return float64(r.loops.sum(count)) }
-	gauge("kvd_loops", "Event loops of the node.", float64(len(r.loops)))
-	total("kvd_loop_turns_total", "Turns of the event loops.", sum(func(s *published) int64 { return int64(s.iterations.Load()) }))
-	total("kvd_loop_inputs_total", "Requests and batches of messages that the loops have taken in.", sum(func(s *published) int64 { return int64(s.inputs.Load()) }))
-	total("kvd_leader_changes_total", "Leaderships that this node has won; the sum over all nodes is all changes of leaders.", sum(func(s *published) int64 { return s.won.Load() }))
-	gauge("kvd_requests_open", "Requests without an answer.", sum(func(s *published) int64 { return s.open.Load() }))
-	gauge("kvd_replicas_damaged", "Replicas stopped since damage was found, in this run.", sum(func(s *published) int64 { return s.faulty.Load() }))
-	gauge("kvd_log_queue", "Log writes that wait for the disk.", float64(r.disk.work.len()))
-	gauge("kvd_apply_queue", "Runs of committed entries that wait for the engine.", float64(r.applier.work.len()))
+	gauge("kvd_loops", "Number of event loops on this node.", float64(len(r.loops)))
+	total("kvd_loop_turns_total", "Event-loop iterations.", sum(func(s *published) int64 { return int64(s.iterations.Load()) }))
+	total("kvd_loop_inputs_total", "Requests and message batches processed by the event loops.", sum(func(s *published) int64 { return int64(s.inputs.Load()) }))
+	total("kvd_leader_changes_total", "Leaderships won by this node. The sum over all nodes is the number of leader changes.", sum(func(s *published) int64 { return s.won.Load() }))
+	gauge("kvd_requests_open", "Requests in flight.", sum(func(s *published) int64 { return s.open.Load() }))
+	gauge("kvd_replicas_damaged", "Replicas stopped because of corruption since the process started.", sum(func(s *published) int64 { return s.faulty.Load() }))
+	gauge("kvd_log_queue", "Log writes waiting for the disk.", float64(r.disk.work.len()))
+	gauge("kvd_apply_queue", "Runs of committed entries waiting to be applied to the storage engine.", float64(r.applier.work.len()))
 	for id, peer := range r.peers.All() {
 		p, up := peer.State(), 0.0
 		if p.Up {
 			up = 1
 		}
 		label := []string{"peer", peerLabel(id)}
-		gauge("kvd_peer_up", "1 if the stream to the node is open.", up, label...)
-		gauge("kvd_peer_queue_bytes", "Bytes that wait to be sent to the node.", float64(p.QueuedBytes), label...)
-		gauge("kvd_peer_sent_bytes", "Bytes sent to the node in this run.", float64(p.SentBytes), label...)
-		gauge("kvd_peer_drops", "Turns in which messages to the node were dropped, in this run.", float64(p.Drops), label...)
-		total("kvd_peer_sent_bytes_total", "Bytes sent to the node.", float64(p.SentBytes), label...)
-		total("kvd_peer_drops_total", "Turns in which messages to the node were dropped.", float64(p.Drops), label...)
+		gauge("kvd_peer_up", "1 if the link to the peer is open, otherwise 0.", up, label...)
+		gauge("kvd_peer_queue_bytes", "Bytes queued for the peer.", float64(p.QueuedBytes), label...)
+		gauge("kvd_peer_sent_bytes", "Bytes sent to the peer since the process started.", float64(p.SentBytes), label...)
+		gauge("kvd_peer_drops", "Event-loop iterations that dropped messages to the peer since the process started.", float64(p.Drops), label...)
+		total("kvd_peer_sent_bytes_total", "Bytes sent to the peer.", float64(p.SentBytes), label...)
+		total("kvd_peer_drops_total", "Event-loop iterations that dropped messages to the peer.", float64(p.Drops), label...)
 	}
 	c.storage(r, out)
 	c.replicas(r, out)
@@ -66,27 +66,27 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 func (c collector) storage(r *running, out scrape) {
 	gauge, total := out.gauge, out.total
 	l := r.disk.log.Stats()
-	gauge("kvd_log_segments", "Segments of the log in use.", float64(l.Segments))
-	gauge("kvd_log_bytes", "Bytes of the segments in use.", float64(l.FileBytes))
-	total("kvd_log_syncs_total", "Syncs of the log.", float64(l.Syncs))
+	gauge("kvd_log_segments", "Log segments in use.", float64(l.Segments))
+	gauge("kvd_log_bytes", "Total size of the log segments in use.", float64(l.FileBytes))
+	total("kvd_log_syncs_total", "Log syncs.", float64(l.Syncs))
 	total("kvd_log_written_bytes_total", "Bytes written to the log.", float64(l.WrittenBytes))
 	total("kvd_log_entries_total", "Entries written to the log.", float64(l.Entries))
 	e := r.engine.Metrics()
-	gauge("kvd_engine_memtable_bytes", "Bytes of the engine that are not flushed.", float64(e.MemTableBytes))
-	gauge("kvd_engine_disk_bytes", "Bytes of the engine on the disk.", float64(e.DiskBytes))
-	gauge("kvd_engine_blob_bytes", "Part of them that is in blob files.", float64(e.BlobBytes))
-	gauge("kvd_engine_l0_sublevels", "Sorted runs on the first level of the engine.", float64(e.L0Sublevels))
-	gauge("kvd_engine_read_amplification", "Sorted runs that a read may have to look into.", float64(e.ReadAmplification))
+	gauge("kvd_engine_memtable_bytes", "Size of the storage engine's memtables.", float64(e.MemTableBytes))
+	gauge("kvd_engine_disk_bytes", "Size of the storage engine's files on disk.", float64(e.DiskBytes))
+	gauge("kvd_engine_blob_bytes", "Size of the storage engine's blob files, which is included in kvd_engine_disk_bytes.", float64(e.BlobBytes))
+	gauge("kvd_engine_l0_sublevels", "Sublevels in level 0 of the storage engine.", float64(e.L0Sublevels))
+	gauge("kvd_engine_read_amplification", "Sorted runs that a read may have to search.", float64(e.ReadAmplification))
 	gauge("kvd_engine_compaction_debt_bytes", "Bytes that compactions have yet to rewrite.", float64(e.CompactionDebtBytes))
-	gauge("kvd_engine_iterators", "Open views of the engine.", float64(e.OpenIterators))
-	total("kvd_engine_flushes_total", "Flushes of the engine.", float64(e.Flushes))
-	total("kvd_engine_compactions_total", "Compactions of the engine.", float64(e.Compactions))
-	total("kvd_engine_flush_rest_seconds_total", "Time that flushes have rested, since others needed the CPUs.", r.pace.flushes.seconds())
-	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions and measurements of partitions have rested for that reason.", r.pace.compactions.seconds())
-	total("kvd_engine_cache_hits_total", "Blocks found in the cache.", float64(e.CacheHits))
-	total("kvd_engine_cache_misses_total", "Blocks not found in the cache.", float64(e.CacheMisses))
-	total("kvd_engine_at_hand_hits_total", "Keys that were read, whose newest version was at hand.", float64(e.VersionCacheHits))
-	total("kvd_engine_at_hand_misses_total", "Keys that were read by a search in the engine.", float64(e.VersionCacheMisses))
+	gauge("kvd_engine_iterators", "Open storage engine iterators.", float64(e.OpenIterators))
+	total("kvd_engine_flushes_total", "Storage engine flushes.", float64(e.Flushes))
+	total("kvd_engine_compactions_total", "Storage engine compactions.", float64(e.Compactions))
+	total("kvd_engine_flush_rest_seconds_total", "Time that flushes paused to leave CPU time for other work.", r.pace.flushes.seconds())
+	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions and partition size measurements paused to leave CPU time for other work.", r.pace.compactions.seconds())
+	total("kvd_engine_cache_hits_total", "Block cache hits.", float64(e.CacheHits))
+	total("kvd_engine_cache_misses_total", "Block cache misses.", float64(e.CacheMisses))
+	total("kvd_engine_at_hand_hits_total", "Key reads served from the version cache.", float64(e.VersionCacheHits))
+	total("kvd_engine_at_hand_misses_total", "Key reads that missed the version cache and searched the storage engine.", float64(e.VersionCacheMisses))
 	total("kvd_engine_write_stalls_total", "Times that writes had to wait for flushes or compactions.", float64(e.WriteStalls))
 }
 
@@ -116,11 +116,11 @@ func (c collector) replicas(r *running, out scrape) {
 		}
 	}
 	gauge("kvd_replicas", "Replicas on this node.", float64(len(s.Replicas)))
-	gauge("kvd_leaders", "Replicas that lead their partition.", leaders)
-	gauge("kvd_replicas_leaderless", "Replicas that know of no leader.", leaderless)
-	gauge("kvd_replicas_asleep", "Leaders that are asleep.", asleep)
+	gauge("kvd_leaders", "Replicas on this node that lead their partition.", leaders)
+	gauge("kvd_replicas_leaderless", "Replicas on this node without a known leader.", leaderless)
+	gauge("kvd_replicas_asleep", "Leaders on this node that are asleep (quiescent) because their partition is idle.", asleep)
 	gauge("kvd_applied_entries", "Sum of the applied log indexes of all replicas.", applied)
-	gauge("kvd_apply_lag_entries", "Entries that are committed and not applied.", lag)
+	gauge("kvd_apply_lag_entries", "Entries that are committed but not yet applied.", lag)
 }
 
 // cluster reports the cluster-wide metrics, which only the core's leader has.
@@ -131,17 +131,17 @@ func (c collector) cluster(r *running, out scrape) {
 	}
 	p := a.Status.Partitions
 	for state, n := range map[string]int{"all": p.Total, "under_replicated": p.UnderReplicated, "unavailable": p.Unavailable, "unknown": p.Unknown} {
-		out.gauge("kvd_partitions", "Partitions of the cluster, by state. Only the leader of the core tells it.", float64(n), "state", state)
+		out.gauge("kvd_partitions", "Partitions in the cluster, by state. Reported only by the core's leader.", float64(n), "state", state)
 	}
 	nodes := map[kv.Liveness]int{kv.NodeLive: 0, kv.NodeSuspected: 0, kv.NodeDead: 0}
 	for _, n := range a.Status.Nodes {
 		nodes[n.Liveness]++
 	}
 	if t := a.Status.Time; t != nil {
-		out.gauge("kvd_cluster_time_offset_seconds", "How far timestamps are ahead of the majority of the wall clocks; negative: behind. Only the leader of the core tells it.", t.Offset.Seconds())
+		out.gauge("kvd_cluster_time_offset_seconds", "How far cluster time is ahead of the majority of the wall clocks; negative if it is behind. Reported only by the core's leader.", t.Offset.Seconds())
 	}
 	for state, n := range nodes {
-		out.gauge("kvd_nodes", "Nodes of the cluster, by state. Only the leader of the core tells it.", float64(n), "state", state.String())
+		out.gauge("kvd_nodes", "Nodes in the cluster, by state. Reported only by the core's leader.", float64(n), "state", state.String())
 	}
 	problems := map[string]int{}
 	for _, sort := range kv.ProblemSorts() {
@@ -151,10 +151,10 @@ func (c collector) cluster(r *running, out scrape) {
 		problems[p.Sort] = p.Count
 	}
 	for sort, n := range problems {
-		out.gauge("kvd_problems", "Problems that kvcli status reports, by sort. Only the leader of the core tells it.", float64(n), "sort", sort)
+		out.gauge("kvd_problems", "Problems listed by kvcli status, by category. Reported only by the core's leader.", float64(n), "sort", sort)
 	}
 	for _, l := range a.Status.Losses {
-		out.gauge("kvd_fatal_domains", "Nodes or failure domains whose loss would leave a partition without a quorum, by tier. Only the leader of the core tells it.", float64(len(l.Fatal)), "tier", l.Tier)
+		out.gauge("kvd_fatal_domains", "Nodes or failure domains whose loss would leave a partition without a quorum, by tier. Reported only by the core's leader.", float64(len(l.Fatal)), "tier", l.Tier)
 	}
 }
 
@@ -162,8 +162,8 @@ func (c collector) cluster(r *running, out scrape) {
 func (c collector) disks(out scrape) {
 	for name, dir := range map[string]string{"data": c.host.options.Data, "log": c.host.dir.File(datadir.LogDirName)} {
 		if free, size, known := datadir.DiskSpace(dir); known {
-			out.gauge("kvd_disk_free_bytes", "Bytes that the node may still write to the disk of a directory.", float64(free), "directory", name)
-			out.gauge("kvd_disk_size_bytes", "Size of the disk of a directory.", float64(size), "directory", name)
+			out.gauge("kvd_disk_free_bytes", "Space available to the node on the disk that holds the directory.", float64(free), "directory", name)
+			out.gauge("kvd_disk_size_bytes", "Size of the disk that holds the directory.", float64(size), "directory", name)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (w diskWork) bytes() (n int64) {
 func startDisk(d *disk, probePath string) error {
 	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so idle and busy nodes are comparable
 	if err != nil {
-		return kv.Errorf(kv.Internal, "the file %s cannot be opened: %v", probePath, err)
+		return kv.Errorf(kv.Internal, "cannot open %s: %v", probePath, err)
 	}
 	setDefault(&d.health.retry, reserveRetry)
 	if d.low == nil {
@@ -192,13 +192,13 @@ func (d *disk) write(appends int, bytes int64, sync bool, write func() ([][]wal.
 func (d *disk) becameFull(err error) {
 	d.health.fullAt.Store(int64(d.health.now()))
 	if !d.health.full.Swap(true) {
-		d.logger.Error("the disk is full: this node gives its leaderships away and refuses writes until there is space", "error", err)
+		d.logger.Error("disk full; transferring leaderships and refusing writes until space is available", "error", err)
 		d.report(true)
 	}
 	if released, err := d.log.ReleaseReserve(); err != nil {
-		d.logger.Error("releasing the reserve", "error", err)
+		d.logger.Error("failed to release the disk reserve", "error", err)
 	} else if released {
-		d.logger.Warn("the reserve was given up")
+		d.logger.Warn("disk reserve released")
 	}
 }
 
@@ -224,7 +224,7 @@ func (d *disk) probe() bool {
 	}
 	d.health.end(w, err == nil)
 	if err != nil {
-		d.fail(kv.Errorf(kv.Internal, "a sync of the file %q in the data directory failed: %v: the disk cannot be trusted; replace it", datadir.ProbeName, err))
+		d.fail(kv.Errorf(kv.Internal, "failed to sync the file %q in the data directory: %v; the disk is unreliable, replace it", datadir.ProbeName, err))
 	}
 	return err == nil
 }
@@ -240,7 +240,7 @@ func (d *disk) prepare() {
 			if err := d.log.PrepareNext(); err == nil {
 				ready = s
 			} else if kv.KindOf(err) != kv.DiskFull {
-				d.logger.Error("preparing a log segment", "error", err)
+				d.logger.Error("failed to prepare a log segment", "error", err)
 			}
 		}
 		if d.health.full.Load() && d.health.now()-time.Duration(d.health.fullAt.Load()) > d.health.retry {
@@ -248,7 +248,7 @@ func (d *disk) prepare() {
 			if d.log.RestoreReserve() == nil {
 				d.health.full.Store(false)
 				d.report(false)
-				d.logger.Info("there is space on the disk again")
+				d.logger.Info("disk space available again")
 			}
 		}
 		select {

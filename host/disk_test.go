@@ -41,7 +41,7 @@ func TestSpellIsToldOnce(t *testing.T) {
 	}
 	at(200*time.Second, nil)
 	at(300*time.Second, nil)
-	if got := strings.Count(out.String(), "\n"); got != 2 || !strings.Contains(out.String(), "well again") {
+	if got := strings.Count(out.String(), "\n"); got != 2 || !strings.Contains(out.String(), "healthy again") {
 		t.Errorf("at the end it says:\n%s", out.String())
 	}
 	at(301*time.Second, kv.Errorf(kv.DiskFull, "no space"))

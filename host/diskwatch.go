@@ -158,9 +158,9 @@ func (d *disk) watch() {
 // logHanging logs that w is stalled or, if w is nil, that the stall of hung has ended.
 func (d *disk) logHanging(w, hung *writing, took time.Duration) {
 	if w != nil {
-		d.logger.Warn("the disk", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed", w.slow.Round(time.Millisecond))
+		d.logger.Warn("disk write stalled", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed", w.slow.Round(time.Millisecond))
 	} else {
 		took = d.health.now() - hung.since // accurate to one or two watch intervals
-		d.logger.Warn("the disk", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
+		d.logger.Warn("disk write no longer stalled", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
 	}
 }

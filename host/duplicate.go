@@ -14,7 +14,7 @@ import (
 // carry the new value.
 func (h *Host) renewIncarnation() {
 	if err := h.dir.Update(func(s *Store) { s.Incarnation++ }); err != nil {
-		h.options.Log.Error("taking a new incarnation, since a node refuses this one for a copy of it; it is tried again", "error", err)
+		h.options.Log.Error("failed to advance the incarnation after a peer refused this node as a duplicate; will retry", "error", err)
 	}
 }
 
@@ -38,7 +38,7 @@ func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Intr
 		}
 	}
 	if !s.IsMember() {
-		return kv.Errorf(kv.Denied, "the data directory %s is a copy of that of the node at %s: start this node with an empty one", b.dir.Path(), other.GetAddress())
+		return kv.Errorf(kv.Denied, "the data directory %s is a copy of the data directory of the node at %s; start this node with an empty directory", b.dir.Path(), other.GetAddress())
 	}
 	return kv.Errorf(kv.Denied, "%v", link.DuplicateError(s.Node, b.address, other.GetAddress()))
 }

@@ -88,7 +88,7 @@ func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	for _, p := range slices.Sorted(maps.Keys(longest)) {
 		x := longest[p]
 		found = append(found, kv.Problem{Sort: kv.ProblemFeeds, Text: fmt.Sprintf(
-			"a watch of partition %d has made no progress for %v (%v): check that the partition has a leader, and kvcli locks for a transaction that holds the watch back",
+			"a watch of partition %d has made no progress for %v (%v); check that the partition has a leader, and run kvcli locks to find a transaction that blocks the watch",
 			p, time.Duration(x.last-x.first).Round(time.Second), x.cause)})
 	}
 	return found

@@ -82,14 +82,14 @@ func (h *Host) watchRoom(ctx context.Context, r *running) {
 
 // problems returns a problem if the disk has no space for new data, or a warning if it has little.
 func (u *diskUse) problems() []kv.Problem {
-	const remedy = "free some space there, add nodes, drop a keyspace, or delete keys"
+	const remedy = "free disk space, add nodes, drop a keyspace, or delete keys"
 	switch {
 	case u == nil:
 	case u.room == 0:
 		return []kv.Problem{{Sort: kv.ProblemSpace, Text: fmt.Sprintf(
-			"its disk is full but for a headroom of %d MiB, and partitions with a majority on such disks take no new data: %s", u.headroom>>20, remedy)}}
+			"its disk is full except for the headroom of %d MiB, and partitions with a majority of replicas on full disks reject new data; %s", u.headroom>>20, remedy)}}
 	case u.room < u.headroom/2:
-		return []kv.Problem{{Sort: kv.ProblemNodes, Text: fmt.Sprintf("its disk is nearly full, with room for %d MiB of new data: %s", u.room>>20, remedy)}}
+		return []kv.Problem{{Sort: kv.ProblemNodes, Text: fmt.Sprintf("its disk is nearly full, with space for %d MiB of new data; %s", u.room>>20, remedy)}}
 	}
 	return nil
 }

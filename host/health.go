@@ -25,7 +25,7 @@ func (h *Host) Alive() error {
 	}
 	for _, l := range r.loops {
 		if since := time.Duration(r.clock.Now() - kv.Instant(l.published.iteratedAt.Load())); since > loopStuckAfter {
-			return kv.Errorf(kv.Internal, "event loop %d has not turned for %s", l.index, since.Round(time.Millisecond))
+			return kv.Errorf(kv.Internal, "event loop %d has been stuck for %s", l.index, since.Round(time.Millisecond))
 		}
 	}
 	return nil
@@ -40,7 +40,7 @@ func (h *Host) Ready() error {
 	r := h.running.Load()
 	switch {
 	case r == nil:
-		return kv.Errorf(kv.Unavailable, "the node is starting, or waits for the others of its cluster")
+		return kv.Errorf(kv.Unavailable, "the node is starting or waiting for the rest of its cluster")
 	case h.draining.Load():
 		return errStopping
 	case r.disk.health.full.Load(), r.applier.waits.Load() && kv.KindOf(r.engine.Health()) == kv.DiskFull:

@@ -99,12 +99,12 @@ func Open(o Options) (*Host, error) {
 func (h *Host) listen() error {
 	var err error
 	if h.net.listener, err = net.Listen("tcp", h.options.Listen); err != nil {
-		return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v: stop what uses it, or give another --listen", h.options.Listen, err)
+		return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --listen", h.options.Listen, err)
 	}
 	if a := h.options.Network.AdminListen; a != "" {
 		if h.net.admin, err = net.Listen("tcp", a); err != nil {
 			_ = h.net.listener.Close()
-			return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v: stop what uses it, or give another --admin-listen", a, err)
+			return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --admin-listen", a, err)
 		}
 	}
 	h.address = h.options.Network.Advertise
@@ -164,7 +164,7 @@ func (h *Host) Start(ctx context.Context) error {
 	h.net.mux = h.openPort(plain)
 	h.group.Go(func() {
 		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) {
-			h.fail(kv.Errorf(kv.Internal, "serving on %s: %v", h.address, err))
+			h.fail(kv.Errorf(kv.Internal, "failed to serve on %s: %v", h.address, err))
 		}
 	})
 	if h.net.admin != nil {
@@ -240,7 +240,7 @@ func (h *Host) Drain(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	h.options.Log.Warn("some leaderships could not be handed over in time", "waited", h.options.Timing.Drain)
+	h.options.Log.Warn("some leaderships were not transferred before the drain timeout", "waited", h.options.Timing.Drain)
 }
 
 // FinishCalls closes the node's port to new connections and waits until the gRPC calls in flight

@@ -46,7 +46,7 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 	d := h.openAdminPort(listener)
 	h.group.Go(func() {
 		if err := s.Serve(d); !errors.Is(err, http.ErrServerClosed) {
-			h.fail(kv.Errorf(kv.Internal, "the admin port %s: %v", listener.Addr(), err))
+			h.fail(kv.Errorf(kv.Internal, "failed to serve the admin port %s: %v", listener.Addr(), err))
 		}
 	})
 	return s

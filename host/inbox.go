@@ -153,7 +153,7 @@ func (in *inputs) reset() {
 	}
 }
 
-var errStopping = kv.Errorf(kv.Unavailable, "this node is stopping: ask another one")
+var errStopping = kv.Errorf(kv.Unavailable, "this node is stopping; use another node")
 
 // submit queues requests for the loop. It immediately rejects those that exceed the budget or
 // arrive after close.
@@ -189,7 +189,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 
 func (b *inbox) overloaded() *kv.Error {
 	x := b.ids.budget
-	return kv.Errorf(kv.Unavailable, "this node works on %d requests with %d bytes, the limits are %d (requests-max) and %d (request-bytes-max): try again a little later",
+	return kv.Errorf(kv.Unavailable, "this node is overloaded with %d requests and %d bytes of writes in flight, and the limits are %d (requests-max) and %d (request-bytes-max); try again later",
 		x.open.Load(), x.bytes.Load(), x.max, x.bytesMax)
 }
 

@@ -62,7 +62,7 @@ func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, er
 	}
 }
 
-var errLoopTimeout = kv.Errorf(kv.Timeout, "an event loop of the node did not answer in time")
+var errLoopTimeout = kv.Errorf(kv.Timeout, "an event loop of the node did not respond in time")
 
 // Inspect is like Admin, but for read-only requests: it returns as soon as ctx is done, without
 // waiting for the event loop.

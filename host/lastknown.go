@@ -92,7 +92,7 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 	case q.Status != nil && q.Status.Local:
 		r := h.remembered()
 		if r == nil {
-			return nil, kv.Errorf(kv.Unavailable, "this node has not received a status from the core's leader yet: ask another node")
+			return nil, kv.Errorf(kv.Unavailable, "this node has not received a status from the core's leader yet; try another node")
 		}
 		s := *r.status
 		s.Stale, s.Age, s.CoreLeader = true, ageOf(r.at), 0

@@ -221,7 +221,7 @@ func (l *loop) admit(now kv.Instant) {
 			p = c.submission.Request.Partition
 		}
 		l.node.Cancel(now, node.RequestID(id), p)
-		l.answer(c, nil, nil, kv.Errorf(kv.Timeout, "the deadline passed, or the caller went away, before the answer was there"))
+		l.answer(c, nil, nil, kv.Errorf(kv.Timeout, "the deadline passed or the caller canceled before the response was ready"))
 	}
 }
 
@@ -291,7 +291,7 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	}
 	for _, f := range e.Faulty {
 		l.published.faulty.Add(1)
-		l.logger.Error("a replica is damaged and stopped", "replica", f)
+		l.logger.Error("replica is damaged and has been stopped", "replica", f)
 	}
 	if e.LeaderChanges != "" {
 		l.published.won.Store(l.node.LeadershipsWon())
@@ -426,9 +426,9 @@ func shutdownError(s *kv.Submission) *kv.Error {
 	case s == nil || !s.Request.Writes():
 		return errStopping
 	case s.Request.Commit != nil:
-		err := kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of commit %v was known: ask another node for it", s.Request.Commit.ID)
+		err := kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of commit %v was known; query another node for the outcome", s.Request.Commit.ID)
 		err.ID = s.Request.Commit.ID
 		return err
 	}
-	return kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of a write was known: read what became of it")
+	return kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of a write was known; read the keys to find out whether it was applied")
 }

@@ -217,7 +217,7 @@ func (l *loop) learnFromLoops(now kv.Instant) {
 	}
 	if stalled := l.all.stalled(l.support); stalled != l.stalled {
 		l.stalled = stalled
-		l.logger.Warn("an event loop of this node", "stands still", stalled)
+		l.logger.Warn("event loop stall state changed", "stands still", stalled)
 		l.node.LoopStalled(now, stalled)
 	}
 }

@@ -62,7 +62,7 @@ type metrics struct {
 
 func newMetrics() *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(), refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "kvd_connections_refused_total", Help: "Connections refused or closed, by port, by what they speak and by reason.",
+		Name: "kvd_connections_refused_total", Help: "Connections refused or closed, by port, protocol and reason.",
 	}, []string{"port", "kind", "reason"})}
 	m.connections.ports = map[string]*mux.Listener{}
 	m.registry.MustRegister(m.refused, &m.connections)
@@ -82,18 +82,18 @@ func newMetrics() *metrics {
 		return v
 	}
 	m.disk = diskMetrics{
-		syncSeconds:  histogram("kvd_log_sync_seconds", "Duration of a log write with its sync.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
-		batchAppends: histogram("kvd_log_batch_appends", "Log writes of groups in one batch.", prometheus.ExponentialBuckets(1, 2, 14)),
+		syncSeconds:  histogram("kvd_log_sync_seconds", "Duration of a log write, including its sync.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
+		batchAppends: histogram("kvd_log_batch_appends", "Raft group appends per log batch.", prometheus.ExponentialBuckets(1, 2, 14)),
 		writes:       counter("kvd_log_batches_total", "Batches written to the log."),
 	}
 	m.apply = applyMetrics{
-		batches: counter("kvd_apply_batches_total", "Batches brought into the engine."),
-		applies: counter("kvd_apply_total", "Runs of committed entries brought into the engine."),
-		seconds: counter("kvd_apply_seconds_total", "Time spent on that."),
+		batches: counter("kvd_apply_batches_total", "Batches applied to the storage engine."),
+		applies: counter("kvd_apply_total", "Runs of committed entries applied to the storage engine."),
+		seconds: counter("kvd_apply_seconds_total", "Time spent applying committed entries to the storage engine."),
 	}
 	m.snapshots = snapshotMetrics{
-		count: vector("kvd_snapshots_total", "Snapshots of replicas that came to their end, by direction.", "direction"),
-		bytes: vector("kvd_snapshot_bytes_total", "Bytes of snapshots, counted while they are on their way.", "direction"),
+		count: vector("kvd_snapshots_total", "Completed replica snapshot transfers, by direction.", "direction"),
+		bytes: vector("kvd_snapshot_bytes_total", "Bytes of replica snapshots transferred, including transfers in progress, by direction.", "direction"),
 	}
 	m.snapshots.moved("sent", 0) // rate() needs a sample from before the first increase
 	m.snapshots.moved("received", 0)

@@ -189,16 +189,16 @@ func (o *Options) Validate() error {
 		}
 	}
 	if o.Data == "" {
-		return kv.Errorf(kv.Invalid, "no data directory: give one with --data")
+		return kv.Errorf(kv.Invalid, "no data directory; specify one with --data")
 	}
 	if _, known := commitModes[o.Commit]; o.Commit != "" && !known {
-		return kv.Errorf(kv.Invalid, "commit %q: it is auto, two-phase or parallel", o.Commit)
+		return kv.Errorf(kv.Invalid, "invalid commit mode %q; use auto, two-phase or parallel", o.Commit)
 	}
 	if o.ReadMode != "" && o.ReadMode != ReadLease && o.ReadMode != ReadQuorum {
-		return kv.Errorf(kv.Invalid, "read-mode %q: it is lease or quorum", o.ReadMode)
+		return kv.Errorf(kv.Invalid, "invalid read-mode %q; use lease or quorum", o.ReadMode)
 	}
 	if o.Loops < 0 || o.Loops > kv.LoopsMax {
-		return kv.LimitError("loops", kv.LoopsMax, int64(o.Loops), "choose 1 to 64; more than the machine has CPUs is of no use")
+		return kv.LimitError("loops", kv.LoopsMax, int64(o.Loops), "choose 1 to 64; more loops than CPUs do not help")
 	}
 	if o.Timing.Support != 0 {
 		return o.params(o.Timing.Support).Validate()
@@ -208,7 +208,7 @@ func (o *Options) Validate() error {
 
 func (o *Options) validateAddresses() error {
 	if o.Listen == "" {
-		return kv.Errorf(kv.Invalid, "no address to listen on: give one with --listen, for example 127.0.0.1:7411")
+		return kv.Errorf(kv.Invalid, "no address to listen on; specify one with --listen, for example 127.0.0.1:7411")
 	}
 	addresses := []struct{ name, address string }{{"listen", o.Listen}, {"advertise", o.Network.Advertise}, {"admin-listen", o.Network.AdminListen}}
 	for _, a := range o.Join {
@@ -219,7 +219,7 @@ func (o *Options) validateAddresses() error {
 			continue
 		}
 		if _, _, err := net.SplitHostPort(a.address); err != nil || len(a.address) > kv.AddressBytesMax {
-			return kv.Errorf(kv.Invalid, "--%s %q is not of the form HOST:PORT, of %d bytes at most", a.name, a.address, kv.AddressBytesMax)
+			return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long", a.name, a.address, kv.AddressBytesMax)
 		}
 	}
 	for _, a := range addresses[:3:3] {
@@ -237,10 +237,10 @@ func (o *Options) validateAddresses() error {
 // address, and a non-loopback address unless Certs or Insecure is set.
 func (n *Network) CheckListen(name, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || len(address) > kv.AddressBytesMax {
-		return kv.Errorf(kv.Invalid, "--%s %q is not of the form HOST:PORT, of %d bytes at most", name, address, kv.AddressBytesMax)
+		return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long", name, address, kv.AddressBytesMax)
 	}
 	if n.Certs == nil && !n.Insecure && !onLoopback(address) {
-		return kv.Errorf(kv.Invalid, "--%s %s is reachable from other machines: give --certs (kvd cert makes them), listen on 127.0.0.1, or say --insecure if the network is trusted", name, address)
+		return kv.Errorf(kv.Invalid, "--%s %s is reachable from other machines; use --certs (create them with kvd cert), listen on 127.0.0.1, or pass --insecure if the network is trusted", name, address)
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func (o *Options) validateLocality() error {
 	}
 	for _, part := range strings.Split(o.Locality, ",") {
 		if k, v, ok := strings.Cut(part, "="); !ok || k == "" || v == "" {
-			return kv.Errorf(kv.Invalid, "--locality %q: it is a list like region=eu,zone=a", o.Locality)
+			return kv.Errorf(kv.Invalid, "invalid --locality %q; use a list such as region=eu,zone=a", o.Locality)
 		}
 	}
 	return nil
@@ -278,7 +278,7 @@ func (o *Options) validateRetention() error {
 		return err
 	}
 	if d := o.Timing.Core.HoldMax; d != 0 && d < kv.RetentionMin {
-		return kv.Errorf(kv.Invalid, "hold-max %v is too short: the least is %v, which everything is kept anyway", d, kv.RetentionMin)
+		return kv.Errorf(kv.Invalid, "hold-max %v is too short; the minimum is %v, because all versions are kept at least that long", d, kv.RetentionMin)
 	}
 	return nil
 }
@@ -298,17 +298,17 @@ func (o *Options) validateLimits() error {
 		{"reserve-bytes", o.Storage.ReserveBytes},
 	} {
 		if n.value < 0 {
-			return kv.Errorf(kv.Invalid, "%s is %d: it is a positive number, or 0 for the default", n.name, n.value)
+			return kv.Errorf(kv.Invalid, "%s is %d; it must be positive, or 0 for the default", n.name, n.value)
 		}
 	}
 	if n := o.Limits.SnapshotBytesPerSecond; n < Off {
-		return kv.Errorf(kv.Invalid, "snapshot-bytes-per-second is %d: it is a positive number, 0 for the default, or off", n)
+		return kv.Errorf(kv.Invalid, "snapshot-bytes-per-second is %d; it must be positive, 0 for the default, or off", n)
 	}
 	if n := o.Storage.HeadroomBytes; n < Off {
-		return kv.Errorf(kv.Invalid, "headroom-bytes is %d: it is a positive number, 0 for the default, or off", n)
+		return kv.Errorf(kv.Invalid, "headroom-bytes is %d; it must be positive, 0 for the default, or off", n)
 	}
 	if n := o.Timing.Core.PartitionBytes; n > 0 && n < PartitionBytesMin {
-		return kv.Errorf(kv.Invalid, "partition-size is %d bytes: it is %dKiB or more, like 512MiB, or off", n, PartitionBytesMin>>10)
+		return kv.Errorf(kv.Invalid, "partition-size is %d bytes; it must be at least %dKiB (for example 512MiB), or off", n, PartitionBytesMin>>10)
 	}
 	if o.Limits.RequestsMax > slotMask {
 		return kv.LimitError("requests-max", slotMask, int64(o.Limits.RequestsMax), "lower it")

@@ -15,7 +15,7 @@ func TestOptionsAreRefusedWithASentence(t *testing.T) {
 		"--listen":                func(o *Options) { o.Listen = "" },
 		`"nonsense"`:              func(o *Options) { o.Listen = "nonsense" },
 		`--join "b"`:              func(o *Options) { o.Join = []string{"a:1", "b"} },
-		"say --insecure":          func(o *Options) { o.Listen = "0.0.0.0:1" },
+		"pass --insecure":         func(o *Options) { o.Listen = "0.0.0.0:1" },
 		"--admin-listen":          func(o *Options) { o.Network.AdminListen = "192.0.2.1:1" },
 		"lease or quorum":         func(o *Options) { o.ReadMode = "fast" },
 		"two-phase or parallel":   func(o *Options) { o.Commit = "fast" },

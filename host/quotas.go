@@ -112,17 +112,17 @@ func (g growth) check() *kv.Error {
 		return nil
 	case k.Full() || g.bytes > k.BytesMax:
 		return &kv.Error{Kind: kv.DiskFull, What: kv.QuotaLimit, LimitValue: k.BytesMax, Got: k.Bytes + g.bytes, Message: fmt.Sprintf(
-			"keyspace %q would have %d bytes with its old versions, and its quota is %s: raise that (kvcli keyspace set --quota), or delete keys and wait until old versions are collected",
+			"keyspace %q would hold %d bytes including old versions, and its quota is %s; raise the quota (kvcli keyspace set --quota), or delete keys and wait until old versions are collected",
 			k.name, k.Bytes+g.bytes, kv.FormatBytes(k.BytesMax))}
 	case k.Bytes+k.admitted.Load()-k.counted >= k.BytesMax:
-		return kv.Errorf(kv.Unavailable, "keyspace %q may have reached its quota of %s: try again in a second, when it is counted", k.name, kv.FormatBytes(k.BytesMax))
+		return kv.Errorf(kv.Unavailable, "keyspace %q may have reached its quota of %s; try again in a second, when recent writes have been counted", k.name, kv.FormatBytes(k.BytesMax))
 	}
 	return nil
 }
 
 var (
-	quotaBytes     = prometheus.NewDesc("kvd_keyspace_quota_bytes", "The quota of a keyspace that has one.", []string{"keyspace"}, nil)
-	quotaUsedBytes = prometheus.NewDesc("kvd_keyspace_used_bytes", "What counts against the quota of a keyspace.", []string{"keyspace"}, nil)
+	quotaBytes     = prometheus.NewDesc("kvd_keyspace_quota_bytes", "Quota of the keyspace, if it has one.", []string{"keyspace"}, nil)
+	quotaUsedBytes = prometheus.NewDesc("kvd_keyspace_used_bytes", "Bytes that count against the quota of the keyspace.", []string{"keyspace"}, nil)
 )
 
 // quotaCollector exports quotas and their usage as metrics.

@@ -110,12 +110,12 @@ func (h *Host) coreSilent(r *running) string {
 	if at != 0 && silent < coreSilenceMax {
 		return ""
 	}
-	said := "waiting for the cluster's core, which has not answered yet"
+	said := "waiting for the cluster's core, which has not responded yet"
 	if at != 0 {
-		said = fmt.Sprintf("waiting for the cluster's core, which has not answered for %v", silent.Round(time.Second))
+		said = fmt.Sprintf("waiting for the cluster's core, which has not responded for %v", silent.Round(time.Second))
 	}
 	if missing := r.peers.Missing(); len(missing) > 0 {
-		said += fmt.Sprintf("; there is no link to the nodes %v", missing)
+		said += fmt.Sprintf("; there is no link to nodes %v", missing)
 	}
 	return said
 }
@@ -147,11 +147,11 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	}
 	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if err != nil {
-		return fmt.Sprintf("waiting for the cluster's core to say which replicas this node should have: %v", err)
+		return fmt.Sprintf("waiting for the cluster's core to report this node's replicas: %v", err)
 	}
 	before := c.commits
 	if c.commits, c.silent, err = c.askLeaders(ctx, a.Topology); err != nil {
-		return fmt.Sprintf("waiting for the cluster's core to say which leaders are live: %v", err)
+		return fmt.Sprintf("waiting for the cluster's core to report which leaders are live: %v", err)
 	}
 	own, err := c.running.nodeStatus() // queried last, so it can have reached the leaders' indexes
 	if err != nil {
@@ -176,7 +176,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	case listed == "": // arrives with the core's replica or after the first report
 		return "waiting for the cluster's registry"
 	case c.running.clock.Now() < c.running.votesFrom: // a stopping node could not transfer leadership here yet
-		return "waiting until this node may vote again after its start"
+		return "waiting until this node may vote again after its restart"
 	case others && c.awaitsMore(member):
 		return c.awaitsReplicas(ctx, a.Topology)
 	}
@@ -237,7 +237,7 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 	case x == nil:
 		return c.running.nodeStatus()
 	case !x.State().Up || c.host.options.Admin == nil:
-		return nil, kv.Errorf(kv.Unavailable, "node %d cannot be asked", id)
+		return nil, kv.Errorf(kv.Unavailable, "node %d is unreachable", id)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
 	defer cancel()
@@ -259,7 +259,7 @@ func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeSt
 	commit, led := c.commits[p]
 	if !led && c.silent[info.Leader] {
 		delete(c.leaderless, p)
-		return fmt.Sprintf("partition %d: its leader, node %d, cannot be asked", p, info.Leader)
+		return fmt.Sprintf("partition %d: its leader, node %d, is unreachable", p, info.Leader)
 	}
 	if !led {
 		since, known := c.leaderless[p]
@@ -276,9 +276,9 @@ func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeSt
 	i := slices.IndexFunc(own.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == p && r.Replica == mine.ID })
 	switch {
 	case i < 0:
-		return fmt.Sprintf("partition %d: this node's replica is still to be made", p)
+		return fmt.Sprintf("partition %d: this node's replica has not been created yet", p)
 	case mine.Role != kv.RoleVoter:
-		return fmt.Sprintf("partition %d: this node's replica is being filled", p)
+		return fmt.Sprintf("partition %d: this node's replica is still receiving its initial data", p)
 	}
 	last, known := before[p]
 	if has := own.Replicas[i].Applied; has < commit && (!known || has < last) {
@@ -304,14 +304,14 @@ func (c *readinessCheck) awaitsReplicas(ctx context.Context, t *kv.Topology) str
 	}
 	missing := c.running.peers.Missing()
 	if len(missing) > 0 && time.Since(c.begun) < max(missingNodeWait, h.options.Timing.Core.SuspectAfter) {
-		return fmt.Sprintf("waiting for the nodes %v: this node is new, and may have to take their replicas", missing)
+		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas", missing)
 	}
 	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if err != nil {
-		return fmt.Sprintf("waiting for the cluster's core to say whether replicas are missing: %v", err)
+		return fmt.Sprintf("waiting for the cluster's core to report whether replicas are missing: %v", err)
 	}
 	if n := a.Status.Partitions; n.UnderReplicated+n.Unknown > 0 {
-		return fmt.Sprintf("%d partitions lack replicas, and this node is new: it is to take some", n.UnderReplicated+n.Unknown)
+		return fmt.Sprintf("%d partitions lack replicas, and this new node is expected to receive some", n.UnderReplicated+n.Unknown)
 	}
 	return ""
 }

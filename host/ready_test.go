@@ -30,13 +30,13 @@ func TestWhatAReplicaIsShortOf(t *testing.T) {
 		"has what the leader had":      {mine: voter, own: has(3, 10), commits: indices{p: 12}, before: indices{p: 10}},
 		"behind at the first look":     {mine: voter, own: has(3, 10), commits: indices{p: 12}, want: "10 of 12"},
 		"behind at the second look":    {mine: voter, own: has(3, 10), commits: indices{p: 12}, before: indices{p: 11}, want: "10 of 12"},
-		"not made yet":                 {mine: voter, commits: indices{p: 12}, want: "still to be made"},
-		"an older replica":             {mine: voter, own: has(1, 12), commits: indices{p: 12}, want: "still to be made"},
-		"a learner":                    {mine: learner, own: has(3, 12), commits: indices{p: 12}, want: "being filled"},
+		"not made yet":                 {mine: voter, commits: indices{p: 12}, want: "not been created yet"},
+		"an older replica":             {mine: voter, own: has(1, 12), commits: indices{p: 12}, want: "not been created yet"},
+		"a learner":                    {mine: learner, own: has(3, 12), commits: indices{p: 12}, want: "receiving its initial data"},
 		"no leader yet":                {mine: voter, own: has(3, 12), want: "no leader"},
 		"no leader, by others' fault":  {mine: voter, own: has(3, 12), leaderless: leaderlessWaitMax},
 		"no leader who could make one": {mine: voter, leaderless: leaderlessWaitMax},
-		"a leader without an answer":   {mine: voter, own: has(3, 12), silent: true, leaderless: leaderlessWaitMax, want: "node 4, cannot be asked"},
+		"a leader without an answer":   {mine: voter, own: has(3, 12), silent: true, leaderless: leaderlessWaitMax, want: "node 4, is unreachable"},
 	} {
 		l := &readinessCheck{commits: x.commits, leaderless: map[kv.PartitionID]time.Time{}, silent: map[kv.NodeID]bool{leader: x.silent}}
 		if x.leaderless > 0 {

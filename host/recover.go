@@ -36,7 +36,7 @@ func refuseRecovering(d *datadir.Dir) error {
 	if _, err := os.Stat(d.File(recoveringName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was cut short: run the same kvd recover again; its plan is in %s", d.Path(), d.File(recoveringName))
+	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was interrupted; run the same kvd recover command again (its plan is in %s)", d.Path(), d.File(recoveringName))
 }
 
 // Survivor is the data directory of a stopped node, locked for recovery. Call Describe to gather
@@ -46,7 +46,7 @@ type Survivor struct{ dir *datadir.Dir }
 // OpenSurvivor locks an existing data directory. Unlike Open, it never creates one.
 func OpenSurvivor(path string) (*Survivor, error) {
 	if _, err := os.Stat(filepath.Join(path, datadir.StoreName)); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "%s is no data directory of kvd (%v): give what the node had as --data", path, err)
+		return nil, kv.Errorf(kv.Invalid, "%s is not a kvd data directory (%v); specify the directory that the node used as --data", path, err)
 	}
 	d, err := datadir.Open(datadir.Options{Path: path})
 	if err != nil {
@@ -54,7 +54,7 @@ func OpenSurvivor(path string) (*Survivor, error) {
 	}
 	if st := d.Current(); !st.IsMember() || !st.Formatted {
 		d.Close()
-		return nil, kv.Errorf(kv.Invalid, "the data directory %s has never been part of a cluster: leave it out", path)
+		return nil, kv.Errorf(kv.Invalid, "the data directory %s has never been part of a cluster; leave it out of the recovery", path)
 	}
 	return &Survivor{d}, nil
 }
@@ -88,7 +88,7 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 		return stopped.Describe(d)
 	})
 	if err != nil {
-		return nil, kv.Errorf(kv.KindOf(err), "%s cannot be described: %s; if it is damaged, recover without it, or restore a backup", s.dir.Path(), kv.AsError(err).Message)
+		return nil, kv.Errorf(kv.KindOf(err), "cannot describe %s: %s; if it is damaged, recover without it or restore a backup", s.dir.Path(), kv.AsError(err).Message)
 	}
 	return d, nil
 }
@@ -115,7 +115,7 @@ func (s *Survivor) Begun() (*recovery.Plan, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, kv.Errorf(kv.Internal, "the plan of a recovery that was cut short cannot be read: %v", err)
+		return nil, kv.Errorf(kv.Internal, "cannot read the plan of an interrupted recovery: %v", err)
 	}
 	plan, err := recovery.DecodePlan(b)
 	if err != nil {
@@ -140,15 +140,15 @@ func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 	case begun != nil || s.Has(plan):
 		return nil
 	case st.Cluster != plan.Cluster:
-		return kv.Errorf(kv.Denied, "the plan is for cluster %016x, and %s is %v: give the right plan or the right --data", plan.Cluster, path, st)
+		return kv.Errorf(kv.Denied, "the plan is for cluster %016x, but %s is %v; specify the right plan or the right --data", plan.Cluster, path, st)
 	case !ok || described.Node.Nonce != st.Nonce:
-		return kv.Errorf(kv.Denied, "%s is %v, which the plan counts as lost: describe it too, and make a new plan", path, st)
+		return kv.Errorf(kv.Denied, "%s is %v, which the plan counts as lost; describe it too and make a new plan", path, st)
 	case described.Incarnation != st.Incarnation && !restarted:
-		return kv.Errorf(kv.Denied, "node %d has run since %s was described: describe all survivors again, and make a new plan; if others have taken this plan already, add --restarted", st.Node, path)
+		return kv.Errorf(kv.Denied, "node %d has run since %s was described; describe all survivors again and make a new plan, or add --restarted if other survivors have already applied this plan", st.Node, path)
 	}
 	now, err := s.Describe()
 	if err == nil && now.Content() != described.Content {
-		return kv.Errorf(kv.Denied, "%s holds other data than when it was described: describe all survivors again, and make a new plan; those that have taken this one must go back to copies of their directories", path)
+		return kv.Errorf(kv.Denied, "the data in %s has changed since it was described; describe all survivors again and make a new plan (survivors that have applied this plan must first be restored from copies of their directories)", path)
 	}
 	return err
 }
@@ -201,7 +201,7 @@ func (s *Survivor) incompleteError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; once the cause is gone, run the same command again", s.dir.Path(), kv.AsError(err).Message)
+	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; fix the cause and run the same command again", s.dir.Path(), kv.AsError(err).Message)
 }
 
 // CheckLost returns an error if a node that the plan counts as lost still responds at its address.
@@ -222,9 +222,9 @@ func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) erro
 			defer c.Close()
 			r, err := c.Hello(ctx, &peerpb.HelloRequest{})
 			if errors.As(err, new(*certs.Mismatch)) {
-				alive[i] = kv.Errorf(kv.Denied, "the node at %q may not be lost: something answers there, and cannot be asked who it is; give a survivor's --certs, or stop what runs there (%v)", n.Address, err)
+				alive[i] = kv.Errorf(kv.Denied, "the node at %q may not be lost: a server responds there but cannot be identified; pass a survivor's --certs, or stop that server (%v)", n.Address, err)
 			} else if r.GetFrom().GetClusterId() == plan.Cluster {
-				alive[i] = kv.Errorf(kv.Denied, "node %d is not lost: it answers at %q; if the cluster needs a recovery, stop that node and give it as a survivor too", r.GetFrom().GetNodeId(), n.Address)
+				alive[i] = kv.Errorf(kv.Denied, "node %d is not lost: it responds at %q; if the cluster needs a recovery, stop that node and include it as a survivor", r.GetFrom().GetNodeId(), n.Address)
 			}
 		})
 	}

@@ -48,7 +48,7 @@ func (h *Host) noteRefusal(port string, r mux.Report) {
 	h.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
 	if n := h.net.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
 		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
-		h.options.Log.Named("connections").Warn("connections are refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n)
+		h.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
 	}
 }
 

@@ -32,8 +32,8 @@ func (h *Host) AwaitRemoval(ctx context.Context) error {
 			removed, pause = err == nil && a.Status.ClusterID == self.Cluster && isRemoved(a.Status, self.Node), removalSilence
 		}
 		if removed {
-			return kv.Errorf(kv.Denied, "node %d was removed from its cluster for ever, and ends: it was decommissioned, or another node took its place. "+
-				"With an empty data directory in place of %s it joins as a new node", self.Node, h.dir.Path())
+			return kv.Errorf(kv.Denied, "node %d was permanently removed from its cluster and is exiting: it was decommissioned or replaced by another node. "+
+				"To join as a new node, start it with an empty data directory instead of %s", self.Node, h.dir.Path())
 		}
 	}
 	return ctx.Err()

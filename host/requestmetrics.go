@@ -74,19 +74,19 @@ type requestMetrics struct {
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
-	answers := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kvd_requests_total", Help: "Requests answered, by kind of error; ok is none."}, []string{"kind"})
+	answers := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kvd_requests_total", Help: "Completed requests, by error kind; ok means success."}, []string{"kind"})
 	m.byError[0] = answers.WithLabelValues("ok")
 	for k := kv.Kind(1); k <= kv.KindMax; k++ {
 		m.byError[k] = answers.WithLabelValues(k.String())
 	}
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "kvd_request_duration_seconds", Help: "From when the node took a request in until its answer, by kind of request.",
+		Name: "kvd_request_duration_seconds", Help: "Time from a request's admission to its response, by request type.",
 		Buckets: prometheus.ExponentialBuckets(50e-6, 2, 19),
 	}, []string{"request"})
 	for k, name := range requestKindNames {
 		m.seconds[k] = seconds.WithLabelValues(name)
 	}
-	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_requests_refused_total", Help: "Requests turned away at once, since the node was full, starting or stopping."})
+	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_requests_refused_total", Help: "Requests rejected immediately because the node was overloaded, starting or stopping."})
 	m.slow.count = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_slow_requests_total", Help: "Requests that took --slow-request or longer."})
 	r.MustRegister(answers, seconds, m.refused, m.slow.count)
 }

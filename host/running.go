@@ -75,7 +75,7 @@ func (h *Host) startNode() (*running, error) {
 func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	dir := h.dir.File(datadir.LogDirName)
 	if err := durable.MkdirAll(dir, 0o750); err != nil {
-		return nil, nil, kv.Errorf(kv.Internal, "the log's folder %s cannot be made: %v", dir, err)
+		return nil, nil, kv.Errorf(kv.Internal, "cannot create the log directory %s: %v", dir, err)
 	}
 	s := h.dir.Current()
 	o := wal.Options{
@@ -84,7 +84,7 @@ func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	}
 	open := wal.Create // datadir.Open has already rejected a lost log
 	if found, err := wal.Exists(o.FS, dir); err != nil {
-		return nil, nil, kv.Errorf(kv.Internal, "the log's folder %s cannot be read: %v", dir, err)
+		return nil, nil, kv.Errorf(kv.Internal, "cannot read the log directory %s: %v", dir, err)
 	} else if found {
 		open = wal.Open
 	}
@@ -94,8 +94,8 @@ func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	}
 	logRecovered(h.options.Log, recovered)
 	if recovered.Missing > 0 {
-		h.options.Log.Error("the newest part of the log is missing: replicas that may have lost something stay stopped and are replaced from the other nodes. "+
-			"Should it be missing on all nodes, as after a restore from copies that lack it: stop all of them, remove this file from each and start them again, and what was written last is lost",
+		h.options.Log.Error("the newest part of the log is missing; replicas that may have lost data stay stopped and are rebuilt from other nodes. "+
+			"If it is missing on all nodes, for example after a restore from incomplete copies, stop all nodes, remove this file from each and restart them; the most recent writes are then lost",
 			"records", recovered.Missing, "file", filepath.Join(dir, wal.EndName))
 	}
 	return log, recovered, nil
@@ -107,7 +107,7 @@ func logRecovered(logger hclog.Logger, r *wal.Recovered) {
 		logger.Error("the log is damaged", "damage", d)
 	}
 	if t := r.Torn; t != (wal.Position{}) {
-		logger.Info("a crash cut the last write to the log short: what is there of it was removed, and nothing of it was acknowledged",
+		logger.Info("removed an incomplete log write left by a crash; none of it had been acknowledged",
 			"segment", t.Segment, "offset", t.Offset, "bytes", t.Len)
 	}
 }
@@ -116,10 +116,10 @@ func logRecovered(logger hclog.Logger, r *wal.Recovered) {
 // starting, or that it has resumed.
 func logEngineWait(log hclog.Logger, dir string, forSpace bool) {
 	if forSpace {
-		log.Error("the disk is full: the engine waits until some space is free", "data", dir)
+		log.Error("disk full; the storage engine is waiting for free space", "data", dir)
 		return
 	}
-	log.Info("the engine has space and goes on", "data", dir)
+	log.Info("disk space available again; the storage engine has resumed", "data", dir)
 }
 
 // assemble persists a new incarnation, creates the loops and the components around them, and starts
@@ -338,5 +338,5 @@ func (r *running) askSelf(q *kv.AdminRequest) (*kv.AdminResponse, error) {
 }
 
 func (r *running) diskFull(dir string) *kv.Error {
-	return kv.Errorf(kv.DiskFull, "the disk of %s is full: free some space there", dir)
+	return kv.Errorf(kv.DiskFull, "the disk that holds %s is full; free some space on it", dir)
 }

@@ -49,6 +49,6 @@ func (h *Host) serveLink(c net.Conn) {
 		return
 	}
 	if err := r.receiver.Serve(c); err != nil {
-		h.options.Log.Named("peers").Debug("a link has ended", "from", c.RemoteAddr(), "error", err)
+		h.options.Log.Named("peers").Debug("incoming link closed", "from", c.RemoteAddr(), "error", err)
 	}
 }

@@ -95,7 +95,7 @@ func withIdleTimeout(ctx context.Context, limit time.Duration) *idleTimeout {
 	w := &idleTimeout{limit: limit}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	w.timer = time.AfterFunc(limit, func() {
-		w.cancel(kv.Errorf(kv.Timeout, "nothing of it has moved for %s: see whether the disk or the process of either node hangs", limit))
+		w.cancel(kv.Errorf(kv.Timeout, "the snapshot transfer made no progress for %s; check whether the disk or process of either node is stalled", limit))
 	})
 	return w
 }

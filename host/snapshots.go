@@ -103,7 +103,7 @@ func (s *snapshots) stream(ctx context.Context, x *node.SendSnapshot) {
 	}
 	seconds := time.Since(begun).Seconds()
 	if err != nil {
-		s.logger.Warn("a snapshot was not sent", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds, "error", err)
+		s.logger.Warn("failed to send a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds, "error", err)
 	} else {
 		s.logger.Info("sent a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds)
 		s.metrics.done("sent")
@@ -114,7 +114,7 @@ func (s *snapshots) stream(ctx context.Context, x *node.SendSnapshot) {
 func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes int64, err error) {
 	to := s.peer(x.To)
 	if to == nil || to.State().Protocol == 0 {
-		return 0, kv.Errorf(kv.NotFound, "node %d is not known, or was never reached", x.To)
+		return 0, kv.Errorf(kv.NotFound, "node %d is unknown or has never been reached", x.To)
 	}
 	source, err := s.engine.NewSnapshotSource(x.Args)
 	if err != nil {
@@ -227,7 +227,7 @@ type bulkHeader struct {
 
 func (s *snapshots) decodeHeader(b []byte) (bulkHeader, error) {
 	const messageBytesMax = 1 << 20
-	d := kv.NewDecoder("the header of a snapshot", b)
+	d := kv.NewDecoder("the snapshot header", b)
 	hello := d.Bytes(1 << 10)
 	x := bulkHeader{args: mvcc.SnapshotArgs{Partition: kv.PartitionID(d.Uint64())}, message: &raftpb.Message{}}
 	const keyMax = kv.KeyspacePrefixBytes + kv.BucketBytes + kv.KeyBytesMax + 1
@@ -243,7 +243,7 @@ func (s *snapshots) decodeHeader(b []byte) (bulkHeader, error) {
 	}
 	x.from = h.Node
 	if err := proto.Unmarshal(raw, x.message); err != nil || x.message.GetType() != raftpb.MsgSnap {
-		return x, kv.Errorf(kv.Corruption, "the header of a snapshot holds no snapshot message")
+		return x, kv.Errorf(kv.Corruption, "the snapshot header contains no Raft snapshot message")
 	}
 	return x, nil
 }
@@ -255,7 +255,7 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	case s.receiving <- struct{}{}:
 		defer func() { <-s.receiving }()
 	default:
-		return status.Errorf(codes.Unavailable, "%d snapshots are being received, the most that may: try again", snapshotsReceivedMax)
+		return status.Errorf(codes.Unavailable, "this node is already receiving the maximum of %d snapshots; try again", snapshotsReceivedMax)
 	}
 	first, err := in.Recv()
 	if err != nil {
@@ -271,7 +271,7 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	}
 	defer arrived()
 	if s.full() || kv.KindOf(s.engine.Health()) == kv.DiskFull {
-		return status.Error(codes.Unavailable, "the disk of this node is full: it takes no snapshot now")
+		return status.Error(codes.Unavailable, "this node's disk is full, so it cannot accept a snapshot")
 	}
 	sink, err := s.engine.NewSnapshotSink(header.args)
 	if err != nil {
@@ -286,7 +286,7 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	})
 	if err != nil {
 		sink.Close()
-		s.logger.Warn("a snapshot was not received", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "error", err)
+		s.logger.Warn("failed to receive a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "error", err)
 		return refusal(err)
 	}
 	s.logger.Info("received a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "seconds", time.Since(begun).Seconds())
@@ -315,7 +315,7 @@ func (c *incomingSnapshots) begin(h *bulkHeader) (arrived func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if from, ok := c.from[to]; ok {
-		return nil, kv.Errorf(kv.Unavailable, "replica %d of partition %d is being sent a snapshot by node %d: this one may not be needed", to.replica, to.partition, from)
+		return nil, kv.Errorf(kv.Unavailable, "replica %d of partition %d is already receiving a snapshot from node %d; another may not be needed", to.replica, to.partition, from)
 	}
 	if c.from == nil {
 		c.from = map[replicaKey]kv.NodeID{}
@@ -333,10 +333,10 @@ func fill(sink *mvcc.SnapshotSink, paced func(func()), recv func() (*peerpb.Chun
 	for done := false; !done; {
 		c, err := recv()
 		if err != nil {
-			return bytes, kv.Errorf(kv.Unavailable, "a snapshot was cut short after %d bytes: %v", bytes, err)
+			return bytes, kv.Errorf(kv.Unavailable, "the snapshot transfer was interrupted after %d bytes: %v", bytes, err)
 		}
 		if c.GetOffset() != uint64(bytes) {
-			return bytes, kv.Errorf(kv.Invalid, "a snapshot has %d bytes where byte %d was due", c.GetOffset(), bytes)
+			return bytes, kv.Errorf(kv.Invalid, "a snapshot chunk has offset %d, expected %d", c.GetOffset(), bytes)
 		}
 		if paced(func() { done, err = sink.Add(c.GetData()) }); err != nil {
 			return bytes, err

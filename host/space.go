@@ -17,7 +17,7 @@ func (h *Host) reclaimSpace(ctx context.Context, r *running) {
 	for sleep(ctx, reclaimEvery) {
 		// The applier already reports an unhealthy engine.
 		if err := r.engine.Reclaim(ctx); err != nil && ctx.Err() == nil && r.engine.Health() == nil {
-			h.options.Log.Warn("the space of deleted data could not be reclaimed", "error", err)
+			h.options.Log.Warn("failed to reclaim the space of deleted data", "error", err)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func (h *Host) Defragment(ctx context.Context, k kv.Keyspace, p kv.PartitionID) 
 	var c node.Collection
 	for !askLoop(ctx, r, p, func(n *node.Node) bool { return n.CollectNow(p, &c) }) {
 		if !sleep(ctx, pollEvery) || r.engine.Health() != nil {
-			return kv.Errorf(kv.Timeout, "the old versions were not collected in time: run the defragmentation again, with a longer timeout")
+			return kv.Errorf(kv.Timeout, "old versions were not collected in time; run the defragmentation again with a longer timeout")
 		}
 	}
 	return kv.AsError(r.engine.Defragment(ctx, k.Span()))

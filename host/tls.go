@@ -39,10 +39,10 @@ func (h *Host) HasCerts() bool { return h.options.Network.Certs != nil }
 func (h *Host) ReloadCerts() {
 	folder, log := h.options.Network.Certs, h.options.Log.Named("certs")
 	if changed, err := folder.Reload(); err != nil {
-		log.Error("the old certificates stay in use", "why", kv.AsError(err).Message)
+		log.Error("failed to reload certificates; keeping the old ones", "why", kv.AsError(err).Message, "error", kv.AsError(err).Message)
 	} else if changed {
 		own, _ := folder.Expires()
-		log.Info("new certificates are in use", "expires", own.Format(time.RFC3339))
+		log.Info("loaded new certificates", "expires", own.Format(time.RFC3339))
 	}
 }
 
@@ -54,7 +54,7 @@ func (h *Host) startTLS() {
 		return
 	}
 	if h.options.Network.Insecure {
-		h.options.Log.Warn("plain connections are taken too, and may do everything: leave out --insecure once all nodes and clients have certificates")
+		h.options.Log.Warn("plaintext connections are also accepted and have full access; remove --insecure once all nodes and clients have certificates")
 	}
 	h.net.acceptor = certs.NewAcceptor(folder)
 	expiries := map[string]func() time.Time{
@@ -63,7 +63,7 @@ func (h *Host) startTLS() {
 	}
 	for name, expires := range expiries {
 		h.AddMetrics(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "kvd_certificate_expires_seconds", Help: "Seconds until the certificate of this node, or of its CA, expires; negative afterwards.",
+			Name: "kvd_certificate_expires_seconds", Help: "Seconds until the certificate of this node or of its CA expires; negative once it has expired.",
 			ConstLabels: prometheus.Labels{"certificate": name},
 		}, func() float64 { return time.Until(expires()).Seconds() }))
 	}
@@ -79,10 +79,10 @@ func (h *Host) watchCerts(ctx context.Context, expiries map[string]func() time.T
 			now, end := time.Now(), expires()
 			switch due := now.Sub(warned[name]) >= expiryWarnEvery; {
 			case now.After(end) && (due || warned[name].Before(end)):
-				log.Error("a certificate has expired, and new connections fail: renew it with kvd cert "+name+" --renew", "expired", end.Format(time.RFC3339))
+				log.Error("a certificate has expired, so new connections fail; renew it with kvd cert "+name+" --renew", "expired", end.Format(time.RFC3339))
 				warned[name] = now
 			case end.Sub(now) < expiryWarnBefore && due:
-				log.Warn("a certificate expires soon: renew it with kvd cert "+name+" --renew", "expires", end.Format(time.RFC3339))
+				log.Warn("a certificate expires soon; renew it with kvd cert "+name+" --renew", "expires", end.Format(time.RFC3339))
 				warned[name] = now
 			}
 		}

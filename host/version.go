@@ -18,16 +18,16 @@ func (h *Host) markVersions(r *running, v node.Versions) error {
 		return nil
 	}
 	if err := h.dir.Update(func(s *Store) { s.Versions = s.Join(v) }); err != nil {
-		h.options.Log.Error("marking the store for the cluster's next version; it is tried again", "version", v.Marked, "error", err)
+		h.options.Log.Error("failed to mark the store for the next cluster version; will retry", "version", v.Marked, "error", err)
 		return err
 	}
 	if now.Oldest() > was.Oldest() {
 		r.peers.DropOlder(uint32(now.Oldest()))
 		r.receiver.DropOlder(uint32(now.Oldest()))
-		h.options.Log.Info("the cluster goes to its next version: an older kvd cannot open this node's store any more", "version", now.Marked)
+		h.options.Log.Info("cluster is upgrading to the next version; an older kvd can no longer open this node's store", "version", now.Marked)
 	}
 	if now.Version() > was.Version() {
-		h.options.Log.Info("the cluster has reached its next version", "version", now.Reached)
+		h.options.Log.Info("cluster version upgraded", "version", now.Reached)
 	}
 	r.loops.every(func(n *node.Node, at kv.Instant) { n.Marked(at, v) })
 	return nil

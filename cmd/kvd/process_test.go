@@ -258,7 +258,7 @@ func TestWrongCommandLines(t *testing.T) {
 		"unknown flag: --dta":       {"start", "--dta", "x"},
 		"no data directory":         {"start"},
 		"takes no argument":         {"start", "now"},
-		"say --insecure":            {"start", "--data", t.TempDir(), "--listen", "0.0.0.0:0"},
+		"pass --insecure":           {"start", "--data", t.TempDir(), "--listen", "0.0.0.0:0"},
 		"must be table or json":     {"version", "-o", "xml"},
 		`unknown command "strat"`:   {"strat"},
 		"must be 3 to 9":            {"demo", "--nodes", "2"},

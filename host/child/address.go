@@ -28,7 +28,7 @@ func freeAddresses(n, first, last int) ([]string, error) {
 	var out []string
 	for tries := 0; len(out) < n; tries++ {
 		if tries == triesMax {
-			return nil, fmt.Errorf("only %d of %d free ports found between %d and %d after %d tries", len(out), n, first, last, triesMax)
+			return nil, fmt.Errorf("found only %d of %d free ports between %d and %d after %d attempts", len(out), n, first, last, triesMax)
 		}
 		if address := fmt.Sprintf("127.0.0.1:%d", first+rand.IntN(last-first)); reserve(address) {
 			out = append(out, address)

@@ -94,7 +94,7 @@ func (p *Process) State() *os.ProcessState {
 }
 
 // ErrEnded is returned by WaitReady if the process exited without becoming ready.
-var ErrEnded = errors.New("ended before it was ready")
+var ErrEnded = errors.New("exited before it was ready")
 
 // WaitReady waits for the ready line in the process's log and returns it. The line is delivered
 // only once, so there must be only one caller.
@@ -137,7 +137,7 @@ func (p *Process) Wait(timeout time.Duration) (code int, err error) {
 	case <-p.ended:
 		return p.cmd.ProcessState.ExitCode(), nil
 	case <-timer.C:
-		return 0, fmt.Errorf("still runs after %s", timeout)
+		return 0, fmt.Errorf("is still running after %s", timeout)
 	}
 }
 

@@ -25,7 +25,7 @@ func (r Ready) String() string { return fmt.Sprintf(readyFormat, r.Address, r.Ad
 // ParseReady parses a ready line.
 func ParseReady(line string) (r Ready, err error) {
 	if _, err := fmt.Sscanf(line, readyFormat, &r.Address, &r.Admin, &r.Node); err != nil {
-		return r, fmt.Errorf("is ready with %q, which cannot be read: %w", line, err)
+		return r, fmt.Errorf("printed a malformed ready line %q: %w", line, err)
 	}
 	return r, nil
 }

@@ -23,6 +23,6 @@ func (l Engine) Errorf(format string, args ...any) { l.To.Error(fmt.Sprintf(form
 // Fatalf reports a fatal error through Fail. The engine must not continue, so Fatalf blocks the
 // calling goroutine until the process exits.
 func (l Engine) Fatalf(format string, args ...any) {
-	l.Fail(kv.Errorf(kv.Internal, "the engine cannot go on: %s", fmt.Sprintf(format, args...)))
+	l.Fail(kv.Errorf(kv.Internal, "fatal storage engine error: %s", fmt.Sprintf(format, args...)))
 	select {}
 }

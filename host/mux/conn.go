@@ -69,7 +69,7 @@ func (c *conn) reserveSlot(public bool) bool {
 	case c.peer.Encrypted && !public && l.options.Knows != nil && !l.options.Knows(c.peer):
 		oldest, ok := l.conns.setAnonymous(c)
 		if oldest != nil {
-			oldest.report(Anonymous, ReasonAnonymous, "too many connections have shown no user's certificate or token yet, and the oldest of them is closed")
+			oldest.report(Anonymous, ReasonAnonymous, "too many connections have not presented a user certificate or token yet; closed the oldest")
 		}
 		if ok {
 			c.anonymous = true
@@ -89,7 +89,7 @@ func (c *conn) endAfter(d time.Duration) {
 	c.provisional.Store(true)
 	c.ending = c.listener.delays.after(d, func() {
 		if c.anonymous && !c.refused.Load() {
-			c.report(Anonymous, ReasonAnonymous, "a connection has shown no user's certificate or token in time")
+			c.report(Anonymous, ReasonAnonymous, "a connection did not present a user certificate or token in time")
 		}
 		c.end()
 	})

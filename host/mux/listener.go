@@ -181,7 +181,7 @@ func (l *Listener) take(socket net.Conn) {
 	for {
 		closed, ok := l.conns.hasRoom()
 		if closed != nil {
-			closed.report(Undecided, ReasonTooMany, "too many connections have said nothing yet, and the oldest of them is closed")
+			closed.report(Undecided, ReasonTooMany, "too many connections have not sent any data yet; closed the oldest")
 		}
 		if ok {
 			break
@@ -205,7 +205,7 @@ func (l *Listener) take(socket net.Conn) {
 func (l *Listener) sniff(c *conn) ([]byte, error) {
 	began := time.Now()
 	silent := l.delays.after(sniffTimeout, func() {
-		c.report(Undecided, ReasonSilent, fmt.Sprintf("a connection has not said within %v what it speaks", time.Since(began).Round(time.Second)))
+		c.report(Undecided, ReasonSilent, fmt.Sprintf("a connection did not identify its protocol within %v", time.Since(began).Round(time.Second)))
 		c.end()
 	})
 	defer silent.stop()

@@ -36,8 +36,8 @@ const (
 const TooMany = "this node has as many connections as it may have: close some that are not needed, or start it with a higher limit of open files (ulimit -n)"
 
 const (
-	noCerts   = "this node speaks no TLS: start it with --certs, or connect without"
-	nodesOnly = "only nodes may open this connection, and a client's certificate makes no node: use one of kvd cert node"
+	noCerts   = "this node does not use TLS; start it with --certs, or connect without TLS"
+	nodesOnly = "only nodes may open this connection, but a client certificate was presented; use a certificate from kvd cert node"
 )
 
 // Refusal sends the peer the reason why its connection is about to be closed. With a nil Refusal,

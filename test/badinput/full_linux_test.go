@@ -123,7 +123,7 @@ func fullDisk(t *testing.T, engineMayFill bool, flags ...string) {
 	})
 	readFlood(t, one, taken)
 	c.Eventually(t, "the end of the engine's spell, if it had one", func() error {
-		begun, over := strings.Count(n.Log(), "the engine is not well"), strings.Count(n.Log(), "the engine is well again")
+		begun, over := strings.Count(n.Log(), "storage engine unhealthy"), strings.Count(n.Log(), "storage engine healthy again")
 		if begun > 2 || strings.Count(n.Log(), "background flush or compaction") > begun {
 			t.Errorf("the engine tells of a full disk again and again:\n%s", n.LogTail())
 		} else if over != begun {
@@ -157,7 +157,7 @@ func TestStartOnFullDisk(t *testing.T) {
 	if cerr := filler.Close(); cerr != nil || !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("filling the disk: %v, %v", err, cerr)
 	}
-	const waits, goesOn = "the engine waits until some space is free", "the engine has space and goes on"
+	const waits, goesOn = "the storage engine is waiting for free space", "the storage engine has resumed"
 	said := func(times int, words string) {
 		c.Eventually(t, words, func() error {
 			if got := strings.Count(n.Log(), words); got != times {

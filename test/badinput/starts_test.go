@@ -204,7 +204,7 @@ func TestLostFiles(t *testing.T) {
 		words  []string
 		repair func(from, to string) error
 	}{
-		{"store", os.Remove, []string{n.Data, "store", "empty directory", "new one"}, os.Rename},
+		{"store", os.Remove, []string{n.Data, "store", "empty directory", "new node"}, os.Rename},
 		{"store", func(p string) error { return os.WriteFile(p, []byte("KVDSTORE and then nonsense"), 0o600) }, []string{"store", "damaged", "empty directory", "new node"}, os.Rename},
 		{"log", os.RemoveAll, []string{n.Data, "log", "empty directory", "new node"}, os.Rename},
 	} {

@@ -169,7 +169,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 
 	sums := fileSums(t, left.Data)
 	kvdRecover(t, c, 2, "--data is missing")
-	kvdRecover(t, c, 2, "no data directory", "--data", c.Dir)
+	kvdRecover(t, c, 2, "not a kvd data directory", "--data", c.Dir)
 	kvdRecover(t, c, 2, "twice", "--data", left.Data, "--data", left.Data+"/")
 	kvdRecover(t, c, 7, "nothing was changed", "--data", left.Data, "--confirm", "yes")
 	kvdRecover(t, c, 0, "Nothing to recover", append(confirmed, "--data", lost[0].Data)...)
@@ -195,7 +195,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 	if next := fencingToken(t, c); next < token+1e9 {
 		t.Errorf("revision %d follows %d", next, token)
 	}
-	refusedStart(t, lost[0], "an empty one comes as a new node")
+	refusedStart(t, lost[0], "an empty directory joins as a new node")
 	heal(t, c, lost)
 	left.Kill(t)
 	load.verify(t, db.In("pairs"), everything)
@@ -235,7 +235,7 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	}
 	kvdRecover(t, c, 7, "counts as lost", apply(lost[0])...)
 	plan := beginPlan(t, file, left[0])
-	refusedStart(t, left[0], "cut short")
+	refusedStart(t, left[0], "was interrupted")
 	kvdRecover(t, c, 0, "is recovered", apply(left[0])...)
 	kvdRecover(t, c, 0, "is recovered", apply(left[0])...)
 	runAlone(t, c, left[1])

@@ -159,7 +159,7 @@ func (l *life) takeOut(n *cluster.Node) {
 
 // ends wants a removed node to end by itself, and no partition to name it.
 func (l *life) ends(n *cluster.Node, want int) {
-	if code := n.Wait(l.t); code != want || !strings.Contains(n.LogTail(), "was removed from its cluster") {
+	if code := n.Wait(l.t); code != want || !strings.Contains(n.LogTail(), "permanently removed from its cluster") {
 		l.t.Errorf("removed node %d ended with exit code %d:\n%s", n.ID, code, n.LogTail())
 	}
 	l.Nodes = slices.DeleteFunc(l.Nodes, func(x *cluster.Node) bool { return x == n })

@@ -140,7 +140,7 @@ func TestChangeOfCA(t *testing.T) {
 			before := len(n.Log())
 			change("node", n.Certs)
 			n.Hangup(t)
-			c.Eventually(t, "the node has read its files", func() error { return has(n.Log()[before:], "new certificates are in use") })
+			c.Eventually(t, "the node has read its files", func() error { return has(n.Log()[before:], "loaded new certificates") })
 			c.MustCLI(t, "--target", n.Address, "put", "k", "v")
 		}
 	}
@@ -166,7 +166,7 @@ func TestRenewalWithoutASignal(t *testing.T) {
 	awaitMetric(t, c, n, `kvd_certificate_expires_seconds\{certificate="node"\} 3\d\d\d\b`)
 	write(n.Certs, "tls.key", "half a key")
 	n.Hangup(t)
-	for _, line := range []string{"expires soon", "old certificates stay in use.*tls.key"} {
+	for _, line := range []string{"expires soon", "keeping the old ones.*tls.key"} {
 		c.Eventually(t, "the log tells", func() error { return has(n.Log(), line) })
 	}
 	c.MustCLI(t, "put", "k", "v")

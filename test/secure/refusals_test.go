@@ -31,7 +31,7 @@ func TestClientCertificateOpensNoLink(t *testing.T) {
 	for _, flags := range [][]string{nil, {"--insecure"}} {
 		c := cluster.StartSecure(t, 1, flags...)
 		n := c.Nodes[0]
-		want(t, say(t, configOf(c.CA.Node()), n, greeting), "not with a handshake of kvd")
+		want(t, say(t, configOf(c.CA.Node()), n, greeting), "instead of a kvd handshake")
 		for _, user := range []string{"admin", "app", ""} {
 			want(t, say(t, configOf(c.Certs(user)), n, greeting), "only nodes may")
 		}
@@ -119,7 +119,7 @@ func TestFirstStartWithTwoCAs(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Launch(t)
 	}
-	c.Eventually(t, "the log tells", func() error { return has(c.Nodes[0].Log(), "--join cannot be asked.*CA that is not trusted") })
+	c.Eventually(t, "the log tells", func() error { return has(c.Nodes[0].Log(), "cannot query a node in --join.*CA that is not trusted") })
 }
 
 func TestRecoverAsksWhetherNodesAreLost(t *testing.T) {

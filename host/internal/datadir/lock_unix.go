@@ -19,15 +19,15 @@ import (
 func lockDirectory(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "the lock file %s cannot be opened: %v: give this user the right to write there, or give another directory with --data", path, err)
+		return nil, kv.Errorf(kv.Invalid, "cannot open the lock file %s: %v; give this user write access, or choose another directory with --data", path, err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		owner, _ := io.ReadAll(io.LimitReader(f, 32))
 		_ = f.Close()
 		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, kv.Errorf(kv.Internal, "the lock file %s cannot be locked: %v: use a local file system", path, err)
+			return nil, kv.Errorf(kv.Internal, "cannot lock %s: %v; use a local file system", path, err)
 		}
-		return nil, kv.Errorf(kv.Unavailable, "the data directory of %s is in use by process %s: stop that one, or give another directory with --data", path, strings.TrimSpace(string(owner)))
+		return nil, kv.Errorf(kv.Unavailable, "the data directory locked by %s is in use by process %s; stop that process, or choose another directory with --data", path, strings.TrimSpace(string(owner)))
 	}
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)

@@ -78,7 +78,7 @@ type Options struct {
 func Open(o Options) (*Dir, error) {
 	path := o.Path
 	if err := durable.MkdirAll(path, 0o750); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "the data directory %s cannot be made: %v: give another one with --data", path, err)
+		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data", path, err)
 	}
 	lock, err := lockDirectory(filepath.Join(path, lockName))
 	if err != nil {
@@ -98,7 +98,7 @@ func (d *Dir) load(support time.Duration) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return d.create(support)
 	case err != nil:
-		return kv.Errorf(kv.Internal, "the file %s cannot be read: %v", d.File(StoreName), err)
+		return kv.Errorf(kv.Internal, "cannot read %s: %v", d.File(StoreName), err)
 	}
 	s, err := decodeStore(raw)
 	if err != nil {
@@ -111,7 +111,7 @@ func (d *Dir) load(support time.Duration) error {
 		}
 	}
 	if support != 0 && support != s.Support {
-		return kv.Errorf(kv.Invalid, "the data directory %s belongs to a cluster with a support duration of %s, but %s is configured: remove support-duration from the configuration", d.path, s.Support, support)
+		return kv.Errorf(kv.Invalid, "the data directory %s belongs to a cluster with a support duration of %s, but %s is configured; remove support-duration from the configuration", d.path, s.Support, support)
 	}
 	d.store = s
 	return nil
@@ -130,11 +130,11 @@ func (d *Dir) checkComplete() error {
 }
 
 func lostError(d *Dir, what, name string, err error) error {
-	why := "it holds nothing of kvd"
+	why := "it contains no kvd files"
 	if err != nil {
 		why = err.Error()
 	}
-	return kv.Errorf(kv.Corruption, "the data directory %s has lost its %s (%s: %s): if that is a disk of its own, mount it; if it is lost, what this node promised is not known any more: start it with an empty directory, and it comes back as a new node",
+	return kv.Errorf(kv.Corruption, "the data directory %s has lost its %s (%s: %s); if that is on a separate disk, mount it; if the data is gone, the node cannot rejoin safely: start it with an empty directory, and it joins as a new node",
 		d.path, what, d.File(name), why)
 }
 
@@ -142,10 +142,10 @@ func (d *Dir) create(support time.Duration) error {
 	for _, name := range []string{LogDirName, StateDirName} {
 		held, err := firstEntry(d.File(name))
 		if err != nil {
-			return kv.Errorf(kv.Invalid, "the folder %s cannot be read: %v: give this user the right to, or another directory with --data", d.File(name), err)
+			return kv.Errorf(kv.Invalid, "cannot read the directory %s: %v; give this user read access, or choose another directory with --data", d.File(name), err)
 		}
 		if held != "" {
-			return kv.Errorf(kv.Corruption, "the data directory %s holds %s but no file %s, so it cannot be told whose it is: restore that file, or start with an empty directory, and the node comes back as a new one", d.path, filepath.Join(d.File(name), held), StoreName)
+			return kv.Errorf(kv.Corruption, "the data directory %s contains %s but no file %s, so its owner cannot be identified; restore that file, or start with an empty directory to join as a new node", d.path, filepath.Join(d.File(name), held), StoreName)
 		}
 	}
 	if support == 0 {
@@ -183,7 +183,7 @@ func (d *Dir) Update(change func(*Store)) error {
 		return nil
 	}
 	if err := WriteDurably(d.File(StoreName), encoded); err != nil {
-		return kv.Errorf(kv.Internal, "the file %s cannot be written: %v: free some space or repair the disk, then start again", d.File(StoreName), err)
+		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", d.File(StoreName), err)
 	}
 	d.store = s
 	return nil
@@ -243,7 +243,7 @@ func firstEntry(dir string) (string, error) {
 // String describes the store for use in messages.
 func (s *Store) String() string {
 	if !s.IsMember() {
-		return "a store of no cluster"
+		return "a store that belongs to no cluster"
 	}
 	return fmt.Sprintf("the store of node %d of cluster %016x", s.Node, s.Cluster)
 }

@@ -105,7 +105,7 @@ func TestDirectoryRefusals(t *testing.T) {
 			write(t, dir, StateDirName+"/lost+found/x", nil)
 		}, kv.Corruption, "has lost its state"},
 		"foreign":   {func(dir string) { write(t, dir, StateDirName+"/CURRENT", nil) }, kv.Corruption, "state/CURRENT"},
-		"whose":     {func(dir string) { write(t, dir, LogDirName+"/x", nil) }, kv.Corruption, "cannot be told whose it is"},
+		"whose":     {func(dir string) { write(t, dir, LogDirName+"/x", nil) }, kv.Corruption, "owner cannot be identified"},
 		"support":   {func(dir string) { write(t, dir, StoreName, encodeStore(&other)) }, kv.Invalid, "remove support-duration"},
 		"no folder": {func(dir string) { write(t, filepath.Dir(dir), filepath.Base(dir), nil) }, kv.Invalid, "--data"},
 	} {

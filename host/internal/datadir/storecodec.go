@@ -80,7 +80,7 @@ func appendNodes(b []byte, nodes []kv.NodeInfo) []byte {
 // decodeStore decodes a store file. Its error messages are predicates, to be appended to the file's
 // name.
 func decodeStore(b []byte) (Store, error) {
-	damaged := kv.Errorf(kv.Corruption, "is damaged: start this node with an empty directory, and it comes back as a new node")
+	damaged := kv.Errorf(kv.Corruption, "is damaged; start this node with an empty directory, and it joins as a new node")
 	if len(b) < storeHeaderBytes+storeTailBytes || len(b) > storeBytesMax || string(b[:len(storeMagic)]) != storeMagic {
 		return Store{}, damaged
 	}
@@ -112,14 +112,14 @@ func decodeStore(b []byte) (Store, error) {
 func decodeVersions(format uint32, d *kv.Decoder) (node.Versions, error) {
 	switch {
 	case format > StoreFormat:
-		return node.Versions{}, kv.Errorf(kv.Denied, "has the format %d of a newer kvd, and this one knows formats up to %d: run the newer kvd", format, StoreFormat)
+		return node.Versions{}, kv.Errorf(kv.Denied, "has format %d, but this kvd supports formats up to %d; run the newer kvd that wrote it", format, StoreFormat)
 	case format <= storeFormatFirst:
 		return node.Versions{}, nil
 	}
 	both := d.Uint64()
 	v := node.Versions{Marked: kv.Version(both >> 32), Reached: kv.Version(both & math.MaxUint32)}
 	if v.Marked > kv.VersionNewest {
-		return v, kv.Errorf(kv.Denied, "belongs to a cluster that goes to version %d, and this kvd speaks versions up to %d: run the newer kvd", v.Marked, kv.VersionNewest)
+		return v, kv.Errorf(kv.Denied, "belongs to a cluster that is at or upgrading to version %d, but this kvd supports versions up to %d; run the newer kvd", v.Marked, kv.VersionNewest)
 	}
 	return v, nil
 }

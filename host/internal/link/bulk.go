@@ -130,14 +130,14 @@ func (a *assembly) messages(b []byte) (messages []node.Message, bytes int, err e
 // add appends a part. It returns the encoded message once it is complete, and nil before that.
 func (a *assembly) add(frame []byte) (whole []byte, err error) {
 	if len(frame) <= partHeadBytes {
-		return nil, kv.Errorf(kv.Corruption, "a part of a message between nodes is empty")
+		return nil, kv.Errorf(kv.Corruption, "received an empty message part from a peer")
 	}
 	left, part := int(binary.BigEndian.Uint32(frame[1:])), frame[partHeadBytes:]
 	if a.left == 0 && left <= MessageBytesMax {
 		a.whole, a.left = make([]byte, 0, left), left
 	}
 	if left != a.left || len(part) > left {
-		return nil, kv.Errorf(kv.Corruption, "a part of a message between nodes has %d of %d bytes where %d are to come", len(part), left, a.left)
+		return nil, kv.Errorf(kv.Corruption, "received a message part of %d bytes from a peer that claims %d remaining bytes, expected %d", len(part), left, a.left)
 	}
 	a.whole = append(a.whole, part...)
 	if a.left -= len(part); a.left > 0 {

@@ -67,7 +67,7 @@ func (e *duplicateError) Error() string {
 	if e.other.address == "" {
 		there = "elsewhere"
 	}
-	return fmt.Sprintf("the cluster knows node %d %s already, and the one at %s is a copy of it: its data directory was cloned, or restored from an old copy; go on with the one %s, and start that at %s with an empty directory: it comes as a new node",
+	return fmt.Sprintf("the cluster already knows node %d %s, and the process at %s is a copy of it: its data directory was cloned or restored from an old copy; keep the node %s, and restart the process at %s with an empty directory to join as a new node",
 		e.node, there, e.self, there, e.self)
 }
 
@@ -110,7 +110,7 @@ func (l *link) refuseDuplicate(protocol uint32, e *duplicateError) error {
 // decodeDuplicate decodes the bytes that follow verdictDuplicate.
 func decodeDuplicate(b []byte, self string) error {
 	if len(b) < duplicateHeadBytes || len(b) > duplicateHeadBytes+kv.AddressBytesMax {
-		return errors.New("the answer to the handshake cannot be read")
+		return errors.New("cannot decode the handshake response")
 	}
 	return &duplicateError{node: kv.NodeID(binary.BigEndian.Uint64(b[16:])), self: self, other: instance{
 		incarnation: binary.BigEndian.Uint64(b), id: binary.BigEndian.Uint64(b[8:]), address: string(b[duplicateHeadBytes:]),

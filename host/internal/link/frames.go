@@ -32,7 +32,7 @@ func appendFrame(b []byte, m *node.Message) []byte {
 func countFrames(b []byte) (n int, err error) {
 	for len(b) > 0 {
 		if len(b) < frameHeadBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-frameHeadBytes) {
-			return 0, kv.Errorf(kv.Corruption, "a batch of messages between nodes is cut short in frame %d", n)
+			return 0, kv.Errorf(kv.Corruption, "a batch of messages from a peer is truncated in frame %d", n)
 		}
 		b = b[frameHeadBytes+int(binary.BigEndian.Uint32(b)):]
 		n++

@@ -67,11 +67,11 @@ func (h *Handshake) Append(b []byte) []byte {
 func decodeHandshake(b []byte) (Handshake, error) {
 	const head = len(handshakeMagic) + 4
 	if len(b) < head || string(b[:len(handshakeMagic)]) != handshakeMagic {
-		return Handshake{}, kv.Errorf(kv.Invalid, "a stream between nodes begins with %q, not with a handshake of kvd: point --join at kvd nodes only", b[:min(len(b), 4)])
+		return Handshake{}, kv.Errorf(kv.Invalid, "a peer connection starts with %q instead of a kvd handshake; list only kvd nodes in --join", b[:min(len(b), 4)])
 	}
 	h := Handshake{Protocol: binary.BigEndian.Uint32(b[len(handshakeMagic):])}
 	if h.Protocol < protocolFixed {
-		return h, kv.Errorf(kv.Invalid, "a node speaks version %d of the protocol between nodes, this one speaks %d to %d: start a newer kvd there", h.Protocol, protocolFixed, Protocol)
+		return h, kv.Errorf(kv.Invalid, "a node uses peer protocol version %d, but this node supports versions %d to %d; start a newer kvd there", h.Protocol, protocolFixed, Protocol)
 	}
 	d := kv.NewDecoder("the handshake", b[head:])
 	h.Cluster, h.Node, h.Incarnation, h.Support = d.Uint64(), kv.NodeID(d.Uint64()), d.Uint64(), time.Duration(d.Uint64())
@@ -93,13 +93,13 @@ func (h *Handshake) common(self *Handshake) uint32 { return min(h.Protocol, self
 func (h *Handshake) check(self *Handshake) *kv.Error {
 	switch {
 	case h.Cluster != self.Cluster:
-		return kv.Errorf(kv.Denied, "node %d at %s is of cluster %016x, the node at %s of cluster %016x: correct --join, or give the data directory of this cluster", h.Node, h.Address, h.Cluster, self.Address, self.Cluster)
+		return kv.Errorf(kv.Denied, "node %d at %s belongs to cluster %016x, but the node at %s belongs to cluster %016x; correct --join, or use a data directory of this cluster", h.Node, h.Address, h.Cluster, self.Address, self.Cluster)
 	case h.To != self.Node:
-		return kv.Errorf(kv.NotFound, "node %d was looked for at %s, where node %d answers", h.To, self.Address, self.Node)
+		return kv.Errorf(kv.NotFound, "expected node %d at %s, but found node %d", h.To, self.Address, self.Node)
 	case h.Node == self.Node || h.Node == 0:
-		return kv.Errorf(kv.Denied, "two nodes call themselves node %d, at %s and at %s: one of the data directories is a copy; remove it", h.Node, h.Address, self.Address)
+		return kv.Errorf(kv.Denied, "two nodes use node ID %d, at %s and at %s: one of the data directories is a copy; remove it", h.Node, h.Address, self.Address)
 	case h.Support != self.Support:
-		return kv.Errorf(kv.Denied, "node %d has a support duration of %s, node %d one of %s: it is a constant of the cluster, configure the same on all nodes", h.Node, h.Support, self.Node, self.Support)
+		return kv.Errorf(kv.Denied, "node %d has a support duration of %s, but node %d has %s; configure the same value on all nodes", h.Node, h.Support, self.Node, self.Support)
 	}
 	return h.checkProtocol(self)
 }
@@ -109,9 +109,9 @@ func (h *Handshake) check(self *Handshake) *kv.Error {
 func (h *Handshake) checkProtocol(self *Handshake) *kv.Error {
 	switch {
 	case h.Protocol < self.Oldest:
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, and the kvd of node %d at %s speaks versions up to %d: start a newer kvd there", self.Oldest, h.Node, h.Address, h.Protocol)
+		return kv.Errorf(kv.Denied, "the cluster is at version %d, but the kvd of node %d at %s supports versions up to %d; start a newer kvd there", self.Oldest, h.Node, h.Address, h.Protocol)
 	case h.Oldest > self.Protocol:
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, and the kvd of node %d at %s speaks versions up to %d: start a newer kvd there", h.Oldest, self.Node, self.Address, self.Protocol)
+		return kv.Errorf(kv.Denied, "the cluster is at version %d, but the kvd of node %d at %s supports versions up to %d; start a newer kvd there", h.Oldest, self.Node, self.Address, self.Protocol)
 	}
 	return nil
 }

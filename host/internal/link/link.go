@@ -70,7 +70,7 @@ func (l *link) frame(bytesMax int) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if uint64(n) > uint64(bytesMax) {
-		return nil, kv.Errorf(kv.Corruption, "a frame between nodes claims %d bytes, the limit is %d", n, bytesMax)
+		return nil, kv.Errorf(kv.Corruption, "a frame from a peer claims to have %d bytes, but the limit is %d", n, bytesMax)
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(l.in, b)
@@ -86,7 +86,7 @@ func (l *link) read() ([]byte, error) {
 	}
 	total := frameHeadBytes + int(binary.BigEndian.Uint32(head))
 	if total > MessageBytesMax {
-		return nil, kv.Errorf(kv.Corruption, "a frame between nodes claims %d bytes, the limit is %d", total, MessageBytesMax)
+		return nil, kv.Errorf(kv.Corruption, "a frame from a peer claims to have %d bytes, but the limit is %d", total, MessageBytesMax)
 	}
 	if come := l.in.Buffered(); total <= come {
 		b, _ := l.in.Peek(come)
@@ -172,7 +172,7 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 	case err != nil:
 		return Handshake{}, err
 	case len(answer) == 0:
-		return Handshake{}, errors.New("the answer to the handshake is empty")
+		return Handshake{}, errors.New("the handshake response is empty")
 	case answer[0] == verdictDuplicate:
 		return Handshake{}, decodeDuplicate(answer[1:], h.Address)
 	case answer[0] != verdictWelcome:

@@ -255,7 +255,7 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 	}
 	if self := p.self(); x.version.Load() < self.Oldest { // the store was marked during the handshake
 		x.out.shut()
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, and node %d speaks versions up to %d: start a newer kvd there", self.Oldest, x.id, x.version.Load())
+		return kv.Errorf(kv.Denied, "the cluster is at version %d, but node %d supports versions up to %d; start a newer kvd there", self.Oldest, x.id, x.version.Load())
 	}
 	x.up.Store(true)
 	p.duplicates.linkChanged(nil, true, time.Now())
@@ -298,7 +298,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 	switch {
 	case err != nil:
 	case back.Cluster != h.Cluster || back.Node != x.id:
-		err = kv.Errorf(kv.NotFound, "node %d was looked for, node %d of cluster %016x answers", x.id, back.Node, back.Cluster)
+		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x", x.id, back.Node, back.Cluster)
 	default:
 		if err = p.follow(back.Oldest); err == nil {
 			x.version.Store(back.common(&h))

@@ -33,9 +33,9 @@ func TestHandshakeRefusals(t *testing.T) {
 		"ancient":    {func(h *Handshake) { h.Protocol = protocolFixed - 1 }, kv.Invalid, "start a newer kvd there"},
 		"behind":     {func(h *Handshake) { h.Oldest = Protocol + 1 }, kv.Denied, "start a newer kvd there"},
 		"cluster":    {func(h *Handshake) { h.Cluster++ }, kv.Denied, "correct --join"},
-		"other node": {func(h *Handshake) { h.To = 5 }, kv.NotFound, "node 5 was looked for"},
+		"other node": {func(h *Handshake) { h.To = 5 }, kv.NotFound, "expected node 5"},
 		"copy":       {func(h *Handshake) { h.Node = 1 }, kv.Denied, "is a copy"},
-		"support":    {func(h *Handshake) { h.Support++ }, kv.Denied, "constant of the cluster"},
+		"support":    {func(h *Handshake) { h.Support++ }, kv.Denied, "same value on all nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := sampleHandshake()
