@@ -1,10 +1,13 @@
 package host
 
 import (
+	"fmt"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Port describes the node's gRPC server and its memory budget, for the services of this module.
@@ -34,4 +37,25 @@ func (c budgetCollector) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(budgetWaiting, prometheus.GaugeValue, float64(u.Waiting))
 	out <- prometheus.MustNewConstMetric(budgetRefused, prometheus.CounterValue, float64(u.Refused))
+}
+
+// shortChecks is the number of consecutive health checks at which memory must be short before that
+// is reported. A few large requests that take turns finish sooner.
+const shortChecks = 5
+
+// memoryCheck returns a health check that reports a budget that has been exhausted for a while.
+func memoryCheck(b *memory.Budget) func() []kv.Problem {
+	short, refused := 0, uint64(0)
+	return func() []kv.Problem {
+		u := b.Usage()
+		if short++; u.Waiting == 0 && u.Refused == refused {
+			short = 0
+		}
+		if refused = u.Refused; short < shortChecks {
+			return nil
+		}
+		return []kv.Problem{{Sort: kv.ProblemMemory, Text: fmt.Sprintf(
+			"requests are waiting for its memory budget of %s, or are being rejected; raise --memory-limit, or send fewer or smaller requests",
+			kv.FormatBytes(u.Bytes>>20<<20))}}
+	}
 }

@@ -76,6 +76,7 @@ func Open(o Options) (*Host, error) {
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: link.NewAddressBook()}, stop: func() {}}
 	if n := o.Limits.MemoryBytes; n > 0 {
 		h.memory = memory.New(n)
+		h.AddCheck(memoryCheck(h.memory))
 	}
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)

@@ -19,6 +19,7 @@ const (
 	ProblemClusterTime     = "cluster time"
 	ProblemUnresolved      = "unresolved transactions"
 	ProblemSpace           = "disk space"
+	ProblemMemory          = "memory"
 )
 
 // ProblemSorts returns all problem categories that this release reports.
@@ -26,6 +27,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
+		ProblemMemory,
 	}
 }
 

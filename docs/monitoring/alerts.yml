@@ -75,6 +75,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "A disk of {{ $labels.job }} has no space for new data. See kvcli status."}
+      - alert: KvdMemoryShort
+        expr: max by (job, namespace) (kvd_problems{sort="memory"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Requests to {{ $labels.job }} are waiting for memory or are being rejected. See kvcli status."}
       - alert: KvdUnhealthy
         expr: max by (job, namespace) (kvd_problems{sort=~"nodes|damaged replicas|repairs|troubles"}) > 0
         for: 30m

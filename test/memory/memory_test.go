@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,8 @@ func TestBudget(t *testing.T) {
 		{"listings", w.listings},
 		{"transactions", w.transactions},
 		{"abandoned", w.abandoned},
+		{"stalled", w.stalled},
+		{"crash", w.crash},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			var cancel func()
@@ -272,4 +275,113 @@ func (w *world) abandoned(t *testing.T) {
 			t.Error("the response arrived")
 		}
 	}
+}
+
+// stalledConn stops reading after a megabyte, until it is resumed.
+type stalledConn struct {
+	net.Conn
+	read    int
+	stalled func()
+	resume  <-chan struct{}
+}
+
+func (c *stalledConn) Read(b []byte) (int, error) {
+	if c.read > len(megabyte) {
+		c.stalled()
+		<-c.resume
+	}
+	n, err := c.Conn.Read(b)
+	c.read += n
+	return n, err
+}
+
+// stalled has a client stop reading a large response. The status reports that another client is
+// waiting for that memory, and the node disconnects the first one.
+func (w *world) stalled(t *testing.T) {
+	stalled, resume := make(chan struct{}), make(chan struct{})
+	conn := dial(t, w.ports[0], grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		return &stalledConn{Conn: c, stalled: sync.OnceFunc(func() { close(stalled) }), resume: resume}, err
+	}), grpc.WithDisableRetry(), grpc.WithInitialWindowSize(4<<20), grpc.WithInitialConnWindowSize(4<<20))
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer close(resume)
+	calls.Go(func() {
+		if _, err := pb.NewKVClient(conn).Range(w.ctx, listing("k/0/")); err == nil {
+			t.Error("the stalled client got its response")
+		}
+	})
+	select {
+	case <-stalled:
+	case <-w.ctx.Done():
+		t.Fatal("the response never began")
+	}
+	other, served := pb.NewKVClient(dial(t, w.ports[0])), make(chan error, 1)
+	calls.Go(func() {
+		_, err := other.Range(w.ctx, listing("k/0/"))
+		for status.Code(err) == codes.Unavailable {
+			_, err = other.Range(w.ctx, listing("k/0/"))
+		}
+		served <- err
+	})
+	w.Eventually(t, "the status reports the shortage", func() error {
+		if out := w.CLI(t, "status").Stdout; !strings.Contains(out, "waiting for its memory budget") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	if err := <-served; err != nil {
+		t.Errorf("the waiting client: %v", err)
+	}
+}
+
+// crash kills all nodes right after commits that are large enough to be staged and to be applied in
+// steps (rules S15 and S16), and that small writes to another partition have overtaken.
+func (w *world) crash(t *testing.T) {
+	const commits, values = 3, 9
+	w.MustCLI(t, "keyspace", "create", "small")
+	db, small := w.Client(t), w.Client(t, client.WithKeyspace("small"))
+	value := func(i, j int) []byte { return bytes.Repeat([]byte{byte(i*values + j)}, len(megabyte)) }
+	var added int64
+	var adding sync.WaitGroup
+	done := make(chan struct{})
+	adding.Go(func() {
+		for w.ctx.Err() == nil {
+			if _, err := small.Put(w.ctx, []byte("n"), fmt.Append(nil, added+1)); err != nil {
+				t.Errorf("a small write: %v", err)
+				return
+			}
+			added++
+			select {
+			case <-done:
+				return
+			default:
+			}
+		}
+	})
+	for i := range commits {
+		if _, err := db.Update(w.ctx, func(_ context.Context, tx *client.Tx) error {
+			for j := range values {
+				tx.Put(fmt.Append(nil, "crash/", i, j), value(i, j))
+			}
+			return nil
+		}); err != nil {
+			t.Errorf("commit %d: %v", i, err)
+		}
+	}
+	close(done)
+	adding.Wait()
+	w.KillAll(t)
+	w.Restart(t)
+	w.WaitHealthy(t)
+	if p, err := small.Get(w.ctx, []byte("n")); err != nil || string(p.Value) != fmt.Sprint(added) {
+		t.Errorf("after %d small writes the value is %q: %v", added, p.Value, err)
+	}
+	for n := range commits * values {
+		i, j := n/values, n%values
+		if p, err := db.Get(w.ctx, fmt.Append(nil, "crash/", i, j)); err != nil || !bytes.Equal(p.Value, value(i, j)) {
+			t.Errorf("value %d of commit %d is lost or wrong: %v", j, i, err)
+		}
+	}
+	w.Check(t)
 }

@@ -85,6 +85,7 @@ tests:
       - {series: 'kvd_problems{job="keyspaces",sort="keyspaces"}', values: '0x5 1x40'}
       - {series: 'kvd_problems{job="nodes",sort="nodes"}', values: '0x5 1x40'}
       - {series: 'kvd_problems{job="disk space",sort="disk space"}', values: '0x5 1x40'}
+      - {series: 'kvd_problems{job="memory",sort="memory"}', values: '0x5 1x40'}
     promql_expr_test:
       - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
         eval_time: 4m
@@ -100,4 +101,5 @@ tests:
           - {labels: '{alertname="KvdCertificateExpired",job="certificates"}', value: 1}
           - {labels: '{alertname="KvdQuotaReached",job="keyspaces"}', value: 1}
           - {labels: '{alertname="KvdDiskFull",job="disk space"}', value: 1}
+          - {labels: '{alertname="KvdMemoryShort",job="memory"}', value: 1}
           - {labels: '{alertname="KvdUnhealthy",job="nodes"}', value: 1}
