@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
@@ -108,8 +109,10 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge("server_is_leader", "1 if this node leads the keyspace.", float64(number(s.Leader == c.server.options.Member)))
 	total("server_proposals_committed_total", "Index of the newest log entry that the leader has applied.", float64(s.Index))
 	total("server_proposals_applied_total", "Index of the newest log entry that the leader has applied.", float64(s.Index))
-	gauge("mvcc_db_total_size_in_bytes", "Estimated size of the live keys and values, in bytes.", float64(s.Bytes))
-	gauge("mvcc_db_total_size_in_use_in_bytes", "Estimated size of the live keys and values, in bytes.", float64(s.Live))
+	sizes := &pb.StatusResponse{DbSize: int64(s.Bytes), DbSizeInUse: int64(s.Live)}
+	c.server.addUsage(ctx, sizes)
+	gauge("mvcc_db_total_size_in_bytes", "Estimated size of the keyspace, including space that defragmentation would free.", float64(sizes.DbSize))
+	gauge("mvcc_db_total_size_in_use_in_bytes", "Estimated size of the keys and values of all versions.", float64(sizes.DbSizeInUse))
 	gauge("debugging_mvcc_keys_total", "Estimated number of keys.", float64(s.Keys))
 	gauge("debugging_mvcc_current_revision", "Current revision of the keyspace.", float64(a.Revised.Revision))
 	gauge("debugging_mvcc_compact_revision", "Revision up to which the keyspace is compacted.", float64(a.Revised.Compacted))
