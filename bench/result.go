@@ -342,7 +342,7 @@ func (res *Result) judge() {
 		warn("no operation succeeded")
 	}
 	if d := res.drift(); d > steadyMax || d < -steadyMax {
-		warn("not steady: the second half of the run was %+.0f %% faster than the first", 100*d)
+		warn("not steady: throughput changed by %+.0f %% from the first half of the run to the second", 100*d)
 	}
 	if r := res.Resources; r != nil && r.OthersPercent > othersMax {
 		warn("other processes used %.0f %% of the machine's CPU time", r.OthersPercent)

@@ -99,6 +99,8 @@ func revisedMethod(q *kv.Revised) string {
 		return "digest"
 	case q.Jump != nil:
 		return "jump"
+	case q.Import != nil:
+		return "import"
 	}
 	return "state"
 }
