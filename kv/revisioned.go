@@ -233,7 +233,8 @@ type StateQuery struct {
 	Pause, Resume bool
 	// Gaps requests KeyspaceState.Gaps, which older clients cannot decode. See StateWithGaps.
 	Gaps bool
-	// Hold suspends automatic compaction for CompactionHold. It requires VersionUpkeep.
+	// Hold suspends automatic compaction for CompactionHold. It requires the cluster version
+	// VersionUpkeep.
 	Hold bool
 }
 

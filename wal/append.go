@@ -18,7 +18,7 @@ type Entry struct {
 	Data  []byte
 }
 
-// MarkKind is the kind of a Mark.
+// MarkKind says which event in the life of a replica a Mark records, such as its creation.
 type MarkKind uint8
 
 // The mark kinds are stored on disk.

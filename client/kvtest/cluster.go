@@ -244,7 +244,7 @@ func (c *Cluster) Heal(i int) {
 	c.setLag(i, false)
 }
 
-// MoveLeader makes the node with the index to the leader of the partition that contains key, and
+// MoveLeader transfers leadership of the partition that contains key to node number to, and
 // waits for the transfer to complete.
 func (c *Cluster) MoveLeader(keyspace string, key []byte, to int) {
 	c.tb.Helper()

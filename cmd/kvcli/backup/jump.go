@@ -79,9 +79,9 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 	return nil
 }
 
-// clockWaitMax is how long a restore waits for the cluster's clock to pass a revision. It exceeds
-// the default clock margin of kvd recover, which is how far a recent jump may be ahead of the
-// clock.
+// clockWaitMax is how long a restore waits for cluster time, in microseconds, to exceed a
+// revision number. kvd recover sets revisions up to 10 s ahead of the clock by default, so the wait
+// is longer than that.
 const clockWaitMax = 15 * time.Second
 
 // jumpTarget returns the revision to jump to, which kv.JumpTarget derives from a new timestamp. If
