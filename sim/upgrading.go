@@ -9,7 +9,7 @@ import (
 
 // A machine of an upgraded cluster runs programs of all releases in turn. An older program is this
 // code limited to an older version, and the checks here look for anything that it must not meet.
-// These functions also stand in for host/handshake.go and host/version.go in the simulated network.
+// These functions also stand in for the link handshake and host/version.go in the simulated network.
 
 // program is what a machine runs, and what its store says of versions.
 type program struct {
