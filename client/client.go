@@ -94,7 +94,7 @@ func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) 
 func checkKey(key []byte) *kv.Error {
 	switch {
 	case len(key) == 0:
-		return kv.Errorf(kv.Invalid, "key must not be empty")
+		return kv.Errorf(kv.Invalid, "a key must have at least one byte")
 	case len(key) > kv.KeyBytesMax:
 		return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(key)), "use a shorter key")
 	}

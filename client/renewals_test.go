@@ -249,7 +249,7 @@ func TestRefusedRenewals(t *testing.T) {
 			<-l.Context().Done()
 			synctest.Wait()
 			n.do(func() {
-				if got := strings.Count(n.log.String(), "no grant"); got != lines || len(n.renewals) < 5 || len(n.renewals) > 100 {
+				if got := strings.Count(n.log.String(), `error="`+kind.String()+": no grant"); got != lines || len(n.renewals) < 5 || len(n.renewals) > 100 {
 					t.Errorf("%s: %d renewals, and the log has %q", kind, len(n.renewals), n.log.String())
 				}
 			})

@@ -99,7 +99,7 @@ func TestEachStallIsSeen(t *testing.T) {
 // TestMuchWaitsForTheLog: what has come while a write hung is more than one write may be.
 func TestMuchWaitsForTheLog(t *testing.T) {
 	d := newTestDisk(t)
-	const partitions, each, most = 20, 50 << 10, 400 << 10
+	const partitions, each, most = 100, 10 << 10, 400 << 10 // too short to be staged
 	d.work.mu.Lock()
 	d.work.max = most
 	d.work.mu.Unlock()

@@ -62,3 +62,19 @@ func TestReadersCloseEndsRests(t *testing.T) {
 		t.Errorf("%d pages of 4 are done; that which nobody waits for was read: %v", len(done), unread.Result != nil)
 	}
 }
+
+// A read that has no caller anymore is skipped, and the idle time before it does not count as work.
+func TestSkippedReadIsNotPaced(t *testing.T) {
+	var now kv.Instant
+	p := pace.New(func() kv.Instant { return now }, func(time.Duration) { t.Error("the worker rests") })
+	p.Share = 0.1
+	p.Begin(now)
+	now = now.Add(100 * time.Millisecond)
+	r := &readers{now: func() kv.Instant { return now }, done: func([]readDone) {}}
+	gone := &openRequest{}
+	gone.answered.Store(true)
+	x := &worker{pace: p, chunk: []readWork{{read: &node.Read{}, request: gone}}}
+	if x.run(r); p.Share != 0.1 {
+		t.Errorf("the worker ended a slice of work: its share is now %v", p.Share)
+	}
+}

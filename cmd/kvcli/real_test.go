@@ -260,7 +260,7 @@ func TestRealTransactions(t *testing.T) {
 	if _, err := ada.lines(t, "commit"); exitCode(err) != exitConflict {
 		t.Fatalf("h was written after it was read: %v", err)
 	}
-	if _, err := ada.lines(t, "retry"); exitCode(err) != exitConflict || !strings.Contains(explain(err), "get h gave 7 and gives 8 now") {
+	if _, err := ada.lines(t, "retry"); exitCode(err) != exitConflict || !strings.Contains(explain(err), "get h returned 7 before but returns 8 now") {
 		t.Fatalf("it is not the same: %v", err)
 	}
 	step(ada, "3\n", "rollback", "get z")

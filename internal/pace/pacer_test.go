@@ -101,22 +101,6 @@ func TestPaceHasBounds(t *testing.T) {
 	}
 }
 
-// What nobody waits for is not read, and the time since the read before does not count as work.
-func TestPaceOfWhatIsNotRead(t *testing.T) {
-	w := pacedWorld{}
-	p := w.pacer()
-	p.Share = 0.5
-	p.Begin(w.now)
-	w.now = w.now.Add(100 * time.Millisecond)
-	r := &readers{now: func() kv.Instant { return w.now }, done: func([]readDone) {}}
-	gone := &openRequest{}
-	gone.answered.Store(true)
-	x := &worker{pace: p, chunk: []readWork{{read: &node.Read{}, request: gone}}}
-	if x.run(r); p.worked != 0 || p.owed != 0 || w.rests != 0 {
-		t.Errorf("it worked %v, owes %v and rested %d times", p.worked, p.owed, w.rests)
-	}
-}
-
 // Work in the background never falls below the share that the store needs, however long it lasts.
 func TestPaceKeepsTheLeastShare(t *testing.T) {
 	for _, least := range []float64{0.1, 0.5, 1} {

@@ -7,7 +7,7 @@
 //	A> get stock
 //	10                                  kvcli's output for that line
 //	VERSION                             the version of a commit
-//	... key "stock": written after ...  "..." matches text that differs between runs
+//	... key "stock": modified after ...  "..." matches text that differs between runs
 //	A exits 4                           the exit code at the end of session A
 //
 // To try a file manually, run kvcli -o raw --keyspace KEYSPACE in two terminals, with the keyspace

@@ -340,7 +340,8 @@ func (w *world) stalled(t *testing.T) {
 func (w *world) crash(t *testing.T) {
 	const commits, values = 3, 9
 	w.MustCLI(t, "keyspace", "create", "small")
-	db, small := w.Client(t), w.Client(t, client.WithKeyspace("small"))
+	db := w.Client(t)
+	small := db.In("small")
 	value := func(i, j int) []byte { return bytes.Repeat([]byte{byte(i*values + j)}, len(megabyte)) }
 	var added int64
 	var adding sync.WaitGroup

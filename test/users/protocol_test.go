@@ -186,13 +186,13 @@ func (s *scene) overPipe(d *certs.Dialer, batch []byte) error {
 
 func unknownCallers(s *scene) {
 	head := func() []byte { return wire.AppendHead(nil, 0) }
-	s.denied(s.overPipe(s.dialer(""), appendRead(head())), "neither")
+	s.denied(s.overPipe(s.dialer(""), appendRead(head())), "no client certificate or token")
 	s.denied(s.overPipe(s.dialer("nobody"), head()), `no user "nobody"`)
 	s.denied(s.overPipe(s.dialer(""), wire.AppendToken(head(), kv.UserAdmin, "guess")), "token is wrong")
 	s.denied(s.overPipe(s.dialer(""), make([]byte, wire.FirstBatchBytesMax+1)), "send the token first")
 	stream, err := s.grpc(0, "").NewStream(s.ctx, &grpc.StreamDesc{}, kvpb.KV_Put_FullMethodName)
 	s.ok(err)
-	s.denied(stream.RecvMsg(&emptypb.Empty{}), "neither") // though no body was sent
+	s.denied(stream.RecvMsg(&emptypb.Empty{}), "no client certificate or token") // though no body was sent
 
 	known := metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token(kv.UserAdmin))
 	s.ok(errOf(kvpb.NewKVClient(s.grpc(0, "")).Put(known, &kvpb.PutRequest{Keyspace: "shop", Key: []byte("large"), Value: make([]byte, 64<<10)})))
