@@ -9,7 +9,7 @@ import (
 
 const (
 	recordBytes = 16 << 10  // maximum payload of a TLS record
-	gatherBytes = 256 << 10 // bytes of a large write per system call
+	gatherBytes = 256 << 10 // a large write sends this many bytes per system call
 )
 
 // buffer holds gatherBytes of payload plus the overhead of TLS records. A connection borrows a
@@ -52,7 +52,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 	c.socket.bufferedOnly = true
 	for more := err; more == nil && n < len(b); {
 		var m int
-		m, more = c.tls.Read(b[n:]) // crypto/tls saves a real error for the next Read
+		m, more = c.tls.Read(b[n:]) // crypto/tls returns a permanent error again from the next Read
 		n += m
 	}
 	c.socket.bufferedOnly = false
@@ -117,7 +117,7 @@ func (s *socket) Read(b []byte) (n int, err error) {
 	if len(s.unread) == 0 {
 		switch {
 		case s.bufferedOnly:
-			return 0, os.ErrDeadlineExceeded // crypto/tls treats only timeouts as recoverable
+			return 0, os.ErrDeadlineExceeded // report "no buffered data" as a timeout, which crypto/tls survives
 		case !s.streaming:
 			n, err = s.Conn.Read(b)
 			s.received = min(s.received+n, gatherBytes)

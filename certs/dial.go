@@ -84,7 +84,7 @@ func (d *Dialer) handshake(ctx context.Context, plain net.Conn, address string, 
 	config := d.config()
 	config.NextProtos, config.DynamicRecordSizingDisabled = slices.Concat(protocols, config.NextProtos), true
 	if d.node {
-		config.NextProtos = append(config.NextProtos, NodeName) // selects the Acceptor's queue for nodes
+		config.NextProtos = append(config.NextProtos, NodeName) // makes the server queue this handshake with those of nodes
 	}
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(address) // valid, because dialing it succeeded

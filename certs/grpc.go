@@ -18,10 +18,10 @@ func ServerCredentials() credentials.TransportCredentials {
 }
 
 type serverCredentials struct {
-	credentials.TransportCredentials // for plain connections
+	credentials.TransportCredentials // handles unencrypted connections
 }
 
-// ServerHandshake implements credentials.TransportCredentials.
+// ServerHandshake returns c unchanged, with its TLS state if it is encrypted.
 func (s serverCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if t, ok := c.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		return c, authInfo(t.ConnectionState()), nil
@@ -29,7 +29,7 @@ func (s serverCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.Au
 	return s.TransportCredentials.ServerHandshake(c)
 }
 
-// Clone implements credentials.TransportCredentials.
+// Clone returns s, which is immutable.
 func (s serverCredentials) Clone() credentials.TransportCredentials { return s }
 
 func authInfo(s tls.ConnectionState) credentials.AuthInfo {
@@ -47,13 +47,14 @@ func (d *Dialer) Credentials(address string, note func(*Mismatch)) credentials.T
 }
 
 type clientCredentials struct {
-	credentials.TransportCredentials // for plain connections
+	credentials.TransportCredentials // handles unencrypted connections
 	dialer                           *Dialer
 	address                          string
 	note                             func(*Mismatch)
 }
 
-// ClientHandshake implements credentials.TransportCredentials.
+// ClientHandshake performs the TLS handshake for gRPC. If the peer does not speak TLS and the
+// Dialer allows it, it falls back to a plain connection.
 func (c *clientCredentials) ClientHandshake(ctx context.Context, authority string, plain net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, err := c.dialer.handshake(ctx, plain, c.address, []string{ProtocolGRPC})
 	if c.dialer.fallsBack(err) {
@@ -95,5 +96,5 @@ func (c *clientCredentials) Info() credentials.ProtocolInfo {
 	return credentials.NewTLS(&tls.Config{ServerName: c.dialer.serverName}).Info()
 }
 
-// Clone implements credentials.TransportCredentials.
+// Clone returns c, which is immutable.
 func (c *clientCredentials) Clone() credentials.TransportCredentials { return c }

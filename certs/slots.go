@@ -17,7 +17,8 @@ type slots struct {
 	started, fresh list.List // one channel per waiter, closed to grant it a slot
 }
 
-// acquire waits for a slot until the deadline passes or ended is closed.
+// acquire waits for a slot until the deadline passes or ended is closed. started gives priority to
+// a handshake that has held a slot before.
 func (s *slots) acquire(started bool, deadline time.Time, ended <-chan struct{}) (err error) {
 	s.mu.Lock()
 	if s.free > 0 {
@@ -42,7 +43,7 @@ func (s *slots) acquire(started bool, deadline time.Time, ended <-chan struct{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
-	case <-granted: // granted in the meantime
+	case <-granted: // a slot was granted just as the wait ended
 		return nil
 	default:
 		queue.Remove(place)

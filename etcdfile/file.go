@@ -80,7 +80,7 @@ func read(file *os.File) (*File, error) {
 // readAt opens a snapshot of the given size in bytes.
 func readAt(file io.ReaderAt, size int64) (*File, error) {
 	f := &File{pages: pages{file: file, size: size}}
-	const sector = 512 // the page size is a multiple of this
+	const sector = 512 // every bbolt page size is a multiple of this
 	if size%sector == sha256.Size {
 		f.pages.size -= sha256.Size
 	}
@@ -119,7 +119,7 @@ func (f *File) check() error {
 func (f *File) find() error {
 	f.buckets = map[string]bucket{}
 	err := f.pages.walk(f.pages.root, func(flags uint32, name, value []byte) (bool, error) {
-		const headBytes = 16 // root page ID and a sequence number that etcd does not use
+		const headBytes = 16 // bucket header: root page ID, and a sequence number that etcd does not use
 		if flags&leafBucket == 0 || len(value) < headBytes {
 			return false, f.pages.damaged(f.pages.root, "a root element is not a bucket")
 		}

@@ -32,8 +32,8 @@ type Writer struct {
 // pendingMax is the number of buffered bytes that triggers a bbolt commit.
 const pendingMax = 8 << 20
 
-// Create starts a new file in a temporary directory, which it creates in the directory below with a
-// name that starts with prefix.
+// Create starts a new snapshot file in a new temporary directory. below is the parent of that
+// directory, and prefix is the start of its name.
 func Create(below, prefix string) (*Writer, error) {
 	dir, err := os.MkdirTemp(below, prefix)
 	if err != nil {

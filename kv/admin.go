@@ -32,7 +32,7 @@ type CreateKeyspace struct {
 	Scheme     Scheme
 	Partitions int           // number of buckets for SchemeHash; ignored for SchemeRange
 	SplitAt    [][]byte      // partition boundaries for SchemeRange: user keys, strictly ascending
-	Retention  time.Duration // as in Keyspace
+	Retention  time.Duration // how long old versions are kept; 0 means the nodes' default
 }
 
 // SetKeyspace changes how long a keyspace retains old versions.
@@ -57,7 +57,8 @@ type DropKeyspace struct {
 	// Force names an already dropped keyspace, which is then deleted without waiting any longer for
 	// its transactions. It never affects a live keyspace, even one with the same name.
 	Force string
-	// DismissThrough deletes the LostWrite records up to and including this Seq.
+	// DismissThrough deletes the saved LostWrite records, which forced drops leave behind, up to
+	// and including this Seq.
 	DismissThrough uint64
 }
 
@@ -84,7 +85,7 @@ type JoinCluster struct {
 
 // StatusQuery requests the state of the cluster.
 type StatusQuery struct {
-	Operators bool // return only the operators in progress (AdminResponse.Operators)
+	Operators bool // return only the running repair and balancing steps (AdminResponse.Operators)
 	// Local requests the last status that the node received from the core's leader. The response is
 	// marked Stale. Nodes before version 9 ignore the field.
 	Local bool
@@ -92,7 +93,7 @@ type StatusQuery struct {
 
 // NodeQuery requests the state of the node that receives it.
 type NodeQuery struct {
-	Slow bool // return only the node's Info and its slow requests
+	Slow bool // return only the node's Info and its list of recent slow requests
 }
 
 // MoveLeader asks a partition's leader to transfer leadership to the voter on node To. If To is 0,
@@ -204,16 +205,16 @@ type Status struct {
 	// Held is the oldest timestamp that open snapshots protect with a GC hold, or 0 if no snapshot
 	// is old enough to need one.
 	Held Timestamp
-	// HeldUntil is when that hold expires unless it is renewed, or 0 if there is no hold. The hold
-	// lasts until the oracle may allocate a timestamp above HeldUntil. The oracle may run up to a
-	// second ahead of the clock.
+	// HeldUntil is when the GC hold on Held expires unless it is renewed, or 0 if there is no hold.
+	// The hold lasts until the timestamp oracle may allocate a timestamp above HeldUntil. The
+	// oracle may run up to a second ahead of the clock.
 	HeldUntil Timestamp
 	Version   Version // the cluster version; 0 if the responding node predates versions
 	// Upgrade says in a sentence what the next cluster version is waiting for. It is empty if no
 	// upgrade is pending.
 	Upgrade string
-	// Stale and Age have the same meaning as in Topology. A stale status has no CoreLeader and is
-	// never healthy.
+	// Stale is set if the status does not come from the core's leader, and Age is then the time
+	// since the leader last confirmed it. A stale status has no CoreLeader and is never healthy.
 	Stale bool
 	Age   time.Duration
 	// Problems counts the problems by category, including those omitted from Unhealthy for lack of
@@ -237,7 +238,7 @@ type NodeReport struct {
 	// yet leave.
 	Left []string
 	Disk DiskSpace
-	CPU  int // CPU usage, in thousandths of the node's allowance
+	CPU  int // CPU utilization, in thousandths; 1000 means saturated
 }
 
 // PartitionCounts counts partitions by health.

@@ -13,7 +13,8 @@ type Split struct {
 // Duty is the administrative state of a node. It persists across restarts.
 type Duty uint8
 
-// The duties of a node. The numbers are stored and must not change.
+// The duties of a node: the states that an administrator can request. The numbers are stored and
+// must not change.
 const (
 	DutyActive Duty = 0
 	// DutyDrained means that the node leads no partitions and receives no new replicas, but keeps
@@ -58,7 +59,7 @@ type PartitionDetail struct {
 	Requests int   // recent requests per second
 	Written  int64 // recent bytes written per second
 	Skew     Skew
-	SkewKey  Key    // the key to which Skew refers
+	SkewKey  Key    // the key at which the load or data is concentrated (see Skew)
 	Trouble  string // the partition's current problem; empty if there is none
 	Reason   string // the reason for the latest known placement decision about the partition
 }
@@ -86,7 +87,7 @@ func (s Skew) String() string {
 	return ""
 }
 
-// OperatorsAnswer lists the operators in progress, oldest first.
+// OperatorsAnswer lists the operators (repair and balancing steps) in progress, oldest first.
 type OperatorsAnswer struct{ Operators []OperatorStatus }
 
 // OperatorStatus describes an operator: one step of repair or balancing that the core is carrying

@@ -6,8 +6,8 @@ import "time"
 // progress in that partition.
 type TransactionsQuery struct {
 	Partition PartitionID
-	// Lost requests a page of the LostWrite records whose Seq is above LostAfter instead. Partition
-	// must then be SystemPartition.
+	// Lost requests, instead of transactions, a page of the LostWrite records whose Seq is above
+	// LostAfter. Partition must then be SystemPartition.
 	Lost      bool
 	LostAfter uint64
 }
@@ -57,7 +57,7 @@ type LockStatus struct {
 	Waiters   int // requests for which this is the first blocking lock
 }
 
-// Timestamp returns the time component of the age.
+// Timestamp returns the time component of the transaction priority a.
 func (a Age) Timestamp() Timestamp {
 	t := Timestamp(0)
 	for _, b := range a[:8] {

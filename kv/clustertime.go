@@ -22,7 +22,7 @@ type ClusterTime struct {
 
 // TimeStep is a forward jump of cluster time, during which no real time passed.
 type TimeStep struct {
-	Bound Timestamp // all timestamps from before the jump are below it
+	Bound Timestamp // all timestamps allocated before the clock's jump are below Bound
 	By    time.Duration
 }
 
@@ -48,8 +48,8 @@ func (c *ClusterTime) SteppedSince(t Timestamp) (sum time.Duration) {
 	return sum
 }
 
-// End returns the time at which the key of e expires: Expiry.End plus the forward jumps since the
-// key was written. c may be nil.
+// End returns the time at which the key of the expiry entry e expires: Expiry.End plus the clock's
+// forward jumps since the key was written. c may be nil.
 func (c *ClusterTime) End(e *Expiry) Timestamp {
 	if c == nil {
 		return e.End()

@@ -192,7 +192,7 @@ func DecodeNodeInfo(b []byte) (NodeInfo, error) {
 type Decoder struct {
 	what string
 	in   codec.Reader
-	err  *Error // set by Fail and Newer; in records low-level failures itself
+	err  *Error // set by Fail and Newer; low-level failures are kept in the field in
 }
 
 // NewDecoder returns a Decoder for b. Error messages use what as the name of the decoded value.

@@ -90,7 +90,7 @@ type Unresolved struct {
 	Count     int
 	Age       time.Duration // age of the oldest transaction
 	Keyspaces []KeyspaceID  // keyspaces from which the transactions await a response, ascending
-	Lost      []LostWrite   // writes that the core must save before their transactions are settled
+	Lost      []LostWrite   // lost writes that the core must save before their transactions are ended
 }
 
 // Settlement is the core's response to an Unresolved report that names keyspaces which no longer
@@ -99,5 +99,5 @@ type Settlement struct {
 	Partition PartitionID
 	Drained   []KeyspaceID // keyspaces deleted after all their transactions had finished
 	Undrained []KeyspaceID // keyspaces whose deletion may have lost transaction outcomes
-	Saved     []LostWrite  // entries of Unresolved.Lost that are durable or not needed, without values
+	Saved     []LostWrite  // writes of Unresolved.Lost that the core has saved or does not need; no values
 }

@@ -104,7 +104,7 @@ type Error struct {
 	Got         int64         // Limit: the request's actual size or count
 	Actual      *Row          // Expectation: the key's current row; nil if it is absent
 	Timing      *Timing       // partial timing of the failed request; nil unless Request.Trace
-	ID          TxID          // Ambiguous: the commit to query; Conflict: the other one, if known
+	ID          TxID          // Ambiguous: the commit to query; Conflict: the conflicting commit, if known
 	Oldest      Timestamp     // TooOld: the oldest readable timestamp
 	Closed      Timestamp     // NotLeader for a follower read: the replica's closed timestamp, or 0
 

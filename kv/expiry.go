@@ -17,14 +17,15 @@ import (
 // The index has ExpiryShards shards, each ordered by time. An entry may be in any shard.
 type Expiry struct {
 	Shard uint8
-	// Due is the time from which the sweeper examines the entry. It is an oracle time no later than
-	// the key's expiry.
+	// Due is the time from which the sweeper, the background job that deletes expired keys,
+	// examines the entry. It is a cluster timestamp no later than the key's expiry.
 	Due   Timestamp
 	Lease LeaseID // if set, replaces Due and TTL: the key is deleted when the lease ends
 	ID    TxID    // the writing transaction; ID and No make the entry unique
 	No    uint32
 	TTL   time.Duration // counted from the commit, in whole milliseconds
-	// Version is the version of the key. 0 means the version of the entry itself.
+	// Version is the version that the key must still have to be deleted. 0 means the version of the
+	// index entry itself.
 	Version Timestamp
 	Key     Key // the key that expires
 }

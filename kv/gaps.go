@@ -16,7 +16,7 @@ type RevisionGaps []RevisionGap
 // RevisionGapsMax is the maximum number of gaps above a keyspace's compacted revision.
 const RevisionGapsMax = 1000
 
-// Around returns the gap that contains r, and whether there is one.
+// Around returns the gap (range of skipped revisions) that contains r, and whether there is one.
 func (gaps RevisionGaps) Around(r Revision) (RevisionGap, bool) {
 	for _, g := range gaps {
 		if g.After < r && r < g.To {
@@ -44,7 +44,8 @@ func (gaps RevisionGaps) Between(after, upTo Revision) (kept RevisionGaps) {
 	return kept
 }
 
-// Back returns the revision n changes before r, or 0 if there were fewer changes.
+// Back returns the revision n changes before r, not counting the revisions that gaps skip, or 0 if
+// there were fewer changes.
 func (gaps RevisionGaps) Back(r, n Revision) Revision {
 	for _, g := range slices.Backward(gaps) {
 		if g.To <= r && r-g.To < n {
@@ -80,7 +81,7 @@ type Jump struct{ To Revision }
 // The caller must then warn, because a second jump from the same revision would reuse revisions.
 func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
 	const (
-		headroom  = 1_000_000 // for the lost writes of a cluster whose clock was slightly ahead
+		headroom  = 1_000_000 // revisions; covers lost writes of a cluster whose clock was slightly ahead
 		increment = 1_000_000_000
 	)
 	if to := Revision(now.UnixMillis()) * 1000; to > newest+headroom {
@@ -89,12 +90,13 @@ func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
 	return newest + increment, false
 }
 
-// MakesGap reports whether the request records a gap, which requires VersionGaps.
+// MakesGap reports whether the request makes the keyspace skip revisions, which requires the
+// cluster version VersionGaps.
 func (q *Revised) MakesGap() bool { return q.Jump != nil || q.Import != nil && len(q.Import.Gaps) > 0 }
 
-// StateWithGaps uses ask to query the state of a keyspace, including its gaps. A node before
-// VersionGaps rejects that query as Invalid. Its keyspaces have no gaps, so StateWithGaps then
-// queries the plain state.
+// StateWithGaps calls ask to query the state of a keyspace, including its gaps (skipped revisions).
+// A node before VersionGaps rejects that query as Invalid. Its keyspaces have no gaps, so
+// StateWithGaps then queries the plain state.
 func StateWithGaps[A any](ask func(*Revised) (A, *Error)) (A, *Error) {
 	a, err := ask(&Revised{State: &StateQuery{Gaps: true}})
 	if err != nil && err.Kind == Invalid {

@@ -55,8 +55,8 @@ const TierNode = "node"
 // would keep a quorum should the domain fail now, in addition to the nodes that are already
 // unresponsive. Otherwise it is in Fatal.
 type Losses struct {
-	Tier     string   // TierNode, or a name in the nodes' localities, such as "zone"
-	Survived []string // "node 2", or a locality down to the tier: "region=eu,zone=a"
+	Tier     string   // the level of failure domain: TierNode, or a locality key such as "zone"
+	Survived []string // names of failure domains, such as "node 2" or "region=eu,zone=a"
 	Fatal    []string
 }
 

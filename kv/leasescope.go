@@ -19,7 +19,7 @@ type LeaseScope struct {
 	Owner LeaseID
 	// Writable are the user keys that the caller may write. The spans are sorted and disjoint.
 	Writable []Span
-	// Marks allows the caller to also write the ExpiryMark of its own leases.
+	// Marks allows the caller to also write the marker keys (see ExpiryMark) of its own leases.
 	Marks bool
 }
 

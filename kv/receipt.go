@@ -8,7 +8,7 @@ import "time"
 // on.
 type WriteID struct {
 	Node NodeID
-	Slot uint16 // held by one write of the node at a time
+	Slot uint16 // where the receipt is stored; one write of the node uses a slot at a time
 	Seq  uint64 // increases with each attempt of the node; never 0
 	Term Term   // the only term in which the write may be executed
 }

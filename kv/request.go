@@ -4,7 +4,7 @@ package kv
 // which. A Request has no deadline of its own: the node's host cancels requests that time out.
 type Request struct {
 	Partition  PartitionID
-	Generation Generation // the newest generation that the client knows; 0 if none
+	Generation Generation // newest generation of the partition's descriptor that the client knows, or 0
 	Trace      bool       // requests Response.Timing
 	Locality   string     // the client's locality, taken from its connection; not encoded
 
@@ -30,10 +30,10 @@ type Read struct {
 	// Stamped makes the leader allocate a timestamp even for a single key, so that further keys can
 	// be read at the same timestamp later. It applies only if Timestamp is 0.
 	Stamped bool
-	// Claim, if set, is the age of a transaction that is about to write the keys. The read waits
-	// for its turn among the transactions that claim those keys. If Timestamp is 0, a timestamp is
-	// allocated after that wait. Other writers of the keys are then delayed briefly, until this
-	// transaction's writes arrive. Keys must not contain duplicates.
+	// Claim, if set, is the priority (Age) of a transaction that is about to write the keys. The
+	// read waits for its turn among the transactions that claim those keys. If Timestamp is 0, a
+	// timestamp is allocated after that wait. Other writers of the keys are then delayed briefly,
+	// until this transaction's writes arrive. Keys must not contain duplicates.
 	Claim Age
 	// Newest reads the newest version of each key without allocating a timestamp. It applies only
 	// if Timestamp is 0. The response is valid from Response.Since to Response.Timestamp. Responses
@@ -69,7 +69,7 @@ type Scan struct {
 	CountOnly bool // count the rows instead of returning them
 	Keys      int  // maximum number of rows; 0 means ScanPageKeysMax
 	Bytes     int  // maximum page size; 0 means ScanPageBytesMax
-	Newest    bool // like Read.Newest, for the keys that this page covers
+	Newest    bool // read the newest versions without allocating a timestamp; see Read.Newest
 	// After, if set, omits the keys that have not changed since that timestamp. Keys deleted since
 	// then are returned as rows with Version 0.
 	After Timestamp

@@ -231,7 +231,8 @@ type StateQuery struct {
 	// responses have the same revision, the keyspace was at that revision throughout. A backup uses
 	// this to allocate a timestamp that corresponds to a revision.
 	Pause, Resume bool
-	// Gaps requests KeyspaceState.Gaps, which older clients cannot decode. See StateWithGaps.
+	// Gaps requests KeyspaceState.Gaps, the ranges of skipped revisions, which older clients cannot
+	// decode. See StateWithGaps.
 	Gaps bool
 	// Hold suspends automatic compaction for CompactionHold. It requires the cluster version
 	// VersionUpkeep.
@@ -256,7 +257,8 @@ type Import struct {
 	// Newest and Compacted are set in the last page only. Newest becomes the revision of the
 	// keyspace. Reads below Compacted are rejected; 0 means that nothing is compacted.
 	Newest, Compacted Revision
-	// Gaps is set in the last page only. No change may lie in a gap. Gaps require VersionGaps.
+	// Gaps lists the ranges of skipped revisions, and is set in the last page only. No change may
+	// lie in a gap. Gaps require VersionGaps.
 	Gaps RevisionGaps
 }
 
@@ -337,7 +339,7 @@ type KeyspaceState struct {
 	Keys      int64    // estimated number of keys
 	Endpoints []Endpoint
 	Importing bool         // an Import is in progress
-	Gaps      RevisionGaps // the gaps that end above the compacted revision, if requested
+	Gaps      RevisionGaps // skipped revision ranges that end above the compacted revision, if requested
 }
 
 // WriteBytes returns the total size of the keys and values in the puts and deletes of both

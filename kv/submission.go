@@ -10,7 +10,7 @@ type Submission struct {
 	Caller  Caller
 	// Handle is reserved for the node, which uses it to find the submission when it is canceled.
 	Handle uint64
-	// Arrived is also reserved for the node.
+	// Arrived is the time at which the node accepted the submission. Only the node sets it.
 	Arrived Instant
 }
 

@@ -21,7 +21,7 @@ func (a Age) OlderThan(b Age) bool {
 // Part holds the reads and writes of a Commit in one partition other than the anchor's.
 type Part struct {
 	Partition  PartitionID
-	Generation Generation // the newest generation that the client knows
+	Generation Generation // newest generation of the partition's descriptor that the client knows
 	Reads      []ReadMark
 	Spans      []Span
 	Writes     []Write
@@ -32,8 +32,8 @@ type Part struct {
 type Attempt struct {
 	ID        TxID
 	Term      Term        // only the anchor's leader of this term can commit the attempt (rule A2)
-	AsOf      Timestamp   // Commit.AsOf
-	Age       Age         // Commit.Age
+	AsOf      Timestamp   // newest timestamp that the client had seen; see Commit.AsOf
+	Age       Age         // the transaction's priority in lock conflicts
 	Partition PartitionID // the anchor partition
 	Anchor    Key         // the key of the commit's first write
 }
@@ -69,7 +69,7 @@ type Resolve struct {
 // leaves the result unknown.
 type Stage struct {
 	ID     TxID
-	AsOf   Timestamp // Commit.AsOf
+	AsOf   Timestamp // newest timestamp that the client had seen; see Commit.AsOf
 	Commit Timestamp // the commit timestamp
 	Term   Term      // the term in which the participant took its locks
 	// Recover means that the anchor has a new leader, which only asks whether the participant has

@@ -21,7 +21,7 @@ type Batch struct {
 	written map[string]Version
 	locks   pendingRows
 	records pendingRows
-	rows    pendingRows // unversioned rows, written to b immediately
+	rows    pendingRows // changes to unversioned rows; puts are deferred until Commit
 	// outcomes holds the transactions committed in this batch. It is used only to check that a
 	// transaction is applied once (rule C7).
 	outcomes map[kv.TxID]kv.Timestamp
@@ -71,12 +71,12 @@ func (b *Batch) Empty() bool {
 }
 
 // Late declares that the batch may write versions that are older than existing versions of the same
-// keys.
+// keys. The version cache then does not assume that the batch's versions are the newest.
 func (b *Batch) Late() { b.late = true }
 
 // SetPause makes the batch call pause after every pauseBytes of writes, and while Commit waits for
-// flushes. pause may commit other batches, as long as they write to different partitions. This lets
-// other partitions overtake a large apply (rule S16).
+// flushes. pause may commit other batches, as long as they write to different partitions. Other
+// partitions thus keep applying entries while one applies a large entry (rule S16).
 func (b *Batch) SetPause(pause func()) { b.pause = pause }
 
 const pauseBytes = 256 << 10
@@ -182,7 +182,7 @@ func (b *Batch) hasVersion(ek []byte, k kv.Key) (bool, error) {
 	if err != nil {
 		return false, wrapError("looking up a version", err)
 	}
-	_ = closer.Close() // only releases memory
+	_ = closer.Close() // Close only releases memory
 	return true, nil
 }
 
@@ -404,7 +404,7 @@ func (b *Batch) set(key, value []byte) error {
 
 // Discard releases the batch without committing it.
 func (b *Batch) Discard() {
-	_ = b.b.Close() // only releases memory
+	_ = b.b.Close() // Close only releases memory
 	b.b = nil
 	b.locks, b.records, b.rows = pendingRows{}, pendingRows{}, pendingRows{}
 }
@@ -417,12 +417,13 @@ func (b *Batch) Discard() {
 // discard the batch.
 func (b *Batch) Commit() error {
 	if err := b.e.health.flushError(); err != nil {
-		return err // the batch is unchanged
+		return err // the batch is unchanged, so the caller may retry
 	}
 	if err := b.e.waitForCapacity(b.Len(), b.pause); err != nil {
 		return err
 	}
-	// In key order, each insert into the memtable continues the search of the one before it.
+	// Sort the rows by key. Each memtable insert can then resume the search where the previous one
+	// ended.
 	slices.SortFunc(b.rows.put, func(x, y *pendingRow) int { return bytes.Compare(x.ek, y.ek) })
 	for _, rows := range [...]*pendingRows{&b.locks, &b.records, &b.rows} {
 		if err := rows.write(b.set); err != nil {

@@ -22,15 +22,15 @@ type blobFile struct {
 	vfs.File
 	health   *health
 	buffer   []byte
-	size     int64 // includes buffered bytes
+	size     int64 // file size, including buffered bytes
 	reserved int64
 	direct   bool // cleared if the filesystem rejects direct I/O
 }
 
 const (
 	blobPieceBytes = 1 << 20
-	// blobTailBytes is the size of Pebble's own write buffer. Only the last write of a file is
-	// shorter.
+	// blobTailBytes is the size of Pebble's own write buffer, so only Pebble's last write to a file
+	// can be shorter. Each earlier write preallocates this many extra bytes for that last one.
 	blobTailBytes = 4 << 10
 )
 
@@ -43,7 +43,7 @@ func newBlobFile(f vfs.File, h *health) (vfs.File, error) {
 	b := &blobFile{File: f, health: h, direct: true}
 	switch err := b.reserve(blobTailBytes); {
 	case noSpace(err):
-		_ = f.Close() // err is more informative
+		_ = f.Close() // the preallocation error matters more than that of Close
 		return nil, err
 	case err != nil: // preallocation is not supported
 		return f, nil

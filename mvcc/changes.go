@@ -64,7 +64,7 @@ func (c *changeScan) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, comp
 	if err := c.fetch(); err != nil {
 		return nil, 0, err
 	}
-	c.drop() // the sizes are exact now
+	c.drop() // apply the byte limit again, now that fetch has made the sizes exact
 	if c.dropped {
 		upTo = c.upTo
 	}
@@ -92,19 +92,19 @@ type changeScan struct {
 	r       *Reader
 	lo, hi  []byte
 	after   kv.Timestamp
-	upTo    kv.Timestamp // newer versions were not requested or were dropped
+	upTo    kv.Timestamp // newest timestamp to return; drop lowers it
 	bytes   int
 	dropped bool
 
 	overhead int    // bytes charged per version in addition to its key and value
-	strict   bool   // drop even the oldest timestamp if its versions do not fit
-	piece    bool   // read one timestamp and stop at the first key that does not fit
-	resume   kv.Key // first key that did not fit, if piece is set
+	strict   bool   // drop even the oldest timestamp if its versions exceed the byte limit
+	piece    bool   // read a single timestamp, stopping at the first key beyond the byte limit
+	resume   kv.Key // first key beyond the byte limit, if piece is set
 
 	found  []foundVersion
-	sizes  []sizeAt // sorted by drop, which is cheaper than sorting found
+	sizes  []sizeAt // timestamps and sizes of found; drop sorts these, which is cheaper
 	size   int      // total size of found
-	kept   int      // value of size after the last drop
+	kept   int      // total size of found after the last call of drop
 	it     *pebble.Iterator
 	passes kv.Timestamp // upper timestamp bound of the iterator's block filter
 	prefix []byte
@@ -185,7 +185,8 @@ func (c *changeScan) older() error {
 	return nil
 }
 
-// take adds the version at the iterator's position and advances the iterator.
+// take adds the version at the iterator's position to the candidates in c.found and advances the
+// iterator.
 func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	x := foundVersion{}
 	if lv := c.it.LazyValue(); lv.Len() > copyBytesMax {
@@ -214,7 +215,7 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	c.found = append(c.found, x)
 	if c.size += x.size; c.size > max(c.kept, c.bytes)+c.bytes {
 		c.drop()
-		if c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // a narrower filter can skip many more blocks
+		if c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // upTo has halved the interval, so reopen with a filter that skips more blocks
 			return c.open(appendDataKey(nil, x.Key, ts-1))
 		}
 	}

@@ -101,7 +101,7 @@ func decodeTotals(b []byte) (t snapshotTotals, err error) {
 // SnapshotArgs specifies the contents of a replica snapshot.
 type SnapshotArgs struct {
 	Partition kv.PartitionID
-	Span      kv.Span // selects the data, locks, records and rows
+	Span      kv.Span // key range of the versions, locks, transaction records and rows
 	// SystemPrefix, if not empty, adds the system records whose keys have this prefix.
 	SystemPrefix string
 	ChunkBytes   int // 0 means ChunkBytesDefault

@@ -108,7 +108,7 @@ func validateKey(k []byte) error {
 	}
 	n := int(k[len(k)-1])
 	switch {
-	case n == len(k): // a bare suffix
+	case n == len(k): // the key consists of a suffix only
 		return nil
 	case n > len(k) || k[len(k)-n-1] != sentinel:
 		return fmt.Errorf("engine key %x has no sentinel before its suffix of %d bytes", k, n)

@@ -57,8 +57,9 @@ const countsMax = 256
 
 // countCache caches the number of keys in a span as of a timestamp.
 //
-// Invariant: every count comes from a view that includes batch number replaced, the last batch that
-// replaced or deleted a replica. Views that may be older neither add counts nor use them.
+// Invariant: the field replaced is the number of the last batch that replaced or deleted a replica,
+// and every count comes from a view that includes that batch. Views that may be older neither add
+// counts nor use them.
 type countCache struct {
 	mu       sync.Mutex
 	replaced uint64

@@ -22,7 +22,7 @@ type deadRuns struct {
 	mu      sync.Mutex
 	runs    []deadRun // sorted and disjoint
 	claims  []*claim
-	written uint64 // newest batch that is committed or being committed
+	written uint64 // number of the newest batch that is committed or being committed
 	bytes   int
 	keysMin int // minimum consecutive tombstones in a run; 0 disables the cache
 }
@@ -32,11 +32,12 @@ type deadRuns struct {
 type deadRun struct {
 	span   kv.Span
 	newest kv.Timestamp // upper bound on the tombstones' timestamps
-	batch  uint64       // first batch for which the run is valid
+	batch  uint64       // views that include the batch with this number may use the run
 	keys   int          // estimated number of keys
 }
 
-// claim is a span that has not been written since a scan's Reader was opened.
+// claim is a span in which a scan is collecting a run of tombstones. Writes shrink it, so it covers
+// only keys that have not been written since the scan's Reader was opened.
 type claim struct {
 	span    kv.Span
 	reverse bool // the scan started at the end of the span
@@ -45,7 +46,7 @@ type claim struct {
 const (
 	deadRunKeysMin   = 32
 	deadRunsBytesMax = 1 << 20
-	deadRunOverhead  = 128 // bytes
+	deadRunOverhead  = 128 // bytes charged per run in addition to its two bounds
 )
 
 func (x *deadRun) size() int { return deadRunOverhead + len(x.span.Start) + len(x.span.End) }
@@ -55,9 +56,9 @@ func (d *deadRuns) after(k kv.Key) int {
 	return sort.Search(len(d.runs), func(i int) bool { return bytes.Compare(d.runs[i].span.End, k) > 0 })
 }
 
-// cut splits s around the first run, in scan direction, that a read at ts may skip in a view that
-// includes batch seen. near and far are the parts of s before and after the run. newest is the
-// run's newest timestamp, or 0 if there is no such run.
+// cut splits s around the first cached run of tombstones, in scan direction, that a read at ts may
+// skip. seen is the number of the newest batch in the read's view. near and far are the parts of s
+// before and after the run. newest is the run's newest timestamp, or 0 if there is no such run.
 func (d *deadRuns) cut(s kv.Span, reverse bool, seen uint64, ts kv.Timestamp) (near, far kv.Span, newest kv.Timestamp) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -87,7 +88,8 @@ func (d *deadRuns) begin(n uint64) bool {
 	return len(d.runs)+len(d.claims) > 0
 }
 
-// write removes k, which is getting a new version, from all runs and claims.
+// write removes k, which is getting a new version, from all cached tombstone runs and from the
+// spans that scans have claimed.
 func (d *deadRuns) write(k kv.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -136,8 +138,9 @@ func (d *deadRuns) clear(n uint64) {
 	d.runs, d.claims, d.bytes, d.written = nil, nil, 0, n
 }
 
-// claim registers a claim on s. It returns nil if a view that includes only the batches up to seen
-// may have missed a write.
+// claim starts tracking writes to s for a scan that has found a run of tombstones there. seen is
+// the number of the newest batch in the scan's view. claim returns nil if a later batch has begun,
+// because the view may have missed a write.
 func (d *deadRuns) claim(s kv.Span, reverse bool, seen uint64) *claim {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -149,8 +152,8 @@ func (d *deadRuns) claim(s kv.Span, reverse bool, seen uint64) *claim {
 	return c
 }
 
-// settle releases a claim and inserts the part of x that the claim still covers, unless that part
-// overlaps an existing run.
+// settle releases claim c and caches the part of the tombstone run x that was not written in the
+// meantime, unless that part overlaps an existing run.
 func (d *deadRuns) settle(c *claim, x deadRun) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -167,7 +170,8 @@ func (d *deadRuns) settle(c *claim, x deadRun) {
 		return
 	}
 	// Merge the two runs that the scan has already passed, but keep the new run separate. A merged
-	// run has the newer timestamp, so in-flight transactions could not skip it.
+	// run takes the newer timestamp of the two, and in-flight transactions that read at older
+	// timestamps could not skip it.
 	if c.reverse {
 		d.merge(i)
 	} else {
@@ -186,8 +190,8 @@ func (d *deadRuns) merge(i int) {
 	d.insert(deadRun{kv.Span{Start: a.span.Start, End: b.span.End}, max(a.newest, b.newest), max(a.batch, b.batch), a.keys + b.keys})
 }
 
-// runDetector observes one pass of a scan and turns long sequences of tombstones into runs. The
-// zero value does nothing.
+// runDetector observes one pass of a scan, which reads the keys between two cached runs, and adds
+// long sequences of tombstones to deadRuns. The zero value does nothing.
 //
 // A run ends at its last tombstone, so that puts at the tail of an empty queue do not split it. If
 // possible, it starts where the pass starts, so that it is adjacent to the run that the scan has
@@ -195,9 +199,9 @@ func (d *deadRuns) merge(i int) {
 type runDetector struct {
 	runs    *deadRuns
 	reverse bool
-	run     deadRun // the span extends to the far end of the pass
+	run     deadRun // the run being collected; until stop, its span reaches the end of the scanned range
 	last    kv.Key
-	broken  bool // the next sequence does not start where the pass starts
+	broken  bool // a possibly live key was seen, so the next tombstone starts a new run
 	claim   *claim
 }
 

@@ -31,7 +31,7 @@ type Engine struct {
 	beginClosing context.CancelFunc
 	users        sync.RWMutex // read-locked by calls that may run concurrently with Close
 
-	spans     *spans        // nil until the first ClaimSpan
+	spans     *spans        // the key span of each replica; nil until the first ClaimSpan
 	receivers atomic.Uint64 // counter for unique names of staged sstables
 }
 
@@ -44,7 +44,7 @@ type caches struct {
 	versionCache   *versionCache
 }
 
-// stepped holds state that only deterministic stores use.
+// stepped holds state that only a store with Options.Deterministic uses.
 type stepped struct {
 	flushes int                  // flushes since the last compaction
 	readers map[*Reader]struct{} // open readers
@@ -77,7 +77,7 @@ func Open(opts Options) (*Engine, error) {
 	}
 	e.versionCache = newVersionCache(opts.versionCacheBytes())
 	if d := &e.versionCache.dead; opts.Deterministic {
-		d.keysMin = min(d.keysMin, 2) // simulations have few keys
+		d.keysMin = min(d.keysMin, 2) // simulations have few keys, so cache even short tombstone runs
 	}
 	e.pebble = opts.pebbleOptions(e.health, e.pace)
 	defer e.pebble.Cache.Unref() // Pebble holds its own reference

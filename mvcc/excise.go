@@ -64,7 +64,7 @@ func (e *Engine) checkEnds(path string, r pebble.KeyRange, left, right bool) err
 	}
 	readable, err := sstable.NewSimpleReadable(f)
 	if err != nil {
-		_ = f.Close() // err is more informative
+		_ = f.Close() // the earlier error matters more than that of Close
 		return wrapError("opening "+path, err)
 	}
 	t, err := sstable.NewReader(context.Background(), readable, e.pebble.MakeReaderOptions())

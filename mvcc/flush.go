@@ -42,8 +42,8 @@ func (e *Engine) Flush() error {
 	defer e.pace.suspendPacing()()
 	for all := false; !all; {
 		failed := e.health.nextFailure()
-		// Open the gate before the flush starts, so that it stays closed if the flush fails
-		// immediately.
+		// Open the gate, which blocks file creation after a failed flush, before this flush starts.
+		// Opening it later could undo the closing by a flush that fails immediately.
 		e.health.gate.set(true)
 		var done <-chan struct{}
 		var err error

@@ -143,7 +143,8 @@ func (fs steppedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 // Unwrap returns the underlying filesystem.
 func (fs steppedFS) Unwrap() vfs.FS { return fs.FS }
 
-// gate blocks file creation. A failed flush closes it, and the next call of Flush opens it.
+// gate blocks Pebble's file creation in a deterministic store. A failed flush closes the gate, and
+// the next call of Flush opens it.
 type gate struct {
 	mu     sync.Mutex
 	moved  sync.Cond

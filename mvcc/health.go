@@ -18,7 +18,7 @@ type health struct {
 	failed  atomic.Pointer[kv.Error] // last flush or compaction error; cleared by a successful flush
 	flush   atomic.Pointer[kv.Error] // last flush error; cleared by a successful flush
 	gate    *gate                    // nil unless the store is deterministic
-	waits   func(forSpace bool)      // Options.Waits
+	waits   func(forSpace bool)      // Options.Waits; told when a wait for disk space starts and ends
 	ending  atomic.Bool              // the store is closing
 	stuck   chan error               // capacity 1; signals that closing is blocked on a manifest write
 	stalls  atomic.Int64
@@ -181,7 +181,7 @@ func (h *health) wait(done, failed <-chan struct{}) error {
 		}
 		failed = h.nextFailure()
 		select {
-		case <-done: // a retry has succeeded
+		case <-done: // a retry of the flush has succeeded
 			return nil
 		default:
 		}

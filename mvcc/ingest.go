@@ -23,7 +23,7 @@ type SnapshotSink struct {
 	last   []byte // last engine key received
 	ended  bool
 	excise pebble.KeyRange // data range that Ingest excises
-	beyond kv.Span         // part of the old replica above the snapshot; none if Start is empty
+	beyond kv.Span         // keys of the old replica after the snapshot's span; none if Start is empty
 }
 
 // NewSnapshotSink returns a sink for the snapshot that a describes. The sink rejects a snapshot

@@ -18,7 +18,7 @@ const (
 	kindSystem  byte = 0x02 // small unversioned records
 	kindData    byte = 0x03 // versions, by full key
 	kindLock    byte = 0x04 // locks, by full key
-	kindRecord  byte = 0x05 // transaction records, by the anchor's full key
+	kindRecord  byte = 0x05 // transaction records, by the full key of the transaction's first write
 	kindRow     byte = 0x06 // unversioned rows, by full key
 )
 

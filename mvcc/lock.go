@@ -21,7 +21,7 @@ const (
 type Lock struct {
 	Key        kv.Key
 	Strength   Strength
-	kv.Attempt              // the holder, whose anchor partition decides the outcome
+	kv.Attempt              // the transaction attempt that holds the lock
 	End        kv.Key       // if Shared, the lock covers [Key, End); empty means Key only
 	Write      kv.WriteKind // if Exclusive, WritePut or WriteDelete
 	Value      []byte       // value of a WritePut

@@ -33,7 +33,7 @@ func (m *Measured) add(size int, since, threshold kv.Timestamp) {
 	}
 }
 
-// measuring holds the limits of one measurement.
+// measuring holds the limits of one call of Measure.
 type measuring struct {
 	exactDiskBytesMax uint64 // spans with at most this many sstable bytes are counted exactly
 	samples           int    // number of samples in a larger span
@@ -151,8 +151,8 @@ type piece struct {
 	disk   uint64
 }
 
-// estimate accumulates counts per sstable byte. Each sample is weighted by its share of the span's
-// sstable bytes.
+// estimate accumulates the densities that samples have found: keys, live bytes and garbage per byte
+// of sstable. Each sample is weighted by its share of the span's sstable bytes.
 type estimate struct{ keys, bytes, garbage, oldBytes, due, samples float64 }
 
 func (x *estimate) add(m *Measured, weight int, disk uint64) {
@@ -165,7 +165,8 @@ func (x *estimate) add(m *Measured, weight int, disk uint64) {
 	x.samples += float64(weight)
 }
 
-// addTo extrapolates the estimate to disk bytes of sstables and adds the result to m.
+// addTo multiplies the sampled densities by disk, a size in sstable bytes, and adds the resulting
+// counts to m.
 func (x *estimate) addTo(m *Measured, disk uint64) {
 	of := func(sum float64) int64 { return int64(sum / x.samples * float64(disk)) }
 	m.Keys += of(x.keys)

@@ -35,7 +35,7 @@ func (e *Engine) middleTable(lo, hi []byte) (cut []byte, err error) {
 	for i := range pieces {
 		total += int64(pieces[i].disk)
 	}
-	if err != nil || total < 2*int64(e.opts.MemTableBytes) { // unflushed data could distort the result
+	if err != nil || total < 2*int64(e.opts.MemTableBytes) { // in a span this small, unflushed data could distort the result
 		return nil, err
 	}
 	best := total / 4 // maximum size difference between the halves

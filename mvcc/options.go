@@ -95,9 +95,10 @@ const (
 	// memTablesQueuedMax is the number of full memtables at which writes stall (see
 	// Engine.waitForCapacity).
 	memTablesQueuedMax = 4
-	// memTablesSlack is the distance from memTablesQueuedMax to Pebble's own stall threshold. It
-	// leaves space for the writes and a flush request between two capacity checks. At Pebble's
-	// threshold, all operations that need its locks block for as long as the disk is full.
+	// memTablesSlack is the number of memtables by which Pebble's own write stall threshold exceeds
+	// memTablesQueuedMax. It leaves space for the writes and a flush request between two calls of
+	// waitForCapacity. At Pebble's threshold, all operations that need its locks block for as long
+	// as the disk is full.
 	memTablesSlack = 4
 	// l0SublevelsCompacted is the number of L0 sublevels that triggers a compaction. In a test with
 	// 5,000,000 small overwrites of 50,000 keys, a threshold of 2 compacted one to two thirds more

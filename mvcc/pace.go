@@ -10,10 +10,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Background describes a unit of paced work to Options.Pace: one output file of a flush or
-// compaction, or one measurement.
+// Background describes to Options.Pace a unit of background work that may be slowed down: one
+// output file of a flush or compaction, or one call of Measure.
 type Background struct {
-	Flush bool // false for a compaction, a blob file rewrite or a measurement
+	Flush bool // false for a compaction, a blob file rewrite or a call of Measure
 	// Share returns the minimum share of a CPU, in (0, 1], that the work needs for the store to
 	// keep up. At 1 the work must not pause. Share is cheap, except that a few calls per second
 	// take tens of microseconds. It holds the store's locks only briefly.
@@ -26,19 +26,21 @@ type Background struct {
 const (
 	shareCheckInterval = 250 * time.Millisecond
 
-	// flushShare flushes a memtable of the default size in four to five seconds; two busy CPUs take
-	// ten seconds to fill the next. Two memtables, one flushing and one filling, are normal. With a
-	// third the flush is behind, and with a fifth all writes would stall (see memTablesQueuedMax).
+	// flushShare is the share of a CPU at which flushing a memtable of the default size takes four
+	// to five seconds; two busy CPUs take ten seconds to fill the next. Two memtables, one flushing
+	// and one filling, are normal. With a third the flush is behind, and with a fifth all writes
+	// would stall (see memTablesQueuedMax).
 	flushShare        = 0.1
-	flushBehindTables = 2.5 // total memtable size, in multiples of one memtable
+	flushBehindTables = 2.5 // flushes stop pausing once all memtables total this many full ones
 
-	// measureShare lets a measurement finish within a few seconds, since size-based splits and
-	// quotas depend on it.
+	// measureShare is the share of a CPU for Measure. It lets a call finish within a few seconds,
+	// since size-based splits and quotas depend on the result.
 	measureShare = 0.03
 
-	// compactionShare is half of the long-term share that compactions need when puts saturate two
-	// CPUs. If compactions fall behind, L0 grows beyond its compaction threshold. The share then
-	// rises with each sublevel, because every read searches all sublevels.
+	// compactionShare is the minimum share of a CPU for a compaction: half of what compactions need
+	// in the long term when puts saturate two CPUs. If compactions fall behind, L0 grows beyond its
+	// compaction threshold. The share then rises with each sublevel, because every read searches
+	// all sublevels.
 	compactionShare    = 0.03
 	l0SublevelsHealthy = l0SublevelsCompacted
 	l0SublevelsBehind  = 3 * l0SublevelsCompacted
@@ -47,7 +49,7 @@ const (
 	// store.
 	debtBytesHealthy = 2 << 30
 	debtSizePart     = 8 // an eighth of the store's size is added to debtBytesHealthy
-	debtTimesWorst   = 4 // multiple of the healthy debt at which pacing stops
+	debtTimesWorst   = 4 // multiple of the healthy compaction debt at which compactions stop pausing
 )
 
 // pace holds the pacing state for the flushes and compactions of one store.

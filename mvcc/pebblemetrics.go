@@ -30,7 +30,7 @@ func (l *metricsReader) newest(e *Engine) *pebble.Metrics {
 	return l.last
 }
 
-// begin starts a read unless one is already in progress.
+// begin starts reading Pebble's metrics in the background, unless a read is already in progress.
 func (l *metricsReader) begin(db *pebble.DB) (done <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -73,7 +73,7 @@ func versionOf(k pebble.InternalKey) (prefix []byte, ts kv.Timestamp, ok bool) {
 	}
 	_, ts, err := splitDataKey(u)
 	if err != nil {
-		return nil, 0, false // reads report the malformed key
+		return nil, 0, false // ignore the malformed key here; reading it returns an error
 	}
 	return u[:len(u)-versionSuffixBytes], ts, true
 }

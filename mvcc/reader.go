@@ -18,7 +18,7 @@ import (
 type Reader struct {
 	e         *Engine
 	it        *pebble.Iterator
-	lastBatch uint64 // newest batch that the view is guaranteed to include
+	lastBatch uint64 // number of the newest committed batch that the view surely includes
 	key       []byte // current seek key
 	bounded   bool
 	yield     func()

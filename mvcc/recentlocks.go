@@ -38,7 +38,7 @@ func (r *recentLocks) committed(p *pendingRows) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(p.spans) > 0 || r.at == nil || len(r.at)+len(p.at) > recentLocksMax {
-		r.at = map[string][]byte{} // evict everything, so that the result is deterministic
+		r.at = map[string][]byte{} // evict everything; choosing by map order would be nondeterministic
 	}
 	for ek, x := range p.at { // iteration order does not matter
 		delete(r.at, ek)
@@ -119,7 +119,7 @@ func (b *Batch) lockAt(ek []byte, l *Lock) (found bool, err error) {
 		return false, wrapError("reading a lock", err)
 	}
 	err = decodeLock(stored, l)
-	_ = closer.Close() // only releases memory
+	_ = closer.Close() // Close only releases memory
 	return true, err
 }
 

@@ -36,7 +36,7 @@ const (
 type freedSpan struct {
 	lo, hi []byte // engine keys
 	bytes  int64
-	age    int // calls of Reclaim since the last add
+	age    int // calls of Reclaim since GC last visited the span
 }
 
 // reclaiming tracks the spans that Reclaim may compact. It is not persisted. After a restart, their
@@ -50,7 +50,7 @@ type reclaiming struct {
 	activity   int64      // flush and compaction count at the last Reclaim; guarded by compacting
 	skips      int        // consecutive calls that found the store busy; guarded by compacting
 
-	committed atomic.Int64 // bytes since the last call of Reclaim
+	committed atomic.Int64 // bytes committed since the last call of Reclaim
 }
 
 // add records the span of a GC step and merges it with overlapping spans.
@@ -69,8 +69,9 @@ func (r *reclaiming) add(f freedSpan) {
 	r.freed = append(r.freed, f)
 }
 
-// settled returns the spans in which garbage collection has just been idle for a full interval
-// between two calls. It discards idle spans in which too little was deleted.
+// settled advances the age of each span and returns those that garbage collection has not visited
+// since the previous call, each only once. It discards such spans if less than reclaimBytesMin was
+// deleted in them.
 func (r *reclaiming) settled() (spans []freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,14 +84,16 @@ func (r *reclaiming) settled() (spans []freedSpan) {
 	return spans
 }
 
-// forget removes a span, unless add has updated it in the meantime.
+// forget stops tracking a span that is about to be compacted, unless garbage collection has visited
+// it again in the meantime.
 func (r *reclaiming) forget(f freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool { return o.age > 0 && bytes.Equal(o.lo, f.lo) })
 }
 
-// noteFreed records the part of s that one GC step covered.
+// noteFreed records, for Reclaim, the part of s that one GC step covered and the bytes that it
+// deleted.
 func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 	if e.opts.Deterministic {
 		return

@@ -14,7 +14,7 @@ type RecordState uint8
 // The record states are stored on disk.
 const (
 	RecordCommitted RecordState = 1
-	RecordStaging   RecordState = 2 // committed once all of the transaction's parts are durable (rule P5)
+	RecordStaging   RecordState = 2 // parallel commit: committed once all participants' locks are durable (rule P5)
 )
 
 // Record is the durable record of a cross-partition transaction. It is stored under the
@@ -30,8 +30,10 @@ type Record struct {
 // Participant identifies a partition in which a transaction holds locks.
 type Participant struct {
 	Partition kv.PartitionID
-	Span      kv.Span // covers all locks there, so that they can be found after a split
-	Term      kv.Term // only leader term in which it may stage (rule P3); 0 in a two-phase commit
+	Span      kv.Span // covers the transaction's locks in the partition, to find them after a split
+	// Term is the only leader term in which the participant may log its locks for a parallel commit
+	// (rule P3). It is 0 in a two-phase commit.
+	Term kv.Term
 }
 
 const recordFormat byte = 1

@@ -105,7 +105,7 @@ func (b *Batch) Row(k kv.Key) ([]byte, bool, error) {
 		return nil, false, wrapError("reading a row", err)
 	}
 	value := clone(stored, false)
-	_ = closer.Close() // only releases memory
+	_ = closer.Close() // Close only releases memory
 	return value, true, nil
 }
 

@@ -10,18 +10,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// pendingRows buffers a batch's changes to locks or transaction records, which are short-lived.
-// Puts are deferred until Commit, so an entry that is put and deleted within one batch is never
+// pendingRows buffers a batch's changes to locks, transaction records or unversioned rows. Puts are
+// deferred until Commit, so a lock or record that is put and deleted within one batch is never
 // written (rule S12). This requires that a put never overwrites an entry in the store, which holds
 // because transaction IDs are unique and a leader knows its locks.
 //
 // pendingRows also lets TakeLock read the batch's own writes without the cost of an indexed Pebble
 // batch. Unversioned rows may overwrite stored ones, so their deletions are always written. Of
-// several puts of such a row, only the last one is.
+// several puts of such a row, only the last is written.
 type pendingRows struct {
 	at    map[string]*pendingRow // by engine key
 	put   []*pendingRow          // in put order, with duplicates, so that all replicas write the same batch
-	spans []kv.Span              // spans that were deleted before the changes in at
+	spans []kv.Span              // spans that the batch has deleted; entries in the map at take precedence
 	bytes int                    // size of deferred puts, including puts that were deleted again
 }
 
@@ -119,7 +119,7 @@ func (b *Batch) checkNew(p *pendingRows, ek []byte, k kv.Key) error {
 	if err != nil {
 		return wrapError("looking up a row", err)
 	}
-	_ = closer.Close() // only releases memory
+	_ = closer.Close() // Close only releases memory
 	invariant.Check(false, "put of row %x would overwrite an existing row", ek)
 	return nil
 }

@@ -40,7 +40,8 @@ const yieldEvery = 256
 // Limits for stepping through the versions of a key, beyond which a seek is cheaper.
 const (
 	versionStepsMax = 4
-	// reverseStepsMax is higher because stepping in reverse saves two seeks.
+	// reverseStepsMax limits the versions of one key that a reverse scan steps through before it
+	// seeks. It is higher than versionStepsMax because stepping in reverse saves two seeks.
 	reverseStepsMax = 12
 	// copyBytesMax is the value size above which a reverse scan seeks directly to the visible
 	// version instead of copying each candidate.
@@ -150,7 +151,7 @@ type scan struct {
 	hidden      bool // the current key may have a version above the read timestamp
 
 	yield   func()
-	yieldAt int // value of left at which to yield next
+	yieldAt int // the next yield is due when the field left has fallen to this value
 }
 
 // maybeYield calls the Reader's yield function once every yieldEvery versions.
@@ -273,7 +274,8 @@ func (s *scan) observe(ts kv.Timestamp) {
 	}
 }
 
-// row appends a row to the page. It returns false if the row does not fit.
+// row appends a row to the page. It returns false if the row would exceed the page's key or byte
+// limit.
 func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
 	s.runDetector.stop()
 	size := len(k)
@@ -307,7 +309,7 @@ func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
 const (
 	arenaBytesMin = 4 << 10
 	arenaBytesMax = 64 << 10
-	rowsCapacity  = 32 // initial capacity
+	rowsCapacity  = 32 // initial capacity of a page's slice of rows
 )
 
 func (s *scan) copy(b []byte) []byte {
@@ -364,7 +366,8 @@ func (s *scan) reverse() error {
 	return nil
 }
 
-// take calls candidate with the value saved in s.stored.
+// take adds the version that a reverse scan has saved in s.stored to the page. It returns false if
+// the page is full.
 func (s *scan) take(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	return s.candidate(k, ts, s.stored)
 }
@@ -420,7 +423,7 @@ func (s *scan) leaveBackward() (left bool) {
 func (s *scan) keep() error {
 	if s.a.KeysOnly || s.a.CountOnly {
 		if lv := s.it.LazyValue(); lv.Len() > tombstoneBytesMax {
-			s.stored = append(s.stored[:0], 0) // placeholder for a live value
+			s.stored = append(s.stored[:0], 0) // the value is not needed, so store an empty one that is not a tombstone
 			return nil
 		}
 	}

@@ -24,7 +24,7 @@ type scanCache struct {
 	cachedSpans *btree.BTreeG[*cachedSpan] // disjoint, ordered by end key; may be nil
 	probe       cachedSpan
 	hand        kv.Key // eviction cursor; the span after it is evicted next
-	written     uint64 // newest batch, committed or being committed, that wrote a version
+	written     uint64 // number of the last batch that wrote a version, even if still committing
 	bytes, max  int
 }
 
@@ -34,14 +34,14 @@ type cachedSpan struct {
 	span   kv.Span
 	rows   []byte // per row: key (bytes), timestamp (8), stored value (bytes)
 	newest kv.Timestamp
-	batch  uint64 // first batch for which the contents are valid
+	batch  uint64 // views that include the batch with this number may use the span
 }
 
 const (
 	scanCacheShare     = 2        // ratio of version cache size to scan cache size
 	cachedScanKeysMax  = 128      // scans with a higher key limit bypass the cache
 	cachedSpanBytesMax = 16 << 10 // maximum size of cachedSpan.rows
-	cachedSpanOverhead = 128      // bytes
+	cachedSpanOverhead = 128      // bytes charged per span in addition to its bounds and rows
 )
 
 // spanBufferPool holds buffers in which rows are collected until their total size is known.
@@ -117,9 +117,9 @@ func (c *scanCache) serves(a *ScanArgs) bool {
 		len(a.Span.End) > 0 && !a.Span.Start.Keyspace().Revisioned()
 }
 
-// fromCache adds cached rows that are valid for a view that includes batch seen. If done is false,
-// s.a.Span is the remainder that must be read from Pebble, and s.gap, if set, is the uncached span
-// to collect during that read.
+// fromCache adds rows from the scan cache to the page. seen is the number of the newest batch in
+// the scan's view. If done is false, s.a.Span is the remainder that must be read from Pebble, and
+// s.gap, if set, is the uncached span to collect during that read.
 func (s *scan) fromCache(c *scanCache, seen uint64) (done bool, err error) {
 	for left := &s.a.Span; !left.IsEmpty(); {
 		x := c.find(left.Start)
@@ -158,8 +158,9 @@ func (s *scan) readCachedSpan(x *cachedSpan) error {
 	return nil
 }
 
-// note adds the version at the iterator's position, the newest version of k, to s.gap. If the
-// version does not fit or cannot be read, the gap is truncated before k.
+// note adds the version at the iterator's position, the newest version of k, to s.gap, the span
+// being collected for the scan cache. If the version would exceed cachedSpanBytesMax or cannot be
+// read, that span is truncated before k.
 func (s *scan) note(k kv.Key, ts kv.Timestamp) {
 	x := s.gap
 	if x == nil || bytes.Compare(k, x.span.End) >= 0 {
@@ -175,8 +176,8 @@ func (s *scan) note(k kv.Key, ts kv.Timestamp) {
 	x.span.End = slices.Clone(k)
 }
 
-// fillGap adds the rows collected in s.gap to the cache. They include the resume key, at which the
-// page ended.
+// fillGap adds the span that the scan has collected in s.gap to the scan cache. If the page ended
+// early, the span is cut off just after the resume key.
 func (s *scan) fillGap(c *scanCache) {
 	x := s.gap
 	if s.resume != nil && x.span.Contains(s.resume) {

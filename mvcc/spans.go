@@ -52,7 +52,7 @@ func (e *Engine) ClaimSpan(p kv.PartitionID, span kv.Span) (holder kv.PartitionI
 // ReleaseSpan releases the span of partition p's replica, whose data has been deleted.
 func (e *Engine) ReleaseSpan(p kv.PartitionID) {
 	if e.spans == nil {
-		return // the first ClaimSpan loads only replicas that still exist
+		return // nothing to release: the first ClaimSpan will load only existing replicas
 	}
 	if span, ok := e.spans.byID[p]; ok {
 		e.spans.bySpan.Delete(claimedSpan{span: span})

@@ -18,7 +18,7 @@ type ReplicaState struct {
 	Descriptor  kv.Descriptor
 	ConfState   []byte       // Raft configuration as of Applied; opaque to this package
 	GC          kv.Timestamp // GC threshold; reads below it are rejected (rule D6)
-	Horizon     kv.Timestamp // outcome horizon; outcomes at or below it may be discarded (rule I2)
+	Horizon     kv.Timestamp // outcomes of commits at or below it may be forgotten (rule I2)
 	Counters    Counters
 	Sealed      bool // the keyspace is being dropped, so leaders reject new work (rule Q2)
 }

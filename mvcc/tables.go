@@ -22,7 +22,7 @@ import (
 type tables struct {
 	e        *Engine
 	id       uint64
-	sections []section // unfinished sections; the first is being written
+	sections []section // unfinished engine key ranges, one per kind; the first is being written
 	paths    []string
 	w        *sstable.Writer // open sstable, or nil
 	prefix   []byte          // prefix of the last key written
@@ -122,9 +122,10 @@ func (t *tables) closeWriter() error {
 	return wrapError("syncing an sstable", w.Close())
 }
 
-// passSection finishes the current section while chunks are still arriving. Except for the data
-// section, it writes a range deletion even if both the section and the store's range are empty,
-// because the old replica is still applying entries and may write there before the ingestion.
+// passSection finishes the current section (the snapshot's keys of one kind) while chunks are still
+// arriving. Except for the data section, it writes a range deletion even if both the section and
+// the store's range are empty, because the old replica is still applying entries and may write
+// there before the ingestion.
 func (t *tables) passSection() error {
 	if t.sections[0].kind != kindData {
 		if err := t.openTable(); err != nil {
@@ -160,8 +161,8 @@ func (t *tables) finishSection() error {
 	return nil
 }
 
-// received records the progress of tables after the last chunk, so that a failed finish can be
-// rolled back.
+// received is the state of the sstable writer after the snapshot's last chunk. If tables.finish
+// fails, rollback restores this state.
 type received struct {
 	sections []section
 	paths    int
@@ -169,7 +170,8 @@ type received struct {
 
 func (t *tables) received() received { return received{t.sections, len(t.paths)} }
 
-// rollback undoes a failed finish.
+// rollback deletes the sstables that a failed call of finish has created and restores the state
+// was, so that finish can be retried.
 func (t *tables) rollback(was received) {
 	if t.w != nil {
 		_ = t.w.Close() // the incomplete sstable is discarded

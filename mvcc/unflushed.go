@@ -54,8 +54,8 @@ func (e *Engine) committed(bytes, deletes int) error {
 // writtenBytes holds cumulative byte counts since the store was opened.
 type writtenBytes struct {
 	committed atomic.Int64
-	flushing  atomic.Int64 // value of committed when the latest flush started
-	flushed   atomic.Int64 // value of committed when the latest successful flush started
+	flushing  atomic.Int64 // total committed bytes when the latest flush started
+	flushed   atomic.Int64 // total committed bytes when the latest successful flush started
 }
 
 // UnflushedBytes estimates the committed bytes that do not occupy disk space yet. It may

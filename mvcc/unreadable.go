@@ -55,7 +55,7 @@ func (fs checkedFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) 
 	})
 	if err == nil && isBlob(path) {
 		if err = f.openBlob(); err != nil {
-			_ = f.Close() // err is more informative
+			_ = f.Close() // the earlier error matters more than that of Close
 		}
 	}
 	if err == nil {

@@ -33,7 +33,7 @@ type versionCache struct {
 	shards  []cacheShard // the length is a power of two, or 0 if the cache is disabled
 	commits sync.Mutex   // serializes batch commits
 	visible atomic.Uint64
-	counts  countCache // cleared with the versions when a replica is replaced or deleted
+	counts  countCache // cached key counts; cleared when a replica is replaced or deleted
 	scans   scanCache
 	dead    deadRuns
 
@@ -94,8 +94,8 @@ const (
 	cacheHit
 )
 
-// get returns the newest version of k in a view that includes batch seen, if that version is cached
-// and at or below ts. It returns a truncated value only if beginning is set.
+// get returns the newest version of k, if it is cached and at or below ts. seen is the number of
+// the newest batch in the caller's view. get returns a truncated value only if beginning is set.
 func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning bool) (Version, cacheResult) {
 	if len(c.shards) == 0 {
 		return Version{}, cacheMiss
@@ -121,10 +121,11 @@ func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning boo
 	return v, cacheHit
 }
 
-// add caches the newest version of k, as read from a view that includes batch seen.
+// add caches the newest version of k. seen is the number of the newest batch in the view from which
+// it was read.
 func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64) {
 	if len(c.shards) == 0 || isTombstone(stored) {
-		return // GC may delete a tombstone even if it is the newest version
+		return // tombstones are not cached, because GC may delete even the newest one
 	}
 	hash := hashKey(k)
 	s := c.shard(hash)
@@ -150,7 +151,7 @@ func (c *versionCache) commit(b *pebble.Batch, late bool, do func() error) error
 	}
 	err := do()
 	if err != nil {
-		c.clear(n) // the state of the store is unknown
+		c.clear(n) // after a failed commit, the store's contents are unknown
 	}
 	c.visible.Store(n)
 	return err
@@ -211,7 +212,7 @@ func (c *versionCache) clear(n uint64) {
 // first.
 type cacheShard struct {
 	mu      sync.Mutex
-	written uint64            // newest batch, committed or being committed, that wrote to this shard
+	written uint64            // number of the last batch that wrote to the shard, even if still committing
 	offsets map[uint64]uint32 // offset of the entry in ring, by key hash
 	ring    []byte
 	max     int // capacity in bytes
@@ -277,7 +278,7 @@ func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []b
 	e := s.find(hash, k)
 	switch {
 	case e == nil && !fresh:
-	case e != nil && ts < e.timestamp(): // resolved late
+	case e != nil && ts < e.timestamp(): // a lock was resolved below the cached version, which stays the newest
 	case set && !isTombstone(stored):
 		s.put(hash, k, n, ts, stored)
 	default:

@@ -59,8 +59,8 @@ func (k MarkKind) String() string {
 // that apply to its Kind are used. The zero value means no event.
 type Mark struct {
 	Kind    MarkKind
-	Replica kv.ReplicaID // MarkCreate, MarkTombstone, MarkCheckpoint
-	Index   kv.LogIndex  // MarkCreate, MarkInstall, MarkReset, MarkCheckpoint
+	Replica kv.ReplicaID // for MarkCreate, MarkTombstone and MarkCheckpoint
+	Index   kv.LogIndex  // for MarkCreate, MarkInstall, MarkReset and MarkCheckpoint
 	Term    kv.Term      // term of the entry at Index
 }
 
@@ -102,9 +102,9 @@ type state struct {
 	hard      HardState
 }
 
-// apply updates the state for a and reports whether the record must contain the state. The log
-// writer and View both use it, so that they agree on the effect of an Append. a must have passed
-// tracker.check.
+// apply updates the group's state for the write a, and reports whether a's log record must include
+// the new state. The log writer and View both use it, so that they agree on the effect of an
+// Append. a must have passed tracker.check.
 func (s *state) apply(a *Append) bool {
 	before := *s
 	m := &a.Mark

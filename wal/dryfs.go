@@ -4,19 +4,19 @@ package wal
 // without being changed.
 type DryFS struct{ FS }
 
-// Create implements FS.
+// Create returns an empty in-memory file and creates nothing on disk.
 func (DryFS) Create(string) (File, error) { return NewMemFS().Create("dropped") }
 
-// Open implements FS.
+// Open opens a file for reading. Writes to it succeed but are discarded.
 func (d DryFS) Open(path string) (File, error) {
 	f, err := d.FS.Open(path)
 	return dryFile{f}, err
 }
 
-// Rename implements FS.
+// Rename does nothing.
 func (DryFS) Rename(_, _ string) error { return nil }
 
-// Remove implements FS.
+// Remove does nothing.
 func (DryFS) Remove(string) error { return nil }
 
 type dryFile struct{ File }

@@ -27,7 +27,7 @@ type endFile struct {
 	written durableEnd
 	// segment is the segment for which a write of the file was last attempted.
 	segment uint64
-	slot    int64 // slot to write next
+	slot    int64 // which of the file's two slots to write next
 }
 
 // durableEnd records that all records numbered below next were durable, and that the last of them
@@ -48,7 +48,7 @@ const (
 	endSlots       = 2
 	endSlotStride  = 4096 // bytes; keeps the slots in different sectors
 	endSlotBytes   = 44
-	endClosedBytes = 16 // follows the slot, because older releases check only endSlotBytes
+	endClosedBytes = 16 // the exact end after a clean close; follows the bytes that older releases check
 )
 
 // after reports whether f was written later than g.
@@ -141,7 +141,8 @@ func (l *Log) noteEnd(now durableEnd) error {
 	return err
 }
 
-// used returns the length of the prefix of a segment that can contain data.
+// used returns how many leading bytes of a segment of the given size can contain data. That is the
+// whole segment unless the log was closed cleanly.
 func (l *Log) used(segment uint64, size int64) int64 {
 	switch e := &l.endFile.written; {
 	case !l.closed() || segment < e.segment:

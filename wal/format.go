@@ -23,12 +23,12 @@ const (
 	recordFixedBytes = 34
 	recordHeadMax    = recordFixedBytes + 9*binary.MaxVarintLen64
 	recordMagic      = 0x6b72 // "kr"
-	recordHasState   = 1      // record flag
+	recordHasState   = 1      // record flag: the record includes the group's state
 
 	entryHeaderBytes = 25
 
 	directoryEntryBytes = 56
-	directoryDamaged    = 1 // directory entry flag
+	directoryDamaged    = 1 // directory entry flag: the group has lost records
 )
 
 // frameType is the type of a frame. The values are stored on disk.
@@ -36,8 +36,8 @@ type frameType uint8
 
 const (
 	frameBatch   frameType = 1 // group records
-	frameOpening frameType = 2 // directory as of the start of the segment
-	frameClosing frameType = 3 // directory as of the end of the segment; nothing follows it
+	frameOpening frameType = 2 // directory (list of all groups) as of the start of the segment
+	frameClosing frameType = 3 // directory as of the end of the segment, whose last frame it is
 	frameMark    frameType = 4 // no body; only the header fields matter
 )
 
@@ -158,7 +158,8 @@ func decodeFrame(b []byte, seed uint32) (frame, bool) {
 	return f, f.typ >= frameBatch && f.typ <= frameMark
 }
 
-// directoryEntry describes one group in a directory frame.
+// directoryEntry describes one group in a directory frame, which lists all groups at the start or
+// end of a segment.
 type directoryEntry struct {
 	group     kv.PartitionID
 	sequence  uint64 // sequence number of the group's last record

@@ -12,17 +12,19 @@ import (
 type groupReplay struct {
 	view     *View
 	sequence uint64 // sequence number of the last record known to have been written
-	// stateKnown is set if a state was read after the last gap.
+	// stateKnown is set if a record with the group's complete state was read after its last missing
+	// record.
 	stateKnown bool
 	// trustedFrom is the lowest index from which the entries are complete; 0 means all entries and
 	// neverTrusted means none. Lower entries may be missing if they are at or below the low-water
 	// mark.
 	trustedFrom kv.LogIndex
-	// seen is the value of loss.count when the group's last record was read.
+	// seen is the number of losses that recovery had found (loss.count) when it read the group's
+	// last record. Later losses may have affected the group.
 	seen     int
 	damage   int         // index in replay.damage of the cause of the last gap, or -1
-	lastGood kv.LogIndex // last index before the gap
-	flagged  bool        // a directory flags the group as damaged
+	lastGood kv.LogIndex // last Raft log index before the group's missing records
+	flagged  bool        // a directory frame flags the group as damaged
 	// replica and tombstone come from the last directory. They identify the replica if its records
 	// are lost.
 	replica, tombstone kv.ReplicaID

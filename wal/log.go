@@ -66,15 +66,15 @@ type Log struct {
 	enc    encoder
 	undo   []undo
 	base   uint64 // oldest segment that is still needed
-	// damageUnlisted is set if recovery found damaged groups that no directory flags yet. The
-	// corrupt segments must not be released until a directory does.
+	// damageUnlisted is set if recovery found damaged groups that no directory frame flags yet. The
+	// corrupt segments must not be released until such a frame is written.
 	damageUnlisted bool
 	// short is set if recovery found the newest part of the log missing and nothing has been
 	// written since. The end file is then the only evidence, and an administrator can accept the
 	// loss by deleting it.
 	short   bool
 	endFile endFile
-	run     func() uint64 // Options.Run
+	run     func() uint64 // Options.Run; identifies the process that uses the log
 	reserve reserve
 	stats   counters
 }
@@ -101,7 +101,7 @@ type Stats struct {
 	Spares        int    // segments kept for reuse
 	FileBytes     int64  // total size of the segments in use
 	Groups        int
-	Writes        uint64 // this and the following counters start at Open
+	Writes        uint64 // this and the following counters count from the time of Open
 	Syncs         uint64
 	Records       uint64
 	Entries       uint64

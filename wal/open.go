@@ -167,7 +167,7 @@ func (s *segments) adopt(name string) error {
 func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	r := newReplay()
 	var last *image
-	empty := []*image{} // segments after last, newest first
+	empty := []*image{} // segments after the last one with a valid frame, newest first
 	for i := len(inv.segments) - 1; i >= 0; i-- {
 		m, err := l.load(inv.segments[i], nil)
 		if err != nil {
@@ -197,7 +197,8 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	return l.recovered(r, last), nil
 }
 
-// replay reads the needed segments in order. last is already in memory.
+// replay passes the segments that are still needed to r, in order. last is the newest segment with
+// a valid frame, and is already in memory.
 func (l *Log) replay(r *replay, inv *inventory, last *image) error {
 	if l.base == 1 {
 		r.baseKnown = true
@@ -209,7 +210,7 @@ func (l *Log) replay(r *replay, inv *inventory, last *image) error {
 		if n >= l.base {
 			continue
 		}
-		if err := l.drop(n); err != nil { // finish an interrupted release
+		if err := l.drop(n); err != nil { // delete a segment left over from an interrupted ReleaseBefore
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ type record struct {
 type encoder struct {
 	buf  []byte
 	base uint32
-	seed uint32 // segmentSeed
+	seed uint32 // the segment's checksum seed
 }
 
 func (e *encoder) reset(base, seed uint32) { e.buf, e.base, e.seed = e.buf[:0], base, seed }

@@ -32,7 +32,8 @@ type replay struct {
 	pos         replayPos
 	loss        loss
 	damage      []Damage
-	// baseKnown is set if groups contains every group that the log had at the current position.
+	// baseKnown is set once r.groups contains every group that the log had at the current position:
+	// from the start of a complete log, or after the first directory frame.
 	baseKnown bool
 	short     uint64 // number of records missing at the end of the log
 }
@@ -49,9 +50,9 @@ type replayPos struct {
 	fresh     bool   // lastSegment has no valid opening directory or batch
 }
 
-// loss tracks the records that are missing since the last directory.
+// loss tracks the records that recovery has found missing since the last directory frame.
 type loss struct {
-	count     int    // number of losses so far; never reset
+	count     int    // number of times that records were found missing; never reset
 	damage    int    // index in replay.damage of the latest loss
 	lost      uint64 // records missing according to the log-wide record numbers
 	accounted uint64 // records missing according to the groups' sequence numbers
@@ -248,7 +249,7 @@ func (r *replay) gap(m *image, off uint32, c *groupReplay, to uint64) {
 	if to > c.sequence {
 		r.loss.accounted += to - c.sequence
 	} else {
-		r.loss.uncounted = true // the sequence went backward, so a MarkForget record is missing
+		r.loss.uncounted = true // the sequence went backward, so the group's MarkForget record was lost
 	}
 	c.sequence = to
 	c.lose(r.lastDamage(m, off, "records of the group are missing before this one"))
@@ -349,8 +350,8 @@ func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 	return groups, unaccounted
 }
 
-// directoryReplica returns the replica listed in the last directory, or 0 if it has since been
-// tombstoned.
+// directoryReplica returns the group's replica ID according to the last directory frame, or 0 if
+// that replica has since been tombstoned.
 func (c *groupReplay) directoryReplica() kv.ReplicaID {
 	if c.replica <= c.view.state.tombstone {
 		return 0

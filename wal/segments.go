@@ -90,7 +90,7 @@ func (s *segments) prepare(sizeMin int64) error {
 	}
 	if err = s.publish(file, temporary, number, size); err != nil {
 		_ = file.Close()
-		if temporary != prepareName { // a leftover prepareName file is overwritten next time
+		if temporary != prepareName { // a spare stays available for reuse; a new file is overwritten next time
 			s.addSpare(temporary)
 		}
 		return err
@@ -251,8 +251,8 @@ func (s *segments) release(base uint64) error {
 }
 
 // discard turns an obsolete segment into a spare or deletes it. The directory is not synced, so the
-// segment may reappear after a crash. It is then either empty or below the base, and recovery
-// discards it again.
+// segment may reappear after a crash. It is then either empty or older than the oldest needed
+// segment, and recovery discards it again.
 func (s *segments) discard(f *segment) error {
 	if err := f.file.Close(); err != nil {
 		return err

@@ -6,16 +6,16 @@ import (
 )
 
 const (
-	// stageName is the name of the segment file that is being staged. Its records have valid
-	// checksums for a segment number that the log may end up using for other data, so an abandoned
-	// file is deleted and never recycled.
+	// stageName is the name of the file into which a large append is written in advance (see
+	// Staged). Its records have valid checksums for a segment number that the log may end up using
+	// for other data, so an abandoned file is deleted and never recycled.
 	stageName = "stage"
-	// stagedPart sets the threshold for staging: an entry is staged if it is longer than
-	// 1/stagedPart of a segment. The node measures its log in segments, so a staged segment must
-	// not be much shorter than a regular one.
+	// An entry longer than 1/stagedPart of a segment is staged: it is written in advance into a
+	// segment of its own. The node measures its log in segments, so such a segment must not be much
+	// shorter than a regular one.
 	stagedPart = 4
-	// stagedTailPart sets the space for later writes after a staged record to 1/stagedTailPart of a
-	// segment.
+	// A staged segment leaves 1/stagedTailPart of the regular segment size free for the writes that
+	// follow its large record.
 	stagedTailPart = 16
 	// stageStepBytes is the number of bytes that Fill checksums or writes between two pauses.
 	stageStepBytes = 256 << 10
@@ -37,8 +37,8 @@ type Staged struct {
 	sequence uint64
 
 	head      []byte
-	positions []Position // in the form that Write returns
-	body      frame      // bodyBytes and bodyCRC of the frame
+	positions []Position // positions of the entries and then of the record, as Write returns them
+	body      frame      // header of the record's frame; only bodyBytes and bodyCRC are set
 	file      File       // nil until Fill has succeeded
 	size      int64
 }
@@ -57,7 +57,7 @@ func (l *Log) Stage(a *Append) *Staged {
 	s := &Staged{files: l.files, append: *a, segment: l.end.segment.number + 1, groups: len(l.groups)}
 	known := l.groups[a.Group]
 	if known == nil || known.check(a) != nil || checkBatchBytes([]Append{*a}) != nil {
-		return s // WriteStaged returns the error
+		return s // Fill will do nothing, and WriteStaged will fall back to Write
 	}
 	s.sequence = known.sequence
 	t := *known
@@ -234,7 +234,7 @@ func (w *stepWriter) sync(sync func() error) {
 		return
 	}
 	if err := sync(); err != nil {
-		_ = w.fault.set("staging a log segment", err) // the log's next write returns it
+		_ = w.fault.set("staging a log segment", err) // the log's next write returns this error
 		w.failed = true
 	}
 }

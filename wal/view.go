@@ -28,7 +28,7 @@ type View struct {
 	group        kv.PartitionID
 	state        state
 	stateSegment uint64 // segment of the newest record with a state; 0 means none
-	base         point  // position before the first entry; at or above state.low once the state is stored
+	base         point  // index and term of the entry just before the first one in slots
 	slots        []slot // slots[i] is the entry base.Index+1+i
 	slotBytes    int64  // total Len of slots
 	// pinned is the segment of the first entry above state.low if Compact has advanced past the
@@ -207,7 +207,7 @@ func (v *View) push(p Position, t kv.Term) {
 
 func (v *View) setState(st state, segment uint64) {
 	v.state, v.stateSegment = st, segment
-	if st == (state{}) { // MarkForget
+	if st == (state{}) { // an empty state means that MarkForget has removed the group
 		v.stateSegment = 0
 	}
 	if st.low.Index >= v.base.Index {
@@ -243,7 +243,8 @@ func (v *View) Rebase(index kv.LogIndex, term kv.Term) error {
 	return nil
 }
 
-// rebase advances the base to p. It takes the term from the log if the entry is present.
+// rebase discards the entries at or below p.Index, so that the View starts after p. It takes the
+// term from the log if that entry is present.
 func (v *View) rebase(p point) {
 	if p.Index <= v.base.Index {
 		if p.Index == v.base.Index && v.base.Term == 0 {

@@ -208,7 +208,8 @@ func (l *Log) directory(t frameType, prev uint32) frame {
 	return f
 }
 
-// directoryBytes returns the size of a directory frame after adding more groups.
+// directoryBytes returns the size that a directory frame would have with the current groups plus
+// more additional ones.
 func (l *Log) directoryBytes(more int) int {
 	return frameHeaderBytes + (len(l.groups)+more)*directoryEntryBytes
 }
@@ -256,8 +257,8 @@ func (l *Log) enterNext() {
 	l.stats.add(func(st *Stats) { st.Segment = s.number })
 }
 
-// mark writes and syncs a mark frame, which persists the current record number, sync position and
-// base.
+// mark writes and syncs a mark frame, a frame without a body. It persists the next record number,
+// the number up to which records are durable, and the oldest needed segment.
 func (l *Log) mark() error {
 	if err := l.sync(); err != nil { // sync first, so that the mark frame declares all earlier records durable
 		return err
@@ -273,7 +274,7 @@ func (l *Log) mark() error {
 			return err
 		}
 	}
-	f := l.beginBuffer() // a mark frame and the opening directory
+	f := l.beginBuffer() // in an empty segment, this adds a mark frame and the opening directory
 	return l.writeSync(&f)
 }
 

@@ -41,7 +41,7 @@ const (
 	FrameCancel   FrameType = 2 // client to node: cancels the request with this ID
 	FrameResponse FrameType = 3 // node to client
 	FrameError    FrameType = 4 // node to client
-	FrameTogether FrameType = 5 // client to node: a request whose reply may wait for that of the next one
+	FrameTogether FrameType = 5 // client to node: a request whose reply may be held to go with the next reply
 	FrameToken    FrameType = 6 // client to node, as the first frame: the client's token
 	FramePart     FrameType = 7 // node to client: one part of a large response
 )

@@ -57,7 +57,7 @@ type Tracked struct {
 // trackedPool detects when gRPC frees the buffer that holds the last byte of a Tracked message.
 type trackedPool struct {
 	mem.NopBufferPool
-	before mem.Buffer // holds the bytes before the last one
+	before mem.Buffer // holds the rest of the message's last buffer; freed along with the last byte
 	sent   func()
 }
 
@@ -66,7 +66,8 @@ func (p trackedPool) Put(*[]byte) {
 	p.sent()
 }
 
-// marshalTracked moves the last byte of the message into a buffer of its own.
+// marshalTracked encodes t and moves its last byte into a buffer of its own. When gRPC frees that
+// buffer, t.Sent is called.
 func (c grpcCodec) marshalTracked(t Tracked) (mem.BufferSlice, error) {
 	out, err := c.Marshal(t.Message)
 	out = slices.DeleteFunc(out, func(b mem.Buffer) bool { return b.Len() == 0 })
@@ -134,7 +135,7 @@ type pool struct {
 
 const (
 	poolBitsMin = 8  // smaller buffers are not worth pooling
-	poolBitsMax = 23 // fits a page of a range; larger buffers cost too much to keep
+	poolBitsMax = 23 // 8 MiB fits one page of a range read; larger buffers cost too much to keep
 )
 
 var buffers pool

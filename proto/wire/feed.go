@@ -17,7 +17,7 @@ const (
 // The flags of a change.
 const (
 	feedChangeDeleted  = 1
-	feedChangeID       = 2 // 16 bytes follow
+	feedChangeID       = 2 // a 16-byte transaction ID follows
 	feedChangePrevious = 4 // a version and a value follow
 	feedChangeFlagsAll = feedChangeDeleted | feedChangeID | feedChangePrevious
 )

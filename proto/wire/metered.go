@@ -13,8 +13,9 @@ type Meter interface {
 	// Admit is called with the length of a frame before memory is allocated for it, and may block.
 	// If it returns false, the frame's body is skipped.
 	Admit(bytes int) bool
-	// Received is called after each step of an admitted frame except the last, and may block. It
-	// returns false if the sender has taken too long for a frame of that length.
+	// Received is called after each piece of an admitted frame is read, except the last, and may
+	// block. step is the size of the piece and length that of the frame, in bytes; took is the time
+	// spent on the frame so far. Received returns false if the sender is too slow.
 	Received(step, length int, took time.Duration) bool
 }
 

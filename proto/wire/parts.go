@@ -11,7 +11,8 @@ import (
 // limit.
 const ResponseBytesMax = math.MaxInt32
 
-// acceptsParts is invalid UTF-8, so that earlier releases do not mistake it for a locality.
+// acceptsParts is the frame body with which a client announces that it accepts responses in parts.
+// It is invalid UTF-8, so that earlier releases do not mistake it for a locality.
 const acceptsParts = "\xff\x01"
 
 // AppendAcceptParts appends the frame with which a client announces that it accepts responses in

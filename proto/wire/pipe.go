@@ -109,7 +109,7 @@ func (p *Pipe) length() (int, error) {
 }
 
 // A batch's declared length is not trusted, so memory is allocated in steps as the data arrives.
-// The step for batches from a node is larger, so that a page of a range fits in one.
+// The step for batches from a node is larger, so that one step holds a full page of a range read.
 const (
 	bodyStepBytes       = 1 << 20
 	answerBodyStepBytes = kv.ScanPageBytesMax + bodyStepBytes

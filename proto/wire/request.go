@@ -19,14 +19,14 @@ const (
 	partTransaction = 6 // a commit with Age, Parts or both
 	partReadStale   = 7 // a read with Claim, Newest, Unchanged or kv.Stale
 	lastSharedPart  = partReadStale
-	partAsk         = 8 // parts 8 to 12 are sent only by nodes
+	partAsk         = 8 // part numbers 8 to 12 are sent only by nodes
 	partPrepare     = 9
 	partResolve     = 10
 	partLock        = 11 // a Prepare with InMemory
 	partStage       = 12
 	lastNodePart    = partStage
-	// The remaining parts are sent only by clients. The first release does not know them, and
-	// rejects the request.
+	// The remaining part numbers are sent only by clients. The first release does not know them,
+	// and rejects the request.
 	partAhead          = 13 // a Prepare with Ahead
 	partRevised        = 14
 	partFeed           = 15 // a scan with a Feed
@@ -41,9 +41,9 @@ const (
 	scanKeysOnly  = 2
 	scanCountOnly = 4
 	scanFollower  = 8
-	scanNotBefore = 16 // a timestamp follows
-	scanNewest    = 32 // like readNewest
-	scanAfter     = 64 // a timestamp follows; rejected by the first release
+	scanNotBefore = 16 // the Stale.NotBefore timestamp follows
+	scanNewest    = 32 // kv.Scan.Newest is set
+	scanAfter     = 64 // the Scan.After timestamp follows; rejected by the first release
 	scanFlagsAll  = scanReverse | scanKeysOnly | scanCountOnly | scanFollower | scanNotBefore | scanNewest | scanAfter
 )
 
@@ -51,10 +51,10 @@ const (
 const (
 	readStamped  = 1
 	readFollower = 2
-	readClaim    = 4 // an age follows
+	readClaim    = 4 // the kv.Age in Read.Claim follows
 	// The first release does not know the following flags, and rejects the request.
 	readNewest    = 8
-	readUnchanged = 16 // a timestamp follows
+	readUnchanged = 16 // the Read.Unchanged timestamp follows
 	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged
 )
 
@@ -249,8 +249,9 @@ func DecodeRequest(body []byte, op *Op) *kv.Error {
 	return op.decode(&r, lastSharedPart)
 }
 
-// decode decodes a request. parts is lastSharedPart for a client's request, which also admits the
-// client-only parts, or lastNodePart for a node's.
+// decode decodes a request. parts selects the part numbers (operation codes) to accept:
+// lastSharedPart for a client's request, which also admits the client-only ones, or lastNodePart
+// for a node's.
 func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	op.Request.Partition = kv.PartitionID(r.Uvarint())
 	op.Request.Generation = kv.Generation(r.Uvarint())

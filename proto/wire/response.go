@@ -91,7 +91,7 @@ func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 func decodeMore(r *reader, a *kv.Response) {
 	more := r.flags(moreFlagsAll)
 	if more == 0 {
-		r.fail() // a zero byte must be omitted
+		r.fail() // the second flags byte must be omitted if it is zero
 	}
 	if more&moreRevised != 0 {
 		a.Revised = decodeRevisedAnswer(r)

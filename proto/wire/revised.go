@@ -18,9 +18,9 @@ const (
 	revisedDigest      = 6
 	revisedState       = 7
 	revisedImport      = 8
-	revisedWithID      = 9  // a write ID, then the write
-	revisedReceipt     = 10 // the same layout, as a query for the write's outcome
-	revisedScoped      = 11 // a lease scope, then a transaction or lease request; follows any ID
+	revisedWithID      = 9  // a kv.WriteID follows, and then the write
+	revisedReceipt     = 10 // a query for a write's outcome, laid out like revisedWithID
+	revisedScoped      = 11 // a lease scope follows, then a transaction or lease request; after any write ID
 	revisedJump        = 12
 
 	revisedLocal = 0x80 // kv.Revised.Local; added to any code except 9 to 11
@@ -58,7 +58,7 @@ const (
 	rangeCountOnly  = 2
 	rangeDescending = 4
 	rangeUncounted  = 8
-	rangeFilters    = 16 // four revisions follow
+	rangeFilters    = 16 // the four bounds on ModRevision and CreateRevision follow
 	rangeFlagsAll   = rangeKeysOnly | rangeCountOnly | rangeDescending | rangeUncounted | rangeFilters
 )
 

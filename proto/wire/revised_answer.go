@@ -14,7 +14,7 @@ const (
 	answerLeases    = 8
 	answerDigest    = 16
 	answerState     = 32
-	answerSucceeded = 64 // adds no field
+	answerSucceeded = 64 // RevisedAnswer.Succeeded is true; no field follows
 	answerOmitted   = 128
 	answerFlagsAll  = answerOmitted | answerResult | answerResults | answerChanges | answerLeases | answerDigest | answerState | answerSucceeded
 )
@@ -25,7 +25,7 @@ const (
 	resultCount       = 2
 	resultResume      = 4
 	resultTransaction = 8
-	resultMore        = 16 // adds no field
+	resultMore        = 16 // Result.More is true; no field follows
 	resultFlagsAll    = resultRows | resultCount | resultResume | resultTransaction | resultMore
 )
 
@@ -33,7 +33,7 @@ const (
 const (
 	changeDeleted  = 1
 	changePrevious = 2 // the previous row follows
-	changePosition = 4 // the position comes last
+	changePosition = 4 // Change.Position is the change's last field
 	changeFlagsAll = changeDeleted | changePrevious | changePosition
 )
 
