@@ -59,8 +59,8 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 	return typed(a.client.createKeyspace(ctx, q))
 }
 
-// createKeyspace creates a keyspace. A core leader of the first release rejects the revisioned
-// scheme without mentioning versions, so that error is replaced with a clearer one.
+// createKeyspace creates a keyspace. If the cluster's version is too old for revisioned keyspaces,
+// it replaces the cluster's generic Invalid error with one that says to upgrade.
 func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.Error {
 	_, err := s.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: q})
 	if err == nil || err.Kind != kv.Invalid || q.Scheme != kv.SchemeRevisioned {
@@ -176,7 +176,7 @@ func (a *Admin) Status(ctx context.Context) (*kv.Status, error) {
 // NodeStatus returns a node's own report of its state.
 func (a *Admin) NodeStatus(ctx context.Context, node kv.NodeID) (*kv.NodeStatus, error) {
 	s, err := a.Status(ctx)
-	if s == nil { // a stale status also has the address
+	if s == nil { // ignore a *StaleError: its status still has the node's address
 		return nil, err
 	}
 	for i := range s.Nodes {

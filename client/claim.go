@@ -13,14 +13,14 @@ import (
 // writes more keys claims none.
 const claimKeysMax = 16
 
-// claimTTL is the time by which a leader has expired a claim on its own.
+// claimTTL is the longest time that a leader keeps a claim on a key that is not released.
 const claimTTL = 200 * time.Millisecond
 
 // claims holds the keys that a transaction claims at its first read. A claim queues the writers of
 // a key at its leader, so that they do not keep conflicting. After a conflict, a transaction claims
 // the keys that its previous attempt wrote. Otherwise it claims the hot keys among those it reads.
 type claims struct {
-	age  kv.Age    // zero for a read-only snapshot
+	age  kv.Age    // the transaction's priority in conflicts; zero for a read-only snapshot
 	keys []claimed // written by the previous attempt, or nil
 	hot  *hot
 	// found holds the values read while claiming, by full key. They are valid only if the view's
@@ -43,7 +43,7 @@ type claimed struct {
 // there are more than claimKeysMax.
 func (a *attempt) written() (keys []claimed) {
 	for _, s := range a.sorted() {
-		if s.name == kv.KeyspaceExpiry { // the next attempt uses different index keys
+		if s.name == kv.KeyspaceExpiry { // skip expiry index entries, whose keys differ in each attempt
 			continue
 		}
 		for _, b := range s.writes.in(Range{}, false) {
@@ -129,7 +129,7 @@ func (c *claims) lookup(full kv.Key) (seen, bool) {
 // transactions claim these keys on their first attempt.
 type hot struct {
 	mu    sync.Mutex
-	until map[string]time.Time // expiry time by full key
+	until map[string]time.Time // when each full key stops being hot
 }
 
 const (

@@ -19,7 +19,7 @@ type Client struct {
 type shared struct {
 	router    *router.Router
 	hooks     Hooks
-	lazy      bool // set by WithLazySnapshots
+	lazy      bool // views choose their timestamps late (WithLazySnapshots)
 	unsettled unsettled
 	settled   settled
 	hot       hot

@@ -106,15 +106,15 @@ func (l *Lease) mark(ctx context.Context) *kv.Error {
 	if l.marked && l.ctx.Err() == nil {
 		return nil
 	}
-	// Even if the local context has ended, the lease may only be detached, so let the cluster
-	// decide.
+	// The lease's context also ends on Detach, while the lease may still exist. So send the request
+	// anyway; the cluster rejects it if the lease has ended.
 	_, _, err := l.shared.create(ctx, string(kv.ExpiryMark(l.id)), nil, l.id)
 	l.marked = err == nil
 	return err
 }
 
-// refile moves the index entries to their correct due time if the commit timestamp was
-// misestimated.
+// refile moves the expiry index entries to their correct due time if the commit timestamp at
+// differs too much from the client's estimate. It ignores errors.
 func (a *attempt) refile(ctx context.Context, at Timestamp) {
 	index, err := a.view.keyspace(ctx, kv.KeyspaceExpiry)
 	if err != nil {

@@ -97,7 +97,7 @@ func (g *Group) enter(ctx context.Context, m Member, lease LeaseID) (kv.Revision
 			return epoch, err
 		case before.Lease != 0:
 			err = g.shared.revoke(ctx, before.Lease)
-		default: // the key was written manually
+		default: // the key has no lease, so Join did not write it
 			err = g.shared.remove(ctx, key, before.CreateRevision)
 		}
 		if err != nil {
@@ -145,10 +145,10 @@ func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
 
 // groupState is the member list of a group at one revision.
 type groupState struct {
-	space    kv.Keyspace // the keyspace it was read from
+	space    kv.Keyspace // the lease keyspace that the members were read from
 	prefix   string
 	revision kv.Revision
-	rows     map[string]Member // by the last part of the key
+	rows     map[string]Member // by the member's key without the group's prefix
 }
 
 func (s *groupState) members() []Member {
@@ -163,7 +163,7 @@ func (s *groupState) part(key kv.Key) string {
 func (s *groupState) put(row *kv.KeyValue) {
 	part := s.part(row.Key)
 	name, err := url.PathUnescape(part)
-	if err != nil { // the key was written manually
+	if err != nil { // the name is not URL-escaped, so Join did not write this key
 		name = part
 	}
 	s.rows[part] = Member{Name: name, Data: bytes.Clone(row.Value), Epoch: uint64(row.CreateRevision)}

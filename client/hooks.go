@@ -84,7 +84,9 @@ type RPCInfo struct {
 	Role         Role
 	Partition    uint64
 	Start        time.Time
-	Elapsed      time.Duration // for a participant: until its reply reached the coordinator
+	// Elapsed is the request's duration. For a participant of a commit, it ends when the
+	// participant's reply reached the coordinator.
+	Elapsed time.Duration
 	// Staged is set for a participant of a parallel commit. It is the time from when the
 	// coordinator had the commit timestamp until it knew that the participant's part was durable.
 	// The participant with the longest time finished last.

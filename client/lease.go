@@ -31,9 +31,9 @@ type leaseTerm struct {
 	ttl     time.Duration
 	until   time.Time     // when the holders' contexts are canceled
 	due     time.Time     // time of the next renewal
-	timer   *time.Timer   // fires at until
+	timer   *time.Timer   // ends the lease locally at the time until
 	sooner  time.Duration // how much RenewEvery has shortened the renewal interval
-	holders []*Lease      // the handles that keep it renewed; KeepAlive adds one
+	holders []*Lease      // the open handles; the lease is renewed while there is one
 }
 
 // GrantLease creates a lease that expires about ttl after the client last reached the cluster. The

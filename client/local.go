@@ -22,8 +22,9 @@ const (
 	nodeQueryTimeout = time.Second
 	// unreachedTimeout is the shorter wait for a node that no other node can reach.
 	unreachedTimeout = nodeQueryTimeout / 4
-	// outsiderLag is how much newer the map of a node outside the core must be to be preferred. A
-	// replica of the core also has the changes made since its map was last confirmed.
+	// outsiderLag is added to the age of a partition map from a node outside the core, so that maps
+	// from the core's replicas are preferred. Those also contain the changes made since they were
+	// last confirmed.
 	outsiderLag = 3 * time.Second
 )
 
@@ -59,7 +60,8 @@ type nodeAnswer struct {
 	denied   *kv.Error // set if node is missing because access was denied
 }
 
-// mapAge returns the effective age of the node's map. The map with the lowest age is used.
+// mapAge returns the age of the node's partition map, plus outsiderLag if the node is outside the
+// core. The map with the lowest age is used.
 func (n *nodeAnswer) mapAge() time.Duration {
 	switch t := n.topology; {
 	case t == nil || t.Stale && t.Age == 0:

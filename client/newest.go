@@ -19,9 +19,11 @@ const newestKeysMax = 1024
 type overlap struct {
 	keys []kv.Key
 	held session.Held // intersection of the reads' validity intervals
-	// The first read sets one of the next two fields, which bound the view's eventual timestamp.
-	fixed Timestamp       // below every later commit of any client (rule D13)
-	open  *router.Undated // for a lazy view: tracks this client's later commits
+	// fixed is an upper bound for the timestamp that the view chooses later. The first read sets
+	// it, so it is below every commit that begins after that read (rule D13).
+	fixed Timestamp
+	// open replaces fixed with WithLazySnapshots. It excludes only this client's later commits.
+	open *router.Undated
 }
 
 // readNewest reads the newest versions of keys without giving the view a timestamp. ok is false if
@@ -40,7 +42,8 @@ func (v *view) readNewest(ctx context.Context, keys []kv.Key, claim kv.Age) (fou
 	return found, err == nil && v.join(keys, held, fixed), err
 }
 
-// needsFixing reports whether the next read has to fix the state that the view sees.
+// needsFixing reports whether the next read must also obtain an upper bound for the view's
+// timestamp, so that later commits stay invisible.
 func (v *view) needsFixing() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -61,9 +64,9 @@ func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 	return len(v.claims.keys) == 0 && len(v.claims.hot.among(keys)) == 0
 }
 
-// join adds a read to the view's overlap, and reports whether all reads still have a timestamp in
-// common. fixed is the bound returned by a first read. Among concurrent first reads, the first to
-// join sets the bound.
+// join records a read that was made without a timestamp, and reports whether there is still a
+// timestamp at which all such reads were valid. fixed is the upper bound for the view's timestamp
+// that a first read returned. Among concurrent first reads, the first to join sets the bound.
 func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -74,7 +77,8 @@ func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	if latest := o.latest(); latest != 0 {
 		held.Until = min(held.Until, latest)
 	}
-	if held.Empty() || v.at != 0 || len(v.drawing) > 0 { // a concurrent settle would miss these keys
+	// If another read is choosing the view's timestamp, that choice does not cover these keys.
+	if held.Empty() || v.at != 0 || len(v.drawing) > 0 {
 		return false
 	}
 	o.fixed = cmp.Or(o.fixed, fixed)

@@ -19,9 +19,9 @@ type settings struct {
 	token    *userToken // optional
 	log      *slog.Logger
 	locality string
-	farFrom  time.Duration // router.Config.FarFrom
+	farFrom  time.Duration // overrides router.Config.FarFrom in tests
 	hooks    Hooks
-	lazy     bool // set by WithLazySnapshots
+	lazy     bool // views choose their timestamps late (WithLazySnapshots)
 }
 
 // WithCerts encrypts all connections using a certificate directory created by `kvd cert client`.
@@ -141,7 +141,7 @@ func WithLease(l *Lease) WriteOption {
 // FixedBound selects the exact point in time that a read sees, which is the same for all keys.
 type FixedBound struct {
 	at     Timestamp
-	byTime bool // at came from a wall-clock time, so cluster time must be verified
+	byTime bool // set by AtTime; the read must first pass Client.CheckTime
 	stale  time.Duration
 	err    *kv.Error // set if the bound is invalid
 }

@@ -62,7 +62,7 @@ func (x *outage) certain() bool {
 			continue
 		}
 		a := x.answers[r.Node]
-		if a == nil || len(a.Peers) == 0 { // its connections are not known
+		if a == nil || len(a.Peers) == 0 { // it is unknown which peers this voter can reach
 			return false
 		}
 		votes := 1

@@ -19,10 +19,10 @@ const overlayDegree = 16
 type buffered struct {
 	key    []byte
 	kind   kv.WriteKind
-	value  []byte    // for WritePut
-	delta  int64     // for WriteAdd
+	value  []byte    // the value, if kind is WritePut
+	delta  int64     // the amount to add, if kind is WriteAdd
 	expect kv.Expect // condition on the state before the transaction
-	life   lifetime  // for WritePut
+	life   lifetime  // when the key expires, if kind is WritePut
 }
 
 // over applies the write to the stored value base and returns what the transaction sees. found
@@ -127,8 +127,8 @@ func (o *overlay) add(key []byte, delta int64) *kv.Error {
 	return err
 }
 
-// clear deletes a range. Buffered writes in it become deletions instead of being dropped, so that
-// the anchor key stays a written key.
+// clear deletes a range. Buffered writes in it become deletions instead of being dropped, because
+// the key whose partition decides the commit (the anchor) must remain a written key.
 func (o *overlay) clear(r Range) {
 	for _, b := range o.in(r, false) {
 		o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})

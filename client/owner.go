@@ -6,7 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Owner is a *Lock or a *Leadership.
+// Owner is a held lock or leadership, as passed to Tx.FenceOwner and Client.TakeFence. *Lock and
+// *Leadership implement it.
 type Owner interface {
 	// Check queries the cluster whether the lock or leadership is still held, and returns
 	// ErrLeaseLost if not. A nil error proves that it was held without interruption until Check was
@@ -16,10 +17,10 @@ type Owner interface {
 	ownTurn() *turn
 }
 
-// Check implements Owner.
+// Check queries the cluster and returns ErrLeaseLost if the lock is no longer held (see Owner).
 func (l *Lock) Check(ctx context.Context) error { return typed(l.turn.check(ctx)) }
 
-// Check implements Owner.
+// Check queries the cluster and returns ErrLeaseLost if the leadership has ended (see Owner).
 func (l *Leadership) Check(ctx context.Context) error { return typed(l.turn.check(ctx)) }
 
 func (l *Lock) ownTurn() *turn       { return l.turn }
@@ -32,7 +33,8 @@ func (t *turn) check(ctx context.Context) *kv.Error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	_, a, err := t.predecessor(ctx)
-	if err == nil && len(a.Results[0].Rows) > 0 { // a restore has brought back an earlier owner
+	// An older key is ahead in the queue, so a restore has brought back an earlier owner.
+	if err == nil && len(a.Results[0].Rows) > 0 {
 		return kv.Errorf(kv.NoLease, "%q has another owner: acquire it again", t.prefix)
 	}
 	return err
@@ -69,7 +71,7 @@ func (t *Tx) FenceOwner(ctx context.Context, key []byte, o Owner) error {
 func (a *attempt) checkOwners(ctx context.Context) *kv.Error {
 	for _, t := range a.owners {
 		if err := t.check(ctx); err != nil {
-			if err.Kind == kv.Ambiguous { // the check has no effect, and the commit was not sent
+			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
 				return kv.Errorf(kv.Unavailable, "cannot verify that %q is still held, so nothing was committed: %s", t.key, err.Message)
 			}
 			return err

@@ -12,15 +12,17 @@ import (
 // leases tracks the leases that a client renews. One goroutine renews them as long as there are
 // any. Closing the client waits for all goroutines in running.
 type leases struct {
-	mu             sync.Mutex
-	held           map[LeaseID]*leaseTerm
-	renewing       bool
-	closed         bool
-	waiters        int           // calls waiting in takeTurn; they may release keys after closed is set
+	mu       sync.Mutex
+	held     map[LeaseID]*leaseTerm
+	renewing bool
+	closed   bool
+	// waiters counts the calls that wait for a lock or leadership. They may still start releases
+	// after closed is set.
+	waiters        int
 	wake           chan struct{} // capacity 1; wakes the renewal goroutine
 	running        sync.WaitGroup
-	releasing      sync.WaitGroup  // background releases and waiters
-	releaseCtx     context.Context // bounds the background releases
+	releasing      sync.WaitGroup  // counts background releases and calls waiting for a lock
+	releaseCtx     context.Context // context of the goroutines that release leases and keys
 	cancelReleases context.CancelFunc
 }
 

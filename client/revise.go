@@ -129,12 +129,13 @@ func (s *shared) remove(ctx context.Context, key string, created kv.Revision) *k
 	return err
 }
 
-// The most recent revisions are retained for watchers. A watcher whose revision has been compacted
-// rereads the current state.
+// Compaction of the lease keyspace retains the last revisionsKept revisions for watchers. A watcher
+// whose revision has been compacted rereads the current state.
 const (
 	revisionsKept = 10_000
-	// compactEvery is prime so that, whatever cycle of operations clients repeat, some multiple of
-	// it is the revision of a newly created key.
+	// compactEvery is the compaction interval in revisions. Only creating a key triggers a
+	// compaction, so the number is prime: whatever cycle of operations clients repeat, some
+	// multiple of it is the revision of a newly created key.
 	compactEvery = 997
 )
 
@@ -155,7 +156,8 @@ func (s *shared) compact(made kv.Revision) {
 		if err != nil || a.State == nil {
 			return
 		}
-		if oldest := a.State.Gaps.Back(made, revisionsKept); oldest > a.Compacted { // skipped revisions do not count
+		// Count back in actual changes, ignoring the revision numbers that a restore skipped.
+		if oldest := a.State.Gaps.Back(made, revisionsKept); oldest > a.Compacted {
 			_, _ = s.reviseOnce(ctx, 0, ks, &kv.Revised{Compact: &kv.Compact{Revision: oldest}})
 		}
 	})

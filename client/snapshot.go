@@ -37,7 +37,7 @@ type Snapshot struct {
 type snapshotState struct {
 	hooks  *Hooks
 	view   *view
-	drawIn context.Context // used when Timestamp has to send a request
+	drawIn context.Context // context for the request that Snapshot.Timestamp may send
 	closed atomic.Bool
 }
 
@@ -112,7 +112,7 @@ func (s *Snapshot) Timestamp() Timestamp {
 		return s.view.start()
 	}
 	if s.view.timestamp() == 0 {
-		_ = s.view.draw(s.drawIn, s.keyspace) // a failure leaves 0
+		_ = s.view.draw(s.drawIn, s.keyspace) // on failure, the timestamp stays 0
 	}
 	return s.view.timestamp()
 }

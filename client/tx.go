@@ -31,7 +31,7 @@ type attempt struct {
 	client *Client
 	view   *view
 	run    *run
-	within context.Context // for CallInfo.Within
+	within context.Context // passed to the hooks as CallInfo.Within
 
 	mu     sync.Mutex
 	id     TxID
@@ -45,7 +45,7 @@ type attempt struct {
 	overtaken *kv.Error
 	onCommit  []func(Commit)
 	expiring  expiring
-	owners    []*turn // registered by Tx.FenceOwner
+	owners    []*turn // locks and leaderships to check before the commit (Tx.FenceOwner)
 }
 
 // space holds a transaction's reads and writes in one keyspace.

@@ -54,7 +54,7 @@ type merge struct {
 	store    *rows
 	writes   []*buffered // remaining writes, in scan order
 	cleared  []Range
-	used     bool   // store.next has been consumed
+	used     bool   // the stored row in store.next has been consumed
 	last     []byte // last key returned, or nil
 	finished bool   // the whole range was iterated
 }
@@ -82,7 +82,9 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	if err != nil {
 		return nil, typed(err)
 	}
-	switch { // each write hides at most one stored row
+	// Fetch extra rows, because each buffered write can hide one stored row and a deleted range can
+	// hide any number.
+	switch {
 	case len(m.cleared) > 0:
 		q.Limit = 0
 	case q.Limit > 0:

@@ -84,7 +84,7 @@ type run struct {
 	hooked   context.Context // for Begin: the context returned by the hooks
 	call     hookedCall
 	meter    *router.Meter
-	spans    []router.RPC // collected if there is a Trace
+	spans    []router.RPC // the requests sent so far; recorded only with WithTrace
 	age      kv.Age
 	began    time.Time
 	attempts int
@@ -210,7 +210,8 @@ func (r *run) pause(ctx context.Context, tx *Tx, err error) error {
 }
 
 // jitter returns the delay before the next attempt. The first conflict is retried immediately,
-// because the winning transaction has finished and the retry queues for its claims anyway.
+// because the winning transaction has finished, and the retry waits its turn for the keys at their
+// leaders anyway (see claims).
 func (r *run) jitter(err error) time.Duration {
 	overtaken := errors.Is(err, ErrConflict)
 	switch {

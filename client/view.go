@@ -16,7 +16,7 @@ type view struct {
 	router  *router.Router
 	meter   *router.Meter
 	drawing chan struct{} // semaphore held by the read that determines the timestamp
-	lazy    bool          // set by WithLazySnapshots
+	lazy    bool          // choose the timestamp as late as possible (WithLazySnapshots)
 
 	mu      sync.Mutex
 	at      Timestamp // 0 until determined
@@ -30,7 +30,7 @@ type view struct {
 // holding is the GC hold that protects an open view's versions.
 type holding struct {
 	hold    *router.Hold // set by the first read
-	mayLeak bool         // the user may forget to close the view
+	mayLeak bool         // release the hold if the view is garbage collected without being closed
 	closed  bool
 }
 
@@ -145,7 +145,7 @@ func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.E
 		return ended(ctx)
 	}
 	defer func() { <-v.drawing }()
-	at, err := v.settle(ctx) // another read may have determined it by now
+	at, err := v.settle(ctx) // another read may have chosen the timestamp by now
 	if err != nil {
 		return err
 	}
@@ -256,7 +256,7 @@ func seenOf(f router.Found) seen {
 type rows struct {
 	scan *router.Scan
 	next kv.Row
-	more bool // next is valid
+	more bool // the field next holds a row
 }
 
 // scan starts a scan and waits for its first row. The caller must call close.

@@ -57,7 +57,8 @@ type ResumeToken []byte
 // ResumePrefix is the prefix of every ResumeToken.
 const ResumePrefix = "w1."
 
-const resumeFormat = ResumePrefix + "%x.%d.%d" // cluster, keyspace, timestamp
+// resumeFormat is the layout of a ResumeToken: cluster ID, keyspace ID and timestamp.
+const resumeFormat = ResumePrefix + "%x.%d.%d"
 
 // WatchOption is an option for Watch.
 type WatchOption func(*watchSettings)
@@ -114,7 +115,7 @@ func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.S
 // watch.
 func WatchChan(ctx context.Context, c *Client, r Range, opts ...WatchOption) (<-chan Event, func() error) {
 	events, over := make(chan Event), make(chan struct{})
-	var why error // set before over is closed
+	var why error // the error that ended the watch; set before the channel over is closed
 	go func() {
 		defer close(events)
 		defer close(over)
@@ -158,7 +159,9 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	}
 	kept := func() {}
 	if after == 0 {
-		s, err := w.client.Snapshot(ctx) // holds back GC until the feed has its own hold
+		// The snapshot keeps old versions from being garbage collected until the feed protects
+		// them.
+		s, err := w.client.Snapshot(ctx)
 		if err != nil {
 			return kv.AsError(err)
 		}

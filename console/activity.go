@@ -48,7 +48,7 @@ func (s *survey) slowRows(keys keyPrinter) []slowRow {
 type transactionList struct {
 	Rows     []transactionRow `json:"rows"`
 	More     int64            `json:"more"`     // number of omitted rows
-	Unlisted int64            `json:"unlisted"` // partitions on responsive nodes that did not report
+	Unlisted int64            `json:"unlisted"` // partitions on responsive nodes whose transactions are unknown
 }
 
 // transactionRow describes a transaction from the point of view of one partition.

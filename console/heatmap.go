@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	heatRows         = 40 // rows shared by all keyspaces; hot keys add more
+	heatRows         = 40 // rows of a heat map, over all keyspaces; hot keys add more
 	heatKeyspacesMax = 8  // maximum keyspaces on one map
 )
 
@@ -23,7 +23,7 @@ type heatView struct {
 // heatMap has one column per time interval and one row per key range.
 type heatMap struct {
 	Start         int64       `json:"start"`    // start of the first column, in Unix milliseconds
-	Interval      float64     `json:"interval"` // milliseconds
+	Interval      float64     `json:"interval"` // duration of one column, in milliseconds
 	Keyspaces     []heatBlock `json:"keyspaces"`
 	MoreKeyspaces int         `json:"moreKeyspaces"` // number of omitted keyspaces with requests
 	Samples       int         `json:"samples"`
@@ -38,7 +38,7 @@ type heatBlock struct {
 
 type heatRow struct {
 	Label string                  `json:"label"` // a prefix of the first key
-	First string                  `json:"first"` // First and Last are sampled keys
+	First string                  `json:"first"` // the row's lowest sampled key; Last is its highest
 	Last  string                  `json:"last"`
 	Hot   bool                    `json:"hot"`   // the row is a single hot key
 	Cells [heat.Intervals]float32 `json:"cells"` // requests per second

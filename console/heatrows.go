@@ -17,7 +17,7 @@ const (
 	// least hotSamplesMin samples.
 	hotShare      = 0.1
 	hotSamplesMin = 10
-	hotKeysMax    = 3 // per keyspace
+	hotKeysMax    = 3 // maximum number of hot keys shown per keyspace
 )
 
 // sampledKey is a key with all its samples.

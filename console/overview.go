@@ -26,7 +26,7 @@ type overview struct {
 	Node         kv.NodeID       `json:"node"` // the serving node; 0 if it has no cluster yet
 	Cluster      string          `json:"cluster"`
 	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0 if none responded; partition load is then unknown
-	StaleAge     float64         `json:"staleAge"`   // without a leader, the age of the map and sizes; 0 if unknown
+	StaleAge     float64         `json:"staleAge"`   // age of the map and sizes if the core has no leader; 0 if unknown
 	Health       health          `json:"health"`
 	Nodes        []nodeRow       `json:"nodes"`
 	Keyspaces    []keyspaceRow   `json:"keyspaces"`
@@ -80,15 +80,15 @@ type nodeRow struct {
 	Locality string    `json:"locality"`
 	State    string    `json:"state"`
 	Answers  bool      `json:"answers"`
-	Older    bool      `json:"older"` // its release reports neither version nor requests
+	Older    bool      `json:"older"` // the node's release predates the console, so it reports no version or rates
 	Core     bool      `json:"core"`
 	Version  string    `json:"version"`
 	Uptime   float64   `json:"uptime"`
 	Leaders  int       `json:"leaders"`
 	Replicas int64     `json:"replicas"`
-	Reads    float64   `json:"reads"` // per second, like Writes
+	Reads    float64   `json:"reads"` // read requests per second; likewise Writes
 	Writes   float64   `json:"writes"`
-	CPU      int       `json:"cpu"` // in thousandths
+	CPU      int       `json:"cpu"` // usage in thousandths of the node's CPU allowance
 	DiskFree int64     `json:"diskFree"`
 	DiskSize int64     `json:"diskSize"` // 0 if unknown
 }

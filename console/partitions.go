@@ -37,7 +37,9 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 		row := newPartitionRow(p.Descriptor, keys)
 		row.Leader, row.Keys, row.Bytes = claimed[row.ID], p.Keys, p.Bytes
 		if s.status != nil {
-			if up[p.Leader] { // the leader may be unreachable only from this node
+			// Use the leader that the core reports if it is up, because it may be unreachable only
+			// from this node.
+			if up[p.Leader] {
 				row.Leader = cmp.Or(row.Leader, p.Leader)
 			}
 			if d := p.Detail; d != nil {

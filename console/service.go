@@ -35,7 +35,8 @@ type service struct {
 	activity cache[*consolepb.ActivityResponse]
 }
 
-// Activity implements consolepb.ConsoleServer.
+// Activity returns this node's status, request rates, slow requests and transactions. The response
+// is cached for activityFresh.
 func (s *service) Activity(context.Context, *consolepb.ActivityRequest) (*consolepb.ActivityResponse, error) {
 	return s.activity.get(activityFresh, func(*consolepb.ActivityResponse) *consolepb.ActivityResponse { return s.inspect() }), nil
 }
@@ -128,7 +129,7 @@ func head[T any](list []T, n int) (first []T, more int) {
 	return list[:n], len(list) - n
 }
 
-// Samples implements consolepb.ConsoleServer.
+// Samples returns the request keys that this node has sampled for the heat map.
 func (s *service) Samples(_ context.Context, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
 	if q.GetResolution() >= uint32(heat.Resolutions) {
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "resolution %d: must be less than %d", q.GetResolution(), heat.Resolutions))
@@ -145,7 +146,7 @@ func (s *service) Samples(_ context.Context, q *consolepb.SamplesRequest) (*cons
 	return m, nil
 }
 
-// CoreState implements consolepb.ConsoleServer.
+// CoreState returns the topology and the recent events from this node's replica of the core.
 func (s *service) CoreState(ctx context.Context, _ *consolepb.CoreStateRequest) (*consolepb.CoreStateResponse, error) {
 	a, err := s.node.CoreState(ctx, listedMax)
 	if err != nil {

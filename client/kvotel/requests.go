@@ -34,7 +34,8 @@ func (t *tracer) request(ctx context.Context, r client.RPCInfo) {
 	}
 	if r.Told() {
 		for _, p := range r.Participants {
-			// In a parallel commit a part is prepared, and then staged.
+			// In a parallel commit, the participant's span covers both its prepare and the wait for
+			// its writes to become durable (Staged).
 			p.Elapsed = min(p.Elapsed+p.Staged, r.Elapsed)
 			t.request(ctx, p)
 		}
@@ -51,8 +52,8 @@ func (t *tracer) parts(ctx context.Context, r client.RPCInfo) {
 		name string
 		took time.Duration
 	}{{"kvd.consensus", r.Spent.Consensus}, {"kvd.draw", r.Spent.Draw}, {"kvd.storage", r.Spent.Storage}, {"kvd.lock_wait", r.Spent.LockWait}} {
-		// A resent commit joins its first attempt, so it may report more time than this request
-		// took.
+		// The node reports a resent commit's timing from its first send, so a wait can be longer
+		// than this request took.
 		took := min(p.took, r.Elapsed)
 		if took <= 0 {
 			continue

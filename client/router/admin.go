@@ -82,7 +82,8 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 			return contextError(ctx, last)
 		}
 		if joined && failures == 0 && f.err != nil && f.err.Kind == kv.NotFound {
-			// The joined refresh predates this call, so the keyspace may have been created since.
+			// This call shared a refresh that began earlier. Refresh again, because the keyspace
+			// may have been created since.
 			continue
 		}
 		if last = f.err; last == nil || last.Kind != kv.Unavailable {

@@ -31,8 +31,8 @@ type ClientCall struct {
 	end       end
 	started   started
 	ahead     earlyPrepares
-	undated   uint64        // value of undated.began when the call began
-	at        queuePosition // of the attempt in flight; guarded by the link's mu
+	undated   uint64        // count of snapshots ever registered in Router.undated at the start
+	at        queuePosition // send queue position of the attempt in flight; guarded by link.mu
 }
 
 // started is the state that Start passes to Finish.
@@ -49,13 +49,13 @@ type sentAttempt struct {
 	local   *kv.Submission // set if sent to the local node
 	action  session.Action
 	address string
-	start   time.Time // set only for reported RPCs and follower reads
+	start   time.Time // send time; set only if the attempt is traced or is a follower read
 }
 
 // end holds the deadline of a call.
 type end struct {
-	timeout time.Duration // if the context has no deadline; 0 means kv.RequestTimeoutDefault
-	timer   *time.Timer   // runs if the context has no deadline
+	timeout time.Duration // used if the context has no deadline; 0 means kv.RequestTimeoutDefault
+	timer   *time.Timer   // enforces timeout if the context has no deadline
 	at      time.Time
 }
 
@@ -95,9 +95,9 @@ func (c *ClientCall) attemptTimeout() time.Duration {
 // delivery is the result of one attempt.
 type delivery struct {
 	how      attemptResult
-	body     []byte       // frame body, for responded and errored
-	response *kv.Response // for answeredLocally
-	err      *kv.Error    // for refused and lost
+	body     []byte       // frame body, if how is responded or errored
+	response *kv.Response // set if the node in this process responded
+	err      *kv.Error    // set if the attempt was refused or lost
 }
 
 type attemptResult uint8
@@ -222,7 +222,8 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			a = c.refresh(ctx, a.Keyspace)
 		default:
 			c.Meter.add(c.retrier.Stats().Sends)
-			// With a caller-supplied ID, the commit may predate this call.
+			// Hide this commit from the open snapshots that have no timestamp yet. A commit with a
+			// caller-supplied ID is skipped, because it may have committed before this call.
 			if c.Op.Request.Commit != nil && !c.Op.Named && a.Response != nil {
 				c.router.undated.committed(a.Response.Timestamp, c.undated)
 			}
@@ -259,7 +260,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	r.mu.Unlock()
 	if doubted {
-		r.startRefresh(area) // runs in the background
+		r.startRefresh(area) // in the background; the core's leader may have moved
 	}
 	if after != before && after != 0 {
 		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})

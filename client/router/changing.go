@@ -7,9 +7,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// changing tracks keys that recently changed during a read of the newest versions, so that the
-// responses had no timestamp in common. Reads of these keys request a timestamp up front, because
-// most would have to fall back to one anyway. For scans, the keyspace prefix stands in for the key.
+// changing tracks keys that recently made a read without a timestamp fail: they were written during
+// the read, so its responses were not valid at any common timestamp. Reads of these keys request a
+// timestamp up front, because most would have to fall back to one anyway. For scans, the keyspace
+// prefix stands in for the key.
 type changing struct {
 	mu    sync.Mutex
 	until map[string]time.Time

@@ -46,10 +46,10 @@ func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, met
 	return m.found, m.at, err
 }
 
-// ReleaseClaims ends the claims that the transaction of an age has on keys. A leader ends a claim
-// when a commit of the same age arrives, so each key gets one whose condition cannot hold. Such a
-// commit writes nothing, and nodes of every release understand it. Errors are ignored, because
-// claims also expire.
+// ReleaseClaims releases the claims that the transaction identified by age has on keys (see
+// ReadClaimed). A leader releases a claim when a commit with the same age arrives, so ReleaseClaims
+// sends a commit with an impossible condition for each key. Such a commit writes nothing, and nodes
+// of every release understand it. Errors are ignored, because claims also expire.
 func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) {
 	never := kv.Expect{Kind: kv.ExpectVersion, Version: math.MaxInt64}
 	calls := make([]*ClientCall, len(keys))

@@ -87,7 +87,7 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	}
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	p := wire.NewPipe(conn, 0) // the link's watchdog detects an idle connection
+	p := wire.NewPipe(conn, 0) // no idle timeout; the link's watchdog detects a silent node
 	_ = conn.SetWriteDeadline(time.Now().Add(timeout))
 	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
 		err = l.authenticate(conn, p, timeout)
@@ -96,8 +96,9 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	}
 	if err == nil {
 		took := kernelRTT(socket)
-		// Both intervals span a round trip. The first may include a DNS lookup, and the second a
-		// wait for the node's process.
+		// Without the kernel's measurement, use the shorter of the time to connect and the time
+		// until the node's first message. Each spans a round trip, but the first may include a DNS
+		// lookup, and the second a wait for the node's process.
 		if took == 0 {
 			took = min(connected.Sub(began), time.Since(connected))
 		}
@@ -110,7 +111,7 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 // sent before that, so a rejection leaves no request with an unknown outcome.
 func (l *link) authenticate(conn net.Conn, p *wire.Pipe, timeout time.Duration) error {
 	first := l.router.config.FirstBatch
-	if first == nil { // tell the node not to wait for a token
+	if first == nil { // send an empty batch, so the node does not wait for a token
 		first = wire.AppendHead(nil, 0)
 	}
 	if err := p.Send(first); err != nil {
@@ -139,7 +140,8 @@ type overGRPC struct {
 }
 
 func (g *overGRPC) Send(batch []byte) error {
-	g.ops.Frames = batch // encoded before Send returns, and no interceptor keeps it
+	// No copy is needed: gRPC encodes the message before Send returns, and no interceptor keeps it.
+	g.ops.Frames = batch
 	return g.stream.Send(&g.ops)
 }
 

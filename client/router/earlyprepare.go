@@ -12,14 +12,14 @@ import (
 // earlyPrepares tracks the Prepares that the client sends directly to the participants of a commit,
 // in parallel with the commit itself (see session.Participant). The commit does not wait for them.
 type earlyPrepares struct {
-	to   []session.Participant // buffer, reused by the next commit
+	to   []session.Participant // the participants to send to; reused by the next commit
 	sent []earlyPrepare
 }
 
 // earlyPrepare is a Prepare that a link has accepted.
 type earlyPrepare struct {
 	link *link
-	call *ClientCall // only receives the response
+	call *ClientCall // a placeholder to which the link delivers the response
 }
 
 // sendEarlyPrepares queues Prepares for distant participants, on a best-effort basis. The commit

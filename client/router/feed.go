@@ -36,7 +36,7 @@ type Feed struct {
 	waits  map[*session.FeedPlace]bool // spans with a long poll in flight
 	heard  chan feedAnswer
 	run    sync.WaitGroup
-	asked  time.Time    // time of the last catch-up round
+	asked  time.Time    // when catchUp last queried the lagging partitions
 	told   kv.Timestamp // last resolved timestamp reported by Next
 	hold   *Hold
 	held   kv.Timestamp
@@ -54,9 +54,9 @@ const (
 	// feedEvery is the base interval at which a busy feed polls all partitions. Changes in between
 	// are batched.
 	feedEvery     = 10 * time.Millisecond
-	feedEveryEach = 200 * time.Microsecond // added to the interval per partition
-	feedMarkEvery = time.Second            // interval of progress reports, in oracle time
-	feedOld       = 2 * kv.FeedWaitMax     // a request that starts further back returns without waiting
+	feedEveryEach = 200 * time.Microsecond // added to feedEvery for each partition
+	feedMarkEvery = time.Second            // how far the resolved timestamp advances between reports
+	feedOld       = 2 * kv.FeedWaitMax     // a poll that starts longer ago than this returns at once
 )
 
 // Feed creates a feed. No request is sent before the first call of Next.
@@ -180,7 +180,8 @@ func (f *Feed) finish(p *session.FeedPlace, c *ClientCall) feedAnswer {
 // fetchPreviousSeparately fetches a transaction whose previous values do not fit in one response.
 // It requests the changes alone, and then gets the previous values with ordinary reads.
 func (f *Feed) fetchPreviousSeparately(p *session.FeedPlace, q kv.Scan) feedAnswer {
-	q.Feed, q.Bytes = &kv.Feed{After: q.Feed.After}, 1 // one transaction
+	// A limit of 1 byte makes the node return exactly one transaction.
+	q.Feed, q.Bytes = &kv.Feed{After: q.Feed.After}, 1
 	c := f.router.NewCall()
 	c.Op = session.Op{Key: q.Span.Start, Request: kv.Request{Scan: &q}}
 	c.Start(f.ctx)

@@ -22,7 +22,8 @@ const (
 // drawRequest is the shared timestamp request. It must not be modified.
 var drawRequest = kv.DrawRequest()
 
-// timestampCalls is separate from Router.calls because these calls never use their retriers.
+// timestampCalls pools the calls for timestamp requests. It is separate from the pool Router.calls
+// because these calls never use their retriers.
 var timestampCalls = sync.Pool{New: func() any { return newClientCall() }}
 
 // oraclePause records the node whose timestamp request last failed. It is guarded by Router.mu.

@@ -44,7 +44,7 @@ type renewal struct {
 	inFlight bool
 	at       kv.Timestamp
 	when     time.Time
-	observed kv.Timestamp // observed timestamp when it was sent
+	observed kv.Timestamp // the router's newest known timestamp when the request was sent
 }
 
 // Hold protects the versions needed to read at a timestamp from garbage collection, up to the

@@ -14,8 +14,10 @@ type lane uint8
 
 const (
 	laneShort    lane = iota
-	laneDownload      // the response may be large
-	laneUpload        // the node stops reading this connection until it has memory for the request
+	laneDownload      // for requests whose responses may be large
+	// laneUpload is for large requests. The node stops reading this connection until it has memory
+	// for the request.
+	laneUpload
 	lanes
 )
 

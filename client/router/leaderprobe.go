@@ -16,8 +16,8 @@ import (
 // node count as lost: they are retried, or fail with an unknown outcome.
 
 const (
-	// quietAfter is how long a leader may send nothing before requests go to the node in this
-	// process first, which names the current leader without a network message.
+	// quietAfter is how long a leader may send nothing before a router inside a node sends requests
+	// to its own node first. That node can name the current leader without a network message.
 	quietAfter = 100 * time.Millisecond
 	// probeAfter is how long a node with pending requests may be unresponsive before other replicas
 	// are probed. It is long enough that a slow disk does not cause many probes.

@@ -81,7 +81,8 @@ func (l *link) opened(took time.Duration) {
 	l.roundTrip = roundTrip{quickest: max(took, 1)}
 }
 
-// sent starts a sample, and answered completes it. The link's mu must be held for both.
+// sent starts a round-trip measurement if the read is the only request in flight (alone), and
+// otherwise cancels the current one. answered completes it. The link's mu must be held for both.
 func (t *roundTrip) sent(now time.Time, alone bool) {
 	t.began = time.Time{}
 	if alone {
@@ -112,12 +113,16 @@ type batch struct {
 
 // watchdog holds the state for detecting an unresponsive stream.
 type watchdog struct {
-	timer    *time.Timer
-	armed    bool
-	received time.Time // last receipt, or when the oldest pending request was sent
-	missing  bool      // a request was abandoned since; new requests do not reset received
-	cut      func()    // closes the current stream
-	due      time.Time // when the timer should fire
+	timer *time.Timer
+	armed bool
+	// received is when the node's silence began: the last message from it, or the first request
+	// after an idle period.
+	received time.Time
+	// missing is set if a request was abandoned since the node's last message. The link then does
+	// not count as idle, so new requests do not reset received.
+	missing bool
+	cut     func()    // closes the current stream
+	due     time.Time // when the timer should fire
 
 	// tolerance replaces SilenceMax for toleranceAge after the watchdog has closed a stream.
 	// Otherwise a node that is merely slow would be disconnected repeatedly, at the cost of a

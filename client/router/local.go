@@ -18,7 +18,7 @@ func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a session.A
 // localCaller receives the response of the node in this process.
 type localCaller chan<- delivery
 
-// Answer implements kv.Caller.
+// Answer implements kv.Caller by passing the local node's result to the waiting call.
 func (heard localCaller) Answer(a *kv.Response, err *kv.Error) {
 	heard <- delivery{how: answeredLocally, response: a, err: err}
 }
@@ -35,7 +35,7 @@ func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentAttempt) sessio
 	case <-c.router.stop.Done():
 	}
 	if ok {
-		c.router.observe(c.router.config.Local.Observed()) // at least as new as the response
+		c.router.observe(c.router.config.Local.Observed()) // the node's newest timestamp is at least the response's
 		if d.err != nil {
 			return c.refused(d.err)
 		}

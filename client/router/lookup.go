@@ -51,8 +51,9 @@ func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
 	return id
 }
 
-// KnowsAnchor reports whether the map confirms a commit attempt: its partition contains the anchor
-// key and has reached its term. If not, it starts a refresh without waiting for it.
+// KnowsAnchor reports whether the cached map agrees with a commit attempt: the attempt's partition
+// contains its anchor key, and that partition's known term is at least the attempt's. If not, it
+// starts a refresh without waiting for it.
 func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
 	r.mu.Lock()
 	p, ok := r.session.Map.Find(a.Anchor, false)

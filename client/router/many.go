@@ -58,7 +58,7 @@ type multiRead struct {
 	from   From
 	at     kv.Timestamp // 0 if not known yet
 	meter  *Meter
-	draw   *timestampRequest // optional; accompanies a read of the newest versions
+	draw   *timestampRequest // timestamp request to send along with the reads, or nil
 }
 
 // group groups keys by partition, largest group first. If a timestamp is still needed, the group
@@ -177,7 +177,7 @@ func (m *multiRead) finish(ctx context.Context, c *ClientCall, group []int, at k
 		return m.halves(ctx, group, at)
 	case err != nil:
 		return nil, err
-	case m.from.Unchanged != 0: // keep the lowest timestamp
+	case m.from.Unchanged != 0: // keep the earliest time up to which a group was unchanged
 		m.at = min(a.Timestamp, cmp.Or(m.at, a.Timestamp))
 		return nil, nil
 	case len(a.Found) != len(group):

@@ -14,7 +14,7 @@ import (
 type Scan struct {
 	router        *Router
 	query         ScanQuery
-	ctx           context.Context // for page requests
+	ctx           context.Context // context of the page requests
 	cancel        context.CancelFunc
 	at            kv.Timestamp
 	heap          cursors
@@ -23,7 +23,7 @@ type Scan struct {
 	left          int  // rows remaining, if there is a limit
 	pagesInFlight int
 	all           []*cursor
-	hold          *Hold // set once the timestamp is known
+	hold          *Hold // protects the scan's timestamp from GC once it is known
 }
 
 // cursors is a container/heap ordered by the user key of each cursor's next row.

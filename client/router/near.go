@@ -36,10 +36,10 @@ type replicaOn struct {
 // do not announce that they have caught up, so the replica is probed again after a while.
 type replicaLag struct {
 	closed  kv.Timestamp
-	at      time.Time // when closed was first reported
+	at      time.Time // when the replica first reported this closed timestamp
 	stalled bool
 	again   time.Duration
-	until   time.Time // time of the next probe
+	until   time.Time // when a read may try the replica again
 }
 
 const (
@@ -168,8 +168,9 @@ func (x *replicaLag) reached(now time.Time) kv.Timestamp {
 	return kv.MakeTimestamp(x.closed.UnixMillis()+now.Sub(x.at).Milliseconds(), x.closed.Counter())
 }
 
-// chosen records that a read is sent to c. If that read is a probe, concurrent reads keep going to
-// other replicas.
+// chosen records that a read is being sent to the replica c. If the read tests a lagging,
+// unresponsive or unmeasured replica, chosen postpones the next test, so that concurrent reads keep
+// going to other replicas.
 func (n *nearReplicas) chosen(q *search, c choice) {
 	l := n.of(c.node)
 	if c.due {
@@ -225,7 +226,7 @@ func (r *Router) noteNear(node kv.NodeID, h attemptResult, took time.Duration, e
 	switch {
 	case h == responded && err == nil:
 		r.measured(node, took)
-	case h == errored: // the node is alive
+	case h == errored: // even an error reply shows that the node is alive
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.near.of(node).lost = time.Time{}

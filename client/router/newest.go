@@ -32,7 +32,8 @@ func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([
 	return r.readNewest(ctx, keys, meter, nil)
 }
 
-// readNewest implements ReadNewest. If d is not nil, it is sent along with the reads.
+// readNewest implements ReadNewest. If the timestamp request d is not nil, it is sent along with
+// the reads.
 func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest) ([]Found, session.Held, *kv.Error) {
 	if !r.newestEnabled() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
@@ -52,8 +53,9 @@ func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d 
 	return nil, session.Never, nil
 }
 
-// newest reads all partitions in parallel. It returns an empty interval if there are more than
-// parallelMax.
+// newest reads the newest versions from all partitions in parallel, and returns the interval in
+// which all results were valid. The interval is empty if the keys span more than parallelMax
+// partitions.
 func (m *multiRead) newest(ctx context.Context) (held session.Held, first *kv.Error) {
 	all := positions(len(m.keys))
 	if len(all) == 1 && m.draw == nil {
@@ -95,7 +97,8 @@ func (m *multiRead) finishNewest(ctx context.Context, c *ClientCall, group []int
 	return session.HeldBy(a, c.started.observed), m.takeRows(a, group)
 }
 
-// noteChanging records the keys whose versions were too new to overlap with the other responses.
+// noteChanging adds the keys with the version newest to Router.changing. They were written too late
+// for the responses to be valid at a common timestamp.
 func (m *multiRead) noteChanging(newest kv.Timestamp) {
 	for i, f := range m.found {
 		if f.Ok && f.Row.Version == newest {

@@ -24,7 +24,7 @@ const (
 // refresh is a topology request in flight, shared by all callers that need it.
 type refresh struct {
 	done chan struct{}
-	err  *kv.Error // valid after done
+	err  *kv.Error // the result; valid once done is closed
 }
 
 // startRefresh starts fetching the topology of a keyspace ("" for all), or joins a fetch already in
@@ -51,7 +51,7 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 			r.note(t.Heard)
 			r.session.LearnAnswer(q, t)
 		case err.Kind == kv.NotFound && !r.session.Map.LearnNotFound(q):
-			err = nil // the keyspace has been created since
+			err = nil // a newer response showed that the keyspace exists
 		}
 		f.err = err
 		delete(r.refreshes, keyspace)
@@ -88,7 +88,8 @@ func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.To
 	return nil, kv.Errorf(kv.Unavailable, "cannot get the partition map from any node: %s", last.Error())
 }
 
-// endsRound reports whether every node would return the same error.
+// endsRound reports whether every node would return the same error to a topology query, so that
+// querying more nodes is pointless.
 func endsRound(err *kv.Error, local bool) bool {
 	return err.Kind == kv.NotFound && !local || err.Kind == kv.Denied
 }

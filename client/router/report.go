@@ -36,7 +36,8 @@ func (c *ClientCall) report(ctx context.Context, a session.Action, address strin
 	}
 }
 
-// others returns the per-participant report of a commit. refused is the commit's error, if any.
+// others returns the address, timing and error of each participant of a commit, for hooks and
+// traces. refused is the commit's error, if any.
 func (r *Router) others(parts []kv.Part, timing *kv.Timing, refused *kv.Error) []RPCPart {
 	all := make([]RPCPart, len(parts))
 	for i := range parts {

@@ -79,7 +79,7 @@ type Config struct {
 // RPC describes one attempt of a request.
 type RPC struct {
 	Method    string
-	Node      string // address
+	Node      string // the node's address
 	Partition kv.PartitionID
 	Start     time.Time
 	Elapsed   time.Duration
@@ -92,7 +92,7 @@ type RPC struct {
 
 // RPCPart describes one participant of a commit.
 type RPCPart struct {
-	kv.PartTiming        // has only the partition if no timing was reported
+	kv.PartTiming        // only its Partition field is set if no timing was reported
 	Node          string // address of the responding node, or else the presumed leader
 	Bytes         int    // size of the keys and values sent to it
 	Err           error  // its error if the commit failed; nil if it had acknowledged
@@ -117,13 +117,13 @@ type Router struct {
 
 	changing changing
 	undated  undated
-	writer   atomic.Bool // session.Writer is set
+	writer   atomic.Bool // the session has a Writer, so revisioned writes get IDs
 
 	mu                sync.Mutex
 	session           *session.Session
 	near              nearReplicas
 	observedAt        time.Time
-	newestPausedUntil time.Time // zero if no node has rejected a read of newest versions
+	newestPausedUntil time.Time // reads use timestamps until then (see newestPause)
 	oraclePause       oraclePause
 	links             map[linkKey]*link
 	refreshes         map[string]*refresh

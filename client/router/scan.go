@@ -55,7 +55,7 @@ type page struct {
 	rows  []kv.Row
 	count int64
 	at    kv.Timestamp
-	held  session.Held // validity interval, for a read of the newest versions
+	held  session.Held // when the rows were valid, if read without a timestamp
 	rest  kv.Span      // the remaining span; empty at the end
 	err   *kv.Error
 }
@@ -130,7 +130,7 @@ type cursor struct {
 	next fetch // next.call is nil if no request is in flight
 
 	newest []kv.Row // rows read so far by a scan of the newest versions
-	unread kv.Span  // the span that remains after newest
+	unread kv.Span  // the part of the span after the rows in newest
 }
 
 // start requests the next page.

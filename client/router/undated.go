@@ -13,9 +13,9 @@ import (
 // again must find it unchanged.
 type undated struct {
 	began atomic.Uint64 // number of snapshots ever registered
-	open  atomic.Int64  // length of all
+	open  atomic.Int64  // length of the list all, readable without mu
 	mu    sync.Mutex
-	all   list.List // the *Undated not yet bounded by a commit, oldest first
+	all   list.List // *Undated snapshots with no upper bound yet, oldest first
 }
 
 // Undated is an open snapshot that has no timestamp yet.

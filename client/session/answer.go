@@ -53,7 +53,9 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 	case kv.WrongPartition:
 		return c.wrongPartition(e)
 	case kv.Unavailable, kv.DiskFull: // a node with a full disk transfers its leaderships
-		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit { // same on every node, but an earlier send may have succeeded
+		// Every node would return this error, so do not retry. An earlier send may still have
+		// succeeded, in which case end reports Ambiguous.
+		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit {
 			return c.end(e)
 		}
 		if e.What != kv.MemoryLimit { // a node that is low on memory is still the leader
@@ -79,7 +81,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		return c.notFound(e)
 	case kv.Conflict, kv.Expectation, kv.TooOld:
 		if !c.querying() {
-			return c.fail(e) // the final outcome of the ID, regardless of earlier sends
+			return c.fail(e) // the commit's final outcome, even if an earlier response was lost
 		}
 	case kv.Corruption:
 		if c.querying() { // the damaged replica stops, and another becomes leader
@@ -87,7 +89,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		}
 	case kv.Internal:
 		c.attempt.maybeExecuted = true
-		if c.hasID() { // possibly a local I/O error; the receipt has the outcome
+		if c.hasID() { // possibly a local I/O error, so query the write's stored outcome
 			return c.backoff(e)
 		}
 	}
@@ -149,8 +151,8 @@ func (c *Retrier) wrongPartition(e *kv.Error) Action {
 	return c.refresh()
 }
 
-// allowResplit resets the attempt of a rejected commit with parts, so that it is divided again. If
-// a response was lost, the commit must keep its ID and parts.
+// allowResplit discards the ID of a rejected multi-partition commit, so that its keys are divided
+// among the partitions again. If a response was lost, the commit must keep its ID and its division.
 func (c *Retrier) allowResplit() {
 	if c.attempt.split && !c.attempt.maybeExecuted && !c.op.Named {
 		c.resetAttempt()
@@ -204,13 +206,15 @@ func (c *Retrier) learnTerm(e *kv.Error) {
 		leader = e.Leader
 	}
 	if !c.s.Map.LearnLeader(c.req.Partition, leader, e.Term) {
-		// The map's term is wrong or already equal. Use the reported term for the next attempt.
+		// The map already has this term, or a later one that is wrong. Use the node's term for the
+		// next attempt.
 		c.s.Map.correctTerm(c.req.Partition, leader, e.Term)
 	}
 }
 
-// expired handles a commit that is older than the outcome horizon. This send was not executed. If
-// an earlier send may have been, the outcome can no longer be determined.
+// expired handles a commit that was rejected because it is older than the period for which the
+// leader remembers outcomes. This send was not executed. If an earlier send may have been, the
+// outcome can no longer be determined.
 func (c *Retrier) expired(e *kv.Error) Action {
 	q := c.req.Commit
 	if q == nil || c.attempt.maybeExecuted || c.op.Named || c.s.observed <= q.AsOf {
@@ -257,7 +261,9 @@ func (c *Retrier) end(e *kv.Error) Action {
 		return c.fail(e)
 	}
 	if e.Kind == kv.Invalid && !c.querying() {
-		return c.fail(e) // every node rejects an invalid request, whereas limits may differ
+		// Every node rejects an invalid request, so no earlier send was executed. The same is not
+		// true of limit errors, because limits can differ between nodes.
+		return c.fail(e)
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
 	if q := c.req.Commit; q != nil {

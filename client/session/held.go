@@ -32,8 +32,9 @@ func HeldBy(a *kv.Response, observed kv.Timestamp) Held {
 }
 
 // Latest returns the upper bound for the timestamp of a snapshot whose first read was valid during
-// h. drawn is the timestamp that was requested along with that read. Both candidates were allocated
-// before the read returned, so the first read fixes the state (rule D13).
+// h: the later of h.Until and drawn, the timestamp that was requested along with that read. Both
+// were allocated before the read returned, so the snapshot sees no commit that begins afterwards
+// (rule D13).
 func (h Held) Latest(drawn kv.Timestamp) kv.Timestamp { return max(drawn, h.Until) }
 
 // And returns the intersection of two intervals.

@@ -20,7 +20,7 @@ type Map struct {
 	queries   uint64        // number of topology queries issued
 	nodes     []kv.NodeInfo // sorted by ID
 	core      kv.NodeID     // leader of the core, or 0 if unknown
-	coreDoubt bool          // that node lost a leadership since the last CoreDoubted
+	coreDoubt bool          // the core leader's node lost a leadership since the last CoreDoubted
 }
 
 // Location is the map's entry for one partition.
@@ -150,7 +150,7 @@ func (m *Map) Anchor(writes []kv.Write) int {
 	if m.core == 0 {
 		return 0
 	}
-	var location *Location // of the previous write; often matches the next too
+	var location *Location // the previous write's partition, which often has the next key too
 	for i := range writes[:min(len(writes), anchorCandidatesMax)] {
 		if location != nil && location.Descriptor.Span.Contains(writes[i].Key) {
 			continue
@@ -173,8 +173,8 @@ func (m *Map) Anchor(writes []kv.Write) int {
 // parallel without first waiting for a remote allocation.
 func (m *Map) DrawsFirst(n int, key func(i int) kv.Key) int {
 	atCore, elsewhere := -1, -1
-	var other kv.NodeID // the leader for request elsewhere
-	several := false    // more than one leader besides the core's
+	var other kv.NodeID // leader of the request at the index elsewhere
+	several := false    // the read involves several nodes besides the core's leader
 	for i := range n {
 		leader := kv.NodeID(0)
 		if p, ok := m.Find(key(i), false); ok {

@@ -10,7 +10,7 @@ const NearTriesMax = 3
 type nearTries struct {
 	tried [NearTriesMax]kv.NodeID
 	n     int
-	led   bool // the last one was the presumed leader
+	led   bool // the last replica tried was the presumed leader
 	over  bool // all further sends go to the leader
 }
 
@@ -61,7 +61,9 @@ func (c *Retrier) refusedNear(e *kv.Error) bool {
 	switch e.Kind {
 	case kv.NotLeader:
 		if b := c.op.Bound(); b != 0 && e.Closed >= b {
-			c.tries.near.over = true // up to date but found a lock, which the leader must resolve (rule G5)
+			// The replica is up to date, so it must have found a lock, which only the leader can
+			// resolve (rule G5).
+			c.tries.near.over = true
 		}
 		c.learnLeader(e)
 		return true

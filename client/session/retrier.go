@@ -41,8 +41,8 @@ type Op struct {
 	// Here is the caller's own node, or 0. If it has a replica, it gets the request first, even if
 	// it is not the leader.
 	Here kv.NodeID
-	// Own is also the caller's own node, or 0. If it has a replica, it gets the request when the
-	// leader is unknown or has recently been quiet, so that it can name the current leader.
+	// Own is the caller's own node, or 0. If it has a replica, it gets the request when the leader
+	// is unknown or has recently sent nothing, so that it can name the current leader.
 	Own kv.NodeID
 	// Kept means that the recipient may retain the Request even after the Retrier is reused.
 	Kept bool
@@ -149,7 +149,7 @@ func (c *Retrier) Begin(s *Session, op Op) Action {
 		}
 		if op.Named {
 			c.attempt.commit, c.attempt.anchor = q.Commit, q.Partition
-			c.attempt.maybeExecuted = true // the caller may already have sent it another way
+			c.attempt.maybeExecuted = true // the caller chose the ID and may have sent it before
 		}
 	case q.Outcome != nil:
 		c.attempt.anchor = q.Partition
@@ -188,12 +188,16 @@ func (c *Retrier) route() Action {
 	if !ok {
 		return c.noPartition(c.op.Inside())
 	}
-	if c.attempt.anchor > location.Descriptor.Partition { // the anchor was split off this partition, which does not know the ID
+	// Partition IDs only grow, so the map is stale: the commit's anchor partition was split off the
+	// one found here, which does not know the transaction ID.
+	if c.attempt.anchor > location.Descriptor.Partition {
 		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.attempt.anchor))
 	}
 	switch split := c.anchorWasSplit(location); {
 	case split && c.op.Named:
-		c.attempt.split = false // another sender may use new parts; only the ID's own term decides
+		// Divide the keys among the partitions again, but keep the caller's ID. That is safe
+		// because the commit can execute only in the term that the ID is tied to.
+		c.attempt.split = false
 	case split && !c.attempt.maybeExecuted:
 		c.resetAttempt() // every send was rejected, so the ID was never executed
 	}
@@ -303,7 +307,7 @@ func (c *Retrier) addressTo(p *Location) {
 		return
 	}
 	if c.req != nil && c.req.Partition == d.Partition && c.req.Generation == d.Generation {
-		return // a resend
+		return // same partition and generation, so resend the request unchanged
 	}
 	q := &c.first.request
 	if c.stats.Sends > 0 || c.op.Kept {
@@ -320,7 +324,7 @@ func (c *Retrier) addressTo(p *Location) {
 		q.Commit = c.commitFor(p)
 	case q.Outcome != nil && c.attempt.anchor != 0 && c.attempt.anchor != d.Partition:
 		o := *q.Outcome
-		o.Term = 0 // see commitFor
+		o.Term = 0 // terms of different partitions are not comparable (see commitFor)
 		q.Outcome = &o
 	}
 	c.req = q
@@ -350,7 +354,7 @@ func (c *Retrier) commitFor(p *Location) *kv.Commit {
 	}
 	question := *c.attempt.commit
 	question.Term, question.Parts = 0, nil
-	if c.op.Split { // the other keys may be in other partitions
+	if c.op.Split { // send only the first write, as other keys may be in other partitions
 		question.Reads, question.Spans = nil, nil
 		question.Writes = question.Writes[:1]
 	}

@@ -34,7 +34,7 @@ type splitter struct {
 	m        *Map
 	parts    []kv.Part
 	at       map[kv.PartitionID]int // index into parts
-	location *Location              // of the previous key; often matches the next too
+	location *Location              // the previous key's partition, which often has the next too
 }
 
 // of returns the part for the partition of key, creating it if needed. It returns nil if the map

@@ -19,7 +19,7 @@ type Question struct {
 // knownKeyspace is a keyspace that a response has listed.
 type knownKeyspace struct {
 	kv.Keyspace
-	since uint64 // number of the last query issued before that response arrived
+	since uint64 // number of the last topology query issued before the keyspace was listed
 }
 
 // Ask returns a new query for a keyspace ("" for all). Call it before sending the query.
@@ -58,7 +58,7 @@ func (m *Map) LearnAnswer(q Question, t *kv.Topology) {
 			m.LearnLeader(p.Descriptor.Partition, p.Leader, p.Term)
 		}
 	}
-	m.coreDoubt = false // the response has resolved the doubt
+	m.coreDoubt = false // the map is fresh, so CoreDoubted need not ask for a refresh
 }
 
 // LearnNotFound applies a response that the keyspace does not exist. It returns false if the map

@@ -13,9 +13,9 @@ const WriteSlotsDefault = 16 << 10
 // Writer issues the write IDs of one node (rule R21: each attempt has its own ID and is sent once).
 type Writer struct {
 	node  kv.NodeID
-	seq   uint64 // the last one issued
+	seq   uint64 // the last sequence number issued
 	slots int
-	pools map[kv.KeyspaceID]*slotPool // separate, so that an unavailable keyspace blocks no other
+	pools map[kv.KeyspaceID]*slotPool // per keyspace, so that an unavailable one blocks no other
 }
 
 // slotPool reuses the most recently freed slot first, which keeps the number of receipts as low as
@@ -38,7 +38,8 @@ type writeAttempt struct {
 	id   kv.WriteID // ID of the latest attempt
 }
 
-// takeSlot reports whether the request may be sent: it needs no slot, or has one now.
+// takeSlot reserves one of the keyspace's write ID slots if the request needs one. It returns false
+// if all slots are in use, in which case the request must wait.
 func (c *Retrier) takeSlot(k kv.KeyspaceID) bool {
 	w, q := c.s.Writer, c.op.Request.Revised
 	if w == nil || q == nil || !q.TakesID() || c.write.pool != nil {
@@ -99,7 +100,7 @@ func (c *Retrier) addressWrite(p *Location) {
 	c.req = &x.request
 }
 
-// idRefused handles StaleTerm and Aborted for a write with an ID, or for its query.
+// idRefused handles StaleTerm and Aborted for a write with an ID, or for the query of its outcome.
 func (c *Retrier) idRefused(e *kv.Error) Action {
 	switch {
 	case e.Kind == kv.Aborted:
@@ -109,7 +110,7 @@ func (c *Retrier) idRefused(e *kv.Error) Action {
 			// the numbers that it used in other keyspaces.
 			w.seq = closed + 1<<40 + c.s.rand.Uint64()>>24
 		}
-	case c.querying(): // a deposed leader knows nothing of the write's term
+	case c.querying(): // a leader of an older term cannot tell whether the write happened
 		c.s.Map.ForgetLeader(c.req.Partition, c.node)
 		return c.backoff(e)
 	default:

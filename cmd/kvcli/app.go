@@ -63,7 +63,7 @@ type app struct {
 	line          editor           // set only while the prompt runs
 	session       *session.Session // the open transaction, or nil
 	scripts       int              // nesting depth of running scripts
-	usualTarget   string           // the target used without --target
+	usualTarget   string           // the default cluster address, used without --target
 	traced        bool             // enables tracing on the next connection
 }
 
@@ -131,7 +131,7 @@ type invocation struct {
 	format     output.Format
 	started    bool   // the flags and arguments passed validation
 	note       string // summary for the prompt, such as "3 rows"
-	completing bool   // the call completes a word and runs no command
+	completing bool   // this invocation only computes tab completions
 }
 
 // execute runs one command and returns its summary for the prompt. The error is ready to be passed
@@ -164,7 +164,7 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	switch known := errors.As(err, &e); {
 	case !known && !c.started:
 		return usage("%v; run kvcli --help to list the commands", err)
-	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // the caller adds the "kvcli:" prefix
+	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // omit the root command's name, as the caller adds "kvcli:"
 		return usage("%s; usage: %s", e.Message, ran.UseLine())
 	case known && e.Kind == kv.Invalid && !c.started:
 		return usage("%s: %s; usage: %s", ran.Name(), e.Message, ran.UseLine())

@@ -119,7 +119,9 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 		began := time.Now()
 		s, err := run(cmd.Context(), dir)
 		b.progressMeter("").clear()
-		if k := kv.KindOf(err); k == kv.Corruption || k == kv.TooOld { // drop the kind, as its standard remedy applies to reads
+		// Drop the error's kind, because the advice that kvcli prints for these kinds is meant for
+		// reads.
+		if k := kv.KindOf(err); k == kv.Corruption || k == kv.TooOld {
 			return errors.New(kv.AsError(err).Message)
 		} else if err != nil {
 			return err
@@ -138,7 +140,8 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 }
 
 func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
-	for _, name := range []string{"at", "since", "keyspace", "as"} { // probably an unset shell variable
+	// Reject empty flag values, which probably come from an unset shell variable.
+	for _, name := range []string{"at", "since", "keyspace", "as"} {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 			return usage("--%s is empty: give it a value or omit it", name)
 		}

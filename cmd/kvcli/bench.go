@@ -146,7 +146,8 @@ func (c *invocation) benchResult(res *bench.Result, flags *benchFlags) error {
 	return c.document(res, res.WriteText)
 }
 
-// verdict returns an error if the run is INVALID.
+// verdict returns an error if the benchmark found a correctness violation, which makes the run
+// INVALID.
 func verdict(res *bench.Result) error {
 	if res.Verdict != bench.VerdictInvalid {
 		return nil

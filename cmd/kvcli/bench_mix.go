@@ -25,7 +25,7 @@ func (m *mixFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&m.scanLength, "scan-length", "", "`N` records per scan, as a number or a range MIN-MAX (default: the workload's own)")
 }
 
-// apply updates o according to the flags.
+// apply sets the workload in o from --workload-file, --mix, --distribution and --scan-length.
 func (m *mixFlags) apply(c *invocation, f *pflag.FlagSet, o *bench.Options) error {
 	if m.file != "" {
 		if err := m.read(c, f, o); err != nil {

@@ -90,7 +90,8 @@ func (b *benchTarget) CompareAndSet(ctx context.Context, key []byte, version uin
 	return err
 }
 
-// Partition implements bench.Partitioner.
+// Partition implements bench.Partitioner. It returns the index, in key order, of the partition that
+// contained key when the target was created.
 func (b *benchTarget) Partition(key []byte) int {
 	full := b.keyspace.FullKey(key)
 	after, _ := slices.BinarySearchFunc(b.starts, full, func(start, k kv.Key) int {

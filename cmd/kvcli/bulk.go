@@ -91,7 +91,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	meter := c.progressMeter(verb)
 	sum, err := run(cmd.Context(), s, all, transfer.Options{
 		Workers: source.workers, RetryFor: source.retryFor, OpTimeout: c.globals.timeout, Progress: meter.show,
-		Repeats: source.dir == "", // paths in a directory tree are unique
+		Repeats: source.dir == "", // only a directory tree cannot repeat a key
 		Skipped: func(key []byte, why string) {
 			meter.clear()
 			fmt.Fprintf(c.app.err, "skipped %s: %s\n", literal.Format(key), why)

@@ -74,10 +74,10 @@ func statusRecord(st *kv.Status) output.Record {
 		}},
 		{Name: "core_leader", Value: uint64(st.CoreLeader)},
 		{Name: "held", Value: heldText(st.Held)},            // oldest timestamp under a GC hold
-		{Name: "held_until", Value: heldText(st.HeldUntil)}, // expiry of that hold unless it is renewed
+		{Name: "held_until", Value: heldText(st.HeldUntil)}, // when the GC hold expires unless it is renewed
 		{Name: "unhealthy", Value: st.Unhealthy},
 		{Name: "version", Value: versionOfCluster(st)}, // the cluster version
-		{Name: "upgrade", Value: st.Upgrade},           // what blocks the next version
+		{Name: "upgrade", Value: st.Upgrade},           // what blocks the next cluster version
 		{Name: "advice", Value: adviceOn(st)},
 		{Name: "survives_loss_of", Value: survived},
 		{Name: "stops_on_loss_of", Value: fatal},
@@ -221,7 +221,7 @@ func bounds(t *kv.Topology, d *kv.Descriptor) (name string, start, end any) {
 		}
 		if k.Scheme == kv.SchemeHash {
 			bucket := bucketOf(d.Span.Start)
-			if from := k.UserKey(d.Span.Start); len(from) > 0 { // the bucket was split
+			if from := k.UserKey(d.Span.Start); len(from) > 0 { // the partition starts inside the bucket
 				bucket += " from " + literal.Format(from)
 			}
 			if to := k.UserKey(d.Span.End); len(to) > 0 {

@@ -48,7 +48,9 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) []string {
 		r := store.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
 		keys := keysOf(s.Scan(ctx, r))
-		if len(keys) == completionKeysMax { // add the last key to get the true common prefix
+		// The list is truncated. Add the last matching key, so that the common prefix of the
+		// candidates is that of all matching keys.
+		if len(keys) == completionKeysMax {
 			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
 			keys = append(keys, keysOf(s.Scan(ctx, r))...)
 		}

@@ -100,7 +100,8 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	if err != nil {
 		return err
 	}
-	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all { // probably an unset shell variable
+	// Empty bounds select every key, and probably come from an unset shell variable.
+	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all {
 		return usage("this range covers the whole keyspace: pass --all to delete every key")
 	}
 	r.KeysOnly = true

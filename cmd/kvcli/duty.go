@@ -76,7 +76,8 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		return err
 	}
 	id := n.Info.ID
-	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving { // otherwise only resume waiting
+	// If the node is already removed, a repeated decommission changes nothing and only waits.
+	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving {
 		if f.lost && !f.yes {
 			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address), "ID", fmt.Sprint(id), "removed"); err != nil {
 				return err

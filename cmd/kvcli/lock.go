@@ -129,7 +129,8 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 	signal.Stop(signals)
 	switch {
 	case r.Ended:
-		if h.Deadline != nil { // the cluster may be unreachable, so wait only until expiry
+		// Release the lock, but give up when it expires, because the cluster may be unreachable.
+		if h.Deadline != nil {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(time.Until(h.Deadline()), c.globals.timeout))
 			defer cancel()
 			_ = h.Release(ctx)

@@ -149,7 +149,9 @@ func (c *invocation) mustComplete(cmd *cobra.Command, flag string, values []stri
 }
 
 func (c *invocation) mustCompleteBy(cmd *cobra.Command, flag string, complete cobra.CompletionFunc) {
-	if !c.completing { // cobra never frees these, and a script builds a tree per line
+	// Register only for tab completion, because cobra never frees completion functions and a script
+	// builds a new command tree for each line.
+	if !c.completing {
 		return
 	}
 	if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {

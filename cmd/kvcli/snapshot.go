@@ -80,7 +80,7 @@ func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 		return err
 	}
 	err = s.CreateKeyspace(ctx, kv.CreateKeyspace{Name: name, Scheme: kv.SchemeRevisioned, Partitions: 1})
-	if kv.KindOf(err) == kv.Exists { // a node with an etcd port created it first
+	if kv.KindOf(err) == kv.Exists { // a node that serves it to etcd clients created it first
 		return nil
 	}
 	return err

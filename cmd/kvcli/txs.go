@@ -85,7 +85,7 @@ func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row
 	var missing error
 	unresponsive := 0
 	for _, x := range c.queryLeaders(cmd.Context(), s, t) {
-		if kv.KindOf(x.err) == kv.Denied { // the leader responded with a denial
+		if kv.KindOf(x.err) == kv.Denied { // a denial is not an unresponsive leader, so stop
 			return errors.Join(l.Close(), x.err)
 		}
 		if x.err != nil {
@@ -136,7 +136,8 @@ func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topo
 	}
 	var asked []kv.PartitionID
 	for _, p := range t.Partitions {
-		if p.Descriptor.Partition != kv.SystemPartition && !alone[p.Descriptor.Keyspace] { // the core has none either
+		// Revisioned keyspaces and the core have no cross-partition transactions.
+		if p.Descriptor.Partition != kv.SystemPartition && !alone[p.Descriptor.Keyspace] {
 			asked = append(asked, p.Descriptor.Partition)
 		}
 	}

@@ -92,7 +92,7 @@ func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args 
 		if change.Prefix, err = c.parseInline(args[3]); err != nil {
 			return err
 		}
-		if len(change.Prefix) == 0 { // probably an unset shell variable
+		if len(change.Prefix) == 0 { // an empty prefix probably comes from an unset shell variable
 			return usage("PREFIX is empty: omit it to select the whole keyspace")
 		}
 	}

@@ -35,7 +35,7 @@ func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Ch
 		return nil, err
 	}
 	c, r := &Chain{newest: m}, newRun(o)
-	backups := []*manifest{m} // extended with bases on demand
+	backups := []*manifest{m} // earlier backups are appended as they are needed
 	var names []string
 	for _, k := range m.Keyspaces {
 		if names = append(names, k.Name); only != "" && k.Name != only {

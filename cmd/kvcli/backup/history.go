@@ -50,7 +50,9 @@ func (t *taker) copyHistory(ctx context.Context, x *task) error {
 		if h.Compacted = a.Compacted; h.Compacted > kv.Revision(x.After)+1 {
 			x.After = 0 // changes since the base were compacted; save everything
 		}
-		if k.Own() && h.Compacted > h.Revision { // it compacts itself, and newer leases are harmless
+		// kvd compacts its own lease keyspace automatically. Save it at its current revision
+		// instead of failing, because newer leases are harmless.
+		if k.Own() && h.Compacted > h.Revision {
 			h.Revision, h.Exact = a.Revision, false
 		}
 		if h.Compacted > h.Revision || h.Compacted == tried {
@@ -87,7 +89,7 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 type historyQuery struct {
 	keyspace               kv.Keyspace
 	after, compacted, upTo kv.Revision
-	before                 kv.Timestamp // as in kv.Changes
+	before                 kv.Timestamp // passed as kv.Changes.Before; the backup's timestamp, or 0
 }
 
 // readHistory passes the selected records to take and returns the last revision that it reached.

@@ -56,7 +56,9 @@ type importer struct {
 }
 
 func (r *restorer) importHistory(ctx context.Context, t *target) error {
-	if _, used, err := r.historyState(ctx, t); err != nil || used { // verification shows whether an earlier run wrote it
+	// Skip a keyspace that already has data. verifyHistory checks later that an earlier run of this
+	// restore wrote it.
+	if _, used, err := r.historyState(ctx, t); err != nil || used {
 		return err
 	}
 	m := &importer{restorer: r, to: t, page: kv.Import{ID: t.from.top().backup.ID, First: true}, leased: map[string]kv.LeaseID{}}
@@ -71,7 +73,7 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 	if err := r.endImport(ctx, t.Name, &m.page, r.revisionsOf(t)); err != nil {
 		return err
 	}
-	if err := m.send(ctx); kv.KindOf(err) != kv.Exists { // Exists means that the last page was a duplicate
+	if err := m.send(ctx); kv.KindOf(err) != kv.Exists { // Exists means that an earlier send completed the import
 		return err
 	}
 	return nil
@@ -143,8 +145,8 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	// An empty history also matches the start of a history that a client wrote. Such a history can
-	// be recognized because its revision has not jumped.
+	// An empty history in the backup also matches the start of any history that a client wrote. To
+	// tell them apart, check that the keyspace has skipped revisions, as it does after a restore.
 	jumped := a.Compacted > q.upTo || a.State.Gaps.Skip(q.upTo+1) > q.upTo+1
 	if reached < q.upTo || got.sum != want || !jumped && r.revisionsOf(t) != RevisionsExact {
 		return kv.Errorf(kv.Exists, "the history of keyspace %q differs from the backup: another client is writing to it; stop that client, drop the keyspace, and restore again", t.Name)

@@ -45,7 +45,8 @@ func (r *Revisions) Set(name string) error {
 	return nil
 }
 
-// EndImport applies o.Revisions to the last page of an import into the named keyspace.
+// EndImport modifies the last page of an import, so that the named keyspace continues at the
+// revision that o.Revisions selects.
 func EndImport(ctx context.Context, to *router.Router, name string, last *kv.Import, o Options) error {
 	return cluster{newRun(o), to}.endImport(ctx, name, last, o.Revisions)
 }
@@ -84,8 +85,9 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 // is longer than that.
 const clockWaitMax = 15 * time.Second
 
-// jumpTarget returns the revision to jump to, which kv.JumpTarget derives from a new timestamp. If
-// newest is slightly ahead of the cluster's clock, it waits for the clock to catch up.
+// jumpTarget returns the revision at which a restored keyspace continues, which kv.JumpTarget
+// derives from a new timestamp. If newest, the keyspace's last revision, is slightly ahead of the
+// cluster's clock in microseconds, it waits for the clock to catch up.
 func (c cluster) jumpTarget(ctx context.Context, name string, newest kv.Revision) (kv.Revision, error) {
 	const poll = 100 * time.Millisecond
 	for left := clockWaitMax; ; left -= poll {
@@ -93,8 +95,8 @@ func (c cluster) jumpTarget(ctx context.Context, name string, newest kv.Revision
 		if err != nil {
 			return 0, err
 		}
-		// Try the newest keyspace first. It is usually the restore's journal, so other keyspaces
-		// need not be available.
+		// Obtain the timestamp from the newest keyspace first. That is usually the one in which the
+		// restore records its progress, so other keyspaces need not be available.
 		slices.SortFunc(topology.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(b.ID, a.ID) })
 		now, err := c.newTimestampIn(ctx, topology.Keyspaces, topology.Heard)
 		if err != nil {
@@ -135,7 +137,7 @@ func (r *restorer) revisionsOf(t *target) Revisions {
 // contain a fence.
 func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if slices.ContainsFunc(r.targets, func(t *target) bool { return t.Name == kv.KeyspaceLeases }) {
-		return nil // importing that keyspace advances the tokens
+		return nil // restoring the lease keyspace itself advances the fencing tokens
 	}
 	version, err := r.version(ctx)
 	if err != nil {
@@ -163,8 +165,8 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if _, err = r.revised(ctx, leases, jump); kv.KindOf(err) != kv.Limit {
 		return err
 	}
-	// The keyspace has too many gaps, so compact it. Its history is not needed, because clients
-	// that cannot resume reread the current state.
+	// The lease keyspace has too many ranges of skipped revisions to add another, so compact it.
+	// Its history is not needed, because clients that cannot resume reread the current state.
 	a, err := r.state(ctx, leases)
 	if err == nil {
 		_, err = r.revised(ctx, leases, &kv.Revised{Compact: &kv.Compact{Revision: a.Revision}})

@@ -16,13 +16,14 @@ const (
 	loadTries = 3
 )
 
-// piece is the span of a target that one worker loads.
+// piece is a key range of a keyspace being restored, which one worker loads.
 type piece struct {
 	*target
 	span kv.Span
 }
 
-// pieces divides a target at the saved partition bounds and at the file bounds of the full backup.
+// pieces divides a keyspace being restored into key ranges, at the saved partition bounds and at
+// the file bounds of the full backup.
 func (t *target) pieces() (all []piece) {
 	bounds := slices.Clone(t.from.top().Bounds)
 	for _, f := range t.from[0].Files[1:] {

@@ -16,7 +16,8 @@ import (
 const (
 	format       = 1
 	manifestName = "manifest.json"
-	// planName is the manifest of an incomplete backup. It lists only the files of histories.
+	// planName is the file name of an incomplete backup's manifest. That manifest lists only the
+	// data files of revisioned keyspaces.
 	planName = "plan.json"
 	partial  = ".tmp" // suffix of a file that is being written
 )

@@ -40,7 +40,7 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	s := c.Summary
 	s.Keyspaces, s.Keys, s.Bytes = len(r.targets), r.progress.Keys, r.progress.Bytes
 	_, err := r.admin(ctx, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: r.journal.Name}})
-	if kv.KindOf(err) == kv.NotFound { // an earlier attempt dropped it
+	if kv.KindOf(err) == kv.NotFound { // an earlier send of this request dropped the journal
 		err = nil
 	}
 	return s, err
@@ -58,7 +58,9 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	for _, t := range r.targets {
 		if t.Scheme != kv.SchemeRevisioned {
 			pieces = append(pieces, t.pieces()...)
-		} else if r.journal.states[t.ID] != stateVerified { // a verified one may be in use and compacted
+		} else if r.journal.states[t.ID] != stateVerified {
+			// A history that an earlier run verified is left out, because clients may have changed
+			// or compacted it since.
 			histories = append(histories, t)
 		}
 	}

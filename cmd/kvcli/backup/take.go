@@ -58,7 +58,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	if err != nil {
 		return Summary{}, err
 	}
-	defer func() { _ = locked.Close() }() // already synced
+	defer func() { _ = locked.Close() }() // the directory is synced separately, so ignore errors
 	m, err := t.resume(dir)
 	if m == nil && err == nil {
 		if m, err = t.plan(ctx, dir); err == nil {

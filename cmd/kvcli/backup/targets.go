@@ -23,7 +23,7 @@ type target struct {
 // the cluster, the backup can be read-only and any machine can resume the restore.
 type journal struct {
 	kv.Keyspace
-	states map[kv.KeyspaceID]string // as recorded by earlier runs
+	states map[kv.KeyspaceID]string // stateClaimed or stateVerified, from earlier runs
 }
 
 // These are the values in a journal. Its keys are keyspace IDs in decimal.
@@ -66,7 +66,9 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	for _, s := range c.stacks {
 		what += fmt.Sprintln(s.top().Name)
 	}
-	if r.Revisions != RevisionsJump { // a run in another mode must not resume this one
+	// Include the --revisions mode in the journal's name, so that a restore in another mode does
+	// not resume this one.
+	if r.Revisions != RevisionsJump {
 		what += r.Revisions.String()
 	}
 	if err := r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {

@@ -24,7 +24,8 @@ type checker struct {
 // headBytes is how many leading bytes are inspected to detect files that are not UTF-8 text.
 const headBytes = 64
 
-// Transform implements transform.Transformer.
+// Transform implements transform.Transformer. It copies valid text from src to dst, and fails at
+// the first invalid character.
 func (c *checker) Transform(dst, src []byte, atEOF bool) (int, int, error) {
 	if c.lines == 0 && c.offset == 0 && c.encoding.name == "" {
 		if len(src) < headBytes && !atEOF && !bytes.Contains(src, []byte("}\n")) { // do not delay a complete JSON line

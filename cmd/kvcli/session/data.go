@@ -61,7 +61,7 @@ func (d *data) note(x step) {
 	}
 }
 
-// Get implements store.Data.
+// Get reads a key in the transaction and records the result for Retry.
 func (d *data) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error) {
 	if err := d.readable(b); err != nil {
 		return store.Pair{}, err
@@ -127,7 +127,8 @@ func name(command string, r store.Range) string {
 	return fmt.Sprintf("%s of a range from %s", command, literal.Format(r.Start))
 }
 
-// Count implements store.Data.
+// Count counts the keys in a range by scanning it in the transaction, and records the result for
+// Retry.
 func (d *data) Count(ctx context.Context, r store.Range) (int64, error) {
 	if err := d.readable(r.Bound); err != nil {
 		return 0, err
@@ -180,7 +181,7 @@ func (d *data) buffered() store.Commit {
 	return store.Commit{Version: store.Buffered, ID: d.session.ID()}
 }
 
-// Put implements store.Data.
+// Put buffers a write in the transaction and records it for Retry.
 func (d *data) Put(_ context.Context, key, value []byte) (store.Commit, error) {
 	if err := checkSizes(key, value); err != nil {
 		return store.Commit{}, err
@@ -188,7 +189,7 @@ func (d *data) Put(_ context.Context, key, value []byte) (store.Commit, error) {
 	return d.write("put "+literal.Format(key), func(tx store.Tx) { tx.Put(key, value) })
 }
 
-// PutFor implements store.Data.
+// PutFor is like Put, for a key that expires after the lifetime l.
 func (d *data) PutFor(_ context.Context, key, value []byte, l store.Lifetime) (store.Commit, error) {
 	if err := checkSizes(key, value); err != nil {
 		return store.Commit{}, err
@@ -209,7 +210,7 @@ func checkSizes(key, value []byte) error {
 	return nil
 }
 
-// Delete implements store.Data.
+// Delete buffers the deletion of keys in the transaction and records it for Retry.
 func (d *data) Delete(_ context.Context, keys ...[]byte) (store.Commit, error) {
 	for _, key := range keys {
 		if err := checkSizes(key, nil); err != nil {

@@ -52,8 +52,8 @@ func (x *step) again(ctx context.Context, tx store.Tx) error {
 	return kv.Errorf(kv.Expectation, "%s %s, so the later commands were not run: rollback and begin again", x.name, change)
 }
 
-// describe returns the text of the new result, or a generic word if it would read the same as the
-// old result.
+// describe returns the text of a replayed command's result, or "different data" if that text is the
+// same as for the original result.
 func describe(now, before shown) string {
 	if now.text == before.text {
 		return "different data"

@@ -13,7 +13,7 @@ import (
 // value:apostrophe".
 const EscapedColumn = "kvd_escaped"
 
-// These are the escape methods.
+// These are the ways to escape a cell: a leading apostrophe, or base64.
 const (
 	apostrophe = "apostrophe"
 	inBase64   = "base64"

@@ -63,8 +63,9 @@ func (o Options) find(h head) (layout, error) {
 	return o.withoutHeader(s)
 }
 
-// findHeader returns the sample and index of the first row that contains the expected column names.
-// The index is -1 if there is no such row.
+// findHeader finds the first row with the expected column names in samples, which are the file's
+// first rows parsed with different separators. It returns that sample and the row's index, or -1 if
+// there is no such row.
 func (o Options) findHeader(samples []sample) (found sample, at int) {
 	at = -1
 	for _, s := range samples {

@@ -22,8 +22,8 @@ type sample struct {
 // head is the beginning of a file.
 type head struct {
 	text  []byte
-	lines int  // number of lines skipped before text
-	whole bool // text reaches the end of the file
+	lines int  // number of lines of the file that precede the field text
+	whole bool // the field text extends to the end of the file
 }
 
 // sample parses the head with the given separator. It treats a following space as part of the

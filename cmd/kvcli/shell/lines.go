@@ -11,7 +11,7 @@ import (
 type lineReader struct {
 	in     *bufio.Reader
 	rest   string // the unread text before the next LF
-	withLF bool   // that text ended with LF
+	withLF bool   // the text in rest was terminated by LF, not by the end of the input
 }
 
 // next returns the next line without its terminator, or io.EOF.

@@ -42,10 +42,10 @@ func Open(ctx context.Context, target string, o Options) (Store, error) {
 	return &Client{client: c}, nil
 }
 
-// In implements Store.
+// In returns a Store for another keyspace that shares this client's connections.
 func (c *Client) In(keyspace string) Store { return &Client{client: c.client.In(keyspace)} }
 
-// Close implements Store.
+// Close closes the connections, which are shared with all Stores returned by In.
 func (c *Client) Close() error { return c.client.Close() }
 
 // translate converts an error from package client into the form that Store guarantees.
@@ -107,7 +107,7 @@ func (b Bound) snapshot() client.FixedBound {
 	return client.Strong()
 }
 
-// Get implements Data.
+// Get reads a key at the timestamp that b selects. A missing key is a kv.NotFound error.
 func (c *Client) Get(ctx context.Context, key []byte, b Bound) (Pair, error) {
 	var opts []client.ReadOption
 	if o := b.fixed(); o != nil {
@@ -134,7 +134,7 @@ func (r Range) options() []client.ScanOption {
 	return opts
 }
 
-// Scan implements Data.
+// Scan iterates over the pairs in a range, at a single timestamp.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
 		for p, err := range c.client.Scan(ctx, client.Range{Start: r.Start, End: r.End}, r.options()...) {
@@ -145,7 +145,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Pair, error] {
 	}
 }
 
-// Count implements Data.
+// Count returns the number of keys in a range.
 func (c *Client) Count(ctx context.Context, r Range) (int64, error) {
 	n, err := c.client.Count(ctx, client.Range{Start: r.Start, End: r.End}, r.options()...)
 	return n, translate(nil, err)
@@ -157,19 +157,19 @@ func commitOf(d client.Commit) Commit {
 	}}
 }
 
-// Put implements Data.
+// Put sets a key to a value.
 func (c *Client) Put(ctx context.Context, key, value []byte) (Commit, error) {
 	d, err := c.client.Put(ctx, key, value)
 	return commitOf(d), translate(key, err)
 }
 
-// PutFor implements Data.
+// PutFor sets a key that expires after the lifetime l.
 func (c *Client) PutFor(ctx context.Context, key, value []byte, l Lifetime) (Commit, error) {
 	d, err := c.client.Put(ctx, key, value, l.option())
 	return commitOf(d), translate(key, err)
 }
 
-// Delete implements Data.
+// Delete deletes the keys atomically.
 func (c *Client) Delete(ctx context.Context, keys ...[]byte) (Commit, error) {
 	if len(keys) == 1 {
 		d, err := c.client.Delete(ctx, keys[0])
@@ -184,7 +184,7 @@ func (c *Client) Delete(ctx context.Context, keys ...[]byte) (Commit, error) {
 	return commitOf(d), translate(nil, err)
 }
 
-// CompareAndSet implements Data.
+// CompareAndSet sets a key if it meets the condition want, and otherwise fails with kv.Expectation.
 func (c *Client) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (Commit, error) {
 	var e client.Expect
 	switch want.Kind {
@@ -201,25 +201,25 @@ func (c *Client) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, 
 	return commitOf(d), translate(key, err)
 }
 
-// Add implements Data.
+// Add atomically adds delta to a key that holds a decimal integer, and returns the sum.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64) (int64, Commit, error) {
 	n, d, err := c.client.Add(ctx, key, delta)
 	return n, commitOf(d), translate(key, err)
 }
 
-// Outcome implements Outcomes.
+// Outcome reports whether a write made through this client committed.
 func (c *Client) Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error) {
 	o, err := c.client.Outcome(ctx, id)
 	return kv.Outcome(o), translate(nil, err)
 }
 
-// OutcomeOf implements Outcomes.
+// OutcomeOf reports whether the write that an AmbiguousError's Token identifies committed.
 func (c *Client) OutcomeOf(ctx context.Context, token string) (kv.Outcome, error) {
 	o, err := c.client.OutcomeOf(ctx, token)
 	return kv.Outcome(o), translate(nil, err)
 }
 
-// CreateKeyspace implements Admin.
+// CreateKeyspace creates a keyspace and waits until its partitions have leaders.
 func (c *Client) CreateKeyspace(ctx context.Context, q kv.CreateKeyspace) error {
 	scheme := client.ByRange(q.SplitAt...)
 	switch q.Scheme {
@@ -231,59 +231,61 @@ func (c *Client) CreateKeyspace(ctx context.Context, q kv.CreateKeyspace) error 
 	return translate(nil, c.client.Admin().CreateKeyspace(ctx, q.Name, scheme, client.WithRetention(q.Retention)))
 }
 
-// DropKeyspace implements Admin.
+// DropKeyspace deletes a keyspace and all its data.
 func (c *Client) DropKeyspace(ctx context.Context, name string) error {
 	return translate(nil, c.client.Admin().DropKeyspace(ctx, name))
 }
 
-// SetKeyspace implements Admin.
+// SetKeyspace changes how long a keyspace retains old versions.
 func (c *Client) SetKeyspace(ctx context.Context, q kv.SetKeyspace) error {
 	return translate(nil, c.client.Admin().SetRetention(ctx, q.Name, q.Retention))
 }
 
-// Topology implements Admin.
+// Topology returns the partition map of one keyspace, or of all keyspaces if the name is empty.
 func (c *Client) Topology(ctx context.Context, keyspace string) (*kv.Topology, error) {
 	t, err := c.client.Admin().Topology(ctx, keyspace)
 	return t, translate(nil, err)
 }
 
-// Status implements Admin.
+// Status returns the state of the cluster as the core's leader sees it. If the core has no leader,
+// it returns the last known state and an error.
 func (c *Client) Status(ctx context.Context) (*kv.Status, error) {
 	s, err := c.client.Admin().Status(ctx)
 	return s, translate(nil, err)
 }
 
-// Local implements Admin.
+// Local returns the nodes' own view of the cluster. It works when the core has no leader.
 func (c *Client) Local(ctx context.Context) (*Local, error) {
 	l, err := c.client.Admin().Local(ctx)
 	return l, translate(nil, err)
 }
 
-// Slow implements Admin.
+// Slow is like Local, but returns each node's recent slow requests.
 func (c *Client) Slow(ctx context.Context) (*Local, error) {
 	l, err := c.client.Admin().Slow(ctx)
 	return l, translate(nil, err)
 }
 
-// NodeStatus implements Admin.
+// NodeStatus returns a node's report about itself.
 func (c *Client) NodeStatus(ctx context.Context, n kv.NodeID) (*kv.NodeStatus, error) {
 	s, err := c.client.Admin().NodeStatus(ctx, n)
 	return s, translate(nil, err)
 }
 
-// Check implements Admin.
+// Check compares all replicas of a partition.
 func (c *Client) Check(ctx context.Context, p kv.PartitionID) (*kv.CheckAnswer, error) {
 	a, err := c.client.Admin().Check(ctx, p)
 	return a, translate(nil, err)
 }
 
-// Transactions implements Admin.
+// Transactions returns the cross-partition transactions known to a partition's leader.
 func (c *Client) Transactions(ctx context.Context, p kv.PartitionID) (*kv.TransactionsAnswer, error) {
 	a, err := c.client.Admin().Transactions(ctx, p)
 	return a, translate(nil, err)
 }
 
-// MoveLeader implements Admin.
+// MoveLeader transfers a partition's leadership to the given node, or to any other voter if that is
+// 0.
 func (c *Client) MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) error {
 	return translate(nil, c.client.Admin().MoveLeader(ctx, p, to))
 }

@@ -54,7 +54,7 @@ func held(token uint64, ctx context.Context, release func(context.Context) error
 	return Held{Token: token, Lost: ctx.Done(), Release: func(ctx context.Context) error { return translate(nil, release(ctx)) }}
 }
 
-// GrantLease implements Coordination.
+// GrantLease creates a lease and does not renew it.
 func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (Lease, error) {
 	l, err := c.client.GrantLease(ctx, ttl)
 	if err != nil {
@@ -64,7 +64,7 @@ func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (Lease, erro
 	return Lease{ID: l.ID(), TTL: l.TTL(), Left: l.TTL()}, nil
 }
 
-// KeepAlive implements Coordination.
+// KeepAlive renews a lease until the result is released. Releasing does not revoke the lease.
 func (c *Client) KeepAlive(ctx context.Context, id client.LeaseID) (Held, error) {
 	l, err := c.client.KeepAlive(ctx, id)
 	if err != nil {
@@ -73,18 +73,18 @@ func (c *Client) KeepAlive(ctx context.Context, id client.LeaseID) (Held, error)
 	return held(0, l.Context(), func(context.Context) error { l.Detach(); return nil }), nil
 }
 
-// RevokeLease implements Coordination.
+// RevokeLease immediately ends a lease and everything bound to it.
 func (c *Client) RevokeLease(ctx context.Context, id client.LeaseID) error {
 	return translate(nil, c.client.RevokeLease(ctx, id))
 }
 
-// Leases implements Coordination.
+// Leases returns the leases of all clients.
 func (c *Client) Leases(ctx context.Context) ([]Lease, error) {
 	all, err := c.client.Leases(ctx)
 	return all, translate(nil, err)
 }
 
-// Lock implements Coordination.
+// Lock blocks until it acquires the named lock.
 func (c *Client) Lock(ctx context.Context, name string, ttl time.Duration) (Held, error) {
 	l, err := c.client.Group(name).Lock(ctx, ttl)
 	if err != nil {
@@ -92,13 +92,13 @@ func (c *Client) Lock(ctx context.Context, name string, ttl time.Duration) (Held
 	}
 	h := held(l.Token, l.Context(), l.Unlock)
 	h.Deadline, h.TTL = l.Lease().Deadline, l.Lease().TTL()
-	// A job is terminated well before the deadline. Frequent renewals let it survive a leader
-	// election anyway.
+	// kvcli terminates a program run under the lock well before the lease's deadline. Frequent
+	// renewals leave enough of the TTL for the program to survive a leader election anyway.
 	l.Lease().RenewEvery(h.TTL / 10)
 	return h, nil
 }
 
-// Elect implements Coordination.
+// Elect joins a group under a unique name and blocks until this process is its leader.
 func (c *Client) Elect(ctx context.Context, group string, data []byte, ttl time.Duration) (Held, error) {
 	g := c.client.Group(group)
 	m, err := g.Join(ctx, client.Member{Name: memberName(), Data: data}, ttl)
@@ -122,13 +122,13 @@ func memberName() string {
 	return fmt.Sprintf("%s-%d-%s", host, os.Getpid(), strings.ToLower(rand.Text()[:8]))
 }
 
-// Leader implements Coordination.
+// Leader returns the leader of a group, or nil if it has none.
 func (c *Client) Leader(ctx context.Context, group string) (*Member, error) {
 	m, err := c.client.Group(group).Leader(ctx)
 	return m, translate(nil, err)
 }
 
-// Members implements Coordination.
+// Members yields the current members of a group, and yields again after each change.
 func (c *Client) Members(ctx context.Context, group string) iter.Seq2[[]Member, error] {
 	return func(yield func([]Member, error) bool) {
 		for all, err := range c.client.Group(group).Watch(ctx) {

@@ -16,18 +16,19 @@ type Drops interface {
 	DismissLostWrites(ctx context.Context, through uint64) error
 }
 
-// ForceDrop implements Drops.
+// ForceDrop deletes a dropped keyspace without waiting for its remaining transactions.
 func (c *Client) ForceDrop(ctx context.Context, name string) error {
 	return translate(nil, c.client.Admin().ForceDrop(ctx, name))
 }
 
-// LostWrites implements Drops.
+// LostWrites returns the page after the given sequence number of the writes whose outcome was lost
+// in a forced drop.
 func (c *Client) LostWrites(ctx context.Context, after uint64) ([]kv.LostWrite, error) {
 	page, err := c.client.Admin().LostWrites(ctx, after)
 	return page, translate(nil, err)
 }
 
-// DismissLostWrites implements Drops.
+// DismissLostWrites deletes the saved lost writes up to and including the given sequence number.
 func (c *Client) DismissLostWrites(ctx context.Context, through uint64) error {
 	return translate(nil, c.client.Admin().DismissLostWrites(ctx, through))
 }

@@ -15,13 +15,13 @@ type Historian interface {
 	ImportHistory(ctx context.Context, page *kv.Import) error
 }
 
-// History implements Historian.
+// History returns the revisioned keyspace's current revision and whether it is being imported.
 func (c *Client) History(ctx context.Context) (*kv.RevisedAnswer, error) {
 	a, err := c.client.Admin().History(ctx)
 	return a, translate(nil, err)
 }
 
-// ImportHistory implements Historian.
+// ImportHistory writes one page of another store's history into the revisioned keyspace.
 func (c *Client) ImportHistory(ctx context.Context, page *kv.Import) error {
 	return translate(nil, c.client.Admin().ImportHistory(ctx, page))
 }

@@ -18,35 +18,36 @@ type Placer interface {
 	Events(ctx context.Context, q kv.EventsQuery) ([]kv.Event, error)
 }
 
-// Placement implements Placer.
+// Placement is like Topology, and adds each partition's load and problems if the cluster reports
+// them.
 func (c *Client) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
 	t, err := c.client.Admin().Placement(ctx, keyspace)
 	return t, translate(nil, err)
 }
 
-// Split implements Placer.
+// Split splits a partition at key and returns the partitions on both sides.
 func (c *Client) Split(ctx context.Context, key []byte) ([]kv.PartitionInfo, error) {
 	sides, err := c.client.Admin().Split(ctx, key)
 	return sides, translate(nil, err)
 }
 
-// MoveReplica implements Placer.
+// MoveReplica moves a partition's replica from one node to another.
 func (c *Client) MoveReplica(ctx context.Context, p kv.PartitionID, from, to kv.NodeID) error {
 	return translate(nil, c.client.Admin().ChangeReplicas(ctx, p, to, from))
 }
 
-// SetDuty implements Placer.
+// SetDuty sets a node's administrative state: active, drained, leaving or removed.
 func (c *Client) SetDuty(ctx context.Context, n kv.NodeID, d kv.Duty) error {
 	return translate(nil, c.client.Admin().SetDuty(ctx, n, d))
 }
 
-// Operators implements Placer.
+// Operators returns the moves and splits in progress, oldest first.
 func (c *Client) Operators(ctx context.Context) ([]kv.OperatorStatus, error) {
 	all, err := c.client.Admin().Operators(ctx)
 	return all, translate(nil, err)
 }
 
-// Events implements Placer.
+// Events returns the entries of the cluster's event log that match q, oldest first.
 func (c *Client) Events(ctx context.Context, q kv.EventsQuery) ([]kv.Event, error) {
 	all, err := c.client.Admin().Events(ctx, q)
 	return all, translate(nil, err)

@@ -12,7 +12,8 @@ type TimeChecker interface {
 	CheckTime(ctx context.Context, from, to time.Time) error
 }
 
-// CheckTime implements TimeChecker.
+// CheckTime returns an error unless the cluster's timestamps in the period were close to wall-clock
+// time.
 func (c *Client) CheckTime(ctx context.Context, from, to time.Time) error {
 	return translate(nil, c.client.CheckTime(ctx, from, to))
 }

@@ -49,7 +49,7 @@ type Snapshot interface {
 	Close() error
 }
 
-// Begin implements Transactions.
+// Begin creates a transaction, which the caller must commit or roll back.
 func (c *Client) Begin(ctx context.Context) (Tx, error) {
 	t, err := c.client.Begin(ctx)
 	if err != nil {
@@ -69,7 +69,7 @@ func (b Bound) snapshotOptions() []client.SnapshotOption {
 	return opts
 }
 
-// Snapshot implements Transactions.
+// Snapshot opens a read-only view at the timestamp that b selects.
 func (c *Client) Snapshot(ctx context.Context, b Bound) (Snapshot, error) {
 	s, err := c.client.Snapshot(ctx, b.snapshotOptions()...)
 	if err != nil {

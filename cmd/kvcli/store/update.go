@@ -34,7 +34,7 @@ type Effort struct {
 	Undone bool
 }
 
-// Update implements Updater.
+// Update runs fn in a transaction and commits it, retrying on conflicts until ctx is done.
 func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, a Attempt) error) (Effort, error) {
 	var own error
 	done, err := c.client.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
@@ -71,7 +71,7 @@ func pairsOf(found []client.Pair) []Pair {
 	return all
 }
 
-// View implements Updater.
+// View reads keys at one timestamp. It returns one Pair per key, with Version 0 for a missing key.
 func (c *Client) View(ctx context.Context, keys [][]byte, b Bound) (at kv.Timestamp, found []Pair, err error) {
 	var s *client.Snapshot
 	err = c.client.View(ctx, func(ctx context.Context, snapshot *client.Snapshot) error {
@@ -81,7 +81,7 @@ func (c *Client) View(ctx context.Context, keys [][]byte, b Bound) (at kv.Timest
 		return err
 	}, b.snapshotOptions()...)
 	if err == nil {
-		at = s.Timestamp() // any earlier, this might cost a request
+		at = s.Timestamp() // after the view has closed, Timestamp sends no request
 	}
 	return at, found, translate(nil, err)
 }

@@ -29,10 +29,10 @@ type Event struct {
 	Pair   Pair
 	Prev   *Pair
 	ID     kv.TxID
-	Resume string // empty if the transaction has more events
+	Resume string // resume token; empty if more events of the transaction follow
 }
 
-// Watch implements Watcher.
+// Watch yields the changes in a range until ctx is done.
 func (c *Client) Watch(ctx context.Context, r Range, o WatchOptions) iter.Seq2[Event, error] {
 	opts := []client.WatchOption{client.ResumeFrom(client.ResumeToken(o.Resume)), client.FromTimestamp(o.After)}
 	if o.Initial {

@@ -55,7 +55,8 @@ func Open(historyPath string, complete func(line string, pos int) (head string, 
 	return e, nil
 }
 
-// ReadLine implements shell.Terminal.
+// ReadLine shows the prompt and reads a line, prefilled with the next pasted line if one is queued.
+// It returns shell.ErrInterrupted for Ctrl-C.
 func (e *Editor) ReadLine(prompt string) (line string, err error) {
 	if k := e.keyboard; k == nil {
 		line, err = e.state.Prompt(prompt)
@@ -75,7 +76,7 @@ func (e *Editor) ReadLine(prompt string) (line string, err error) {
 	return line, err
 }
 
-// Remember implements shell.Terminal.
+// Remember adds a line to the editor's history and to the history file.
 func (e *Editor) Remember(line string) {
 	e.state.AppendHistory(line)
 	e.lost = cmp.Or(e.lost, e.history.add(line))

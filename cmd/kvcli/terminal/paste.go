@@ -40,7 +40,8 @@ func (f *pasteFilter) take(in []byte) (keys []byte) {
 			f.pasting, f.held = true, nil
 		}
 	}
-	if !f.pasting && len(in) == 1 && len(f.held) == 1 { // the Escape key
+	// A lone ESC byte is the Escape key, not the start of a paste marker.
+	if !f.pasting && len(in) == 1 && len(f.held) == 1 {
 		keys, f.held = append(keys, f.held...), nil
 	}
 	return keys

@@ -22,8 +22,11 @@ const (
 // CSVOptions configures how CSV is read.
 type CSVOptions struct {
 	sheet.Options
-	Cells string            // empty means text, but rejects cells that look like words
-	Note  func(note string) // called for each assumption; may be nil
+	// Cells is CellsText or CellsWords. If empty, cells are read as text, but those that look like
+	// kvcli's quoted or hexadecimal notation are rejected.
+	Cells string
+	// Note, if set, is called with each assumption made about the file's layout.
+	Note func(note string)
 }
 
 // CSV returns the rows of a table as items.
@@ -60,7 +63,8 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 	case p.Header:
 		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d repeats the header", p.Line)}, nil
 	case len(p.Key) == 0:
-		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil // even if there is a prefix
+		// Skip the row even if prefix would make its key non-empty.
+		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil
 	case o.Cells == CellsWords:
 		if p.Key, err = literal.Parse(string(p.Key)); err == nil {
 			p.Value, err = literal.Parse(string(p.Value))

@@ -82,8 +82,8 @@ type decoder struct {
 	held    []Item // etcd items held back until one has a value
 }
 
-// heldMax limits decoder.held. This many missing values are taken to mean an export with
-// --keys-only.
+// heldMax is the number of etcd keys without a value after which the input is assumed to come from
+// etcdctl get --keys-only. It limits decoder.held.
 const heldMax = 1000
 
 var errKeysOnly = errors.New("the keys from etcd have no values, as in the output of etcdctl get --keys-only: pass --dialect etcd to store empty values")
@@ -107,7 +107,8 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	if err := json.Unmarshal(text, &f); err != nil {
 		return nil, errNoPair(err)
 	}
-	if f.isEtcdResponse() && f["kvs"] == nil { // it has no keys, or they were already read
+	// The keys of this etcd response were already returned one by one, or it has none.
+	if f.isEtcdResponse() && f["kvs"] == nil {
 		if f.isSet("more") {
 			d.note("etcd had more keys than this file contains: it was exported with --limit")
 		}
@@ -122,7 +123,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 		if err == nil || d.Dialect != "" || d.decoded {
 			return items, err
 		}
-		d.Dialect = DialectPlain // the field names match by coincidence
+		d.Dialect = DialectPlain // not base64, so the file only resembles an etcd or Consul export
 		d.note(fmt.Sprintf("the fields look like an export of %s, but the content is not base64: it is read unchanged", dialect))
 	}
 	item, err := f.plainItem(d.prefix)

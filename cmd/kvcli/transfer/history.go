@@ -19,7 +19,7 @@ import (
 type History struct {
 	Newest  kv.Revision
 	Changes int64
-	Leases  []kv.LeaseState // including their keys
+	Leases  []kv.LeaseState // each lease with the keys attached to it
 	// End, if set, may modify the last page just before it is sent. Newest is then updated from
 	// that page.
 	End func(ctx context.Context, last *kv.Import) error

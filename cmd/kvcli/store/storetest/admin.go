@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// CreateKeyspace implements store.Admin.
+// CreateKeyspace adds an empty keyspace, or fails if the name is taken.
 func (f *Fake) CreateKeyspace(_ context.Context, q kv.CreateKeyspace) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -27,7 +27,7 @@ func (f *Fake) CreateKeyspace(_ context.Context, q kv.CreateKeyspace) error {
 	return nil
 }
 
-// DropKeyspace implements store.Admin.
+// DropKeyspace deletes a keyspace with its data and imported history.
 func (f *Fake) DropKeyspace(_ context.Context, name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -40,7 +40,7 @@ func (f *Fake) DropKeyspace(_ context.Context, name string) error {
 	return nil
 }
 
-// SetKeyspace implements store.Admin.
+// SetKeyspace records a keyspace's retention. Old versions are kept regardless.
 func (f *Fake) SetKeyspace(_ context.Context, q kv.SetKeyspace) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -83,7 +83,7 @@ func (f *Fake) topology(keyspace string) *kv.Topology {
 	return t
 }
 
-// Status implements store.Admin.
+// Status returns a fixed status of three nodes, in which node 3 is suspected of having failed.
 func (f *Fake) Status(ctx context.Context) (*kv.Status, error) {
 	if _, err := f.enter(ctx, "status", nil); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (f *Fake) NodeStatus(ctx context.Context, n kv.NodeID) (*kv.NodeStatus, err
 	return s, nil
 }
 
-// Check implements store.Admin.
+// Check returns the result set with SetCheck, or else reports that all replicas are equal.
 func (f *Fake) Check(ctx context.Context, p kv.PartitionID) (*kv.CheckAnswer, error) {
 	if _, err := f.enter(ctx, "check", nil); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func (f *Fake) Transactions(ctx context.Context, p kv.PartitionID) (*kv.Transact
 	return &kv.TransactionsAnswer{Partition: p, Node: 1}, nil
 }
 
-// MoveLeader implements store.Admin.
+// MoveLeader only records the request, for Moves.
 func (f *Fake) MoveLeader(ctx context.Context, p kv.PartitionID, to kv.NodeID) error {
 	if _, err := f.enter(ctx, "move-leader", nil); err != nil {
 		return err

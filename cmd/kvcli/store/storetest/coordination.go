@@ -34,14 +34,14 @@ func (c *cluster) grant(ttl time.Duration) *lease {
 	return l
 }
 
-// GrantLease implements store.Coordination.
+// GrantLease creates a lease that never expires.
 func (f *Fake) GrantLease(_ context.Context, ttl time.Duration) (store.Lease, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.grant(ttl).Lease, nil
 }
 
-// KeepAlive implements store.Coordination.
+// KeepAlive returns a handle that is lost when the lease is revoked.
 func (f *Fake) KeepAlive(_ context.Context, id client.LeaseID) (store.Held, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -56,7 +56,7 @@ func (f *Fake) held(l *lease) store.Held {
 	return store.Held{Token: l.token, Lost: l.ended, Release: func(ctx context.Context) error { return f.RevokeLease(ctx, l.ID) }}
 }
 
-// RevokeLease implements store.Coordination.
+// RevokeLease ends a lease and frees the lock or leadership bound to it.
 func (f *Fake) RevokeLease(_ context.Context, id client.LeaseID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,7 +68,7 @@ func (f *Fake) RevokeLease(_ context.Context, id client.LeaseID) error {
 	return nil
 }
 
-// Leases implements store.Coordination.
+// Leases returns the leases that have not been revoked, sorted by ID.
 func (f *Fake) Leases(context.Context) ([]store.Lease, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,17 +93,17 @@ func (f *Fake) hold(name string, data []byte, ttl time.Duration) (store.Held, er
 	return f.held(l), nil
 }
 
-// Lock implements store.Coordination.
+// Lock acquires the named lock. It fails instead of waiting if the lock is taken.
 func (f *Fake) Lock(_ context.Context, name string, ttl time.Duration) (store.Held, error) {
 	return f.hold("lock "+name, nil, ttl)
 }
 
-// Elect implements store.Coordination.
+// Elect makes the caller the group's leader. It fails instead of waiting if there is one.
 func (f *Fake) Elect(_ context.Context, group string, data []byte, ttl time.Duration) (store.Held, error) {
 	return f.hold("group "+group, data, ttl)
 }
 
-// Leader implements store.Coordination.
+// Leader returns the group's leader, which is always named "host-1", or nil if there is none.
 func (f *Fake) Leader(_ context.Context, group string) (*store.Member, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

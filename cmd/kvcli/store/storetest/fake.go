@@ -187,10 +187,10 @@ func (f *Fake) enter(ctx context.Context, op string, key []byte) (tree *btree.BT
 	return tree, nil
 }
 
-// In implements store.Store.
+// In returns a Fake for another keyspace of the same in-memory cluster.
 func (f *Fake) In(keyspace string) store.Store { return &Fake{cluster: f.cluster, keyspace: keyspace} }
 
-// Close implements store.Store.
+// Close does nothing.
 func (f *Fake) Close() error { return nil }
 
 // at returns the version of the key that is visible at b.
@@ -203,7 +203,7 @@ func (v versions) at(b store.Bound) (store.Pair, bool) {
 	return store.Pair{}, false
 }
 
-// Get implements store.Data.
+// Get returns the version of a key at b.At, or the newest version if that is 0.
 func (f *Fake) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error) {
 	tree, err := f.enter(ctx, "get", key)
 	if err != nil {
@@ -218,7 +218,7 @@ func (f *Fake) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, 
 	return p, nil
 }
 
-// Scan implements store.Data.
+// Scan yields the pairs in a range as they were when the iteration began.
 func (f *Fake) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, error] {
 	return func(yield func(store.Pair, error) bool) {
 		found, err := f.rows(ctx, "scan", r)
@@ -234,7 +234,7 @@ func (f *Fake) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, er
 	}
 }
 
-// Export implements store.Exporter.
+// Export is like Scan, and adds the expiry times of keys written with PutFor.
 func (f *Fake) Export(ctx context.Context, r store.Range, o store.ExportOptions) iter.Seq2[store.Lasting, error] {
 	return func(yield func(store.Lasting, error) bool) {
 		for p, err := range f.Scan(ctx, r) {
@@ -277,7 +277,7 @@ func (f *Fake) rows(ctx context.Context, op string, r store.Range) ([]store.Pair
 	return found, nil
 }
 
-// Count implements store.Data.
+// Count returns the number of pairs that Scan would yield.
 func (f *Fake) Count(ctx context.Context, r store.Range) (int64, error) {
 	found, err := f.rows(ctx, "count", r)
 	return int64(len(found)), err
@@ -296,7 +296,7 @@ func (f *Fake) write(tree *btree.BTreeG[versions], key, value []byte) store.Comm
 	return store.Commit{Version: f.now, ID: id}
 }
 
-// Put implements store.Data.
+// Put adds a new version of a key.
 func (f *Fake) Put(ctx context.Context, key, value []byte) (store.Commit, error) {
 	if len(value) > kv.ValueBytesMax {
 		return store.Commit{}, kv.LimitError("the length of the value", kv.ValueBytesMax, int64(len(value)), "split it")
@@ -320,7 +320,7 @@ func (f *Fake) PutFor(ctx context.Context, key, value []byte, l store.Lifetime) 
 	return done, err
 }
 
-// Delete implements store.Data.
+// Delete deletes the keys at one new version.
 func (f *Fake) Delete(ctx context.Context, keys ...[]byte) (store.Commit, error) {
 	if len(keys) > 1 {
 		tx, err := f.Begin(ctx)
@@ -341,7 +341,7 @@ func (f *Fake) Delete(ctx context.Context, keys ...[]byte) (store.Commit, error)
 	return f.write(tree, key, nil), nil
 }
 
-// CompareAndSet implements store.Data.
+// CompareAndSet sets a key if it meets the condition want, and otherwise fails with kv.Expectation.
 func (f *Fake) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (store.Commit, error) {
 	tree, err := f.enter(ctx, "cas", key)
 	if err != nil {
@@ -365,7 +365,7 @@ func (f *Fake) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, va
 	return f.write(tree, key, append([]byte{}, value...)), nil
 }
 
-// Add implements store.Data.
+// Add adds delta to a key that holds a decimal integer, and returns the sum.
 func (f *Fake) Add(ctx context.Context, key []byte, delta int64) (int64, store.Commit, error) {
 	tree, err := f.enter(ctx, "add", key)
 	if err != nil {
@@ -384,7 +384,7 @@ func (f *Fake) Add(ctx context.Context, key []byte, delta int64) (int64, store.C
 	return sum, f.write(tree, key, strconv.AppendInt(nil, sum, 10)), nil
 }
 
-// Outcome implements store.Outcomes.
+// Outcome returns the outcome that a write or SetOutcome recorded for id.
 func (f *Fake) Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error) {
 	if _, err := f.enter(ctx, "outcome", nil); err != nil {
 		return kv.OutcomeUnknown, err

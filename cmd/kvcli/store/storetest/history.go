@@ -29,7 +29,7 @@ func (c *cluster) history(keyspace string) *history {
 	return h
 }
 
-// History implements store.Historian.
+// History returns the revision and the import state that ImportHistory has set.
 func (f *Fake) History(ctx context.Context) (*kv.RevisedAnswer, error) {
 	if _, err := f.enter(ctx, "history", nil); err != nil {
 		return nil, err
@@ -42,7 +42,8 @@ func (f *Fake) History(ctx context.Context) (*kv.RevisedAnswer, error) {
 	return &kv.RevisedAnswer{Revision: h.newest, State: &kv.KeyspaceState{Importing: h.importing}}, nil
 }
 
-// ImportHistory implements store.Historian.
+// ImportHistory only records the page, for Pages. It fails if an earlier import has already
+// advanced the keyspace's revision.
 func (f *Fake) ImportHistory(ctx context.Context, page *kv.Import) error {
 	if _, err := f.enter(ctx, "import", nil); err != nil {
 		return err

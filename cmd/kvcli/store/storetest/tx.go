@@ -14,7 +14,7 @@ import (
 // fakeTx is a transaction bound to one keyspace.
 type fakeTx struct {
 	*attempt
-	at *Fake // the keyspace
+	at *Fake // the store bound to this handle's keyspace
 }
 
 // attempt holds the state that a transaction shares across keyspaces. Reads see its buffered
@@ -51,15 +51,15 @@ func (f *Fake) Begin(ctx context.Context) (store.Tx, error) {
 	return fakeTx{&attempt{base: f, id: kv.TxID{0: 0x3f, 1: 0x2a, 15: byte(f.begun)}, start: f.now}, f}, nil
 }
 
-// In implements store.Tx.
+// In returns the same transaction bound to another keyspace.
 func (t fakeTx) In(keyspace string) store.Tx {
 	return fakeTx{t.attempt, &Fake{cluster: t.base.cluster, keyspace: keyspace}}
 }
 
-// ID implements store.Tx.
+// ID returns the transaction ID that Begin assigned.
 func (t fakeTx) ID() kv.TxID { return t.id }
 
-// Get implements store.Reader.
+// Get reads a key from the transaction's snapshot and its buffered writes.
 func (t fakeTx) Get(ctx context.Context, key []byte) (store.Pair, error) {
 	end := kv.Key(key).Next()
 	for p, err := range t.Scan(ctx, store.Range{Start: key, End: end}) {
@@ -68,7 +68,8 @@ func (t fakeTx) Get(ctx context.Context, key []byte) (store.Pair, error) {
 	return store.Pair{}, store.NotFound(key)
 }
 
-// Scan implements store.Reader.
+// Scan reads a range from the transaction's snapshot and its buffered writes. Commit validates the
+// whole range.
 func (t fakeTx) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, error] {
 	return func(yield func(store.Pair, error) bool) {
 		t.reads = append(t.reads, read{t.at.keyspace, r.Start, r.End})
@@ -118,12 +119,12 @@ func (w *write) over(rows []store.Pair) []store.Pair {
 	return slices.Insert(rows, i, store.Pair{Key: w.key, Value: value, Version: store.Buffered})
 }
 
-// Put implements store.Tx.
+// Put buffers a write.
 func (t fakeTx) Put(key, value []byte) {
 	t.writes = append(t.writes, write{keyspace: t.at.keyspace, key: key, value: append([]byte{}, value...)})
 }
 
-// PutFor implements store.Tx.
+// PutFor buffers a write and records its lifetime. The key never expires.
 func (t fakeTx) PutFor(key, value []byte, l store.Lifetime) {
 	t.Put(key, value)
 	t.base.mu.Lock()
@@ -131,17 +132,17 @@ func (t fakeTx) PutFor(key, value []byte, l store.Lifetime) {
 	t.base.lifetimes[string(key)] = l
 }
 
-// Delete implements store.Tx.
+// Delete buffers a deletion.
 func (t fakeTx) Delete(key []byte) {
 	t.writes = append(t.writes, write{keyspace: t.at.keyspace, key: key})
 }
 
-// Add implements store.Tx.
+// Add buffers an addition of delta to a key.
 func (t fakeTx) Add(key []byte, delta int64) {
 	t.writes = append(t.writes, write{keyspace: t.at.keyspace, key: key, delta: delta, adds: true})
 }
 
-// Commit implements store.Tx.
+// Commit applies the buffered writes, unless a range that was read has changed since Begin.
 func (t fakeTx) Commit(ctx context.Context) (store.Commit, error) {
 	t.done = true
 	done := store.Commit{Version: t.start, ID: t.id, Stats: store.Stats{Reads: len(t.reads), Writes: len(t.writes), Partitions: 1, OnePhase: true}}
@@ -188,7 +189,7 @@ func (t fakeTx) apply(done *store.Commit) {
 	now := t.base.now + 1
 	for _, w := range t.writes {
 		tree := t.base.data[w.keyspace]
-		t.base.now = now - 1 // write increments it
+		t.base.now = now - 1 // Fake.write increments the clock, so all writes get the version now
 		value := w.value
 		if w.adds {
 			v, _ := tree.Get(versions{key: w.key})
@@ -204,7 +205,7 @@ func (t fakeTx) apply(done *store.Commit) {
 	t.base.outcomes[t.id] = kv.OutcomeCommitted
 }
 
-// Rollback implements store.Tx.
+// Rollback ends the transaction. It fails if the transaction has already ended.
 func (t fakeTx) Rollback(context.Context) error {
 	if t.done {
 		return kv.Errorf(kv.Internal, "the attempt has already ended")
@@ -213,13 +214,13 @@ func (t fakeTx) Rollback(context.Context) error {
 	return nil
 }
 
-// Again implements store.Tx.
+// Again ends the transaction and begins a new one.
 func (t fakeTx) Again(ctx context.Context) (store.Tx, error) {
 	t.done = true
 	return t.base.Begin(ctx)
 }
 
-// Snapshot implements store.Transactions.
+// Snapshot returns a read-only view at the timestamp that b selects.
 func (f *Fake) Snapshot(ctx context.Context, b store.Bound) (store.Snapshot, error) {
 	if _, err := f.enter(ctx, "begin", nil); err != nil {
 		return nil, err
@@ -240,23 +241,23 @@ type fakeSnapshot struct {
 	at   kv.Timestamp
 }
 
-// In implements store.Snapshot.
+// In returns the same snapshot bound to another keyspace.
 func (s fakeSnapshot) In(keyspace string) store.Snapshot {
 	return fakeSnapshot{&Fake{cluster: s.fake.cluster, keyspace: keyspace}, s.at}
 }
 
-// Timestamp implements store.Snapshot.
+// Timestamp returns the timestamp at which the snapshot reads.
 func (s fakeSnapshot) Timestamp() kv.Timestamp { return s.at }
 
-// Close implements store.Snapshot.
+// Close does nothing.
 func (s fakeSnapshot) Close() error { return nil }
 
-// Get implements store.Reader.
+// Get reads a key at the snapshot's timestamp.
 func (s fakeSnapshot) Get(ctx context.Context, key []byte) (store.Pair, error) {
 	return s.fake.Get(ctx, key, store.Bound{At: s.at})
 }
 
-// Scan implements store.Reader.
+// Scan reads a range at the snapshot's timestamp.
 func (s fakeSnapshot) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, error] {
 	r.Bound = store.Bound{At: s.at}
 	return s.fake.Scan(ctx, r)

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Update implements store.Updater.
+// Update runs fn in a transaction and commits it, retrying after every conflict.
 func (f *Fake) Update(ctx context.Context, fn func(ctx context.Context, a store.Attempt) error) (e store.Effort, err error) {
 	for {
 		tx, err := f.Begin(ctx)
@@ -25,7 +25,7 @@ func (f *Fake) Update(ctx context.Context, fn func(ctx context.Context, a store.
 	}
 }
 
-// View implements store.Updater.
+// View reads keys at one timestamp. It returns one Pair per key, with Version 0 for a missing key.
 func (f *Fake) View(ctx context.Context, keys [][]byte, b store.Bound) (kv.Timestamp, []store.Pair, error) {
 	s, err := f.Snapshot(ctx, b)
 	if err != nil {
