@@ -19,9 +19,10 @@ type adminRequests struct {
 	operators  *operators
 
 	waiting    map[RequestID]*pendingRequest
-	proposals  map[uint64]*pendingRequest // by number, until the command is applied
+	proposals  map[uint64]*pendingRequest // by proposal number, until the command is applied
 	lastNumber uint64                     // number of the last proposal
-	// awaitingLeader holds the CreateKeyspace request that waits for each new partition to be led.
+	// awaitingLeader maps each new partition to the CreateKeyspace request that waits for it to
+	// have a leader.
 	awaitingLeader map[kv.PartitionID]*pendingRequest
 }
 
@@ -290,7 +291,7 @@ func checkJoin(r *kv.JoinCluster) *kv.Error {
 	return nil
 }
 
-// changeReplicas starts an operator for an administrator's request.
+// changeReplicas starts the replica change that an administrator has requested.
 func (ar *adminRequests) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 	if err := ar.checkChange(r); err != nil {
 		ar.env.sink.Reply(id, nil, err)

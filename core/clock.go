@@ -32,12 +32,12 @@ type clock struct {
 type clusterClock struct {
 	term      kv.Term // term of that leader; 0 if cluster time is unknown
 	updatedAt kv.Instant
-	// offset converts the monotonic clock to cluster time, excluding the recorded steps. Steps are
-	// replicated through the log, so each is counted exactly once, whichever copy of the clock a
-	// new leader starts from.
+	// offset converts the monotonic clock to cluster time, excluding the recorded forward steps of
+	// cluster time. Steps are replicated through the log, so each is counted exactly once,
+	// whichever copy of the clock a new leader starts from.
 	offset int64
 	trust  trust
-	jump   int64      // lead of the majority's time in ms; 0 if it agrees
+	jump   int64      // ms by which most wall clocks are ahead of cluster time; 0 if they agree
 	jumpAt kv.Instant // when the current jump was first observed
 }
 
@@ -46,14 +46,14 @@ type clusterClock struct {
 type trust uint8
 
 const (
-	timeGuessed    trust = 0 // no majority has agreed on a time since the outage
+	timeGuessed    trust = 0 // no majority has agreed on a time since cluster time was lost
 	timeUnverified trust = 1 // the wall clocks contradict cluster time
 	timeVerified   trust = 2
 )
 
 const (
-	// jumpWait is how long a jump of the majority's time must persist before cluster time follows
-	// it. Timestamps cannot go back, so following a wrong jump cannot be undone.
+	// jumpWait is how long a jump of the majority of the wall clocks must persist before cluster
+	// time follows it. Timestamps cannot go back, so following a wrong jump cannot be undone.
 	jumpWait = 5 * time.Minute
 	// slowdown sets the rate of a backward correction: while cluster time is ahead of the
 	// majority's time, it runs slow by 1/slowdown.
@@ -61,10 +61,10 @@ const (
 	// monotonicError bounds the rate error of a monotonic clock to 1/monotonicError (rule L3:
 	// clocks may be off by 1%).
 	monotonicError = 100
-	// boundLeadMax is the largest lead of the stored bound over cluster time, in ms, that a new
-	// leader tolerates. Until the clock catches up, only the counter of the timestamps advances. A
-	// larger lead would delay the expiry of keys for too long, so the leader sets cluster time
-	// forward instead.
+	// boundLeadMax is how far, in ms, the stored upper bound on timestamps may be ahead of cluster
+	// time on a new leader. Until the clock catches up, only the counter of the timestamps
+	// advances. A larger lead would delay the expiry of keys for too long, so the leader sets
+	// cluster time forward instead.
 	boundLeadMax = 15_000
 )
 
@@ -103,14 +103,14 @@ func (m *Machine) keepTime() {
 		return
 	}
 	if last := o.last.UnixMillis(); !o.running && last > m.clusterMillis()+boundLeadMax {
-		m.setClusterMillis(last - windowUsualMax) // not after the previous leader's clock
+		m.setClusterMillis(last - windowUsualMax) // no later than the previous leader's clock was
 		c.cluster.trust = min(c.cluster.trust, timeUnverified)
 	}
 	m.correct(walls, voters)
 	o.clock, o.clockAt = min(max(m.clusterMillis(), 1), wallMax), c.now
 	if !o.running {
 		o.start(c.cluster.trust == timeVerified && m.state.version >= kv.VersionClocks)
-		if !m.lead.time.founder { // a new cluster has no snapshots to hold
+		if !m.lead.time.founder { // a new cluster has no open snapshots to protect from GC
 			m.lead.holds.restart(o.now())
 		}
 	}
@@ -118,8 +118,9 @@ func (m *Machine) keepTime() {
 	m.serve()
 }
 
-// establish sets cluster time to the majority's time after an outage (rule T2), or to a guess if no
-// majority agrees. It returns false if the leader should wait for more clock readings.
+// establish sets cluster time, when no node has a copy of it, to the time of the majority of the
+// wall clocks (rule T2), or to a guess if no majority agrees. It returns false if the leader should
+// wait for more clock readings.
 func (m *Machine) establish(walls []int64, voters int) bool {
 	c := m.clock
 	at, agreed := majorityTime(walls, voters)
@@ -144,14 +145,15 @@ func (m *Machine) agreementWait() time.Duration {
 	switch {
 	case m.state.version >= kv.VersionClocks:
 		return 2 * roundTripMax
-	case m.clock.hasGranted: // a failover, which must not be delayed
+	case m.clock.hasGranted: // the cluster was already running, so do not delay the failover
 		return 0
 	}
 	return queryAgainAfter
 }
 
-// guess returns the earliest wall clock that is consistent with the stored bound. A time that is
-// too early is the safer error: it can be corrected later, and expires no keys.
+// guess returns the earliest wall clock that is consistent with the stored upper bound on
+// timestamps. A time that is too early is the safer error: it can be corrected later, and expires
+// no keys.
 func (m *Machine) guess(walls []int64) int64 {
 	c := m.clock
 	at, _ := m.wallOf(m.opts.Self)
@@ -186,7 +188,7 @@ func (m *Machine) correct(walls []int64, voters int) {
 		return
 	}
 	switch {
-	case k.trust == timeGuessed: // there is no earlier agreement to protect
+	case k.trust == timeGuessed: // cluster time was only a guess, so follow the majority without waiting
 		k.jumpAt = c.now.Add(-jumpWait)
 	case k.jump == 0 || abs(ahead-k.jump) > tolerance+elapsed/slowdown:
 		k.jumpAt = c.now

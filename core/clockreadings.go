@@ -33,7 +33,7 @@ type ClockReply struct {
 	// If it is 0, the sender has no copy, and the remaining fields are unset.
 	Term    kv.Term
 	Age     time.Duration // time since that leader last updated the copy
-	Steady  int64         // cluster time without its recorded steps, in ms
+	Steady  int64         // cluster time minus its recorded forward steps, in ms
 	Trust   uint8
 	Jump    int64 // ms by which the majority of the wall clocks is ahead of cluster time
 	JumpAge time.Duration
@@ -58,8 +58,8 @@ const (
 type readings struct {
 	now      kv.Instant // time of the last tick or reply
 	ticked   bool
-	own      int64 // offset of this node's wall clock
-	previous int64 // raw offset at the last tick
+	own      int64 // this node's wall clock minus its monotonic clock, in ms
+	previous int64 // unfiltered wall clock offset at the last tick
 	peers    map[kv.NodeID]reading
 	queryAt  kv.Instant
 }
@@ -84,7 +84,7 @@ func (r *readings) tick(now kv.Instant, wallMillis int64) {
 		own = offset
 	}
 	if !r.ticked || abs(own-r.own) > driftMax {
-		r.queryAt = now // the other clocks may have jumped as well
+		r.queryAt = now // this clock is new or has jumped, so read the others now
 	}
 	r.now, r.ticked, r.own, r.previous = now, true, own, offset
 }

@@ -14,14 +14,15 @@ import (
 
 const keyTime = "oracle/time"
 
-// timeRecordsMax limits the length of each list. Beyond it the two oldest entries are merged, which
-// is safe: old keys expire later, and more reads count as unverified.
+// timeRecordsMax limits the number of recorded forward steps, and of unverified periods. Beyond it
+// the two oldest entries are merged, which is safe: old keys expire later, and more reads count as
+// unverified.
 const timeRecordsMax = 32
 
 type timeRecord struct {
 	steps      []kv.TimeStep
-	unverified []kv.TimeRange // only the last period may be open
-	stepped    int64          // the sum of the steps, in ms
+	unverified []kv.TimeRange // periods not confirmed by the wall clocks; only the last may be open
+	stepped    int64          // the sum of cluster time's forward steps, in ms
 	exists     bool
 }
 
@@ -41,7 +42,8 @@ func (r *timeRecord) addStep(s kv.TimeStep) {
 	}
 }
 
-// addUnverified adds a period, or updates the open one.
+// addUnverified adds a period in which the wall clocks did not confirm cluster time, or updates the
+// one that has not ended.
 func (r *timeRecord) addUnverified(p kv.TimeRange) {
 	if open := r.open(); open != nil {
 		open.From, open.To = min(open.From, p.From), p.To
@@ -91,10 +93,11 @@ func decodeTimeRange(d *kv.Decoder) kv.TimeRange {
 	return kv.TimeRange{From: kv.Timestamp(d.Uvarint(maxUint64)), To: kv.Timestamp(d.Uvarint(maxUint64))}
 }
 
-// recordTime is the command that updates the time record, and creates it if necessary.
+// recordTime is the command that records a forward step of cluster time or a period in which the
+// wall clocks did not confirm it. It creates the time record if necessary.
 type recordTime struct {
 	Step       int64        // forward step of cluster time in ms; 0 if none
-	Unverified kv.TimeRange // From is 0 if there is none
+	Unverified kv.TimeRange // period not confirmed by the wall clocks; From is 0 if none
 }
 
 func (*recordTime) kind() kind { return kindRecordTime }
@@ -164,14 +167,15 @@ func (m *Machine) timeVerified() bool {
 	return o.running && m.clock.cluster.trust == timeVerified && (o.waitsForClock || o.lead() <= leadMax)
 }
 
-// recordTrust proposes to open, extend or close an unverified period if the record no longer
-// matches the current state.
+// recordTrust proposes to open, extend or close the recorded period in which the wall clocks do not
+// confirm cluster time, if the record no longer matches the current state.
 func (m *Machine) recordTrust() {
 	k, o, r := &m.lead.time, m.lead.oracle, &m.state.time
 	verified, open := m.timeVerified(), r.open()
 	from := o.now()
 	if c := m.clock; c.cluster.jump < 0 && c.now >= c.cluster.jumpAt.Add(jumpWait) {
-		// The majority was right, so the period starts at its earlier time.
+		// Most wall clocks have stayed behind cluster time for jumpWait, so they were right. The
+		// unverified period starts at their earlier time.
 		from = addDuration(from, duration(c.cluster.jump))
 	}
 	if !verified && open == nil && k.unverifiedSince == 0 {
@@ -182,7 +186,7 @@ func (m *Machine) recordTrust() {
 	}
 	var p kv.TimeRange
 	switch {
-	case !r.exists && !k.founder: // the time before the upgrade is unverified
+	case !r.exists && !k.founder: // an upgraded cluster has no record of its earlier time
 		p.From = 1
 	case !verified && (open == nil || from < open.From):
 		p.From = max(from, 1)

@@ -283,7 +283,7 @@ func (c *dropKeyspace) appendBody(b []byte) []byte {
 
 func (c *dropKeyspace) decodeBody(d *kv.Decoder) { c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
 
-// keyspaceReady records that all initial replicas of a keyspace exist.
+// keyspaceReady is the command that records that all initial replicas of a keyspace exist.
 type keyspaceReady struct{ Keyspace kv.KeyspaceID }
 
 func (*keyspaceReady) kind() kind { return kindKeyspaceReady }

@@ -8,9 +8,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// drainedKept is the number of drained keyspaces that the core remembers. A forgotten keyspace
-// counts as undrained, so a leftover lock that depends on it is reported as a lost write
-// unnecessarily.
+// drainedKept is how many dropped keyspaces the core remembers as drained, that is, as having
+// finished all their transactions. A forgotten keyspace counts as undrained, so a leftover lock
+// that depends on it is reported as a lost write unnecessarily.
 const drainedKept = 1024
 
 // dropped reports whether the keyspace no longer exists for users.
@@ -53,7 +53,8 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
 }
 
-// endSealing starts the deletion of the replicas of sealed keyspaces.
+// endSealing starts the deletion of the replicas of dropped keyspaces that were kept for their
+// transactions to finish.
 type endSealing struct {
 	Keyspaces []kv.KeyspaceID
 	Drained   bool // false if an administrator forced the drop
@@ -91,7 +92,7 @@ func (c *endSealing) apply(s *state) (res result) {
 
 // dropRecords is the applied state that remains after keyspaces are deleted.
 type dropRecords struct {
-	drained   []kv.KeyspaceID // keyspaces deleted after draining, oldest first
+	drained   []kv.KeyspaceID // keyspaces deleted after their transactions finished, oldest first
 	lastLost  uint64          // last assigned LostWrite.Seq
 	lost      []kv.LostWrite  // sorted by Seq
 	lostBytes int
@@ -122,10 +123,10 @@ type drops struct {
 	unresolved map[kv.PartitionID]unresolvedReport
 }
 
-// sealing tracks the leader's progress in draining one keyspace. A new leader asks all partitions
-// again.
+// sealing tracks which partitions of one dropped keyspace have finished their transactions. A new
+// leader asks all partitions again.
 type sealing struct {
-	since   kv.Instant // start time, measured on leaderEnv.listened
+	since   kv.Instant // start time, on the clock leaderEnv.listened
 	drained map[kv.PartitionID]bool
 	unsent  []kv.PartitionID // partitions not yet sent an order in this round
 }
@@ -173,8 +174,9 @@ func (ar *adminRequests) forceDrop(id RequestID, name string) {
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
 }
 
-// driveSealing starts a round of seal orders to the partitions of a keyspace that have not drained
-// yet. Once all have drained, it proposes to delete the replicas (rule Q3).
+// driveSealing starts a round of seal orders, which close a partition to new work, for the
+// partitions of a dropped keyspace that still have transactions. Once none has, it proposes to
+// delete the replicas (rule Q3).
 func (dr *drops) driveSealing(k keyspaceRecord) {
 	x := dr.sealing[k.ID]
 	if x == nil {
@@ -210,8 +212,8 @@ func (dr *drops) sendSeals() {
 	}
 }
 
-// markDrained records that a partition has drained. Draining is final, so a report from any leader
-// of the partition is valid.
+// markDrained records that a dropped keyspace's partition has finished its transactions. That is
+// final, so a report from any leader of the partition is valid.
 func (dr *drops) markDrained(p kv.PartitionID) {
 	if d, ok := dr.state.partition(p); ok && dr.sealing[d.Keyspace] != nil {
 		dr.sealing[d.Keyspace].drained[p] = true

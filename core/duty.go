@@ -212,8 +212,8 @@ func (ar *adminRequests) setDuty(id RequestID, r *kv.SetDuty) {
 	ar.proposeFor(w, &setDuty{Node: r.Node, Duty: r.Duty})
 }
 
-// checkDuty validates a request. It includes the checks that need liveness and damage reports,
-// which the applied state does not have.
+// checkDuty validates a request to change a node's duty, such as to drain it. It includes the
+// checks that need liveness and damage reports, which the applied state does not have.
 func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if r.Duty > kv.DutyRemoved {
 		return kv.Errorf(kv.Invalid, "unknown duty %d: a node can be active, drained, leaving or removed", r.Duty)

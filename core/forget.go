@@ -24,8 +24,9 @@ func (c *forgetNode) apply(s *state) result {
 }
 
 // forgetReplaced proposes to delete the registry entries of nodes that have been replaced, and have
-// not reported, for ReplacedKeep. The age is measured with the oracle's bound, which survives
-// leader changes. In addition, this leader must not have heard from the node for DeadAfter.
+// not reported, for ReplacedKeep. The age is measured with the oracle's upper bound on timestamps,
+// which survives leader changes. In addition, this leader must not have heard from the node for
+// DeadAfter.
 func (m *members) forgetReplaced() {
 	var old []kv.NodeID
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

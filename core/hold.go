@@ -27,20 +27,22 @@ type holds struct {
 	oracle *oracle
 	admin  *adminRequests
 
-	since   kv.Timestamp // start of this leadership, or the last step of cluster time
-	open    []hold       // ascending in both fields; a newer, lower hold replaces older ones
-	ceiling kv.Timestamp // highest ceiling sent so far
+	since   kv.Timestamp // start of this leadership, or the last forward step of cluster time
+	open    []hold       // ascending by request time and timestamp; a newer, lower hold replaces older ones
+	ceiling kv.Timestamp // highest upper bound for GC thresholds sent so far
 	waiting []waitingHold
 }
 
-// hold keeps a timestamp readable until the oracle's limit has advanced by holdTTL.
+// hold keeps a timestamp readable until the oracle's limit, the upper bound on the timestamps that
+// it may grant, has advanced by holdTTL.
 type hold struct {
-	from kv.Timestamp // the oracle's limit at the time of the request
+	from kv.Timestamp // the oracle's limit when the hold was requested, from which its TTL counts
 	at   kv.Timestamp
 }
 
-// waitingHold is a hold request that waits for a bound extension proposed after its arrival. Once
-// applied, that extension proves that this node was still the leader when the request arrived.
+// waitingHold is a hold request that waits for the oracle's timestamp bound to be raised by a
+// command proposed after its arrival. Once applied, that command proves that this node was still
+// the leader when the request arrived.
 type waitingHold struct {
 	request *pendingRequest
 	above   kv.Timestamp // highest bound proposed before the request arrived
@@ -103,8 +105,9 @@ func (h *holds) until(limit kv.Timestamp) kv.Timestamp {
 	return addDuration(h.open[0].from, holdTTL)
 }
 
-// advanceCeiling raises the ceiling as far as the holds allow, and returns it. It returns 0 while
-// clients may still be renewing holds from before this leadership or the last time step.
+// advanceCeiling raises the ceiling, the upper bound for all GC thresholds, as far as the holds
+// allow, and returns it. It returns 0 while clients may still be renewing holds from before this
+// leadership or the last forward step of cluster time.
 func (h *holds) advanceCeiling() kv.Timestamp {
 	limit := h.oracle.limit
 	if limit == 0 || limit < addDuration(h.since, holdTTL) {
@@ -132,7 +135,7 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "cannot hold timestamp %v: it was never granted", r.Timestamp))
 		return
 	}
-	if len(h.waiting) >= AdminWaitingMax { // the list must contain canceled requests
+	if len(h.waiting) >= AdminWaitingMax { // only canceled requests can make the list this long
 		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
 	}
 	w := h.admin.await(&pendingRequest{id: id, label: "hold of " + r.Timestamp.String(), holds: true})

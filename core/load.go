@@ -24,9 +24,9 @@ type LoadReport struct {
 type PartitionLoad struct {
 	Partition kv.PartitionID
 	Requests  int
-	Written   int64 // bytes
+	Written   int64 // bytes written per second
 	Draws     int   // timestamp requests, plus transactions coordinated elsewhere
-	Stored    int64 // not a rate; same as in the less frequent LeaderReport
+	Stored    int64 // total bytes of all versions, as in the less frequent LeaderReport
 	Writers   []placement.WriteShare
 }
 
@@ -39,7 +39,7 @@ const (
 	// recentDrawWindow is how long after its last timestamp request a partition's leader is not
 	// moved away from the oracle merely to balance leader counts.
 	recentDrawWindow = kv.Instant(5 * time.Minute)
-	demandTTL        = kv.Instant(1500 * time.Millisecond) // three report intervals
+	demandTTL        = kv.Instant(1500 * time.Millisecond) // reported request rates expire after three report intervals
 	drawGapMax       = kv.Instant(3 * time.Second)
 	drawSteadyMin    = kv.Instant(2 * time.Second)
 	// workMoveTTL is how long it takes for load reports to reflect a leader move.
@@ -62,8 +62,8 @@ type leaderPlacement struct {
 	demand        demand
 	refused       []refusedNode
 	lastDrawAt    kv.Instant             // last report with timestamp requests; 0 if none
-	drawingSince  kv.Instant             // start of the current run of such reports
-	writers       []placement.WriteShare // origin of the writes as of lastDrawAt
+	drawingSince  kv.Instant             // since when reports have had timestamp requests without a long gap
+	writers       []placement.WriteShare // localities of the writers as of lastDrawAt
 	cooldownUntil kv.Instant
 }
 

@@ -38,7 +38,8 @@ func (r *dropRecords) after(seq uint64) int {
 	return i
 }
 
-// saveLost stores the lost writes that are not stored yet, up to LostBytesMax.
+// saveLost stores lost writes, whose transaction outcome was deleted with a dropped keyspace. It
+// skips those that are already stored or would exceed LostBytesMax.
 type saveLost struct{ Writes []kv.LostWrite }
 
 func (*saveLost) kind() kind { return kindSaveLost }
@@ -66,7 +67,7 @@ func (c *saveLost) apply(s *state) result {
 	return result{}
 }
 
-// dismissLost deletes the saved writes up to and including a sequence number.
+// dismissLost deletes the saved lost writes up to and including a sequence number.
 type dismissLost struct{ Through uint64 }
 
 func (*dismissLost) kind() kind { return kindDismissLost }

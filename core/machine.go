@@ -168,7 +168,7 @@ func (m *Machine) Revision() kv.Revision { return m.state.revision }
 // Version returns the applied cluster version.
 func (m *Machine) Version() kv.Version { return m.state.version }
 
-// Bound returns the oracle's applied bound. Every granted timestamp is below it.
+// Bound returns the applied upper bound on timestamps. Every granted timestamp is below it.
 func (m *Machine) Bound() kv.Timestamp { return m.state.bound }
 
 // Node returns a node's registry entry.

@@ -26,10 +26,10 @@ type members struct {
 // event loops (reported.go).
 type nodeState struct {
 	leads map[kv.PartitionID]struct{}
-	loops []loopState // never empty
+	loops []loopState // one per event loop of the node; never empty
 
 	overload overload
-	logged   kv.Liveness // liveness in the node's last event; 0 means live
+	logged   kv.Liveness // liveness last recorded in the event log; 0 means live
 	findings Findings
 
 	ability               Ability // set if the node supports a newer cluster version
@@ -37,9 +37,9 @@ type nodeState struct {
 
 	// These fields determine whether the node counts toward the size of the core, and when its
 	// registry entry may be deleted.
-	steady            bool         // live at every resizeCore since steadySince
-	steadySince       kv.Instant   // measured on leaderEnv.listened
-	boundAtLastReport kv.Timestamp // replaced nodes: oracle bound at the last report, or 0
+	steady            bool         // the node was live at every resizeCore call since steadySince
+	steadySince       kv.Instant   // on the clock leaderEnv.listened
+	boundAtLastReport kv.Timestamp // replaced nodes: timestamp bound at the last report, or 0
 	forgetAt          kv.Instant   // replaced nodes: earliest time to propose forgetNode
 }
 

@@ -55,16 +55,17 @@ type Order struct {
 	// Drop tells the node to delete a replica permanently, because the replica is no longer a
 	// member or its partition was deleted.
 	Drop *DropOrder
-	// ChangeReplicas is sent to a partition's leader.
+	// ChangeReplicas tells a partition's leader to add, remove or replace a replica.
 	ChangeReplicas *ReplicaChange
-	// MoveLeader is sent to a partition's leader.
+	// MoveLeader tells a partition's leader to transfer its leadership.
 	MoveLeader *LeaderMove
-	// Split is sent to a partition's leader.
+	// Split tells a partition's leader to split the partition.
 	Split *SplitOrder
-	// Seal is sent to a partition's leader, which responds with a TransactionReport once the
-	// partition has drained.
+	// Seal tells the leader of a dropped keyspace's partition to reject new work. The leader
+	// responds with a TransactionReport once its transactions have finished.
 	Seal *SealOrder
-	// Settle is sent to a partition's leader in response to a TransactionReport.
+	// Settle tells a partition's leader, in response to a TransactionReport, which of the keyspaces
+	// that its transactions wait for have been deleted.
 	Settle *kv.Settlement
 }
 
@@ -132,7 +133,7 @@ type SplitOrder struct {
 	// record.
 	Generation kv.Generation
 	// New is the partition ID reserved for the upper half. If it is 0 and ByLoad is set, the leader
-	// only samples its requests for skew, and responds with SplitDeclined.
+	// only samples its requests for skew, such as a hot key, and responds with SplitDeclined.
 	New kv.PartitionID
 	// At is the split key. If it is empty, the leader chooses the key that halves the bytes or,
 	// with ByLoad, the requests.
@@ -151,7 +152,7 @@ type SealOrder struct {
 // SplitDeclined reports that a leader has found no key at which a split would help.
 type SplitDeclined struct {
 	Partition kv.PartitionID
-	Skew      kv.Skew // SkewNone if there were too few requests or keys to decide
+	Skew      kv.Skew // why a split would not help; SkewNone if there was too little data to decide
 	Key       kv.Key
 }
 
@@ -187,8 +188,8 @@ type Report struct {
 	// Resting asks the core not to move leaders to the node for now, for example because it
 	// recently gave up its leaderships for being slow (rule L85).
 	Resting bool
-	// Charges has an item for each partition of the expiry index in Leaders, once that partition
-	// has been measured. Nodes send it from kv.VersionUpkeep on.
+	// Charges holds the per-keyspace sizes of each expiry index partition in Leaders, once that
+	// partition has been measured. Nodes send it from kv.VersionUpkeep on.
 	Charges []Charges
 }
 

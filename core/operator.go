@@ -42,7 +42,7 @@ type operator struct {
 	progressAt kv.Instant
 	startedAt  kv.Instant
 	sent       sentOrder
-	retries    int // number of errors tolerated so far
+	retries    int // number of errors from the partition's leader tolerated so far
 }
 
 // sentOrder records the last order that an operator sent.

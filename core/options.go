@@ -15,7 +15,7 @@ const (
 	SplitAtBytesMax   = 1 << 20 // total size of the split keys of one CreateKeyspace
 	CoreVotersMax     = 5
 	AdminWaitingMax   = 1024    // pending admin requests
-	DrawsWaitingMax   = 4096    // timestamp requests waiting for the bound
+	DrawsWaitingMax   = 4096    // timestamp requests waiting for the oracle's bound to be raised
 	DrawCountMax      = 1 << 18 // timestamps in one grant
 	CommandBytesMax   = 16 << 20
 	ordersPerTickMax  = 512 // about 10,000 per second at a tick of 50 ms

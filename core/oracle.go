@@ -20,19 +20,19 @@ import (
 // ahead of the clock (rule T8). The clock is cluster time (clock.go).
 type oracle struct {
 	last  kv.Timestamp // no leader so far has granted a higher timestamp
-	limit kv.Timestamp // at most the applied bound; 0 until this term's first extension
+	limit kv.Timestamp // grants stay below it: the highest bound applied in this term, or 0
 
 	running       bool  // cluster time is established
-	waitsForClock bool  // grant nothing until the clock nears the inherited bound
+	waitsForClock bool  // grant nothing until the clock nears the previous leader's bound
 	clock         int64 // cluster time in ms since the epoch
 	clockAt       kv.Instant
 
 	asked kv.Timestamp // highest bound proposed so far
-	// timed is the in-flight extension whose commit latency is being measured, or 0.
+	// timed is the proposed bound whose commit latency is being measured, or 0.
 	timed     kv.Timestamp
 	timedAt   kv.Instant
 	latencies delay.Window
-	widening  int64 // ms that slow commits add to the window
+	widening  int64 // extra ms that the bound is kept ahead of the clock while commits are slow
 
 	waiting []waitingDraw // FIFO
 }
@@ -45,19 +45,22 @@ type waitingDraw struct {
 
 // All of these durations are in ms.
 const (
-	// windowMin is how far the bound is kept ahead of the clock while commits are fast.
+	// windowMin is how far the upper bound on timestamps is kept ahead of the clock while commits
+	// are fast. That distance is called the window.
 	windowMin = 750
-	// leadMax is how far verified timestamps may be ahead of the clock. It exceeds windowMin by
-	// more than the usual difference between the clocks of two leaders. The remainder of
-	// kv.TimeErrorMax covers the error in measuring the wall clocks.
+	// leadMax is how far timestamps may be ahead of the clock and still count as close to the wall
+	// clocks. It exceeds windowMin by more than the usual difference between the clocks of two
+	// leaders. The remainder of kv.TimeErrorMax covers the error in measuring the wall clocks.
 	leadMax = 900
 	// extendEvery is the interval between extensions of the bound. The rest of the window is the
 	// time that an extension has to commit.
 	extendEvery = 500
-	// latencyFree is the commit latency that windowMin absorbs without being widened.
+	// latencyFree is the commit latency up to which the bound is kept only windowMin ahead of the
+	// clock.
 	latencyFree = 150
-	// windowUsualMax is the widest inherited window that a new leader waits out. It is also the
-	// window of releases before kv.VersionClocks.
+	// windowUsualMax is the longest time that a new leader waits for the clock to reach its
+	// predecessor's bound. It is also how far releases before kv.VersionClocks keep the bound ahead
+	// of the clock.
 	windowUsualMax = 3000
 	// clockAgeMax is the age beyond which a timestamp request refreshes the clock instead of using
 	// the reading from the last tick.
@@ -87,8 +90,8 @@ func (o *oracle) start(verified bool) {
 // a slow disk delays the limit but does not make it rise in larger steps.
 func (o *oracle) extension() (kv.Timestamp, bool) {
 	bound := kv.MakeTimestamp(o.clock+windowMin+o.widening, 0)
-	// While timestamps are ahead of the clock, only their counter advances, so a reserve of a few
-	// ms holds millions of them.
+	// reserve is the number of unused timestamps to keep below the bound. While timestamps are
+	// ahead of the clock, only their counter advances, so a few ms hold millions of them.
 	const reserve = 4 * DrawCountMax
 	switch {
 	case !o.running:
@@ -113,8 +116,8 @@ func (o *oracle) extended(bound kv.Timestamp) {
 	}
 	o.timed = 0
 	o.latencies.Add(o.clockAt, time.Duration(o.clockAt-o.timedAt))
-	// A single stall does not widen the window. The stall is already over, and the next leader
-	// would have to wait out the wider window.
+	// A single slow commit does not move the bound further ahead of the clock. The stall is already
+	// over, and the next leader would have to wait longer for the clock to catch up.
 	const seconds, times = 20, 2
 	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
 	o.widening = min(max(latency-latencyFree, 0), boundLeadMax-2*windowMin)

@@ -15,7 +15,7 @@ type orders struct {
 	drops      *drops
 	operators  *operators
 
-	fresh    []*order // not sent yet
+	fresh    []*order // orders not sent yet
 	sent     []*order // sorted by due time; completed orders are skipped
 	sendLeft int      // number of orders that may still be sent in this tick
 	// finishing holds the time at which keyspaceReady or forgetKeyspace was last proposed.

@@ -82,7 +82,7 @@ type partitionState struct {
 // size holds the last size measurement of a partition's leader.
 type size struct {
 	keys, bytes, garbage, stored, history int64
-	charges                               []Charge // only for partitions of the expiry index
+	charges                               []Charge // bytes per keyspace; only for partitions of the expiry index
 }
 
 // pendingDescriptor identifies a descriptor that was proposed but may not be applied yet.
@@ -98,7 +98,7 @@ type failure struct {
 	until    kv.Instant // end of the backoff for operators
 	count    int        // number of consecutive failed operators
 	quiet    bool       // the status does not report the failure as a problem
-	optional bool       // repairs ignore the backoff
+	optional bool       // the backoff does not apply to repairs
 }
 
 // note records an error that did not come from an operator.

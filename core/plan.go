@@ -38,10 +38,10 @@ type plans struct {
 // PlanTask is one run of the planner, to be executed off the event loop. It holds snapshots whose
 // creation cost does not depend on the number of partitions.
 type PlanTask struct {
-	view         placement.View // Partitions is not filled in
+	view         placement.View // lacks Partitions, which Run adds off the event loop
 	now          kv.Instant
 	version      kv.Version
-	data, system int // target numbers of voters
+	data, system int // target numbers of voters for data partitions and for the core
 	keyspaces    *btree.BTreeG[keyspaceRecord]
 	descriptors  *btree.BTreeG[*kv.Descriptor]
 	parts        *btree.BTreeG[*partitionState]
@@ -217,7 +217,7 @@ func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 	changed := map[kv.NodeID]bool{}
 	for i := range t.view.Nodes {
 		was := &t.view.Nodes[i]
-		if info, ok := pl.state.node(was.Node); ok { // a deleted node had no replicas
+		if info, ok := pl.state.node(was.Node); ok { // skip a deleted node, which had no replicas
 			is := pl.members.view(info)
 			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full
 		}

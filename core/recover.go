@@ -29,8 +29,8 @@ type Records struct {
 	History
 }
 
-// History holds the past events whose effects outlast a recovery, and the automatic compaction
-// settings of the keyspaces.
+// History holds what a recovery must keep besides the records: the forward steps of cluster time,
+// the saved lost writes, and the automatic compaction settings of the keyspaces.
 type History struct {
 	TimeSteps   []kv.TimeStep                       `json:",omitempty"`
 	LostWrites  []kv.LostWrite                      `json:",omitempty"`
@@ -90,7 +90,7 @@ func (r *Records) Keys() ([]Write, error) {
 		for _, x := range r.TimeSteps {
 			s.time.addStep(x)
 		}
-		s.time.addUnverified(kv.TimeRange{From: 1, To: r.Bound}) // same as a leader that finds no time record
+		s.time.addUnverified(kv.TimeRange{From: 1, To: r.Bound}) // all earlier time counts as unverified
 		s.putTime()
 	}
 	for _, n := range r.Nodes {

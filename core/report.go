@@ -83,7 +83,7 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 		return // the sender is a deposed leader
 	}
 	ps.term, ps.applied = r.Term, r.Applied
-	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // the size matches the recorded span
+	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // accept the size only if it is for the recorded span
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, rp.env.now)
 	}
 	rp.members.setLeader(r.Partition, ps, from)
@@ -108,16 +108,16 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 	rp.env.propose(&putDescriptor{Descriptor: n})
 }
 
-// detectManualMove pins a partition that has gained a replica which no operator ordered. That means
-// that an administrator sent the request directly to the partition's leader. The backoff keeps the
-// planner from immediately removing the new learner as surplus.
+// detectManualMove keeps the balancer away from a partition that has gained a replica which no
+// operator ordered. That means that an administrator sent the request directly to the partition's
+// leader. The backoff keeps the planner from immediately removing the new learner as surplus.
 func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
 	r := d.Replicas[len(d.Replicas)-1]
 	if r.ID < old.NextReplica || ps.operator != nil && ps.operator.add == r.Node || ps.pendingDescriptor.generation > old.Generation {
 		return
 	}
 	if time.Duration(rp.env.listened) < rp.env.opts.SuspectAfter {
-		return // the previous core leader may have ordered it
+		return // the previous core leader may have ordered the new replica
 	}
 	ps.pinnedUntil = rp.env.now + manualMovePin
 	ps.failure = failure{optional: true, until: rp.env.now.Add(rp.env.opts.OperatorPause)}

@@ -8,7 +8,7 @@ import (
 
 // loopState holds the last report from one event loop of a node.
 type loopState struct {
-	lastReportAt kv.Instant // measured on leaderEnv.listened
+	lastReportAt kv.Instant // on the clock leaderEnv.listened
 	replicas     int
 	bytes        int64
 	damaged      []ReplicaRef
@@ -17,7 +17,7 @@ type loopState struct {
 	slow         bool // the node's disk is slow
 	resting      bool
 	known        bool       // a complete report has been received
-	load         LoadReport // Partitions is cleared
+	load         LoadReport // last load report, without its Partitions
 }
 
 func newLoops(n int, lastReportAt kv.Instant) []loopState {

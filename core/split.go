@@ -20,7 +20,8 @@ const (
 	splitPause = kv.Instant(30 * time.Second)
 	// sampleTimeout is the maximum time that a leader needs to sample its requests.
 	sampleTimeout = kv.Instant(5 * time.Second)
-	// skewTTL is how long a skew is reported unless the leader reports it again.
+	// skewTTL is how long the status shows a skew, such as a hot key, unless the partition's leader
+	// reports it again.
 	skewTTL = 2 * splitPause
 	// sizeSettleTime is the time after a split by which both halves have been measured.
 	sizeSettleTime = kv.Instant(10 * time.Second)
@@ -43,7 +44,7 @@ type splits struct {
 	admin      *adminRequests
 
 	requests []*pendingRequest              // admin requests, oldest first
-	early    map[kv.PartitionID]earlyReport // by reserved partition ID
+	early    map[kv.PartitionID]earlyReport // reports from new partitions that have no record yet, by ID
 }
 
 // earlyReport is a report from the leader of a newly split partition that has no record yet.
@@ -56,13 +57,14 @@ type earlyReport struct {
 type splitStep struct {
 	at        kv.Key     // split key; if empty, the leader chooses
 	reserveAt kv.Instant // earliest time to propose reserveSplit again
-	slotUntil kv.Instant // end of the split's slot; 0 until the split is ordered
+	slotUntil kv.Instant // when the split stops counting as concurrent; 0 until it is ordered
 }
 
-// splitHistory holds the results of a partition's recent splits and samples.
+// splitHistory holds the results of a partition's recent splits and of the sampling of its
+// requests.
 type splitHistory struct {
 	lastSplitAt kv.Instant // 0 if not split in this term
-	whole       int64      // bytes before the split while the size is an estimate, otherwise 0
+	whole       int64      // size before the split, to detect stale reports; 0 once remeasured
 	sizeAfter   kv.Instant // earliest time of the next split by size
 	loadAfter   kv.Instant // earliest time of the next split by load
 	sampleEnd   kv.Instant // deadline for the response to a sample
@@ -161,8 +163,8 @@ func hasLearner(d *kv.Descriptor) bool {
 	return slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleLearner })
 }
 
-// prepare reserves a partition ID and a slot for a split operator, and reports whether the split
-// order may be sent.
+// prepare reserves a partition ID and one of the slots for concurrent splits, and reports whether
+// the split order may be sent.
 func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 	now := sp.env.now
 	switch err := sp.state.checkSplitLimit(o.partition); {
@@ -186,7 +188,7 @@ func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 	return false
 }
 
-// active returns the number of splits that currently hold a slot.
+// active returns the number of splits that count against the limit on concurrent splits.
 func (sp *splits) active() (n int) {
 	for _, o := range sp.operators.running {
 		if o.split != nil && sp.env.now < o.split.slotUntil {
@@ -245,14 +247,14 @@ func (sp *splits) finish() {
 		}
 	}
 	for _, p := range sortedKeys(sp.early) {
-		if !sp.state.splits.reserved[p] { // its keyspace was deleted
+		if !sp.state.splits.reserved[p] { // the partition's keyspace was deleted
 			delete(sp.early, p)
 		}
 	}
 }
 
-// sample asks a partition's leader to sample its requests for skew. Unlike an operator, the order
-// blocks nothing and is not repeated.
+// sample asks a partition's leader to sample its requests for skew, such as a hot key. Unlike an
+// operator, the order blocks nothing and is not repeated.
 func (sp *splits) sample(p kv.PartitionID) {
 	d, _ := sp.state.partition(p)
 	ps := sp.partitions.edit(p)
@@ -280,7 +282,7 @@ func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
 		switch {
 		case o.cause == placement.ForLoad:
 			h.loadAfter, h.sampleAt = now+splitPause, now+splitPause
-		case x.Skew == kv.SkewNone: // the size was out of date
+		case x.Skew == kv.SkewNone: // the reported size was out of date, so wait for a new one
 			h.sizeAfter = now + sizeSettleTime
 		default:
 			h.sizeAfter = now + splitPause

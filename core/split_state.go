@@ -17,8 +17,10 @@ import (
 // splitRecords is the applied state of the splits in progress.
 type splitRecords struct {
 	next     map[kv.PartitionID]kv.PartitionID // ID reserved for each partition's next split
-	reserved map[kv.PartitionID]bool           // the values of next
-	newborn  map[kv.PartitionID]kv.ReplicaID   // initial replicas have IDs below this value
+	reserved map[kv.PartitionID]bool           // the set of IDs in next
+	// newborn holds the partitions created by a split whose initial replicas may not all exist yet.
+	// Those replicas have IDs below the value.
+	newborn map[kv.PartitionID]kv.ReplicaID
 }
 
 func newSplitRecords() splitRecords {

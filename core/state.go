@@ -43,7 +43,7 @@ type descriptors struct {
 // departures holds the state of nodes that are drained, leaving, removed or replaced.
 type departures struct {
 	duties   map[kv.NodeID]kv.Duty      // only nodes that are not active
-	replaced map[kv.NodeID]kv.Timestamp // oracle bound when each node was replaced
+	replaced map[kv.NodeID]kv.Timestamp // the oracle's timestamp bound when each node was replaced
 	// votersMin is the lower limit for the target number of voters of a data partition. It is the
 	// target that applied when a node was last removed.
 	votersMin int

@@ -113,7 +113,7 @@ func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 	ns := m.node(n.ID)
 	r := kv.NodeReport{Info: n, Liveness: m.liveness(n.ID), LastHeard: m.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
 	r.Duty, r.Disk, r.CPU = m.state.duties[n.ID], ns.disk(), ns.load().CPU
-	if r.Duty == kv.DutyRemoved { // its last report is obsolete
+	if r.Duty == kv.DutyRemoved { // a removed node's last report is obsolete
 		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: m.state.replicas[n.ID]}
 	} else if n.Replaced {
 		r.Liveness = kv.NodeReplaced

@@ -127,8 +127,8 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 	return "its move is queued"
 }
 
-// blockersOf returns the value of NodeReport.Left for a node. addBlockers must have been called for
-// all partitions.
+// blockersOf returns the reasons, one sentence each, why a node is not fully drained or cannot
+// leave yet. addBlockers must have been called for all partitions.
 func (s *survey) blockersOf(n kv.NodeID) (all []string) {
 	for _, l := range s.left[n] {
 		if l.count == 1 {

@@ -21,7 +21,7 @@ const (
 // TransactionReport describes the transactions in the partitions that one event loop leads. The
 // loop sends it to the core's leader only if it is not empty.
 type TransactionReport struct {
-	Drained    kv.PartitionID // partition that has drained after a SealOrder, or 0
+	Drained    kv.PartitionID // partition whose transactions have finished after a SealOrder, or 0
 	Unresolved []kv.Unresolved
 }
 

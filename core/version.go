@@ -27,9 +27,9 @@ type Ability struct {
 	Marked kv.Version // version that a release must support to open the node's store
 }
 
-// Advance is the response to an Ability.
+// Advance tells a node the progress of a cluster version upgrade, in response to its Ability.
 type Advance struct {
-	Mark    kv.Version // version for which to mark the store; 0 if none yet
+	Mark    kv.Version // minimum version for the node to record in its store; 0 if none yet
 	Reached kv.Version // current cluster version
 }
 
@@ -84,7 +84,7 @@ type versions struct {
 // nextVersion describes the upgrade in progress.
 type nextVersion struct {
 	to     kv.Version // target version; 0 if none
-	markAt kv.Instant // when nodes may mark their stores, on leaderEnv.listened
+	markAt kv.Instant // when nodes may record the target version; on leaderEnv.listened
 }
 
 // abilityReports is the number of reports without an Ability after which the leader concludes that
@@ -118,7 +118,8 @@ func (vs *versions) countReport(ns *nodeState, loop int) {
 	}
 }
 
-// markVersion returns the version for which nodes should mark their stores, or 0 if there is none.
+// markVersion returns the version that nodes should record as the minimum needed to open their
+// stores, or 0 if there is none.
 func (vs *versions) markVersion() kv.Version {
 	r := &vs.next
 	if r.to == 0 || vs.env.listened < r.markAt {
@@ -139,7 +140,7 @@ func (vs *versions) maybeRaise() {
 		vs.next = nextVersion{}
 	case speaks != vs.next.to:
 		vs.next = nextVersion{to: speaks, markAt: vs.env.listened}
-		if !vs.founding { // a new cluster has no release to roll back to
+		if !vs.founding { // wait before ruling out a rollback, unless the cluster is new
 			vs.next.markAt = vs.env.listened.Add(vs.env.opts.SuspectAfter)
 		}
 	case marked >= speaks:

@@ -41,8 +41,8 @@ const (
 	deferredBytesMax = 256 << 10
 )
 
-// deferredBytesMax returns the effective limit, which leaves Raft enough of ApplyBytesMax to
-// deliver further entries.
+// deferredBytesMax returns how many bytes of a replica's committed entries may be deferred. It is
+// at most half of ApplyBytesMax, at which Raft would stop delivering entries.
 func (s *applies) deferredBytesMax() int64 {
 	return min(deferredBytesMax, int64(s.loop.cfg.Flow.WithDefaults().ApplyBytesMax)/2)
 }
@@ -80,7 +80,7 @@ func (s *applies) release(r *replica) {
 	})
 }
 
-// idle reports whether nothing is deferred.
+// idle reports whether no applies are deferred.
 func (s *applies) idle() bool { return len(s.deferred.Items) == 0 }
 
 func (s *applies) tick() {
@@ -89,8 +89,9 @@ func (s *applies) tick() {
 	}
 }
 
-// releaseAll submits all deferred work. Follower work stays marked as deferred, so its completion
-// need not wake the event loop. Leaders have follow-up work to do.
+// releaseAll submits all deferred applies. Those of followers stay marked as deferred, so their
+// completion need not wake the event loop. Those of leaders do wake it, because a leader has
+// follow-up work to do.
 func (s *applies) releaseAll() {
 	for _, a := range s.deferred.Items {
 		a.rep.applying.deferred = 0
@@ -155,7 +156,7 @@ func (s *applies) applied(a *Apply) {
 	r.applying.add(a, -1)
 	was := r.applied
 	r.applied = a.summary
-	// Keep these two: the loop's values are newer than those in the Apply.
+	// Keep the flushed index and the counters: the loop's values are newer than the Apply's.
 	r.applied.flushed, r.applied.Counters = was.flushed, was.Counters
 	s.sizes.grew(r, a.Bytes())
 	s.loop.groups.Applied(r.group, a.reached.index, a.reached.term, a.done)

@@ -36,13 +36,13 @@ type Apply struct {
 	writes  [][]core.Write      // writes of the system partition, per entry
 	done    replication.Responses
 
-	state     *mvcc.ReplicaState // for claim, create and install: the initial state
-	making    making             // for claim and adopt
-	snapshot  *Snapshot          // for install
+	state     *mvcc.ReplicaState // initial state, for applyClaim, applyCreate and applyInstall
+	making    making             // for applyClaim and applyAdopt
+	snapshot  *Snapshot          // for applyInstall
 	keys      systemKeys         // keys of the system partition, read back after an install
 	digests   []*DigestTask      // consistency checks that the entries requested
 	fromSplit []*kv.Descriptor   // partitions that the entries split off
-	summary   applied            // applied state after the run; before it, only the latest Counters
+	summary   applied            // output: the applied state; input: the latest Counters
 	reached   reached
 	damage    error // why the entries could not be applied
 	deferred  bool
@@ -50,9 +50,9 @@ type Apply struct {
 
 // making holds the fields of an Apply that concern a replica being created.
 type making struct {
-	creation *creation      // for claim
-	holder   kv.PartitionID // result of claim: a partition that holds some of the keys, or 0
-	birth    *Birth         // for adopt
+	creation *creation      // for applyClaim
+	holder   kv.PartitionID // result of applyClaim: a partition that has some of the keys, or 0
+	birth    *Birth         // for applyAdopt
 }
 
 // Deferred reports whether no request waits for this work. The host may then report its completion
@@ -79,8 +79,9 @@ func (a *Apply) Bytes() (n int64) {
 	return n
 }
 
-// Order classifies the apply for an overtake.Line (rule S16). Entries concern only their own
-// partition. All other kinds depend on the spans of other replicas, so they keep their order.
+// Order tells an overtake.Line, the queue in which small work may pass large work, how to order the
+// apply (rule S16). Entries concern only their own partition. All other kinds depend on the spans
+// of other replicas, so they keep their order.
 func (a *Apply) Order(largeBytes int64) (overtake.Kind, kv.PartitionID) {
 	switch {
 	case a.kind != applyEntries:
@@ -114,8 +115,9 @@ func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool) error {
 	return RunAppliesInSteps(e, applies, wait, nil)
 }
 
-// RunAppliesInSteps is RunApplies for large applies. It calls pause, unless that is nil, between
-// the writes of a batch. pause may run the applies of other partitions that Order allows.
+// RunAppliesInSteps is like RunApplies, but lets a large apply be interrupted. It calls pause,
+// unless that is nil, between the writes of a batch. pause may run the applies of other partitions
+// that Order allows.
 func RunAppliesInSteps(e *mvcc.Engine, applies []*Apply, wait func(error) bool, pause func()) error {
 	r := runner{engine: e, wait: wait, pause: pause, applies: applies}
 	for {
@@ -133,7 +135,7 @@ type runner struct {
 	engine  *mvcc.Engine
 	applies []*Apply
 	at      int  // index of the Apply being run
-	from    int  // all earlier applies are committed; this one may be partly committed
+	from    int  // applies before this index are committed; this one may be partly committed
 	again   bool // the uncommitted work must be rerun
 	batch   *mvcc.Batch
 	flush   bool

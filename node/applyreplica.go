@@ -32,7 +32,7 @@ func (r *runner) claim(a *Apply) error {
 	})
 }
 
-// adopt reads the state of a replica from the engine, if it exists.
+// adopt reads the state that a split wrote for a new replica from the engine, if it exists.
 func (r *runner) adopt(a *Apply) error {
 	if err := r.commit(); err != nil {
 		return err
@@ -60,8 +60,8 @@ func splitOff(e *raftpb.Entry) *kv.Descriptor {
 }
 
 // cut applies a split entry, turning one replica into two in a single batch (rule X4). No data
-// moves, because engine keys do not include the partition. Each replica gets half of the counters
-// until it is measured.
+// moves, because engine keys do not include the partition. Each replica gets half of the size
+// counters until its size is measured.
 func (r *runner) cut(a *Apply, i int, upper *kv.Descriptor) error {
 	m := a.rep.machine
 	if _, err := a.entry(i, a.entries[i], r.open()); err != nil {

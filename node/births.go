@@ -19,7 +19,7 @@ import (
 // replica. A message is needed because the new partition may belong to another event loop.
 type Birth struct {
 	Partition kv.PartitionID
-	First     bool // this node led the parent partition
+	First     bool // this node led the parent partition, so its new replica campaigns first
 	Again     bool // the split entry may also have been applied before a restart
 }
 
@@ -28,7 +28,7 @@ type Birth struct {
 // resume when their split entry is reapplied.
 type logOnly struct {
 	groups      map[kv.PartitionID]*wal.GroupState
-	recordsLost bool // some log records are lost, so more such replicas may exist
+	recordsLost bool // some log records are lost, so the list of log-only replicas may be incomplete
 }
 
 // of returns the ID of partition p's log-only replica, or 0 if there is none.

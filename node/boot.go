@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// loadSystem loads the store's system keys: this loop's tombstones and, on loop 0, the core's
-// state.
+// loadSystem loads the store's system keys: this loop's records of destroyed replicas (tombstones)
+// and, on loop 0, the core's state.
 func (x *creations) loadSystem(b Boot) error {
 	if b.System == nil {
 		return nil
@@ -85,7 +85,7 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 		x.tombstones.add(p, g.View.Tombstone())
 	}
 	switch {
-	case x.tombstones.of(p) >= s.Replica: // its removal was interrupted
+	case x.tombstones.of(p) >= s.Replica: // a restart interrupted the replica's removal
 		x.applies.add(&Apply{kind: applyDestroy, state: stubState(p, x.tombstones.of(p))})
 		return nil
 	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):

@@ -26,7 +26,7 @@ type replicaChange struct {
 	remove    kv.NodeID
 	joinAt    kv.Instant // when to resend the order to create the replica
 	until     kv.Instant
-	has       kv.LogIndex // the new replica's log position at the last progress check
+	has       kv.LogIndex // the new replica's last log index at the last progress check
 	outdated  bool        // the log was truncated past a snapshot in flight
 }
 
@@ -46,7 +46,7 @@ type changeRequester struct {
 }
 
 const (
-	changeTimeout = kv.Instant(10 * time.Minute) // time without progress; see extendDeadline
+	changeTimeout = kv.Instant(10 * time.Minute) // a change fails after this long without progress
 	joinInterval  = kv.Instant(500 * time.Millisecond)
 	learnerLagMax = 1024 // entries that a learner may be behind when it is promoted
 )
@@ -61,8 +61,8 @@ func (m *replicaChanges) begin(r *replica, by changeRequester, add, remove kv.No
 		m.report(d.Partition, by, kv.Errorf(kv.Unavailable, "partition %d already has a membership change in progress; wait for it to finish", d.Partition))
 		return
 	case by.request == 0 && len(r.group.Conf().VotersOutgoing) > 0:
-		// The core mistook the voters of a joint configuration for a single set. It will plan
-		// again.
+		// The core ordered this during a joint configuration, whose two sets of voters it mistook
+		// for one. Ignore the order; the core will plan again.
 		return
 	case add == 0 && remove == 0 || add == remove:
 		m.report(d.Partition, by, kv.Errorf(kv.Invalid, "a membership change needs a node to add, a node to remove, or both, and the two must differ"))
@@ -189,8 +189,8 @@ func (c *replicaChange) swap(d *kv.Descriptor, promote kv.ReplicaID, removed kv.
 func (m *replicaChanges) extendDeadline(c *replicaChange) {
 	const step = changeTimeout / 20
 	if to, ok := c.rep.group.Descriptor().ReplicaOn(c.add); ok && c.rep.group.SnapshotOutdated(to.ID) {
-		// Later snapshots may be too slow as well, and other changes are waiting, so stop counting
-		// snapshots as progress.
+		// The log was truncated before the snapshot arrived. Later snapshots may be too slow as
+		// well, and other changes are waiting, so stop counting snapshots as progress.
 		c.outdated = true
 	}
 	if m.loop.now < c.until-changeTimeout+step || !m.progresses(c) {

@@ -54,7 +54,7 @@ type check struct {
 	attempt
 }
 
-// attempt is the retry state of a check.
+// attempt is the retry state of a consistency check.
 type attempt struct {
 	incomplete bool       // some replica will not respond to this attempt
 	again      kv.Instant // earliest time of the next attempt
@@ -62,18 +62,21 @@ type attempt struct {
 }
 
 const (
-	checksMax        = 64                                 // concurrent checks
-	attemptPause     = kv.Instant(500 * time.Millisecond) // delay before the first retry
-	checkTimeout     = kv.Instant(60 * time.Second)
-	checkDownTimeout = kv.Instant(2 * time.Second) // wait for replicas on unresponsive nodes
+	checksMax    = 64                                 // maximum number of concurrent checks
+	attemptPause = kv.Instant(500 * time.Millisecond) // delay before the first retry
+	checkTimeout = kv.Instant(60 * time.Second)
+	// checkDownTimeout replaces checkTimeout if all replicas that have not sent a checksum were
+	// removed or are on unresponsive nodes.
+	checkDownTimeout = kv.Instant(2 * time.Second)
 )
 
 func (c *check) answered(node kv.NodeID) bool {
 	return slices.ContainsFunc(c.got, func(g kv.ReplicaDigest) bool { return g.Node == node })
 }
 
-// missing counts the replicas that have not responded. here counts current members on nodes that
-// support this node. gone counts the rest, which were removed or are most likely down.
+// missing counts the replicas that have not sent their checksum. here counts those that are still
+// members and whose node is responding to heartbeats. gone counts the rest, which were removed or
+// are most likely down.
 func (s *checks) missing(c *check) (here, gone int) {
 	for _, r := range c.desc.Replicas {
 		now, member := c.rep.group.Descriptor().ReplicaOn(r.Node)
@@ -99,9 +102,9 @@ func (s *checks) begin(r *replica, id RequestID) {
 	s.ask(c)
 }
 
-// ask proposes a digest command with a new ID. The ID includes the node and its incarnation,
-// because a restarted replica may reapply the commands of earlier leaders and send those checksums
-// to the current leader.
+// ask proposes a digest command, at which every replica computes its checksum, under a new check
+// ID. The ID includes the node and its incarnation, because a restarted replica may reapply the
+// commands of earlier leaders and send those checksums to the current leader.
 func (s *checks) ask(c *check) {
 	s.next++
 	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ (s.next*kv.LoopsMax + uint64(s.loop.id.Loop))
@@ -111,7 +114,8 @@ func (s *checks) ask(c *check) {
 	c.rep.server.ProposeDigest(c.id)
 }
 
-// jumped records that a snapshot advanced a replica to index to, possibly past a digest command.
+// jumped records that a snapshot advanced a replica to index to, so the replica may have skipped
+// the entry that requests its checksum.
 func (s *checks) jumped(from kv.NodeID, p kv.PartitionID, to kv.LogIndex) {
 	for _, c := range s.open {
 		// This includes checks whose index is still unknown (0): the replica may never respond.
@@ -141,8 +145,8 @@ func (s *checks) send(d Digest) {
 	}
 	d.Sum.Node = s.loop.id.Node
 	to := r.group.LeaderNode()
-	// No leader is known between two promises. The requester is either still the leader or no
-	// longer needs the result.
+	// A follower forgets its leader whenever the promise of support to it expires. Use the node in
+	// the check's ID, which is either still the leader or no longer needs the result.
 	if to == 0 && d.Check != 0 {
 		to = kv.NodeID(d.Check >> checkNodeShift)
 	}

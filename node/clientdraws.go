@@ -9,8 +9,8 @@ type clientDraws struct {
 	loop     *loop
 	requests *requests
 	waiting  waitingList
-	arrived  uint64 // number of requests admitted
-	asked    uint64 // number of those for which a timestamp has been requested
+	arrived  uint64 // number of client requests admitted so far
+	asked    uint64 // number of admitted requests for which a timestamp has been requested
 }
 
 // admit queues a request. A node that does not lead the core redirects the client to the leader,
@@ -48,7 +48,8 @@ func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
 	}
 }
 
-// tick rejects the requests that have waited too long. Their clients have a fallback for reading.
+// tick rejects the requests that have waited longer than leaderWaitMax for a timestamp. Their
+// clients have a fallback for reading.
 func (c *clientDraws) tick() {
 	for _, w := range c.waiting.takeOlderThan(c.loop.now - leaderWaitMax) {
 		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "timed out waiting for the timestamp oracle; try again"))

@@ -14,7 +14,7 @@ import (
 
 var _ core.ClockSink = coreSink{}
 
-// QueryClock implements core.ClockSink.
+// QueryClock sends a request for another node's wall clock, stamped with this node's incarnation.
 func (s coreSink) QueryClock(to kv.NodeID, q core.ClockQuery) {
 	if l := &s.n.loop; l.id.Speaks >= kv.VersionClocks {
 		q.Incarnation = l.id.Incarnation
@@ -22,7 +22,7 @@ func (s coreSink) QueryClock(to kv.NodeID, q core.ClockQuery) {
 	}
 }
 
-// ReplyClock implements core.ClockSink.
+// ReplyClock sends this node's clock readings to the node that requested them.
 func (s coreSink) ReplyClock(to kv.NodeID, r core.ClockReply) {
 	if l := &s.n.loop; l.id.Speaks >= kv.VersionClocks {
 		l.send(to, Message{ClockReply: &r})

@@ -18,11 +18,11 @@ type closedLoop struct {
 	loop int
 }
 
-// closedSource is the state of one sender's table. The table consists of the partitions whose
-// source field points here.
+// closedSource is the state of one sender's table: the set of partitions for which it publishes a
+// common closed timestamp. The table consists of the partitions whose source field points here.
 type closedSource struct {
 	epoch, seq uint64
-	lost       bool         // a message was missed, so the rest of this epoch is ignored
+	lost       bool         // a message was missed; ignore the rest until the table is resent
 	t          kv.Timestamp // closed timestamp of all partitions in the table
 }
 
@@ -32,7 +32,7 @@ type closedPartition struct {
 	source *closedSource // the sender whose timestamp applies; nil if none
 	term   kv.Term
 	newest closedAt // if source is set, its timestamp replaces newest.t
-	older  closedAt // an earlier pair, which a lagging replica reaches sooner; zero if none
+	older  closedAt // an earlier timestamp and index, which a lagging replica reaches sooner; zero if none
 
 	replica kv.ReplicaID // the local replica that reached refers to
 	reached kv.Timestamp // highest closed timestamp that the replica can serve
@@ -72,8 +72,8 @@ func (x *closedPartition) updateReached(r *replica) {
 	}
 }
 
-// change prepares for an update of newest. It saves the current pair as older if the replica has
-// not reached it and older is unset.
+// change prepares for an update of x.newest. It saves the current closed timestamp and its index in
+// x.older, if that is unset and the replica has not applied the index yet.
 func (x *closedPartition) change(r *replica) {
 	x.updateReached(r)
 	if now := x.current(); x.older.t == 0 && now.t > x.reached {
@@ -149,7 +149,8 @@ func (h *closedReceiver) change(s *closedSource, c *ClosedPartition) {
 	x.source, x.term, x.newest = s, c.Term, closedAt{index: c.Index}
 }
 
-// endSource detaches all partitions from a sender. The iteration order has no visible effect.
+// endSource stops applying a sender's closed timestamps to any of its partitions. The iteration
+// order has no visible effect.
 func (h *closedReceiver) endSource(s *closedSource) {
 	for p, x := range h.partitions {
 		if x.source == s {
@@ -158,7 +159,8 @@ func (h *closedReceiver) endSource(s *closedSource) {
 	}
 }
 
-// endPartition detaches a partition from its sender and keeps its current closed timestamp.
+// endPartition stops applying a sender's later closed timestamps to a partition, which keeps its
+// current one.
 func (h *closedReceiver) endPartition(p kv.PartitionID, x *closedPartition) {
 	x.newest, x.source = x.current(), nil
 	h.forget(p)

@@ -25,7 +25,8 @@ type Closed struct {
 	Changed   []ClosedPartition // processed second; may add a removed partition again
 }
 
-// ClosedPartition is one partition in the table that Closed messages maintain.
+// ClosedPartition is one of the partitions to which the timestamp in a sender's Closed messages
+// applies.
 type ClosedPartition struct {
 	Partition kv.PartitionID
 	Term      kv.Term     // term of the sending leader
@@ -41,7 +42,7 @@ type ClosedGap struct {
 
 const (
 	closedEvery      = kv.Instant(200 * time.Millisecond)
-	closedIdleEvery  = kv.Instant(time.Second) // interval while no partition is active
+	closedIdleEvery  = kv.Instant(time.Second) // interval between rounds while no partition is active
 	closedChangesMax = 1 << 13                 // changes per message; removals have the same limit
 )
 
@@ -57,7 +58,7 @@ type closedSender struct {
 	proposer *proposer
 	draws    *draws
 	began    kv.Instant   // start of the latest round
-	drawing  bool         // waiting for the round's timestamp
+	drawing  bool         // waiting for the oracle to allocate the timestamp to close
 	t        kv.Timestamp // timestamp of the current round once allocated; otherwise 0
 	left     int          // number of partitions that have not closed t yet
 	newest   kv.Timestamp // latest published timestamp
@@ -80,14 +81,14 @@ type ledPartition struct {
 type closedPeer struct {
 	node       kv.NodeID
 	epoch, seq uint64
-	restart    bool // resend the whole table under a new epoch
+	restart    bool // resend the peer's whole table of partitions under a new epoch
 	changed    []ClosedPartition
 	removed    []kv.PartitionID
 	published  int // number of partitions in the peer's table
 }
 
-// tick starts a round when one is due. In quorum read mode, leases are not used and no timestamps
-// are closed.
+// tick starts a round of closing a timestamp when one is due. In quorum read mode, leases are not
+// used and no timestamps are closed.
 func (c *closedSender) tick() {
 	if c.loop.now < c.began+closedEvery || c.drawing || c.t != 0 || len(c.led) == 0 || c.loop.cfg.QuorumReads {
 		return
@@ -101,11 +102,11 @@ func (c *closedSender) tick() {
 	c.draws.addRound()
 }
 
-// closes reports whether an active replica takes part in a round.
+// closes reports whether r closes timestamps, which only the leader of an ordinary partition does.
 func closes(r *replica) bool { return r.leading && r.timestamped != nil }
 
-// drawn tells the active partitions to close t. Inactive partitions have no timestamp requests in
-// flight, so t is already closed for them.
+// drawn receives the round's timestamp t from the oracle and tells the active partitions to close
+// it. Inactive partitions have no timestamp requests in flight, so t is already closed for them.
 func (c *closedSender) drawn(t kv.Timestamp) {
 	c.drawing, c.t = false, t
 	for _, r := range c.loop.active {
@@ -197,7 +198,8 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 	return true
 }
 
-// withdraw removes a partition from the peers' tables.
+// withdraw stops publishing closed timestamps for a partition, by removing it from the peers'
+// tables.
 func (c *closedSender) withdraw(e *ledPartition) {
 	if e.index == 0 {
 		return
@@ -214,8 +216,8 @@ func (c *closedSender) remove(id kv.NodeID, p kv.PartitionID) {
 	to.published--
 }
 
-// publishAt publishes a partition with the given index to all other nodes that have a replica of
-// it.
+// publishAt tells all other nodes with a replica of a partition which log index they must apply
+// before they can use the published closed timestamps.
 func (c *closedSender) publishAt(e *ledPartition, index kv.LogIndex) {
 	g, had := e.rep.group, e.nodes
 	if e.index == 0 {
@@ -253,7 +255,7 @@ func (c *closedSender) peer(id kv.NodeID) *closedPeer {
 	return c.peers[i]
 }
 
-// peerLost schedules a full resend to a node that may have missed a message.
+// peerLost schedules a resend of all published partitions to a node that may have missed a message.
 func (c *closedSender) peerLost(id kv.NodeID) {
 	for _, p := range c.peers {
 		p.restart = p.restart || p.node == id

@@ -22,7 +22,7 @@ type Identity struct {
 	Cluster     uint64
 	Node        kv.NodeID
 	Incarnation uint64 // incremented and synced at every start, before New
-	Fresh       bool   // this process created the store, so it has no earlier promises (L6)
+	Fresh       bool   // the store is new, so no earlier run promised support to a leader (L6)
 	Info        kv.NodeInfo
 	Founders    []kv.NodeInfo // the cluster's founding nodes; stored permanently, on founders only
 	Peers       []kv.NodeInfo // nodes known at the last shutdown; superseded by the registry
@@ -46,7 +46,8 @@ type Config struct {
 	// RecentBytesMax limits the recent changes that a revisioned keyspace keeps in memory for its
 	// watchers. 0 means revision.RecentBytesMaxDefault.
 	RecentBytesMax int
-	// RangeKeysMax sets revision.Options.RangeKeysMax.
+	// RangeKeysMax limits the number of range keys that the event loop processes for one
+	// transaction of a revisioned keyspace. See revision.Options.RangeKeysMax.
 	RangeKeysMax int
 	// ReceiptWindow is how long the outcome of a write to a revisioned keyspace is retained. 0
 	// means kv.ReceiptWindow.

@@ -64,7 +64,8 @@ func (c *coreReplica) form() {
 		c.health.fault(kv.SystemPartition, err)
 		return
 	}
-	// At this point, only cluster founding can have marked the store with a version.
+	// The store's minimum version can only have been set when the cluster was founded, so it
+	// becomes the initial cluster version.
 	c.machine.InitVersion(c.loop.id.Marked)
 }
 

@@ -29,7 +29,7 @@ type coreLocator struct {
 	draws    *draws
 	presumed kv.NodeID     // presumed leader, possibly a guess; other loops get it from loop 0
 	answered bool          // the presumed node has responded as leader, so it is not a guess
-	tried    kv.NodeID     // position of the search, unaffected by hints; 0 if not searching
+	tried    kv.NodeID     // last node tried by the search, unaffected by hints; 0 if not searching
 	term     kv.Term       // the core's term, as reported by loop 0
 	contact  kv.Instant    // when the presumed leader last responded or was chosen
 	nodes    []kv.NodeInfo // sorted by ID
@@ -44,7 +44,8 @@ type coreLocator struct {
 
 const (
 	coreSilence = kv.Instant(time.Second)
-	// orphanedAfter is longer than any election should take.
+	// orphanedAfter is how long the local replica of the core may go without a working leader
+	// before it is no longer trusted. It is longer than any election should take.
 	orphanedAfter = kv.Instant(10 * time.Second)
 )
 

@@ -69,7 +69,7 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		if r.group.Replica() == rep.ID {
 			k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: p, Replica: rep.ID}})
 		}
-		return // an older replica must be dropped first
+		return // the replica exists, or an older one must be dropped first
 	}
 	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) || k.tombstones.isDestroying(p) || k.creations.logOnly.of(p) != 0 {
 		return
@@ -80,7 +80,8 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 	r := k.loop.replicas[o.Partition]
 	if r != nil && r.group.Replica() == o.Replica {
-		// The entries being replayed may include a split. The core will repeat the order.
+		// Do not destroy a replica that is replaying its log after a restart, because the entries
+		// may include a split. The core will repeat the order.
 		if !r.group.Replaying() {
 			k.tombstones.destroy(r)
 		}

@@ -12,7 +12,9 @@ const (
 	reportInterval   = kv.Instant(500 * time.Millisecond)
 	reportSoonest    = kv.Instant(50 * time.Millisecond)
 	completeInterval = kv.Instant(5 * time.Second)
-	completePerHeld  = kv.Instant(2 * time.Millisecond) // lengthens the interval per replica, as long reports are costly
+	// The interval between complete reports is at least completePerHeld times the number of
+	// replicas, because long reports are costly.
+	completePerHeld = kv.Instant(2 * time.Millisecond)
 )
 
 // coreReports sends reports about this loop's replicas to the core's leader and tracks the changes

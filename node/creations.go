@@ -49,7 +49,7 @@ type creation struct {
 	learner   bool // the replica starts empty and waits for a snapshot
 	from      kv.NodeID
 	mark      *replication.Append
-	view      *wal.View          // set once the marker record is in the log
+	view      *wal.View          // set once the log has recorded the replica's creation
 	claims    bool               // waiting for its key span to be reserved
 	fromSplit *mvcc.ReplicaState // set if a split has already written the state to the engine
 	first     bool               // after a split: this replica campaigns first
@@ -87,7 +87,7 @@ func (x *creations) claimed(a *Apply) {
 		return
 	}
 	delete(x.creating, p)
-	x.damage.replicaMade(p) // the replica is pending, not lost
+	x.damage.replicaMade(p) // the replica waits to be created, so do not report it as lost
 	if holder == p {
 		x.birth(&Birth{Partition: p})
 		return
@@ -117,7 +117,8 @@ func (x *creations) create(c *creation) {
 	x.loop.out.Appends = append(x.loop.out.Appends, c.mark)
 }
 
-// markStored handles the completed write of a marker record.
+// markStored handles the completed write of a log record that marks an event in a replica's life,
+// such as its creation.
 func (x *creations) markStored(a *replication.Append, pos []wal.Position) {
 	p := a.Partition()
 	if a.Log.Mark.Kind == wal.MarkForget {

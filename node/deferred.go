@@ -10,8 +10,8 @@ import (
 const deferredSendsMax = 256
 
 // sendDeferred queues a message that no request waits for. It is sent with the next other message
-// to the same node, or at the next slow tick. Sending it alone would cost both nodes an event-loop
-// iteration and system calls.
+// to the same node, or at the next slow tick (about every 50 ms). Sending it alone would cost both
+// nodes an event-loop iteration and system calls.
 func (l *loop) sendDeferred(to kv.NodeID, m Message) {
 	if to == l.id.Node {
 		l.send(to, m)

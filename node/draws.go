@@ -20,7 +20,7 @@ type draws struct {
 	locator      *coreLocator
 	closedSender *closedSender
 	clients      clientDraws
-	waiting      []draw        // draws that have not been sent yet
+	waiting      []draw        // timestamp requests that have not been sent yet
 	requests     []drawRequest // batches in flight, oldest first
 	seq          uint64        // last batch number; starts from the incarnation and is per loop
 	idleAt       kv.Instant    // when the last batch was sent
@@ -36,22 +36,22 @@ type draw struct {
 	rep     *replica
 	term    kv.Term
 	token   uint64
-	closes  bool   // the draw is for a closed timestamp round, not for a partition
-	clients uint64 // if not 0, the draw is for this clientDraws token, not for a partition
+	closes  bool   // the timestamp is the next one to close, not one for a partition
+	clients uint64 // if not 0, the timestamp is for the clients with this clientDraws token
 }
 
 type drawRequest struct {
 	seq   uint64
 	at    kv.Instant
 	draws []draw
-	grant *core.Grant // held here until all older batches have their grants
+	grant *core.Grant // the oracle's response, held until all older batches have theirs
 }
 
 const (
-	drawRequestsMax = 8                                  // batches in flight
+	drawRequestsMax = 8                                  // maximum number of batches in flight
 	drawTimeout     = kv.Instant(150 * time.Millisecond) // minimum retry timeout
 	drawTimeoutMax  = kv.Instant(2 * time.Second)        // maximum retry timeout; the oracle may be distant or responses lost
-	drawCountMax    = 1 << 16                            // timestamps per batch
+	drawCountMax    = 1 << 16                            // maximum number of timestamps per batch
 	drawIdle        = kv.Instant(time.Second)            // an idle loop 0 requests a timestamp this often to track cluster time
 )
 
@@ -60,7 +60,7 @@ func (d *draws) add(r *replica, token uint64) {
 	d.waiting = append(d.waiting, draw{rep: r, term: r.term, token: token})
 }
 
-// addRound requests the timestamp for a closed timestamp round.
+// addRound requests the timestamp that closedSender will close in its next round.
 func (d *draws) addRound() { d.waiting = append(d.waiting, draw{closes: true}) }
 
 // requestCurrentTime requests a timestamp only to advance the loop's observed timestamp. It
@@ -72,10 +72,11 @@ func (d *draws) requestCurrentTime() {
 
 func (d *draws) idle() bool { return len(d.waiting)+len(d.requests) == 0 }
 
-// forget drops a replica's pending draws when its leadership ends.
+// forget drops a replica's pending timestamp requests when its leadership ends.
 func (d *draws) forget(r *replica) { d.drop(func(w draw) bool { return w.rep == r }) }
 
-// drop removes the matching draws. A batch in flight then receives more timestamps than it needs.
+// drop removes the matching timestamp requests. A batch in flight then receives more timestamps
+// than it needs.
 func (d *draws) drop(these func(draw) bool) {
 	d.waiting = slices.DeleteFunc(d.waiting, these)
 	for i := range d.requests {
@@ -86,7 +87,7 @@ func (d *draws) drop(these func(draw) bool) {
 // send sends the waiting draws to the oracle as a batch. It is called once per event-loop
 // iteration.
 func (d *draws) send() {
-	// The new draw also covers the clients of any earlier unsent draw.
+	// The new timestamp request also covers the clients of any earlier unsent one.
 	if token := d.clients.due(); token != 0 {
 		d.waiting = slices.DeleteFunc(d.waiting, func(w draw) bool { return w.clients != 0 })
 		d.waiting = append(d.waiting, draw{clients: token})
@@ -116,7 +117,7 @@ func (d *draws) send() {
 func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 	d.locator.contacted(from)
 	if g.Loop != d.loop.id.Loop {
-		return // meant for an earlier incarnation that ran more loops
+		return // meant for a loop that this node ran before it restarted with fewer
 	}
 	for i := range d.requests {
 		if d.requests[i].seq == g.Seq {
@@ -156,8 +157,8 @@ func (d *draws) distribute(a drawRequest) {
 	}
 }
 
-// retry requeues all batches in flight. It cannot retry only some, because draws must be served in
-// order.
+// retry requeues all batches in flight. It cannot retry only some, because timestamp requests must
+// be served in order.
 func (d *draws) retry() {
 	if len(d.requests) == 0 {
 		return

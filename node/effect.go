@@ -63,8 +63,8 @@ type Effects struct {
 	// Nodes is set when the node registry has changed. The host connects to these nodes. Only loop
 	// 0 sets it.
 	Nodes []kv.NodeInfo
-	// Versions is set when the store must be marked with a version or the cluster version has
-	// advanced. The host persists it and then calls Marked. Only loop 0 sets it.
+	// Versions is set when the minimum version needed to open the store, or the cluster version,
+	// has advanced. The host persists it and then calls Marked. Only loop 0 sets it.
 	Versions *Versions
 	// Unknown is set when the node has found data that only a newer release understands. The host
 	// must shut the node down.
@@ -105,7 +105,7 @@ type SendSnapshot struct {
 	Args      mvcc.SnapshotArgs
 	To        kv.NodeID
 	ToReplica kv.ReplicaID
-	Message   *raftpb.Message // MsgSnap
+	Message   *raftpb.Message // Raft's MsgSnap for this transfer
 }
 
 // Snapshot is a received replica snapshot. Message is its MsgSnap, as completed by FillSnapshot.

@@ -186,8 +186,8 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 	}
 }
 
-// ReadDone reports completed reads that the host could not reply to directly, such as reads that
-// evaluate a write, reads whose lease had expired, and reads that found damage.
+// ReadDone reports completed reads that the host could not reply to directly, such as reads that a
+// leader needs to evaluate a write, reads whose lease had expired, and reads that found damage.
 func (n *Node) ReadDone(now kv.Instant, reads []*Read) {
 	n.at(now)
 	for _, x := range reads {
@@ -303,7 +303,7 @@ func (n *Node) Drain(now kv.Instant) int {
 	return n.leading.terms.handOver()
 }
 
-// Marked reports the versions that are now durably recorded in the store.
+// Marked reports that the versions from Effects.Versions are now durably recorded in the store.
 func (n *Node) Marked(now kv.Instant, v Versions) {
 	n.at(now)
 	n.loop.id.Versions = n.loop.id.Join(v)

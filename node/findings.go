@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// frozenAfter is the gap between two ticks that counts as a freeze. It equals the default time
-	// after which the core suspects an unresponsive node.
+	// frozenAfter is the gap between two ticks at which the node reports that it was frozen. It
+	// equals the default time after which the core suspects an unresponsive node.
 	frozenAfter = kv.Instant(3 * time.Second)
-	// noticeKept is how long a notice is resent. A notice is lost if the core has no leader for
-	// longer than that.
+	// noticeKept is how long the node resends a notice, such as that of a restart, to the core. A
+	// notice is lost if the core has no leader for longer than that.
 	noticeKept = kv.Instant(time.Hour)
 )
 
@@ -69,8 +69,8 @@ func (f *findings) notice(now kv.Instant, kind, text string) {
 	f.notices, f.changed = append(f.notices, notice{core.Notice{Kind: kind, Text: text}, now}), true
 }
 
-// send sends the findings after a report. It repeats them with every complete report, to make up
-// for lost messages and to inform a new leader.
+// send sends the node's problems and notices after a report to the core. It repeats them with every
+// complete report, to make up for lost messages and to inform a new leader.
 func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
 	if l.id.Loop != 0 || l.id.Version() < kv.VersionFindings || !complete && !f.changed {
 		return

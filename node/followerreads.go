@@ -15,11 +15,12 @@ type followerReads struct {
 	closedReceiver *closedReceiver
 	outbound       *outboundRequests
 	requests       *requests
-	open           map[RequestID]*followerRead // never iterated
+	open           map[RequestID]*followerRead // waiting reads; never iterated, as map order is not deterministic
 	list           []*followerRead             // in start order; finished reads are no longer in open
 }
 
-// followerRead is a follower read that is waiting for anchor partitions.
+// followerRead is a follower read that found locks and is waiting for their transactions' outcomes
+// from the anchor partitions, which decide them.
 type followerRead struct {
 	id   RequestID
 	rep  *replica
@@ -71,7 +72,7 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 		}
 		e := s.notClosed(r)
 		if req.Trace {
-			e.Timing = &kv.Timing{Node: s.loop.id.Node} // no time was spent waiting
+			e.Timing = &kv.Timing{Node: s.loop.id.Node} // an empty trace, because the read did not wait
 		}
 		s.requests.reply(id, nil, e)
 		return true

@@ -13,8 +13,8 @@ import (
 const (
 	RetentionDefault      = time.Hour // default retention of old versions
 	RetainIntervalDefault = 30 * time.Second
-	// The GC threshold and the outcome horizon advance in steps of 1/strides of the retention, but
-	// at least one second.
+	// The GC threshold and the outcome horizon, up to which the outcomes of commits may be
+	// forgotten, advance in steps of 1/strides of the retention, but at least one second.
 	strides = 60
 	// A garbage collection pass is worthwhile if at least 1/garbageShare of a partition is garbage,
 	// or if the partition is small.
@@ -29,15 +29,17 @@ type garbageCollection struct {
 	horizon   horizonWait
 }
 
-// horizonWait pauses the outcome horizon after cluster time has jumped forward, so that the horizon
-// does not pass commits that are recent in real time (rule T9).
+// horizonWait pauses the outcome horizon, up to which the outcomes of commits may be forgotten,
+// after cluster time has jumped forward. Otherwise the horizon would pass commits that are recent
+// in real time (rule T9).
 type horizonWait struct {
-	observed kv.Timestamp // the observed timestamp at its last change
+	observed kv.Timestamp // the loop's newest observed timestamp, as of the time at
 	at       kv.Instant
 	until    kv.Instant
 }
 
-// stepMin is the smallest jump in cluster time that matters for an outcome horizon of ten minutes.
+// stepMin is the smallest forward jump of cluster time that pauses the outcome horizon. Smaller
+// jumps do not matter, because the outcomes of commits are kept for ten minutes.
 const stepMin = time.Minute
 
 // refresh detects a jump in cluster time by comparing the observed timestamps with the monotonic
@@ -53,8 +55,8 @@ func (h *horizonWait) refresh(l *loop) {
 	h.observed, h.at = l.observed, l.now
 }
 
-// retention holds the retention and upkeep settings received from the core, and the times at which
-// to act on them next.
+// retention holds the retention, auto-compaction and quota settings received from the core, and the
+// times at which to act on them next.
 type retention struct {
 	at       kv.Instant
 	ceiling  kv.Timestamp // upper bound for the GC threshold; 0 until the core has sent one
@@ -68,8 +70,9 @@ type retention struct {
 	upkeepAt    kv.Instant
 }
 
-// update applies a Retain message from the core. A ceiling stays valid forever, so the highest one
-// applies, whichever leader sent it. For the keyspace settings, the highest revision wins.
+// update applies a Retain message from the core. Its ceiling, the upper bound for the GC threshold,
+// stays valid forever, so the highest one applies, whichever leader sent it. For the keyspace
+// settings, the highest revision wins.
 func (x *retention) update(r *core.Retain) {
 	x.ceiling = max(x.ceiling, r.Ceiling)
 	if r.Revision < x.revision {
@@ -134,7 +137,7 @@ func (t *CollectTask) Run(e *mvcc.Engine) {
 // garbage. If that pass leaves too much behind, a full pass reads everything.
 type collecting struct {
 	done   kv.Timestamp // GC threshold up to which collection is sufficiently complete
-	review kv.Timestamp // threshold of a fast pass whose leftovers are not measured yet; 0 if none
+	review kv.Timestamp // threshold of a fast pass whose remaining garbage is not measured yet; 0 if none
 	full   bool         // the fast pass left enough garbage to justify a full pass
 	busy   bool
 }
@@ -234,7 +237,7 @@ func (k *garbageCollection) begin(r *replica, full bool) {
 
 // Collection tracks the progress of CollectNow. Start with the zero value.
 type Collection struct {
-	commit    kv.LogIndex  // commit index at the first call
+	commit    kv.LogIndex  // commit index at the first call to CollectNow
 	threshold kv.Timestamp // GC threshold after that index was applied
 	known     bool
 }

@@ -14,7 +14,7 @@ type inboundRequests struct {
 	locator  *coreLocator
 	requests *requests
 	next     RequestID
-	open     map[RequestID]inboundRequest // never iterated
+	open     map[RequestID]inboundRequest // requests in progress; never iterated, as map order is not deterministic
 }
 
 // inboundRequest records where to send the response.
@@ -22,7 +22,7 @@ type inboundRequest struct {
 	node     kv.NodeID
 	number   uint64
 	loop     int
-	deferred bool // the response is not urgent: it only lets the sender delete its record
+	deferred bool // the response only lets the sender delete its transaction record, so it can wait
 }
 
 // inboundMax is the maximum number of inbound requests in progress.

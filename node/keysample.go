@@ -22,7 +22,7 @@ type sampledKey struct {
 
 const (
 	sampleKeysMax = 512
-	sampleKeysMin = 32 // smaller samples are unreliable
+	sampleKeysMin = 32 // fewest sampled keys from which a split key is chosen
 )
 
 // add offers one randomly chosen key of request q to the sample.
@@ -54,14 +54,16 @@ func someKey(q *kv.Request, rng *rand.Rand) kv.Key {
 }
 
 // splitKey returns the median sampled key, or nil if the sample is too small. If no split would
-// divide the load, it returns the kind of skew and a key that illustrates it.
+// divide the load, it returns the reason (a hot key or sequential writes) and a key that
+// illustrates it.
 func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	n := len(s.keys)
 	if n < sampleKeysMin {
 		return nil, kv.SkewNone
 	}
 	slices.SortStableFunc(s.keys, func(a, b sampledKey) int { return bytes.Compare(a.key, b.key) })
-	// Count the keys that arrived early and sort low, or arrived late and sort high.
+	// Detect writes in key order: count the keys that arrived early and sort low, or arrived late
+	// and sort high.
 	ascending := 0
 	for i, k := range s.keys {
 		if last := i + n/3; last < n && bytes.Equal(k.key, s.keys[last].key) {

@@ -50,14 +50,17 @@ type timestamped interface {
 	Answered(token uint64, resp *kv.Response, err *kv.Error)
 	// Close closes timestamp t: no further commit gets a timestamp at or below it (G1).
 	Close(t kv.Timestamp) bool
-	// ProposeGC and ProposeHorizon raise the GC threshold and the outcome horizon.
+	// ProposeGC raises the GC threshold. ProposeHorizon raises the outcome horizon, up to which the
+	// outcomes of commits may be forgotten.
 	ProposeGC(t kv.Timestamp) bool
 	ProposeHorizon(t kv.Timestamp) bool
-	// Drain, Shut and Reopen block and unblock the upper half of the partition during a split.
+	// During a split, Drain blocks writes to the keys being split off, Shut blocks reads of them as
+	// well, and Reopen resumes the blocked requests.
 	Drain(from kv.Key)
 	Shut() (left string)
 	Reopen(upper *kv.Descriptor)
-	// Seal, Unresolved and Settle finish the transactions of dropped keyspaces.
+	// Seal closes a partition of a dropped keyspace to new work. Unresolved summarizes the
+	// long-unresolved transactions, and Settle finishes those that wait for deleted keyspaces.
 	Seal(generation kv.Generation) (drained bool)
 	Unresolved() kv.Unresolved
 	Settle(s *kv.Settlement)
@@ -79,9 +82,9 @@ type resident interface {
 // kind of state machine needs a case in deciderOf.
 type decider struct {
 	leader      leader
-	server      server      // leader as a server, or nil
-	timestamped timestamped // leader as a timestamped, or nil
-	resident    resident    // leader as a resident, or nil
+	server      server      // the leader if it implements server, otherwise nil
+	timestamped timestamped // the leader if it implements timestamped, otherwise nil
+	resident    resident    // the leader if it implements resident, otherwise nil
 }
 
 func (x *creations) deciderOf(d *kv.Descriptor) decider {

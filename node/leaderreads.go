@@ -33,7 +33,7 @@ type indexRead struct {
 	term  kv.Term
 	index kv.LogIndex // the index that ReadIndex returned
 	task  *view.Task
-	draw  *core.Draw // in quorum mode, timestamp requests use ReadIndex too
+	draw  *core.Draw // set for a timestamp request, which uses ReadIndex in quorum read mode
 	from  kv.NodeID
 	since kv.Instant
 }
@@ -43,8 +43,8 @@ type indexRead struct {
 // L19).
 func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
-	// Other partitions only ask about transactions, and such responses need no lease (E6). A
-	// serving task, whose reply the host sends, is therefore never for an inbound request.
+	// Other partitions only ask about transactions, and such responses need no lease (E6). A read
+	// whose result the host sends as the reply (t.Serve) is therefore always for a client.
 	invariant.Check(!t.Serve || t.Request&InboundRequest == 0, "partition %d serves no request from another partition with a serving task", t.Partition)
 	if !t.Serve {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
@@ -169,7 +169,8 @@ func (s *leaderReads) done(x *Read) {
 	if err := x.Result.Err; err != nil && s.loop.tooNew(err) {
 		return
 	} else if err != nil && err.Kind == kv.Corruption {
-		// The request behind an evaluation read gets its response when the leadership ends.
+		// If the read was to evaluate a write, that write gets its response when the damaged
+		// replica's leadership ends.
 		if t.Serve {
 			s.requests.reply(t.Request, nil, t.Refuse(err, x.Result))
 		}

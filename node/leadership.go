@@ -27,7 +27,9 @@ type leaderships struct {
 // inUse returns the active leaders, after removing the replicas that have gone idle or lost
 // leadership from the active list.
 func (l *leaderships) inUse() []*replica {
-	const quiet = kv.Instant(20 * time.Second) // longer than the deduplication window for request IDs
+	// A leader stays active for this long after its last request, which is longer than the
+	// deduplication window for request IDs.
+	const quiet = kv.Instant(20 * time.Second)
 	kept := l.loop.active[:0]
 	for _, r := range l.loop.active {
 		if r.leading && (r.change != nil || l.loop.now-r.usedAt < quiet || r.leader.Waiting() > 0) {
@@ -68,7 +70,7 @@ func (l *leaderships) begin(r *replica) {
 	r.leading, r.term = true, r.group.Term()
 	l.reports.changed(r)
 	r.leader.Lead(r.term, r.group.Descriptor(), r.applied.gc, r.applied.horizon)
-	// For example, client leases must expire even if no request arrives.
+	// A new leader may need ticks even if no request arrives, for example to expire client leases.
 	if r.leader.Waiting() > 0 {
 		l.loop.activate(r)
 	}

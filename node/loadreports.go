@@ -75,15 +75,16 @@ type demand struct {
 
 // request counts a request. Writes are also counted by locality, because a writing client gains the
 // most from a nearby leader: each of its writes waits for that leader. A Prepare that a client
-// sends ahead is not counted, because the coordinator sends the same Prepare.
+// sends early, directly to this partition, is not counted, because the coordinator sends the same
+// Prepare.
 func (d *demand) request(q *kv.Request) {
 	if q.Prepare != nil && q.Prepare.Ahead {
 		return
 	}
 	d.requests.count++
 	if q.Prepare != nil {
-		// The coordinator requests a timestamp and waits for this partition. Count that once,
-		// whether or not a Stage follows.
+		// The transaction's coordinator requests a timestamp and waits for this partition. Count
+		// that as one timestamp request, whether or not a Stage request follows.
 		d.draws.count++
 	}
 	if q.Writes() {

@@ -16,7 +16,7 @@ type loop struct {
 	id       Identity
 	cfg      Config
 	rng      *rand.Rand
-	observed kv.Timestamp // the newest observed timestamp
+	observed kv.Timestamp // newest timestamp that the oracle is known to have allocated
 	groups   *replication.Set
 	replicas map[kv.PartitionID]*replica
 	active   []*replica // leaders that are in use and therefore ticked
@@ -60,8 +60,8 @@ func (l *loop) connect(nodes []kv.NodeInfo) {
 	}
 }
 
-// advanceVersion asks the host to persist the store's version mark and the cluster version from a,
-// if either has advanced.
+// advanceVersion asks the host to persist the minimum version needed to open the store and the
+// cluster version, both from a, if either has advanced.
 func (l *loop) advanceVersion(a *core.Advance) {
 	if next := l.id.Join(Versions{Marked: min(a.Mark, l.id.Speaks), Reached: a.Reached}); next != l.id.Versions {
 		l.out.Versions = &next

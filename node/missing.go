@@ -21,8 +21,8 @@ const (
 	// already sending messages to. Orders are repeated twice per second, but the core may be
 	// unreachable for a while.
 	missingAfter = kv.Instant(20 * time.Second)
-	// missingPause is the gap between heartbeats that restarts the wait, because this node itself
-	// may have been paused.
+	// missingPause is the gap between a leader's heartbeats that restarts the missingAfter timer,
+	// because this node itself may have been paused.
 	missingPause = kv.Instant(2 * time.Second)
 )
 

@@ -26,7 +26,7 @@ type Node struct {
 	applies     applies
 	leading     leading
 	lifecycle   lifecycle
-	tickAt      kv.Instant // time of the next slow tick
+	tickAt      kv.Instant // when Tick next runs its less frequent work (see slowTick)
 }
 
 // coreLink groups the components that interact with the cluster's core.
@@ -93,7 +93,7 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 		n.loop.id.Speaks = kv.VersionNewest
 	}
 	n.loop.rng = rand.New(rand.NewPCG(cfg.Seed, uint64(id.Loop)<<56|id.Incarnation<<16|uint64(id.Node)))
-	// A grant requested before the restart must match no request (B1).
+	// An oracle response to a request from before the restart must match no new request (B1).
 	n.draws.seq = id.Incarnation << 32
 	n.loop.groups = replication.NewSet(now, replication.Options{
 		Self: id.Node, Incarnation: id.Incarnation, Fresh: id.Fresh, Params: cfg.Replication, Flow: cfg.Flow,
@@ -114,7 +114,7 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 		return nil, err
 	}
 	if n.loop.owns(kv.SystemPartition) && !n.lifecycle.creations.has(kv.SystemPartition) {
-		// This also repeats an attempt that a crash interrupted.
+		// This also repeats a creation of the core's replica that a crash interrupted.
 		n.lifecycle.creations.formCore(id.Founders)
 	}
 	return n, nil
@@ -129,7 +129,7 @@ func (n *Node) at(now kv.Instant) {
 
 const (
 	tickEvery      = 10 * time.Millisecond
-	quietTickEvery = 50 * time.Millisecond // upper bound
+	quietTickEvery = 50 * time.Millisecond // longest interval between ticks, used while the node is idle
 )
 
 // TickEvery returns the interval at which the host should currently call Tick. The interval is
@@ -148,7 +148,8 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.draws.tick()
 	n.remote.outbound.tick()
 	n.applies.tick()
-	// Shorter than quietTickEvery, so that every quiet tick is also a slow tick.
+	// The remaining work runs only once per slowTick. That is shorter than quietTickEvery, so an
+	// idle node runs it at every tick.
 	const slowTick = kv.Instant(45 * time.Millisecond)
 	if n.loop.now < n.tickAt {
 		return

@@ -47,7 +47,7 @@ type outboundRequests struct {
 	locator   *coreLocator
 	followers *followerReads
 	seq       uint64                      // last number; starts from the incarnation, so old responses never match
-	byNumber  map[uint64]*outboundRequest // requests in flight; never iterated
+	byNumber  map[uint64]*outboundRequest // requests in flight; never iterated, as map order is not deterministic
 	awaited   map[kv.NodeID]int           // requests in flight per node, excluding Resolves, which nothing waits for
 	list      []*outboundRequest          // in start order; finished requests have a nil rep
 	// failed holds requests whose error is delivered at the next tick, because a partition must not
@@ -68,23 +68,23 @@ type outboundRequest struct {
 	number uint64
 	node   kv.NodeID // node that the request was last sent to
 	find   bool      // the last message was a lookup of the partition's location
-	heard  bool      // the node was responding to heartbeats at that time
-	moved  kv.Key    // anchor key being looked up after a split moved it
+	heard  bool      // the node was responding to heartbeats when the request was sent
+	moved  kv.Key    // transaction's anchor key, being looked up after a split moved it
 	hops   int
 	err    *kv.Error // why the request failed
 }
 
 const (
-	outboundMax = 1 << 14 // requests in flight
+	outboundMax = 1 << 14 // maximum number of requests in flight
 	// outboundTimeout covers all hops of a small request. It exceeds leaderWaitMax, so that a
 	// replica without a leader has time to report that.
 	outboundTimeout = kv.Instant(time.Second)
-	hopsMax         = 3       // redirects after the first node: the core, a replica, the leader
-	leadersMax      = 1 << 12 // size of the leader cache
-	// A Resolve to a node is deferred if at least deferFrom awaited requests to that node are in
-	// flight, because each of them will be followed by further messages that can carry it. It is
-	// sent at the next slow tick at the latest. A request that encounters the lock before then
-	// queries the transaction's outcome.
+	hopsMax         = 3       // limit on redirects: to the core, a replica, and the leader
+	leadersMax      = 1 << 12 // maximum number of entries in the leader cache
+	// A Resolve, which delivers a transaction's outcome, is deferred if at least deferFrom other
+	// requests to the same node are in flight, because each of them will be followed by further
+	// messages that can carry it. It is sent at the next slow tick (about every 50 ms) at the
+	// latest. A request that encounters the transaction's lock before then queries the outcome.
 	deferFrom = 3
 )
 

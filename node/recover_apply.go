@@ -142,7 +142,7 @@ func (x *rewrite) makeReplicas() error {
 func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	d := &p.Descriptor
 	s := (&creation{desc: d, replica: d.Replicas[0].ID}).state()
-	// At firstIndex, the replica would be mistaken for one created by a split.
+	// Start past firstIndex, at which the replica would be mistaken for one created by a split.
 	s.Applied, s.AppliedTerm = firstIndex+1, x.plan.Term
 	if p.Action != recovery.Empty {
 		from := x.old[p.Source]

@@ -32,7 +32,7 @@ type replay struct {
 	store     *Stopped
 	state     mvcc.ReplicaState // current state in the engine
 	core      *coreReplica      // set only for the system partition
-	parent    *replay           // set if a possibly uncommitted split in that replica's log created this one
+	parent    *replay           // the replica whose possibly uncommitted split created this one, or nil
 	fromSplit []*replay         // replicas created by the splits in this replica's log
 }
 

@@ -23,8 +23,10 @@ type replica struct {
 	inbound    *Snapshot     // snapshot that was received but not yet installed or discarded
 	removed    bool          // removed from the configuration; destroyed once that is applied
 	usedAt     kv.Instant    // time of the latest request
-	wrote      kv.Timestamp  // observed timestamp at the latest write; 0 once the outcome horizon passed it
-	active     bool          // the replica is in the loop's active list
+	// wrote is the observed timestamp at the latest write. It is reset to 0 once the outcome
+	// horizon, up to which the outcomes of commits may be forgotten, has passed it.
+	wrote  kv.Timestamp
+	active bool // the replica is in the loop's active list
 }
 
 // applier is the part of a replica that the applier owns while an Apply is in progress.
@@ -45,7 +47,7 @@ type leadership struct {
 	queued  bool   // the replica is in the proposer's queue
 	refused []byte // entry that Raft rejected; retried before any other in this term
 
-	closing   bool // has not yet closed the current round's timestamp
+	closing   bool // has not yet closed the timestamp that closedSender is waiting to publish
 	republish bool // publish the closed timestamp again, as the replicas may have changed
 }
 
@@ -53,7 +55,7 @@ type leadership struct {
 type applying struct {
 	batches  int
 	bytes    int64
-	deferred int  // number of those batches that are deferred
+	deferred int  // number of pending applies that are deferred
 	awaited  bool // a request has started waiting for an apply since the last commit
 }
 
@@ -68,5 +70,5 @@ func (x *applying) add(a *Apply, sign int) {
 type applied struct {
 	gc, horizon   kv.Timestamp
 	flushed       kv.LogIndex // applied index known to be durable
-	mvcc.Counters             // as last measured
+	mvcc.Counters             // size counters as last measured
 }

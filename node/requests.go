@@ -40,7 +40,8 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 	case req.Revised != nil && req.Revised.Local:
 		q.followers.serveRevisioned(r, id, req)
 	case req.Prepare != nil && req.Prepare.Ahead:
-		// A Prepare sent ahead is useless if it has to wait for a leader.
+		// A Prepare that the client sent early, to save time, is useless if it has to wait for a
+		// leader.
 		q.reply(id, nil, notLeader(r.group))
 	case q.followers.answer(r, id, req):
 	default:

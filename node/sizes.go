@@ -12,8 +12,10 @@ import (
 // These constants control how often a replica's size is measured. A write only adds its replica to
 // a list. The measurement runs outside the event loop and is rate-limited.
 const (
-	measureInterval    = kv.Instant(time.Second)
-	measurePerVersion  = kv.Instant(5 * time.Millisecond) // added to the interval for each version last examined
+	measureInterval = kv.Instant(time.Second)
+	// measurePerVersion is added to measureInterval for each version that the previous measurement
+	// examined.
+	measurePerVersion  = kv.Instant(5 * time.Millisecond)
 	measureIntervalMax = kv.Instant(time.Minute)
 	measureVersionsMax = 500_000 // versions examined per second over all replicas; under 10% of a CPU
 )
@@ -38,15 +40,15 @@ type sizing struct {
 
 	known     bool // the replica has been measured since startup
 	threshold kv.Timestamp
-	found     mvcc.Measured // result of the last measurement, at GC threshold threshold
+	found     mvcc.Measured // result of the last measurement, made at the GC threshold in the threshold field
 	extras
 }
 
 // extras is the data that counts against quotas although it is not stored as versions of the
-// keyspace.
+// keyspace: leases, and entries in the expiry index.
 type extras struct {
 	leaseBytes int64
-	charged    bool // the measurement includes charges
+	charged    bool // the expiry index entries were measured per keyspace, in charges
 	charges    []core.Charge
 }
 

@@ -69,7 +69,7 @@ type refusedSnapshot struct {
 const (
 	snapshotRetryMin = kv.Instant(50 * time.Millisecond)
 	snapshotRetryMax = kv.Instant(5 * time.Second)
-	outdatedRetry    = kv.Instant(10 * time.Second) // used if the log was truncated past the snapshot
+	outdatedRetry    = kv.Instant(10 * time.Second) // retry delay if the log was truncated past the snapshot
 )
 
 // sent handles the end of an outgoing snapshot transfer.

@@ -19,7 +19,7 @@ import (
 type space struct {
 	loop      *loop
 	retention *retention
-	rooms     map[kv.NodeID]room // room of each node, including this one
+	rooms     map[kv.NodeID]room // free bytes beyond the headroom on each node, including this one
 	least     int64              // minimum over rooms
 
 	// admitted and before are the bytes admitted in the current and the previous window. The nodes'
@@ -38,13 +38,15 @@ const (
 	// roomWindow is long enough for one disk measurement and one heartbeat, each of which occurs
 	// every 100 ms.
 	roomWindow = 250 * time.Millisecond
-	// roomStaleAfter is how long after its last report a node stops counting as having room.
+	// roomStaleAfter is how long after its last report a node stops counting as having free disk
+	// space.
 	roomStaleAfter = kv.Instant(3 * time.Second)
-	// One node admits at most 1/roomShare of the room between two reports, because each byte is
-	// stored in both the log and the engine, and other leaders write to the same disks.
+	// Between two reports, one node admits writes for at most 1/roomShare of the available disk
+	// space, because each byte is stored in both the log and the engine, and other leaders write to
+	// the same disks.
 	roomShare = 8
-	// roomOverdraft is how far a write may extend into the headroom. It lets the room actually
-	// reach 0, so that all writers get the same error.
+	// roomOverdraft is how many bytes a write may extend into the disk's reserved headroom. It lets
+	// the available space actually reach 0, so that all writers get the same error.
 	roomOverdraft = 1 << 20
 )
 
@@ -81,13 +83,14 @@ func (s *space) reported(from kv.NodeID, h *replication.Health) {
 	}
 }
 
-// report adds this node's room to its health report.
+// report adds this node's available disk space to its health report.
 func (s *space) report(h *replication.Health) {
 	own, known := s.rooms[s.loop.id.Node]
 	h.Room, h.RoomKnown = own.bytes, known
 }
 
-// of returns the room of a node, or -1 if the node is not reporting.
+// of returns the number of bytes that a node's disks can accept, or -1 if the node is not
+// reporting.
 func (s *space) of(n kv.NodeID) int64 {
 	switch r, known := s.rooms[n]; {
 	case !known && (n == s.loop.id.Node || s.loop.id.Version() < kv.VersionHealth):
@@ -128,16 +131,16 @@ func (s *space) roomFor(g *replication.Group) int64 {
 	return min(bytes, s.ofQuorum(voters))
 }
 
-// admit charges a leader's request against the available room, or returns the error with which to
-// reject it.
+// admit counts a leader's request against the available disk space, or returns the error with which
+// to reject it.
 func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 	if s.least == unlimitedRoom {
 		return nil
 	}
 	var bytes int64
 	req.EachWrite(func(key kv.Key, n int, grows bool) {
-		// Writes to the expiry index are exempt, so that the sweeper can always move its entries. A
-		// new entry is written together with its key, which is charged.
+		// Writes to the expiry index are exempt, so that the sweeper of expired keys can always
+		// move its entries. A new entry is written together with its key, which is counted.
 		if grows && (key == nil || key.Keyspace() != s.retention.expiry) {
 			bytes += int64(n)
 		}
@@ -167,7 +170,8 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 
 func (*space) fits(bytes, room int64) bool { return room > 0 && bytes-roomOverdraft <= room/2 }
 
-// spent reports whether this loop has used up its share of the room since the room was measured.
+// spent reports whether this loop has used up its share of the available disk space since that was
+// measured.
 func (s *space) spent(room int64) bool {
 	return (s.admitted+s.before)*int64(s.loop.id.Loops) > max(room/roomShare, roomOverdraft)
 }

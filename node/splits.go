@@ -32,7 +32,7 @@ type split struct {
 	rep      *replica
 	core     kv.NodeID // node of the core leader that ordered the split
 	phase    splitPhase
-	until    kv.Instant  // deadline of the sampling or draining phase
+	until    kv.Instant  // deadline for sampling keys, or for the writes in progress to finish
 	sample   keySample   // used in the sampling phase
 	proposed kv.LogIndex // upper bound on the split entry's index; 0 if not known yet
 }
@@ -57,7 +57,7 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 	if r == nil || !r.leading || r.timestamped == nil || r.change != nil || r.group.Descriptor().Generation != o.Generation {
 		return
 	}
-	// A real split replaces an order that only checks for skew (New == 0).
+	// A real split replaces an order that only samples the requests (New == 0).
 	if x := r.split; x != nil && (x.New != 0 || o.New == 0) {
 		return
 	}

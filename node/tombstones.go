@@ -21,7 +21,7 @@ type tombstones struct {
 	log         *logTruncation
 	newest      map[kv.PartitionID]kv.ReplicaID // highest destroyed replica ID of each partition
 	destroying  []*mvcc.ReplicaState
-	unflushed   []tombstone // kept in the log until the engine has flushed its tombstone
+	unflushed   []tombstone // log tombstones, kept until the engine has flushed its own
 	flushing    []tombstone // like unflushed, but the flush has been requested
 }
 

@@ -95,7 +95,7 @@ func (t *logTruncation) flushEngine() {
 // release releases the segments that no group of this loop needs. If a group pins an old segment
 // with only a few records, it rewrites them at the end of the log (rule S5).
 func (t *logTruncation) release() {
-	const checkpointsMax = 64 // per call
+	const checkpointsMax = 64 // maximum number of groups whose records one call rewrites
 	oldest := t.oldest()
 	// No segment is needed. Writes in flight go to the newest segment or a later one.
 	if oldest == wal.SegmentNone {
@@ -135,16 +135,16 @@ const segmentsKept = 2
 //   - the free space on the log's disk, half of which is left unused;
 //   - log-keep-bytes, for an unreachable follower, which may stay away indefinitely.
 const (
-	logWaitFlushes = 4       // limit as a multiple of log-keep-bytes
-	logWaitEntries = 1 << 21 // limit per partition; each entry takes 32 bytes of memory
+	logWaitFlushes = 4       // bytes kept for a lagging follower, as a multiple of log-keep-bytes
+	logWaitEntries = 1 << 21 // entries kept per partition; each takes 32 bytes of memory
 )
 
 // Every replica, leader or not, retains its most recent entries, because a future leader needs them
 // for followers that were briefly unavailable. A follower or a freshly started replica has no way
 // of knowing which entries the others lack.
 const (
-	recentSegments = 2       // log segments, including the current one; startup reads this much
-	recentEntries  = 1 << 16 // limit per partition; each entry takes 32 bytes of memory
+	recentSegments = 2       // log segments kept, including the current one; startup reads this much
+	recentEntries  = 1 << 16 // entries kept per partition; each takes 32 bytes of memory
 )
 
 // old returns the index of the last entry that is not retained as recent. If the disk is short of
@@ -208,7 +208,7 @@ func (t *logTruncation) keptTooLong(r *replica, catchesUp bool) bool {
 		return true
 	}
 	segment := v.FirstSegment()
-	// The records will be rewritten, so they pin no segment.
+	// A group's few live records get rewritten at the end of the log, so they pin no segment.
 	if segment == 0 || v.LiveBytes() < checkpointBytesMax {
 		return false
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// seal passes a seal order to the partition's leader and responds to the core if the partition has
-// drained.
+// seal tells the leader of a dropped keyspace's partition to reject new work, and responds to the
+// core if the partition's transactions have finished.
 func (k *coreOrders) seal(from kv.NodeID, o *core.SealOrder) {
 	if r := k.loop.replicas[o.Partition]; r != nil && r.timestamped != nil && r.timestamped.Seal(o.Generation) {
 		k.loop.send(from, Message{Transactions: &core.TransactionReport{Drained: o.Partition}})
@@ -38,7 +38,8 @@ func (p *coreReports) reportUnresolved(to kv.NodeID) {
 		}
 		switch u := r.timestamped.Unresolved(); {
 		case len(u.Lost) > 0:
-			// Lost writes may have large values, so each page is sent as a separate message.
+			// Lost writes, whose outcome was deleted with a dropped keyspace, may have large
+			// values, so each page of them is sent as a separate message.
 			p.loop.send(to, Message{Transactions: &core.TransactionReport{Unresolved: []kv.Unresolved{u}}})
 		case u.Count > 0:
 			all = append(all, u)

@@ -68,7 +68,7 @@ func chargePage(e *mvcc.Engine, span kv.Span, sums map[kv.KeyspaceID]int64) (res
 	rows, resume, _, err := r.Scan(mvcc.ScanArgs{Span: span, Timestamp: mvcc.MaxTimestamp})
 	for _, row := range rows {
 		x, err := kv.DecodeExpiry(row.Key[kv.KeyspacePrefixBytes:], row.Value, row.Version)
-		// Malformed entries are left to the sweeper.
+		// Skip malformed entries; the sweeper of expired keys deals with them.
 		if err == nil && len(x.Key) >= kv.KeyspacePrefixBytes {
 			sums[x.Key.Keyspace()] += int64(len(row.Key) + len(row.Value))
 		}
@@ -92,7 +92,8 @@ func measureLeases(e *mvcc.Engine, k kv.KeyspaceID, m *mvcc.Measured) (bytes int
 	return bytes, err
 }
 
-// appendCharges encodes charges. It appends nothing if the list is empty.
+// appendCharges encodes the per-keyspace sizes of expiry index partitions. It appends nothing if
+// the list is empty.
 func appendCharges(b []byte, all []core.Charges) []byte {
 	if len(all) > 0 {
 		b = words(b, uint64(len(all)))
@@ -107,7 +108,7 @@ func appendCharges(b []byte, all []core.Charges) []byte {
 }
 
 func decodeCharges(d *kv.Decoder) (all []core.Charges) {
-	const bytesMax = 1 << 48 // so that sums cannot overflow
+	const bytesMax = 1 << 48 // limit on a decoded size, so that sums cannot overflow
 	for range d.Count(reportEntriesMax, 2) {
 		p := core.Charges{Partition: kv.PartitionID(word(d))}
 		for range d.Count(reportEntriesMax, 2) {

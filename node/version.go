@@ -22,7 +22,7 @@ func (v Versions) Oldest() kv.Version { return max(v.Marked, kv.VersionOldest) }
 // Version returns the cluster version.
 func (v Versions) Version() kv.Version { return max(v.Reached, kv.VersionOldest) }
 
-// Join merges v with the versions known to another source. A store is never marked with the oldest
+// Join merges v with the versions known to another source. It never sets Marked to the oldest
 // version, which every release supports.
 func (v Versions) Join(w Versions) Versions {
 	known := Versions{Marked: max(v.Marked, w.Marked, v.Reached, w.Reached), Reached: max(v.Reached, w.Reached)}

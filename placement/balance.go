@@ -49,11 +49,11 @@ func (p *planner) balanceReplicas() {
 	lighter := func(a, b *Node) int {
 		return cmp.Or(cmp.Compare(p.weight(a), p.weight(b)), cmp.Compare(a.Node, b.Node))
 	}
-	filling := false // a lighter node needs more replicas but is saturated
+	filling := false // a lighter node needs more replicas but is at its limit of transfers
 	for pairs := max(pairsMax/max(len(targets), 1), 2); len(targets) > 0 && p.mayMove(); {
 		to := slices.MinFunc(targets, lighter)
 		if filling && (p.weight(to)+fixedOne)*int64(len(sources)) > sum {
-			return // this node would later have to pass the replica on
+			return // this node would exceed the mean and have to pass the replica on later
 		}
 		slices.SortFunc(sources, lighter)
 		part, from := p.bestSource(sources, to, pairs)
@@ -68,8 +68,8 @@ func (p *planner) balanceReplicas() {
 }
 
 // bestSource returns a replica to move to the given node, from the heaviest node that has a
-// suitable one. Nodes in other failure domains often have none, so only about pairs of them are
-// examined: the heaviest ones, and a subset of the rest that rotates with each plan.
+// suitable one. Nodes in other failure domains often have none, so their number is limited to about
+// the pairs argument: the heaviest ones, and a subset of the rest that rotates with each plan.
 func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*partition, *Node) {
 	asked, stride := 0, 1+2*len(lightestFirst)/pairs
 	for i, from := range slices.Backward(lightestFirst) {
@@ -99,7 +99,7 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 	for part := range window(from.holds, p.view.Round+from.outgoing+int(to.Node), sampleMax) {
 		size := p.scaled(part.Bytes)
 		step := fixedOne*fixedOne + size*size
-		gain := fixedOne*number + size*bytes - step // half the decrease in the sum of squares
+		gain := fixedOne*number + size*bytes - step // half of what the move lowers the nodes' squared loads by
 		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) {
 			continue
 		}

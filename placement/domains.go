@@ -19,7 +19,8 @@ func minority(voters int) int { return max(voters/2, 1) }
 type position struct {
 	// place[i] is the number of the domain formed by the first i+1 tiers of the node's locality.
 	place []int
-	// home is the number of those domains, starting with the coarsest, that may hold a majority.
+	// home is the number of the node's domains, starting with the coarsest, that may hold a
+	// majority of a partition's voters.
 	home int
 }
 
@@ -104,8 +105,9 @@ func domainsAt(nodes []choice, depth int) (all [][]int) {
 	return all
 }
 
-// homeScore ranks the candidates for the home domain by their number of core voters. The number of
-// replicas breaks ties, which occur while the core has an even number of voters.
+// homeScore ranks the candidates for the home domain, the failure domain that may hold a majority
+// of voters, by their number of core voters. The number of replicas breaks ties, which occur while
+// the core has an even number of voters.
 type homeScore struct{ core, replicas int }
 
 func homeScoreOf(nodes []choice, domain []int) (c homeScore) {

@@ -82,8 +82,9 @@ func (e *Exposure) visitAbove(nodes []int, limit int, visit func(n *Node, tier i
 // domain returns the name of the node's domain at a tier.
 func (n *Node) domain(tier int) string { return strings.Join(tiers(n.Candidate)[:tier+1], ",") }
 
-// Losses returns one entry for nodes, and one for each named tier of the localities. It lists only
-// live nodes, and domains that contain a live node.
+// Losses lists which single losses the cluster would survive and which it would not. It returns one
+// entry for nodes, and one for each named tier of the localities. It lists only live nodes, and
+// domains that contain a live node.
 func (e *Exposure) Losses() []kv.Losses {
 	all := []kv.Losses{{Tier: kv.TierNode}}
 	add := func(tier, name string, fatal bool) {

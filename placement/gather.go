@@ -14,14 +14,14 @@ import (
 type NodeLoad struct {
 	Draw       time.Duration // timestamp latency; near zero on the oracle's node, 0 if unknown
 	CPU        int           // utilization, in thousandths of the node's available CPUs
-	Coming     int           // estimated part of CPU due to leaders that just moved here
+	Coming     int           // estimated part of the CPU field due to leaders that just moved here
 	Overloaded bool          // utilization has been too high for a while, so leaders move away
 }
 
 // PartitionLoad is the load on a partition's leader.
 type PartitionLoad struct {
 	Requests, Draws int  // client requests and timestamp requests per second
-	Drew            bool // it requested timestamps in the last few minutes
+	Drew            bool // the leader requested timestamps in the last few minutes
 	Rests           bool // the leader moved recently and must stay where it is
 	Writers         []WriteShare
 }

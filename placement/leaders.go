@@ -62,7 +62,8 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 	return best, to
 }
 
-// successor returns the fit voter node that leads the fewest partitions, or nil if there is none.
+// successor returns the voter that leads the fewest partitions among those that satisfy fit, or nil
+// if there is none.
 func (part *partition) successor(fit func(*Node) bool) *Node {
 	var next *Node
 	for _, n := range part.voters {
@@ -73,7 +74,8 @@ func (part *partition) successor(fit func(*Node) bool) *Node {
 	return next
 }
 
-// mayLead reports whether a voter is a good choice to take over the partition's leadership.
+// mayLead reports whether a voter is able to take over the partition's leadership and has not asked
+// to be spared leaderships.
 func (part *partition) mayLead(n *Node) bool { return part.canLead(n) && !n.Resting }
 
 // canLead reports whether a voter is able to take over the partition's leadership.

@@ -110,7 +110,7 @@ func (part *partition) leadsCore(n *Node) bool { return n == part.leader && part
 // crowded returns the partitions whose voters are less well spread than those of a new partition
 // would be.
 func (p *planner) crowded() (all []*partition) {
-	best := map[int]uint64{} // lowest possible crowding, by number of voters
+	best := map[int]uint64{} // lowest possible crowding score, by number of voters
 	for _, part := range p.parts {
 		c := totalCrowding(part.voters)
 		if c == 0 || !part.healthy || !part.changeable() || part.Pinned {

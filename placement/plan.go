@@ -39,7 +39,7 @@ type planner struct {
 	nodes     []Node // sorted by ID; loads include running and planned operators
 	byID      map[kv.NodeID]*Node
 	parts     []*partition      // partitions that have a leader and are not busy, by ID
-	places    map[string]*place // by locality
+	places    map[string]*place // cache of the localities from which clients write
 	meanBytes int64             // mean partition size
 	used      usage
 	operators []Operator
@@ -51,8 +51,8 @@ type usage struct{ repairs, surplus, evacuations, replicaMoves, leaderMoves, dra
 // tally holds the values that a plan computes for a node.
 type tally struct {
 	position
-	requests      int          // per second, over all partitions that it leads
-	leads         []*partition // the planner.parts that it leads
+	requests      int          // requests per second, over all partitions that the node leads
+	leads         []*partition // the partitions in planner.parts that the node leads
 	holds         []*partition // the healthy data partitions in planner.parts that it holds
 	incoming      int          // replicas being copied to the node
 	incomingBytes int64
@@ -91,7 +91,7 @@ func newPlanner(v *View) *planner {
 
 func (p *planner) addNodes() {
 	p.nodes, p.byID = slices.Clone(p.view.Nodes), map[kv.NodeID]*Node{}
-	voters := 0 // target number for data partitions
+	voters := 0 // target number of voters for data partitions
 	if i := slices.IndexFunc(p.view.Partitions, func(x Partition) bool { return x.Descriptor.Partition != kv.SystemPartition }); i >= 0 {
 		voters = p.view.Partitions[i].Want
 	}

@@ -81,7 +81,7 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 		case r.Role != kv.RoleLearner:
 		case part.lost(r, n) && present < part.Want:
 			return remove(r.Node, ForRepair, p.whyLost(part, r)), true
-		case part.Paused && part.Pinned && present >= part.Want: // an administrator is moving it
+		case part.Paused && part.Pinned && present >= part.Want: // keep a learner that an administrator added
 		case part.lost(r, n):
 			return remove(r.Node, ForSurplus, p.whyLost(part, r)), true
 		case n.Liveness != kv.NodeLive:

@@ -58,8 +58,8 @@ func (p *planner) splitByLoad() {
 	}
 }
 
-// sample asks the leaders of the remaining hot partitions to check for skew, so that administrators
-// learn of it before it causes problems.
+// sample asks the leaders of the remaining hot partitions to check for skew, such as a hot key, so
+// that administrators learn of it before it causes problems.
 func (p *planner) sample() {
 	for _, part := range p.parts {
 		if part.Split.Sample && part.hot() && !part.touched {

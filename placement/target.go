@@ -10,7 +10,8 @@ const (
 	copiesDefault = 4
 	// tiersMax is the number of locality tiers that are considered when a replica moves.
 	tiersMax = 6
-	// reserveMax caps the reserve, which is the tenth of a disk that replica moves leave free.
+	// reserveMax caps the reserve in bytes. The reserve is the tenth of a disk that replica moves
+	// leave free.
 	reserveMax = 16 << 30
 )
 
@@ -79,7 +80,8 @@ func crowding(n *Node, others []*Node, without *Node, want int) (sum uint64) {
 	return sum + uint64(min(excess, tiersMax))<<(8*(tiersMax+1))
 }
 
-// crowding returns the crowding of n among the partition's voters, ignoring the node without.
+// crowding scores how much n shares failure domains with the partition's voters, ignoring the node
+// without. Lower is better.
 func (part *partition) crowding(n, without *Node) uint64 {
 	return crowding(n, part.voters, without, part.Want)
 }

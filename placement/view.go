@@ -11,19 +11,19 @@ import (
 type View struct {
 	Nodes      []Node
 	Partitions []Partition // in any order; ties are broken by ID
-	Running    []Operator  // their moves are treated as complete
+	Running    []Operator  // operators in progress; their moves are treated as complete
 	// Round is the sequence number of the plan. When there are too many candidates to examine, each
 	// round examines a different subset.
 	Round           int
 	RepairsMax      int   // limit on repairs, and separately on moves off leaving nodes
 	ReplicaMovesMax int   // limit on replica moves for balance
-	CopiesMax       int   // limit on transfers to one node, doubled for repairs; 0 means 4
+	CopiesMax       int   // limit on snapshot transfers to one node, doubled for repairs; 0 means 4
 	LeaderMovesMax  int   // limit on leader moves for balance
 	DrainMovesMax   int   // limit on leader moves off draining nodes
 	Gather          bool  // move leaders by timestamp latency and load, where known
 	LoadMovesMax    int   // limit on leader moves for load
 	SplitsMax       int   // limit on splits
-	PartitionBytes  int64 // split threshold; 0 or less also disables splits by load
+	PartitionBytes  int64 // size above which a partition is split; 0 or less also disables splits by load
 }
 
 // Count sets the Replicas, Leaders and Bytes of each node from the view's partitions.
@@ -51,12 +51,12 @@ func (v *View) Count() {
 type Node struct {
 	Candidate
 	Liveness kv.Liveness
-	Draining bool // it receives nothing, and its leaders move away
+	Draining bool // the node receives no replicas or leaders, and its leaders move away
 	Leaving  bool // like Draining, and its replicas move away too
-	Replaced bool // it will never come back
+	Replaced bool // the node was replaced and will never come back
 	Unsteady bool // it only recently became live, so balancing moves no replicas to it
 	Full     bool // its disk is full, so it cannot lead or receive replicas
-	Resting  bool // it was slow recently, so it leads only as a drain's last resort
+	Resting  bool // the node was slow recently, so it gets leaders only as a drain's last resort
 	Disk     kv.DiskSpace
 	Load     NodeLoad
 	tally
@@ -93,7 +93,7 @@ const (
 	// ReplaceReplica combines AddReplica on Node and RemoveReplica on Old in one joint change.
 	ReplaceReplica OperatorKind = 4
 	Split          OperatorKind = 5 // the leader on Node halves the bytes, or the requests if ForLoad
-	Sample         OperatorKind = 6 // the leader on Node checks its requests for skew
+	Sample         OperatorKind = 6 // the leader on Node checks its requests for skew, such as a hot key
 )
 
 func (k OperatorKind) String() string {
@@ -123,8 +123,8 @@ const (
 	ForDrain                // a node must give up its leaders
 	ForSurplus              // the partition has an unneeded replica
 	ForLeaving              // a node must give up its replicas
-	ForLoad                 // the load on the leader
-	ForSize                 // the size of the partition
+	ForLoad                 // the load on the partition's leader calls for a move or a split
+	ForSize                 // the partition is too large
 	ForBalance              // an even spread over nodes, disks and failure domains
 )
 

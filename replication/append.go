@@ -43,7 +43,7 @@ type logStore struct {
 	view  *wal.View
 	hard  wal.HardState // last hard state submitted to the log
 	known wal.HardState // last hard state reported by Raft
-	low   wal.Entry     // index and term of a low-water mark to include in the next write
+	low   wal.Entry     // position up to which the log was compacted, to persist with the next write
 	queue []*Append     // in-flight writes, oldest first
 	large largeEntries
 
@@ -248,7 +248,7 @@ func (g *Group) WriteLowWater() bool {
 	return true
 }
 
-// InitialState implements raft.Storage.
+// InitialState returns the hard state and the configuration from which Raft starts.
 func (l *logStore) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	conf := l.group.conf
 	if l.hard == (wal.HardState{}) {
@@ -259,7 +259,7 @@ func (l *logStore) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) 
 	}, conf, nil
 }
 
-// Entries implements raft.Storage.
+// Entries returns the entries in [lo, hi) for Raft. A failure to read them is recorded as damage.
 func (l *logStore) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	if kv.LogIndex(lo) < l.view.FirstIndex() {
 		return nil, raft.ErrCompacted
@@ -284,7 +284,7 @@ func (l *logStore) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	return out, nil
 }
 
-// Term implements raft.Storage.
+// Term returns the term of entry i for Raft.
 func (l *logStore) Term(i uint64) (uint64, error) {
 	switch {
 	case kv.LogIndex(i) < l.view.FirstIndex()-1:
@@ -301,10 +301,10 @@ func (l *logStore) Term(i uint64) (uint64, error) {
 	return uint64(t), nil
 }
 
-// LastIndex implements raft.Storage.
+// LastIndex returns the index of the last entry whose write has completed.
 func (l *logStore) LastIndex() (uint64, error) { return uint64(l.view.LastIndex()), nil }
 
-// FirstIndex implements raft.Storage.
+// FirstIndex returns the index of the first entry that has not been compacted.
 func (l *logStore) FirstIndex() (uint64, error) { return uint64(l.view.FirstIndex()), nil }
 
 // Snapshot implements raft.Storage. It returns only the metadata. The host streams the data

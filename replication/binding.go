@@ -24,8 +24,9 @@ func (g *Group) bound() bool {
 	return g.bind.node != 0 && g.set.support.runs(g.bind.node, g.bind.epoch)
 }
 
-// tag returns the epoch under which this replica is bound to the recipient of response m, or 0 if
-// it is not bound. It must be evaluated at send time and for the term of m itself (L13).
+// tag returns the epoch of the promise of support that binds this replica to the recipient of
+// response m, or 0 if it is not bound. It must be evaluated at send time and for the term of m
+// itself (L13).
 func (g *Group) tag(m *raftpb.Message, to kv.NodeID) uint64 {
 	if g.bound() && g.bind.leader == kv.ReplicaID(m.GetTo()) && uint64(g.bind.term) == m.GetTerm() && g.rn.BasicStatus().GetTerm() == m.GetTerm() {
 		return g.bind.epoch
@@ -104,9 +105,9 @@ func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	return true
 }
 
-// admitVote reports whether a vote request may be passed to Raft. A bound replica ignores the
-// request unless the request ends the binding (L11, L12), and so does a leader with a valid lease
-// unless the request is part of a transfer (L31).
+// admitVote reports whether a vote request may be passed to Raft. A replica that is bound to a
+// leader (committed not to vote) ignores the request unless the request ends the binding (L11,
+// L12). A leader with a valid lease ignores it unless it is part of a transfer (L31).
 func (g *Group) admitVote(m *raftpb.Message) bool {
 	now, p := g.set.env.Now(), g.set.params
 	if now < g.set.clock.refuseUntil {
@@ -119,8 +120,8 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 		if !force && g.last.leader == kv.ReplicaID(m.GetFrom()) {
 			_ = g.rn.ForgetLeader()
 			g.refresh()
-			// The former leader only wants to release its followers and will not be elected (L82),
-			// so plan a campaign.
+			// A former leader with a shorter log only wants to free its followers to vote, and will
+			// not be elected (L82), so plan a campaign.
 			if g.aheadOf(m) {
 				g.elect.after = fmt.Sprintf("node %d stepped down", g.nodeOf(kv.ReplicaID(m.GetFrom())))
 				g.campaignInTurn(g.nodeOf(kv.ReplicaID(m.GetFrom())))
@@ -162,7 +163,8 @@ func (g *Group) aheadOf(m *raftpb.Message) bool {
 	return m.GetLogTerm() < uint64(term) || m.GetLogTerm() == uint64(term) && m.GetIndex() < uint64(last)
 }
 
-// bindTo binds this replica to the leader whose message it has just accepted (L10).
+// bindTo binds this replica to the leader whose message it has just accepted: it will not vote or
+// campaign while its promise of support lasts (L10).
 func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
 	if g.last.role != Follower || uint64(g.last.term) != m.GetTerm() || uint64(g.last.leader) != m.GetFrom() {
 		return
@@ -175,8 +177,8 @@ func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
 	g.set.addAwake(g)
 }
 
-// promiseEnded releases all bindings that depended on the promise to p's node, and plans campaigns
-// for the groups whose leader is on that node (L4).
+// promiseEnded frees the replicas that the promise of support to p's node kept from voting, and
+// plans campaigns for the groups whose leader is on that node (L4).
 func (s *Set) promiseEnded(p *pair) {
 	for _, g := range s.groups {
 		bound := g.bind.node == p.node

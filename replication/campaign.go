@@ -21,8 +21,8 @@ type election struct {
 	after  string     // what happened to the previous leader, for the operator log
 	led    kv.Term    // latest term in which this replica stepped down as leader
 
-	silent   silentLeader  // unresponsive leader that caused the campaign; may get a grace period (L87)
-	voting   bool          // votes are in flight, so the retry allows for slow disks (L86)
+	silent   silentLeader  // unresponsive leader that caused the campaign; may be given extra time (L87)
+	voting   bool          // a vote is in progress, so the next campaign waits longer for slow disks (L86)
 	deferred int           // campaigns skipped for healthier voters since the last known leader (L84)
 	stretch  time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
 }
@@ -32,8 +32,8 @@ type election struct {
 // campaigns, because it may be the only one that can win.
 const deferralsMax = 16
 
-// campaignAfterLapse plans a campaign after the promise to the leader's node has expired. The
-// surviving voters wait briefly and then campaign one after another (L32, L34).
+// campaignAfterLapse plans a campaign after the promise of support to the leader's node has
+// expired. The surviving voters wait briefly and then campaign one after another (L32, L34).
 func (g *Group) campaignAfterLapse(dead kv.NodeID) {
 	g.elect.after = fmt.Sprintf("node %d sent no heartbeat for %s or has restarted", dead, g.set.params.SupportDuration)
 	g.campaignInTurn(dead)
@@ -149,7 +149,8 @@ func (g *Group) campaignTime() kv.Instant {
 		due = due.Add(min(g.diskSlack(), 2*stallMax) + g.set.jitter.grace)
 	}
 	if g.set.health.loopStalled {
-		// Campaign last, but still campaign: the other voters' logs may be too short to win.
+		// A node with a stalled loop campaigns last, but it still campaigns: the other voters' logs
+		// may be too short to win.
 		due = due.Add(2 * g.set.params.SupportDuration)
 	}
 	return due
@@ -168,7 +169,8 @@ func (g *Group) campaign() {
 		_ = g.rn.Campaign()
 	} else {
 		g.elect.deferred++
-		// Followers may still be bound to this replica from a term in which it was the leader.
+		// Followers from a term in which this replica was the leader may still be withholding their
+		// votes.
 		g.releaseFollowers()
 	}
 	g.elect.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
@@ -215,8 +217,8 @@ func (s *Set) sendHeartbeats(now kv.Instant) {
 	s.sendHealth()
 }
 
-// needsTick reports whether this replica's Raft clock must advance. Only awake leaders and unbound
-// replicas are ticked (L22).
+// needsTick reports whether this replica's Raft clock must advance. Only leaders that are not idle,
+// and replicas that are free to campaign, are ticked (L22).
 func (g *Group) needsTick() bool {
 	if g.state.gone {
 		return false
@@ -259,8 +261,9 @@ func (s *Set) tickAwake() {
 }
 
 // tickRaft advances Raft's clock at a reduced rate, so that the election timeout is extended by
-// diskSlack plus the grace period (L86). The same timeout aborts a transfer and makes a leader
-// without a quorum step down. A leader still sends Raft heartbeats at the normal rate.
+// diskSlack plus the grace period for delayed heartbeats (L86). The same timeout aborts a transfer
+// and makes a leader without a quorum step down. A leader still sends Raft heartbeats at the normal
+// rate.
 func (g *Group) tickRaft(diskSlack time.Duration) {
 	s := g.set
 	timeout := time.Duration(s.params.ElectionTicks) * s.params.RaftTick
@@ -348,8 +351,8 @@ func (g *Group) Transfer(to kv.ReplicaID) *kv.Error {
 }
 
 // transferTo starts a leadership transfer to a voter and reports whether it did. It first gives up
-// the lease for the rest of the term, because the vote requests of a transfer override all bindings
-// (L37).
+// the lease for the rest of the term, because followers vote in a transfer despite their promises
+// of support (L37).
 func (g *Group) transferTo(to kv.ReplicaID) bool {
 	if g.last.role != Leader || to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) {
 		return false

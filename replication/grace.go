@@ -34,7 +34,7 @@ type arrivals struct {
 type jitter struct {
 	grace       time.Duration
 	tickedAt    kv.Instant
-	listenUntil kv.Instant // after a pause of this loop, wait until then for the peers' heartbeats
+	listenUntil kv.Instant // end of the wait for peers' heartbeats after this loop was paused
 }
 
 // lateAfter returns the longest normal gap between two heartbeats or two ticks.
@@ -86,12 +86,12 @@ type silentLeader struct {
 func (s *Set) graceFor(l silentLeader, planned kv.Instant) kv.Instant {
 	p := s.support.pair(l.node)
 	if p == nil || p.arrivals.lost || p.theirIncarnation != l.incarnation {
-		return planned // the process has most likely terminated
+		return planned // the leader's process has most likely terminated
 	}
 	due, resumed := planned.Add(s.jitter.grace), planned.Add(s.jitter.grace+s.params.SupportDuration)
 	if p.active {
-		// The node is sending heartbeats again, and the leader's next Raft heartbeat will bind this
-		// replica.
+		// The node is sending heartbeats again, and the leader's next Raft heartbeat will keep this
+		// replica from campaigning.
 		return resumed
 	}
 	return max(due, min(s.jitter.listenUntil, resumed))

@@ -33,7 +33,7 @@ func (r Role) String() string {
 // raftStatus is the state of the replica as last read from Raft.
 type raftStatus struct {
 	role   Role
-	pre    bool // pre-candidate
+	pre    bool // the replica is a pre-candidate
 	term   kv.Term
 	leader kv.ReplicaID
 }
@@ -61,9 +61,9 @@ type lifecycle struct {
 	applied      kv.LogIndex   // applied index, as reported to Set.Applied
 	appliedTerm  kv.Term       // term of the entry at the applied index
 	replayTo     kv.LogIndex   // commit index at the time the replica was opened
-	lastSplit    kv.LogIndex   // index of the latest split entry committed since then
-	listed       bool          // the group is in the Set's awake list
-	dirty        bool          // the group is in the Set's dirty list
+	lastSplit    kv.LogIndex   // index of the latest split entry committed since it was opened
+	listed       bool          // the group is in the Set's list of groups to tick
+	dirty        bool          // the group is in the Set's list of groups that may have a Ready
 	gone         bool          // the replica has stopped and drops all further input
 	learnedNodes []replicaNode // nodes of replicas that are not in the descriptor yet
 }
@@ -250,8 +250,7 @@ func (g *Group) refresh() {
 		g.sendDeferred()
 		g.lead.end()
 		if now.role == Follower && now.leader == 0 {
-			// The pre-vote of this campaign releases the followers that are still bound to us
-			// (L33).
+			// The pre-vote of this campaign frees our former followers to vote again (L33).
 			g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait)
 			g.elect.led = now.term
 		}

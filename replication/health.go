@@ -78,11 +78,11 @@ type ownHealth struct {
 	disk           delay.Times
 	diskBlocked    bool
 	stalledSince   kv.Instant // when another loop of this node stalled; 0 if none is stalled
-	loopStalled    bool       // the stall has outlasted the grace period
-	healthierPeers int        // number of peers with an advantage
-	outlier        bool       // most peers, and at least two, have an advantage
+	loopStalled    bool       // a loop's stall has outlasted the grace period for delayed heartbeats
+	healthierPeers int        // number of peers whose disk makes them better leaders
+	outlier        bool       // most peers, and at least two, would be better leaders
 	restUntil      kv.Instant
-	restDoublings  int // how often the current rest period has been doubled
+	restDoublings  int // how often the period without new leaderships has been doubled
 }
 
 // DiskTimes records the current write latencies of the node's log. Call it before each Tick.
@@ -143,8 +143,9 @@ func (s *Set) stalled(disk, other *delay.Times) bool {
 	return disk.Pending > min(max(2*other.Worst, stallMin)+s.jitter.grace, stallMax)
 }
 
-// compareHealth updates the advantage of each peer. If an advantage has grown, it wakes the
-// affected leaders, whose next tick decides whether to transfer leadership.
+// compareHealth updates each peer's advantage, the reason why it would be a better leader. If an
+// advantage has grown, it wakes the affected leaders, whose next tick decides whether to transfer
+// leadership.
 func (s *Set) compareHealth(now kv.Instant) {
 	h := &s.health
 	stalled := h.stalledSince != 0 && now >= h.stalledSince.Add(s.jitter.grace)
@@ -164,8 +165,8 @@ func (s *Set) compareHealth(now kv.Instant) {
 		wake = wake || p.health.advantage > was
 	}
 	h.healthierPeers, h.outlier = healthierPeers, healthierPeers >= 2 && healthierPeers > heard/2
-	// A peer's rest period can end without a change in its advantage, so also check once per
-	// second.
+	// A peer can start accepting leaderships again without a change in its disk's health, so also
+	// check once per second.
 	if wake || healthierPeers > 0 && now/kv.Instant(time.Second) != s.jitter.tickedAt/kv.Instant(time.Second) {
 		for _, g := range s.groups {
 			if g.last.role == Leader && g.shouldYield() {
@@ -203,10 +204,10 @@ func (g *Group) healthOf(id kv.ReplicaID) peerHealth {
 	return peerHealth{}
 }
 
-// quorumAdvantage returns the advantage that the other voters have over this replica (L84). A
-// quorum of them must be healthier, because a successor cannot commit alone. A leader with a full
-// disk is the exception and yields to any single voter: it rejects all writes itself, but it may
-// still be able to acknowledge another leader's writes.
+// quorumAdvantage returns the reason, if any, why the other voters would lead better than this
+// replica (L84). A quorum of them must be healthier, because a successor cannot commit alone. A
+// leader with a full disk is the exception and yields to any single voter: it rejects all writes
+// itself, but it may still be able to acknowledge another leader's writes.
 func (g *Group) quorumAdvantage() advantage {
 	if g.set.health.healthierPeers == 0 {
 		return noAdvantage
@@ -227,7 +228,8 @@ func (g *Group) quorumAdvantage() advantage {
 	case working >= quorum, working > 0 && g.set.health.diskBlocked:
 		return workingDisk
 	case better >= quorum && rested:
-		// If all healthier voters are resting, earlier transfers did not help (L85).
+		// At least one healthier voter must accept leaderships. If all of them are resting
+		// (declining leaderships), earlier transfers did not help (L85).
 		return fasterDisk
 	}
 	return noAdvantage
@@ -254,7 +256,7 @@ func (g *Group) whyYield() string {
 }
 
 // yield transfers the leadership because of a problem on this node, and starts or extends the
-// node's rest period (L85).
+// period in which the node asks not to be given leaderships (L85).
 func (g *Group) yield(why string) {
 	if len(g.conf.Voters) == 1 && !g.joint() {
 		return
@@ -272,7 +274,7 @@ func (g *Group) yield(why string) {
 	g.HandOver()
 }
 
-// restingVoters counts the other voters whose nodes are resting.
+// restingVoters counts the other voters whose nodes ask not to be given leaderships.
 func (g *Group) restingVoters() (n int) {
 	for _, id := range g.conf.Voters {
 		if g.healthOf(kv.ReplicaID(id)).report.Resting {

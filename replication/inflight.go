@@ -11,7 +11,7 @@ import (
 // largeAppends is a leader's record of the large appends to its followers.
 type largeAppends struct {
 	inflight []inflightAppend
-	pauses   []pause // at most one per follower
+	pauses   []pause // limits on what may be sent; at most one per follower
 }
 
 // inflightAppend is an append with a large entry that was sent to a follower and is not yet
@@ -41,8 +41,9 @@ type pause struct {
 	index, term uint64 // position of the last entry that may be sent
 }
 
-// holdEntries removes the entries from append m if they lie beyond the follower's pause. The empty
-// append then probes whether the follower has received the earlier entries.
+// holdEntries removes the entries from append m if they lie beyond the last entry that the follower
+// may be sent for now (see pause). The empty append then probes whether the follower has received
+// the earlier entries.
 func (g *Group) holdEntries(m *raftpb.Message) {
 	for _, p := range g.lead.large.pauses {
 		if uint64(p.to) == m.GetTo() && p.index <= m.GetIndex() {
@@ -123,7 +124,8 @@ func (g *Group) forgetInflight(to kv.ReplicaID) {
 	g.resume(to)
 }
 
-// resume ends a follower's pause and reports whether the follower was paused.
+// resume lets a follower be sent large entries again, and reports whether they were being held
+// back.
 func (g *Group) resume(to kv.ReplicaID) bool {
 	n := len(g.lead.large.pauses)
 	g.lead.large.pauses = slices.DeleteFunc(g.lead.large.pauses, func(p pause) bool { return p.to == to })

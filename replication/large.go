@@ -104,8 +104,8 @@ func (g *Group) stuck() bool {
 	since := max(g.lead.pendingSince, b.until)
 	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.largeUnapplied()))
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
-	// Each resting voter may have given up leadership for the same reason without effect, so each
-	// doubles the limit (L85).
+	// Each resting voter (one that declines leaderships) may have given up leadership for the same
+	// reason without effect, so each doubles the time limit (L85).
 	return now > since.Add(limit) && now > since.Add(limit<<g.restingVoters()+g.diskSlack()+g.set.jitter.grace)
 }
 

@@ -14,7 +14,7 @@ import (
 type leaderChanges struct {
 	since  kv.Instant // time of the first change not yet logged
 	groups []leaderChangeGroup
-	won    []Election // for the simulator
+	won    []Election // elections won, which only the simulator reads
 	wins   int64
 }
 

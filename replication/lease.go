@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// mark records that a follower acknowledged this leader in a term while bound under an epoch (L14).
+// mark records that a follower acknowledged this leader in a term, and under which epoch of support
+// it was then committed not to vote for another (L14).
 type mark struct {
 	replica kv.ReplicaID
 	term    kv.Term
@@ -21,7 +22,7 @@ type mark struct {
 
 // leaderState is the state that only a leader has. It is empty on followers.
 type leaderState struct {
-	marks        []mark  // one per replica ID; cleared when the replica becomes leader
+	marks        []mark  // followers' acknowledgments, one per replica; cleared on becoming leader
 	noLease      kv.Term // term in which the lease was given up for a transfer (L37)
 	awake        bool
 	leaseTerm    *atomic.Uint64    // term whose lease is valid for reads off the loop; 0 if none (L18)
@@ -62,7 +63,8 @@ func (l *leaderState) revoke() {
 	}
 }
 
-// mark records a response from a follower that is bound to this leader in the current term.
+// mark records a response from a follower that is committed, in the current term, not to vote
+// against this leader.
 func (g *Group) mark(f Frame) {
 	if g.last.role != Leader || f.Message.GetTerm() != uint64(g.last.term) || f.Tag == 0 {
 		return
@@ -118,8 +120,8 @@ func (g *Group) quorumUntil(voters []uint64) kv.Instant {
 	return until[len(until)-(len(until)/2+1)]
 }
 
-// promisedUntil returns the time until which a voter is guaranteed to stay bound to this leader, or
-// 0 if there is no such guarantee.
+// promisedUntil returns the time until which a voter is guaranteed not to vote or campaign against
+// this leader, or 0 if there is no such guarantee.
 func (g *Group) promisedUntil(id kv.ReplicaID) kv.Instant {
 	if id == g.replica {
 		return forever

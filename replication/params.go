@@ -9,9 +9,9 @@ import (
 // Params are the timing constants of a cluster (L58).
 type Params struct {
 	HeartbeatInterval time.Duration // interval between a node's requests for support
-	SupportDuration   time.Duration // D: duration of a promise; the same on all nodes
-	ClockRateErrorPPM int64         // r: assumed maximum clock drift of each node, in parts per million
-	RaftTick          time.Duration // interval between Raft ticks of awake groups
+	SupportDuration   time.Duration // duration of a promise of support (D in Margin); the same on all nodes
+	ClockRateErrorPPM int64         // maximum clock drift of a node in parts per million (r in Margin)
+	RaftTick          time.Duration // interval between Raft ticks of groups that are not idle
 	ElectionTicks     int           // election timeout in Raft ticks; at least SupportDuration/RaftTick
 	HeartbeatTicks    int           // Raft heartbeat interval in Raft ticks
 	CampaignWait      time.Duration // delay of the first campaign after a promise expires (L32)

@@ -74,7 +74,7 @@ type clock struct {
 type Options struct {
 	Self        kv.NodeID
 	Incarnation uint64
-	Fresh       bool // this process created the store, so it has no earlier promises (L6)
+	Fresh       bool // the store is new, so no earlier run promised support to a leader (L6)
 	Loop, Loops int  // index of this event loop and number of loops; Loops 0 means 1
 	Params      Params
 	Flow        Flow
@@ -113,8 +113,9 @@ func (s *Set) Groups() []*Group { return s.groups }
 // AwakeCount returns the number of groups that are being ticked.
 func (s *Set) AwakeCount() int { return len(s.lists.awake) }
 
-// Quiet reports whether a tick has no work other than requesting support. The core does not count
-// as awake: it commits twice per second even in an idle cluster, and needs only Raft's ticks.
+// Quiet reports whether a tick has no work other than sending node heartbeats. The core's group
+// does not count as work: it commits twice per second even in an idle cluster, and needs only
+// Raft's ticks.
 func (s *Set) Quiet() bool {
 	awake := len(s.lists.awake)
 	if awake == 1 && s.lists.awake[0].id == kv.SystemPartition {
@@ -163,8 +164,8 @@ func (s *Set) Heartbeat(from kv.NodeID, h Heartbeat) {
 // HeartbeatAck handles a promise of support from another node.
 func (s *Set) HeartbeatAck(from kv.NodeID, a HeartbeatAck) { s.support.ack(s.env.Now(), from, a) }
 
-// Advance expires the promises that are due. The caller must invoke it before processing each
-// input.
+// Advance expires the promises of support that are due. The caller must invoke it before processing
+// each input.
 func (s *Set) Advance() { s.support.lapse(s.env.Now()) }
 
 // markDirty records that the group's Raft instance may have a Ready, which Drain will process.

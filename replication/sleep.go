@@ -44,7 +44,7 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 		}
 		epoch, _, ok := g.set.support.supported(now, g.nodeOf(kv.ReplicaID(id)), g.id)
 		if !ok {
-			// The replica's node is down. Its epoch changes when it returns, which wakes this
+			// The replica's node is down. When it returns, its new promise of support wakes this
 			// leader.
 			return
 		}

@@ -41,7 +41,7 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	switch {
 	case f.Copying || f.Match+1 < v.FirstIndex():
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it needs a replica snapshot first; %s", node, g.id, remedy)
-	case lacks > int64(g.set.flow.InflightBytesMax): // more than one flow control window
+	case lacks > int64(g.set.flow.InflightBytesMax): // the successor lacks more than may be in flight at once
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is missing %d MiB of the log; %s", node, g.id, lacks>>20, remedy)
 	}
 	return nil

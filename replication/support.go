@@ -6,7 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Heartbeat is a request for support, sent from one node to another (L1).
+// Heartbeat is a request for support, sent from one node to another: it asks the receiver not to
+// help replace the sender's leaders for a while (L1).
 type Heartbeat struct {
 	Incarnation uint64     // the sender's incarnation, which increases with every start
 	Sent        kv.Instant // the sender's clock; the receiver echoes it and never interprets it
@@ -51,7 +52,7 @@ func (p *pair) promising() bool {
 // promise is a promise of support received from one event loop of a peer.
 type promise struct {
 	epoch uint64
-	until kv.Instant // expiry on this node's clock, with the margin subtracted
+	until kv.Instant // expiry on this node's clock, less the margin for clock drift
 	valid bool       // until was in the future at the last check
 }
 
@@ -70,7 +71,7 @@ type Support struct {
 	pairs       []*pair    // sorted by node
 	next        kv.Instant // no promise expires before this time
 	onEnd       func(p *pair)
-	onChange    func(p *pair, loop int) // loop is an event loop of the peer, or allLoops
+	onChange    func(p *pair, loop int) // called when a peer loop's support changes; loop may be allLoops
 }
 
 // allLoops is passed to onChange when a change affects all event loops of a peer.
@@ -120,7 +121,7 @@ func (s *Support) lapse(now kv.Instant) {
 			q := &p.promises[loop]
 			switch {
 			case !q.valid:
-			case now >= q.until: // the leaders that relied on it must wake (L28)
+			case now >= q.until: // the leaders that relied on the promise must wake (L28)
 				q.valid = false
 				s.onChange(p, loop)
 			default:

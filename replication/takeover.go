@@ -48,9 +48,9 @@ func (g *Group) Takeovers() []Takeover {
 	return out
 }
 
-// releaseFollowers unbinds the followers of a former leader that does not campaign because it is no
-// longer a voter (L82) or is unhealthy (L84). It sends pre-vote requests that claim an empty log,
-// so no voter grants them or delays its own campaign for them.
+// releaseFollowers frees the followers of a former leader to vote again, if that leader does not
+// campaign because it is no longer a voter (L82) or is unhealthy (L84). It sends pre-vote requests
+// that claim an empty log, so no voter grants them or delays its own campaign for them.
 func (g *Group) releaseFollowers() {
 	for _, id := range g.conf.Voters {
 		if id != uint64(g.replica) {
